@@ -37,7 +37,7 @@ type Queue struct {
 	Keep    int64 // its history-time in ms; in a Change, 0 removes the pin
 	From    Edge
 	Began   Edge // its declaration, or where the pin began if that is later
-	Deleted Edge // a place at or after the queue's deletion; zero while it exists
+	Deleted Edge // a place at or after the deletion of the queue or of its history-time; otherwise zero
 }
 
 // Change is a leader's decision. Its edges replace those of the set, and its queues those with the same IDs. Its losses replace those up

@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/millrace-mq/millrace/server/internal/topology"
 	"github.com/millrace-mq/millrace/internal/pins"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -15,6 +14,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/coretest"
 	"github.com/millrace-mq/millrace/server/internal/past"
+	"github.com/millrace-mq/millrace/server/internal/topology"
 )
 
 // withPins runs a test under fake time, with one file of complete history and the queues orders and flood.
@@ -158,15 +158,16 @@ func TestErasingTheHistoryLeavesOnlyTheAuditTrail(t *testing.T) {
 	}
 }
 
-func TestRemovedPolicyFreesTheHistory(t *testing.T) {
+func TestRemovedPolicyFreesTheHistoryAfterADay(t *testing.T) {
 	withPins(t, oneFile, func(f *coldFixture, c *coretest.Client) {
-		f.Policy("^orders$", amqp.Table{"history-time": int64(3_600_000)})
+		f.Policy("^orders$", amqp.Table{"history-time": int64(7 * 86_400_000)})
 		sendNoise(c, "orders", 1<<20)
 		c.Empty("orders")
 		floodPast(c)
-		f.wantLogWithin(1<<20, 2<<20)
 		f.DropPolicy("^orders$", false)
-		coretest.Elapse(time.Minute)
+		coretest.Elapse(23 * time.Hour)
+		f.wantLogWithin(1<<20, 2<<20)
+		coretest.Elapse(13 * time.Hour)
 		f.wantLogWithin(0, 5*oneFile)
 		_, err := c.Seek("orders", coretest.LongAgo, true)
 		coretest.Want(f, "the seek is refused", err != nil && strings.Contains(err.Error(), "reaches back only"), true)

@@ -60,7 +60,7 @@ func (d *pinDecision) decide(oldFloor, floor segment.LSN) (c *pins.Change, due b
 	after.Apply(c)
 	after.Expire(floor, nil)
 	frees := len(c.Cuts) > 0 || len(after.Losses) < len(d.before.Losses) || totalOf(reachOf(&after).appendKept(nil, d.costs)) < totalOf(d.costs)
-	sameQueues := slices.EqualFunc(after.Queues, d.before.Queues, func(a, b pins.Queue) bool { return a.ID == b.ID && a.Keep == b.Keep })
+	sameQueues := slices.EqualFunc(after.Queues, d.before.Queues, func(a, b pins.Queue) bool { return a.ID == b.ID && a.Keep == b.Keep && a.Deleted == b.Deleted })
 	return c, frees || !sameQueues || s.cfg.Offline && oldFloor > 0
 }
 

@@ -90,7 +90,8 @@ func (p *pinPicker) age(e pins.Edge, keep int64) pins.Edge {
 	return e
 }
 
-// pickQueues returns the pins of all queues that have or need one. A deleted queue keeps its pin, since an undo may bring it back.
+// pickQueues returns the pins of all queues that have or need one. A deleted queue keeps its pin, since an undo may bring it back. A queue
+// that has lost its history-time keeps its pin for the undo time: another policy may have displaced it by accident.
 func (p *pinPicker) pickQueues(set *pins.Set) []pins.Queue {
 	queues, isWanted := slices.Clone(p.wanted), make(map[segment.QueueID]bool, len(p.wanted))
 	for i := range queues {
@@ -109,8 +110,9 @@ func (p *pinPicker) pickQueues(set *pins.Set) []pins.Queue {
 			continue
 		}
 		q.From, q.Deleted = p.age(q.From, q.Keep), cmp.Or(q.Deleted, pins.Edge{Record: p.last, Time: p.now})
+		withdrawn := !p.hasHost(q.VHost) || p.hasQueue(q.VHost, q.ID) && p.now-q.Deleted.Time >= p.undoTime
 		// Older ids come first, so a neighbour's short-lived queues are the ones to exceed the limit.
-		if p.erases || q.From.Record > q.Deleted.Record || !p.hasHost(q.VHost) || p.hasQueue(q.VHost, q.ID) || len(queues) >= len(p.wanted)+maxDeletedPins {
+		if p.erases || q.From.Record > q.Deleted.Record || withdrawn || len(queues) >= len(p.wanted)+maxDeletedPins {
 			q = pins.Queue{ID: q.ID}
 		}
 		queues = append(queues, q)
