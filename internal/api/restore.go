@@ -95,6 +95,8 @@ type Seek struct {
 	Removed        int    `json:"messages_removed"`
 	UnackedLeftOut int    `json:"unacked_left_out"`
 	WaitingLeftOut int    `json:"waiting_left_out"`
+	// CopiesIn counts the copies of restored messages that stay in other queues.
+	CopiesIn map[string]int `json:"copies_by_queue,omitzero"`
 }
 
 // Rescue is the answer to POST /api/rescue/{vhost}. Its numbers count messages.

@@ -317,7 +317,9 @@ func printEffects[T any](c *cobra.Command, answer object, describe func(T) []str
 		noteNoDryRun(c)
 	}
 	end := "Dry run: nothing was changed. To apply: " + exact + " --yes"
-	if applied {
+	if u := api.As[api.Undo](answer); applied && c.Name() == "undo" && u.Messages == 0 && u.RepeatsLeftOut > 0 {
+		end = "No message was restored."
+	} else if applied {
 		end = "Done."
 	}
 	for _, line := range append(describe(api.As[T](answer)), end) {
@@ -379,6 +381,9 @@ func seekTime(text string, now time.Time) (time.Time, error) {
 func describeSeek(s api.Seek) []string {
 	head := fmt.Sprintf("Seek of queue %s to %s", s.Queue, s.To) + onlyIf(s.Record > 0, fmt.Sprint(", record ", s.Record))
 	lines := []string{head, toRestore(s.QueueRestore), "  to remove: " + messages(s.Removed)}
+	for _, name := range slices.Sorted(maps.Keys(s.CopiesIn)) {
+		lines = append(lines, fmt.Sprintf("  copies that stay in queue %s, and arrive a second time if they are retried: %d", name, s.CopiesIn[name]))
+	}
 	return appendCounts(appendSideEffects(lines, s.Restore), []tally{
 		{s.UnackedLeftOut, "older messages that stay because they are unacked"},
 		{s.WaitingLeftOut, "older messages that stay because they are due, retried or parked after that time"},

@@ -263,6 +263,7 @@ func seekQueue(r *request) (any, error) {
 			Queue:   r.names["queue"], Messages: f.Staying, Bytes: f.StayingBytes, RepeatsLeftOut: s.Repeats, ExpiredLeftOut: s.Expired + f.Expired,
 		},
 		To: state.SeekTime(s.To), Record: uint64(s.Record), Removed: s.Removed.Count, UnackedLeftOut: s.Removed.Unacked, WaitingLeftOut: s.Removed.Waiting,
+		CopiesIn: s.CopiesIn,
 	}), nil
 }
 

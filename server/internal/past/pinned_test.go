@@ -192,6 +192,9 @@ func TestRetriedMessageIsOneMessageInTheHistoryOfItsQueue(t *testing.T) {
 			c.GiveBack(hop[0], queue.Rejected)
 			c.AwaitReady(hop[1], 1)
 			c = pass()
+			planned, err := c.Seek("orders", coretest.LongAgo, true)
+			c.F.Succeeds(err)
+			coretest.Want(c.F, "the dry run names the waiting copy", planned.CopiesIn["wait"] == 1, hop[1] == "wait")
 		}
 		c.SendTransient("orders", "transient")
 		c.Empty("orders")

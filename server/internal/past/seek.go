@@ -25,6 +25,8 @@ type Sought struct {
 	// Repeats counts the messages that are skipped because the queue gets or has a copy or the original. Expired counts those that
 	// are skipped because their TTL is over.
 	Repeats, Expired int
+	// CopiesIn counts the dead letters and moved copies of the messages that other queues have. They stay there, and may come back too.
+	CopiesIn map[string]int
 }
 
 // Seek finds the messages that q has received from a time on and no longer has. now is in ms. Errors are *refusal.Error unless the log
@@ -68,7 +70,7 @@ func (h History) Seek(q *queue.Queue, c *Cut, now int64) (*Sought, error) {
 		return found, nil
 	}
 	expired, pinned := h.Host.QueueRules(q).ExpiredBy(now), pinnedIn(h.Host.History().Pins, had.lineage)
-	return found, h.messages(segment.LSN(gone.Minimum()), segment.LSN(gone.Maximum()), func(p *published) error {
+	err = h.messages(segment.LSN(gone.Minimum()), segment.LSN(gone.Maximum()), func(p *published) error {
 		c.dues.apply(p, had.lineage)
 		switch {
 		case !gone.Contains(uint64(p.LSN)) || !start.includes(p) || p.LSN < whole && !pinned(p):
@@ -80,6 +82,37 @@ func (h History) Seek(q *queue.Queue, c *Cut, now int64) (*Sought, error) {
 			has.Add(p.LSN)
 			p.Redelivered = true
 			return p.addTo(&found.Messages)
+		}
+		return nil
+	})
+	if err == nil {
+		err = found.countCopies(ledger, last)
+	}
+	return found, err
+}
+
+// countCopies sets CopiesIn. The ledger has read the log up to record last.
+func (found *Sought) countCopies(l *ledger, last segment.LSN) error {
+	if found.Count == 0 || l.links.Len() == 0 {
+		return nil
+	}
+	restored, host := l.received(nil), l.history.Host
+	for m := range found.All {
+		restored.Add(m.LSN)
+	}
+	return l.history.messages(found.Span().From, last, func(p *published) error {
+		if p.message.Link.Original == 0 || restored.Records().Contains(uint64(p.LSN)) || !restored.Has(p.LSN) {
+			return nil
+		}
+		host.LockQueues()
+		defer host.UnlockQuiet()
+		for _, id := range p.queues {
+			if q := host.Queues.ByID[id]; q != nil && !q.Stream && q.Has(p.LSN) {
+				if found.CopiesIn == nil {
+					found.CopiesIn = make(map[string]int)
+				}
+				found.CopiesIn[q.Name]++
+			}
 		}
 		return nil
 	})
