@@ -136,9 +136,15 @@ func (c *incident) happen() {
 	}
 	if !h.stream && !c.way.is(unbound) {
 		c.WantReady(c.queue, len(h.want))
-		c.declare("history.done", nil) // the log has all removals once it has a later declaration
 	}
-	c.variables["end"] = strconv.Itoa(c.number(c.must("POST /api/queues/$vhost/$queue/messages/groups {}"), "up_to"))
+	brokertest.Eventually(c.t, "the records of all removals", func() bool { // they follow a few milliseconds later
+		c.variables["end"] = strconv.Itoa(c.number(c.must("POST /api/queues/$vhost/$queue/messages/groups {}"), "up_to"))
+		if h.stream || !c.way.is(fromContents) {
+			return true
+		}
+		summary, _, _ := strings.Cut(c.must("log queue $queue --at $end --json"), "\n")
+		return c.number(summary, "messages") == len(h.want)
+	})
 	c.way.lose(c)
 	if c.way.prepare != "" {
 		c.must(c.way.prepare)
