@@ -360,6 +360,23 @@ func TestDroppedDeadLettersAreReportedAndComeBack(t *testing.T) {
 	}
 }
 
+func TestRescueOfOtherMessagesLeavesTheNoticeOfDroppedDeadLetters(t *testing.T) {
+	withFakeTime(t, func(t *testing.T, f *coretest.Fixture, c *coretest.Client) {
+		c.Refusing("q", 3)
+		waysIn["drop-head"](c, coretest.Persistent, firstNumbers(5))
+		coretest.Elapse(2 * time.Minute)
+		c.Stage(c.Ch, "", "late", coretest.Persistent, "unroutable")
+		c.MustFlush()
+		c.Durable("late")
+		found, done := c.VHost().CountRescue()
+		_, err := c.Rescue(topology.RescueRequest{Wanted: func(_, key []byte) bool { return string(key) == "late" }, Found: found})
+		f.Succeeds(err)
+		done()
+		coretest.Want(t, "rescued", c.Empty("late"), "unroutable")
+		coretest.Want(t, "notices", drops(c), []string{"2 target_full: millrace rescue --yes"})
+	})
+}
+
 func TestRescueGivesADeadLetterToTheQueueThatWasFull(t *testing.T) {
 	withFakeTime(t, func(t *testing.T, _ *coretest.Fixture, c *coretest.Client) {
 		c.DurableWith("q", amqp.Table{"x-max-length": int32(1), "x-overflow": "reject-publish", "x-dead-letter-exchange": "amq.fanout"})

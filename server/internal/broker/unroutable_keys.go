@@ -73,7 +73,7 @@ func (vh *VHost) Unroutable() []Unroutable {
 
 // CountRescue returns a function to call with each message that a rescue finds a queue for, and one to call if the rescue succeeds. The second
 // subtracts those messages from [VHost.Unroutable] and from the dropped dead letters. A key stays while it has messages that the log did not keep.
-func (vh *VHost) CountRescue() (found func(amqp.Keys), done func()) {
+func (vh *VHost) CountRescue() (found func(keys amqp.Keys, letter bool), done func()) {
 	counts := make(map[string]uint64)
 	for _, u := range vh.Unroutable() {
 		counts[string(amqp.MakeKeys(u.Exchange, u.Key))] = 0
@@ -82,8 +82,8 @@ func (vh *VHost) CountRescue() (found func(amqp.Keys), done func()) {
 	for _, d := range vh.Dropped.Recent(vh.broker.Now()) {
 		letters[d.Exchange] = 0
 	}
-	found = func(keys amqp.Keys) {
-		if _, listed := letters[string(keys.Exchange())]; listed {
+	found = func(keys amqp.Keys, letter bool) {
+		if _, listed := letters[string(keys.Exchange())]; listed && letter {
 			letters[string(keys.Exchange())]++
 		}
 		if _, listed := counts[string(keys)]; listed {

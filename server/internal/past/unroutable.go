@@ -25,8 +25,8 @@ type Rescue struct {
 	Inherits func(q *queue.Queue, message segment.LSN) (bool, error)
 	// Succeeds reports whether an exchange may have the messages of a deleted one, given the users who declared them.
 	Succeeds func(now, before access.Identity) bool
-	// Found, unless nil, gets the keys of each unroutable message that reaches a queue now.
-	Found func(amqp.Keys)
+	// Found, unless nil, gets the keys of each unroutable message that reaches a queue now, and whether it is a dead letter.
+	Found func(keys amqp.Keys, letter bool)
 }
 
 // Unroutable is the messages that no binding matched, or that are stranded or abandoned, and that have not been rescued.
@@ -78,7 +78,7 @@ func (h History) Unroutable(r Rescue) (*Unroutable, error) {
 			return nil
 		}
 		if r.Found != nil && p.unroutable {
-			r.Found(p.message.Keys)
+			r.Found(p.message.Keys, p.message.Flags&segment.FlagDeadLettered != 0)
 		}
 		letter := (p.unroutable || !needed) && found.noteLetter(p)
 		for _, q := range reached {

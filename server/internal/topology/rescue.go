@@ -21,7 +21,7 @@ type RescueRequest struct {
 	Filters string      // stands for Wanted, to match a request with its dry run
 	// Force gives a message that was sent to a queue's name to whichever queue has that name now.
 	Force, DryRun bool
-	Found         func(amqp.Keys) // see [past.Rescue]
+	Found         func(keys amqp.Keys, letter bool) // see [past.Rescue]
 }
 
 // Rescue gives messages that no binding matched to the queues that they reach now, each once. A dry run only reports what it would do.
