@@ -222,6 +222,17 @@ func TestUndoOfOldRejectionsSkipsFinishedMessages(t *testing.T) {
 	})
 }
 
+func TestUndoSkipsACopyWhoseDistantOriginalHasComeBack(t *testing.T) {
+	c := coretest.WithHistory(t)
+	c.Send(c.Durable("q"), "a")
+	c.MoveTo("q", c.Durable("other"))
+	c.MoveTo("other", "q")
+	c.MustPurge("q")
+	c.MustSeek("q", coretest.LongAgo)
+	c.UndoLast("q", past.Purge)
+	coretest.Want(t, "messages", c.InOrder("q"), "a")
+}
+
 // The oracle is a broker that keeps its whole log.
 func TestPinsGiveTheSameResultsAsAWholeLog(t *testing.T) {
 	for seed := range uint64(testsize.Pick(1, 12, 500)) {

@@ -23,9 +23,18 @@ type repeats struct {
 // repeats prepares the search for a loss whose oldest message is record first. Messages routed from record since on have come back.
 // It sets what found says about the queue.
 func (h History) repeats(l *Loss, first, since segment.LSN, found *Lost) (*repeats, error) {
-	r, last := &repeats{ledger: h.skimming(l.Records.To, l.Queue.ID).newLedger(), inSeries: l.series != nil}, h.Log.Barrier()
-	r.restoresAfter, r.dues = l.Records.From, restoredDues{}
-	if err := r.read(min(first, l.Records.From), last); err != nil {
+	r, last := &repeats{inSeries: l.series != nil}, h.Log.Barrier()
+	read := func(from segment.LSN) error {
+		r.ledger = h.skimming(l.Records.To, l.Queue.ID).newLedger()
+		r.restoresAfter, r.dues = l.Records.From, restoredDues{}
+		return r.read(from, last)
+	}
+	err := read(min(first, l.Records.From))
+	// A restore may have brought back a distant original of a lost copy. Only the records in between show that.
+	if oldest := r.oldestRestored(); err == nil && oldest < r.from && r.links.ReachesBefore(r.from) {
+		err = read(oldest)
+	}
+	if err != nil {
 		return nil, err
 	}
 	if err := r.findTakenBack(l); err != nil {
@@ -42,6 +51,17 @@ func (h History) repeats(l *Loss, first, since segment.LSN, found *Lost) (*repea
 	}
 	r.byRestore, r.all = r.received(lineage), r.received(lineage)
 	return r, r.addRouted(since, last, r.all)
+}
+
+// oldestRestored returns the oldest message that was restored since the loss, or the first record read if that is older.
+func (r *repeats) oldestRestored() segment.LSN {
+	oldest := r.from
+	for _, restored := range r.restored {
+		if !restored.IsEmpty() {
+			oldest = min(oldest, segment.LSN(restored.Minimum()))
+		}
+	}
+	return oldest
 }
 
 // replaced returns [Lost.Replaced].
