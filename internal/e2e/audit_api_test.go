@@ -73,3 +73,22 @@ func TestAuditTrailComesInPages(t *testing.T) {
 		t.Errorf("the last page is %+v", last)
 	}
 }
+
+func TestRecreatedUserInheritsNoAuditTrailInAnyGroup(t *testing.T) {
+	t.Parallel()
+	n, host := brokertest.StartGroups(t, 3, 2).Nodes[0], hostOfGroup(1)
+	addGroupHosts(t, n, 2)
+	storeInHost(t, n, host)
+	for range 2 {
+		untilAnswered(t, n, "PUT", "/api/users/clerk", map[string]string{"password": "clerk", "tags": "management"}, nil)
+		untilAnswered(t, n, "PUT", "/api/permissions/"+host+"/clerk", fullAccess, nil)
+		storeInHost(t, n, host)
+		_, err := enterHost(t, n, "clerk", host).QueuePurge("q", false)
+		check(t, err)
+		address := n.API[strings.LastIndexAny(n.API, "@/")+1:]
+		if own := auditPage(t, "http://clerk:clerk@"+address+"/api/audit?group=1").Changes; len(own) != 1 {
+			t.Fatalf("the user sees %+v, want one purge", own)
+		}
+		untilAnswered(t, n, "DELETE", "/api/users/clerk", nil, nil)
+	}
+}

@@ -50,7 +50,7 @@ func showAudit(r *request) (any, error) {
 	}
 	before, err := wholeNumber(query, "before", math.MaxInt64)
 	return &auditPage{
-		query: api.LogQuery{Command: "audit", Flags: url.Values{"since": query["since"], "gap-line": {"true"}}, Scope: wholeLog},
+		query: api.LogQuery{Command: "audit", Flags: url.Values{"since": query["since"], "for-api": {"true"}}, Scope: wholeLog},
 		by:    query.Get("by"), vhost: query.Get("vhost"), name: query.Get("name"), before: uint64(before), r: r,
 	}, cmp.Or(err, r.memory.reserve(streamCost))
 }

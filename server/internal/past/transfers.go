@@ -7,6 +7,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
 // transfer is a message that left a queue as a copy: it was moved or dead-lettered. A replayed message is no transfer.
@@ -19,7 +20,7 @@ type transfer struct {
 
 // transfers visits the transfers whose settle records are in a range, in the order of their copies.
 func (h History) transfers(from, to segment.LSN, visit func(transfer)) error {
-	const batch = 1024    // records; more than a move writes at once
+	const batch = state.MoveRecords
 	var copies []moveCopy // each batch of a move has its copies first, and then one settle
 	return h.walk(max(from, batch+1)-batch, to, func(r segment.Record, _ []segment.QueueID) error {
 		if r.Kind() == segment.KindPublish && r.Flags()&(segment.FlagMoved|segment.FlagDeadLettered) != 0 {

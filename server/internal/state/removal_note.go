@@ -46,3 +46,6 @@ func (b *Batch) Note(h *Host, c *Change, now int64) {
 	c.VHost = h.ID
 	b.Append(segment.KindTopology, 0, h.ID, now, c.AppendTo(nil))
 }
+
+// MoveRecords is more records than a move writes in one batch. A settle of a move is never further from its copies.
+const MoveRecords = 1024

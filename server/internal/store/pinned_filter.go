@@ -7,6 +7,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
 // ownerOf returns the pin that keeps a record. It is called for the records of the range in order. For a publish it also adds the
@@ -138,9 +139,6 @@ func (p *pinnedRecords) ownerAmong(span segment.Range) (pinOwner, bool) {
 	return p.messages[i].owner, true
 }
 
-// moveBatch is more records than a move writes at once.
-const moveBatch = 1024
-
 func (p *pinnedRecords) ownerOfSettle(r segment.Record) (pinOwner, bool) {
 	s, _ := r.Settle() // a malformed one is live
 	q, lsn := p.queues[s.Queue], r.LSN()
@@ -157,7 +155,7 @@ func (p *pinnedRecords) ownerOfSettle(r segment.Record) (pinOwner, bool) {
 	}
 	// The rest matters only if it has made a pinned copy, which precedes it in its batch.
 	if s.Reason.Removes() && s.Cause() == segment.RemovedMoved {
-		return p.ownerAmong(segment.Range{From: max(lsn, moveBatch) - moveBatch, To: lsn})
+		return p.ownerAmong(segment.Range{From: max(lsn, state.MoveRecords) - state.MoveRecords, To: lsn})
 	}
 	return p.ownerAmong(segment.Range{From: s.Successor, To: s.Successor})
 }
@@ -182,9 +180,10 @@ func (p *pinnedRecords) ownerOfPublishers(r segment.Record) (owner pinOwner, pin
 }
 
 // trailOperations are kept even without an author. An undo needs them to tell which objects and messages have come back, and the tools
-// need the names of virtual hosts.
+// need the names of virtual hosts. A deletion of a user or a host hides its trail from a later one of the same name.
 var trailOperations = []string{
 	schema.PurgeQueue, schema.RestoreQueue, schema.DeclareExchange, schema.DeleteExchange, schema.PutVHost, schema.PutShared, schema.DeleteShared,
+	schema.DeleteUser, schema.DeleteVHost,
 }
 
 // filterTopology implements [wal.Compaction.History]. It keeps the audit trail, but not the passwords in it.

@@ -44,8 +44,8 @@ needs the administrator tag.`,
 	asJSON := logscan.JSONFlag(c)
 	since := c.Flags().String("since", "", "list changes since this `time`: 10m or 2d (ago), 15:04 (today), 2026-01-02")
 	limit := c.Flags().UintP("limit", "n", 0, "stop after this `number` of changes; 0 lists all")
-	c.Flags().Bool("gap-line", false, "begin with an empty entry for history_gap, which the API needs even if there is no change")
-	c.Flag("gap-line").Hidden = true
+	c.Flags().Bool("for-api", false, "begin with an empty entry for history_gap, and list the deletions of users and hosts in every group")
+	c.Flag("for-api").Hidden = true
 	command.OnlyLooks(c)
 	c.RunE = func(c *cobra.Command, _ []string) error { return audit(c, *since, *limit, *asJSON) }
 	return c
@@ -77,7 +77,7 @@ func audit(c *cobra.Command, since string, limit uint, asJSON bool) (failure err
 	}
 	type cursor struct {
 		next func() (auditEntry, bool)
-		head auditEntry // By is empty at the end
+		head auditEntry // Operation is empty at the end
 	}
 	var cursors []*cursor
 	for _, group := range logs.Groups {
@@ -98,7 +98,7 @@ func audit(c *cobra.Command, since string, limit uint, asJSON bool) (failure err
 	encoder := json.NewEncoder(out)
 	encoder.SetEscapeHTML(false)
 	for n := uint(1); ; n++ {
-		if cursors = slices.DeleteFunc(cursors, func(at *cursor) bool { return at.head.By == "" }); len(cursors) == 0 {
+		if cursors = slices.DeleteFunc(cursors, func(at *cursor) bool { return at.head.Operation == "" }); len(cursors) == 0 {
 			return failure
 		}
 		oldest := slices.MinFunc(cursors, func(a, b *cursor) int { return a.head.Time.Compare(b.head.Time.Time) })
@@ -130,7 +130,8 @@ func auditGroup(c *cobra.Command, logs *logscan.Logs, group int, since string, y
 	}
 	gap := l.AuditGap(filter)
 	logscan.WarnGap(c, gap)
-	if c.Flags().Changed("gap-line") {
+	forAPI := c.Flags().Changed("for-api")
+	if forAPI {
 		if err := display.JSON(c.OutOrStdout(), auditEntry{Gap: gap}); err != nil {
 			return err
 		}
@@ -141,17 +142,18 @@ func auditGroup(c *cobra.Command, logs *logscan.Logs, group int, since string, y
 			continue
 		}
 		e := l.entry()
-		if e.By == "" || pending.absorb(&e) {
+		endsName := forAPI && (e.Operation == schema.DeleteUser || e.Operation == schema.DeleteVHost)
+		if e.By == "" && !endsName || pending.absorb(&e) {
 			continue
 		}
-		if pending.By != "" && !yield(pending) {
+		if pending.Operation != "" && !yield(pending) {
 			return nil
 		}
 		pending = e
 		pending.Gap, gap = gap, nil
 		pending.LSN, pending.Time.Time = uint64(l.LSN()), l.Time
 	}
-	if pending.By != "" && !yield(pending) {
+	if pending.Operation != "" && !yield(pending) {
 		return nil
 	}
 	return l.End()
