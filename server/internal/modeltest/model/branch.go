@@ -165,7 +165,7 @@ func (h *Host) publishHeld(held heldMessage) {
 
 // strand leaves a message for a rescue, or for the undo of its queue's deletion.
 func (h *Host) strand(m *Message, deleted *Queue) {
-	h.unroutable[m.Seq] = true
+	h.unroutable[m.Seq], h.lastStranded[deleted.Name] = true, m.Seq
 	for _, l := range h.losses {
 		if l.Kind == Deletion && slices.Contains(l.Queue.lineage, deleted.declared) {
 			l.entries = append(l.entries, Entry{Message: m})

@@ -65,9 +65,12 @@ type Host struct {
 	tenants    map[string]Seq // who declared them; 0 is Admin
 	unroutable map[Seq]bool   // messages that wait for a rescue
 	stranded   map[Seq]*Loss  // those of them that were committed after the deletion of their only queue
-	losses     []*Loss
-	restarted  bool    // since the last restore
-	deaths     []death // wait for Settle
+
+	lastStranded map[string]Seq // by the name of the deleted queue
+
+	losses    []*Loss
+	restarted bool    // since the last restore
+	deaths    []death // wait for Settle
 }
 
 // IgnoredHeaders says which headers have no effect in a virtual host.
@@ -114,6 +117,7 @@ func (b *Broker) PutHost(name string, defaultType Type) {
 			Queues:    map[string]*Queue{}, Policies: map[string]Policy{}, OperatorPolicies: map[string]Policy{}, Parameters: map[ParameterName]Parameter{},
 			Channels: map[Seq]*Channel{}, Sessions: map[string]*Session{}, Retained: map[string]*Message{}, Branches: map[Seq]*Branch{},
 			declared: map[string]Seq{}, tenants: map[string]Seq{}, unroutable: map[Seq]bool{}, stranded: map[Seq]*Loss{},
+			lastStranded: map[string]Seq{},
 		}
 	}
 	b.Hosts[name].DefaultType = defaultType

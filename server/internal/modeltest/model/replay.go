@@ -38,9 +38,7 @@ func (h *Host) Replay(q *Queue, after, upTo Seq) (messages []*Message) {
 		namesake := l.Queue.Name == q.Name && !slices.Contains(q.lineage, l.Queue.declared)
 		h.unspecifiedIf(namesake && slices.ContainsFunc(l.Queue.had, within), "a replay may select messages of a deleted queue")
 	}
-	for seq, l := range h.stranded {
-		h.unspecifiedIf(l.Queue.Name == q.Name && seq > after, "a replay may select a stranded message")
-	}
+	h.unspecifiedIf(h.lastStranded[q.Name] > after, "a replay selects by name, so also the messages for a deleted queue of that name")
 	for _, a := range slices.SortedFunc(slices.Values(q.had), func(a, b arrival) int { return cmp.Compare(a.message.Seq, b.message.Seq) }) {
 		if m := a.message; within(a) && !slices.ContainsFunc(messages, m.related) {
 			h.unspecifiedIf(m.uncertain, "the history may not have a message")
