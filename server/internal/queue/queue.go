@@ -116,7 +116,7 @@ type Queue struct {
 	served    uint64               // Agenda.served at the last delivery
 	lastUsed  int64                // time of the last use, in ms (TTL-06)
 	excused   []segment.LSN        // messages that were already excused one failed delivery
-	doubtedTo segment.LSN          // the newest message that was recovered, or held by a lost or timed-out consumer
+	doubtedTo segment.LSN          // the newest message that may have gone out before a restart, or to a lost or timed-out consumer
 	ackedLate map[segment.LSN]bool // messages acked after a timeout; removed if their next consumer times out too
 
 	// Publishers and topology snapshots read these without the state lock.
@@ -169,6 +169,7 @@ func (q *Queue) Recovered() error {
 		}
 	} else if q.Durable {
 		q.horizon.recovered()
+		q.doubtedTo = min(q.doubtedTo, q.horizon.At())
 	}
 	return q.lanes.err()
 }
