@@ -47,7 +47,7 @@ func (vh *VHost) observerReading(q *queue.Queue, args *policy.Consumer) (*queue.
 		return nil, nil
 	}
 	// Nothing was routed to the queue before its declaration, or that of its oldest predecessor.
-	lineage := append(slices.Clone(q.Restores().Predecessors()), q.ID)
+	lineage := q.Lineage()
 	asked, now := args.ReplayFrom.Value, time.UnixMilli(vh.broker.Now())
 	from, err := past.Begin(vh.broker.log, vh.broker.replayFloor(), vh.Positions(), asked, now, segment.LSN(lineage[0]),
 		fmt.Sprintf("x-replay-from for queue '%s' in vhost '%s'", q.Name, vh.Name))

@@ -2,7 +2,6 @@ package monitor
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/units"
@@ -54,7 +53,7 @@ func (r *Reach) Age(k Kept) time.Duration { return max(r.Now.Sub(k.Since), 0) }
 
 // HistorySince returns the time since which the log has all messages of a queue.
 func (m *Monitor) HistorySince(q *Queue) time.Time {
-	return m.broker.HistoryReach().QueueSince(append(slices.Clone(q.live.Restores().Predecessors()), q.ID))
+	return m.broker.HistoryReach().QueueSince(q.live.Lineage())
 }
 
 // shortHistory finds the configured times that are not kept.

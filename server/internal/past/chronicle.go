@@ -52,7 +52,7 @@ func (h History) chronicle(query Query, from segment.LSN) (*chronicle, error) {
 	c.whole = firstSnapshot(h.Log)
 	var lineage []segment.QueueID
 	if q := h.Host.QueueNamed(name); q != nil { // the history may begin without a topology snapshot
-		c.queue, lineage = q.Declaration, lineageOf(q)
+		c.queue, lineage = q.Declaration, q.Lineage()
 		if restored := q.Restores().Last(); restored < from {
 			c.restored, c.continues = restored, q.Restores().Predecessors()
 		}

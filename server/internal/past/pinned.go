@@ -15,15 +15,10 @@ import (
 
 // Before the complete history, this node may have records that others have compacted away. A restore may name only the pinned ones.
 
-// lineageOf returns the ids of a queue's predecessors, followed by its own.
-func lineageOf(q *queue.Queue) []segment.QueueID {
-	return append(slices.Clone(q.Restores().Predecessors()), q.ID)
-}
-
 // of returns the history as far as it is complete for one queue, which its history-time may make longer.
 func (h History) of(q *queue.Queue) History {
 	set, complete := h.Host.History().Pins, h.complete()
-	if edge := set.Lineage(lineageOf(q), pins.Edge{Record: complete}); edge.Record < complete && edge.Record >= h.Log.First() {
+	if edge := set.Lineage(q.Lineage(), pins.Edge{Record: complete}); edge.Record < complete && edge.Record >= h.Log.First() {
 		h.pinned = edge
 	}
 	return h

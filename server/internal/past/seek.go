@@ -25,7 +25,7 @@ type Sought struct {
 	// Repeats counts the messages that are skipped because the queue gets or has a copy or the original. Expired counts those that
 	// are skipped because their TTL is over.
 	Repeats, Expired int
-	// CopiesIn counts the dead letters and moved copies of the messages that other queues have. They stay there, and may come back too.
+	// CopiesIn counts the dead letters and moved copies of the messages that other queues have. They stay there.
 	CopiesIn map[string]int
 }
 
@@ -86,36 +86,9 @@ func (h History) Seek(q *queue.Queue, c *Cut, now int64) (*Sought, error) {
 		return nil
 	})
 	if err == nil {
-		err = found.countCopies(ledger, last)
+		err = found.findCopies(q, ledger, last)
 	}
 	return found, err
-}
-
-// countCopies sets CopiesIn. The ledger has read the log up to record last.
-func (found *Sought) countCopies(l *ledger, last segment.LSN) error {
-	if found.Count == 0 || l.links.Len() == 0 {
-		return nil
-	}
-	restored, host := l.received(nil), l.history.Host
-	for m := range found.All {
-		restored.Add(m.LSN)
-	}
-	return l.history.messages(found.Span().From, last, func(p *published) error {
-		if p.message.Link.Original == 0 || restored.Records().Contains(uint64(p.LSN)) || !restored.Has(p.LSN) {
-			return nil
-		}
-		host.LockQueues()
-		defer host.UnlockQuiet()
-		for _, id := range p.queues {
-			if q := host.Queues.ByID[id]; q != nil && !q.Stream && q.Has(p.LSN) {
-				if found.CopiesIn == nil {
-					found.CopiesIn = make(map[string]int)
-				}
-				found.CopiesIn[q.Name]++
-			}
-		}
-		return nil
-	})
 }
 
 // checkReach refuses a time before the complete history, unless the seek needs nothing from there. had has only restored messages so far.

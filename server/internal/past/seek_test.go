@@ -106,6 +106,63 @@ func TestSeekRestoresARetriedMessageOnce(t *testing.T) {
 	coretest.Want(t, "afterwards", coretest.EffectsOf(c.MustSeek("q", coretest.LongAgo)), "+1 -0, 0 unacked, 1 repeats, 0 expired")
 }
 
+func TestSeekSkipsMessagesThatARetryLoopReturns(t *testing.T) {
+	const hour = int32(3_600_000)
+	waits := func(c *coretest.Client, name, next string) {
+		c.DeadLettering(name, "", amqp.Table{"x-dead-letter-routing-key": next, "x-message-ttl": hour})
+	}
+	for name, tc := range map[string]struct {
+		declare  func(*coretest.Client)
+		restored string
+	}{
+		"one queue":  {func(c *coretest.Client) { waits(c, "wait", "q") }, "acked"},
+		"two queues": {func(c *coretest.Client) { waits(c, "wait", "longer"); waits(c, "longer", "q") }, "acked"},
+		"delayed exchange": {func(c *coretest.Client) {
+			c.DelayedExchange("later", "direct", "audit", "wait")
+			c.Bind("later", "q", "wait")
+			c.DeadLettering("wait", "later", amqp.Table{"x-message-ttl": hour})
+		}, "acked"},
+		"another end": {func(c *coretest.Client) { waits(c, "wait", c.Durable("dead")) }, "failed acked"},
+		"a circle":    {func(c *coretest.Client) { waits(c, "wait", "other"); waits(c, "other", "wait") }, "failed acked"},
+		"no TTL":      {func(c *coretest.Client) { c.DeadLettering("wait", "", amqp.Table{"x-dead-letter-routing-key": "q"}) }, "failed acked"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := coretest.WithHistory(t)
+			c.DeadLettering("q", "", amqp.Table{"x-dead-letter-routing-key": "wait"})
+			tc.declare(c)
+			c.SendNow("", "q", amqp.Properties{Headers: amqp.Table{"x-delay": hour}}, "failed")
+			c.GiveBack("q", queue.Rejected)
+			c.AwaitReady("wait", 1)
+			c.Send("q", "acked")
+			c.Empty("q")
+
+			s := c.MustSeek("q", coretest.LongAgo)
+			coretest.Want(t, "restored", c.Empty("q"), tc.restored)
+			coretest.Want(t, "restored and skipped", s.Count+s.Repeats, 2)
+			coretest.Want(t, "waiting", c.Ready("wait"), 1)
+		})
+	}
+}
+
+func TestSeekCountsAReleasedMessageFromItsRelease(t *testing.T) {
+	for _, durable := range []bool{true, false} {
+		for _, properties := range []amqp.Properties{dueIn(time.Hour), {Headers: dueIn(time.Hour).Headers}} {
+			t.Run(fmt.Sprint("durable ", durable, ", mode ", properties.DeliveryMode), func(t *testing.T) {
+				c := coretest.WithHistory(t)
+				c.Queue(topology.QueueDeclaration{Name: "q", Durable: durable})
+				c.Post("", "q", properties, "acked")
+				c.Post("", "q", properties, "ready")
+				_, err := c.ReleaseWaiting(t.Context(), "q", broker.WaitingQuery{States: broker.Scheduled})
+				c.F.Succeeds(err)
+				c.AwaitReady("q", 2)
+				eat(c, "q", 1)
+				s := c.MustSeek("q", nextMillisecond(c.F))
+				coretest.Want(t, "restored and removed", []int{s.Count, s.Removed.Count}, []int{0, 1})
+			})
+		}
+	}
+}
+
 func TestSeekCountsRestoredMessagesByTheirPublishTime(t *testing.T) {
 	c := coretest.WithHistory(t)
 	c.Post("amq.fanout", "", coretest.Persistent, "old")

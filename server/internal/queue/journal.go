@@ -55,7 +55,7 @@ func (j *journal) add(e entry, what Settlement, by *ConsumerRef, exactTo segment
 			return true
 		}
 	}
-	if e.transient && !what.loses() {
+	if e.transient && !what.isHistory() {
 		return len(j.runs) > 0
 	}
 	if len(j.runs) >= maxReturns && (what.Reason == segment.SettleReturn || what.Reason == segment.SettleWait) {
@@ -166,9 +166,9 @@ func (j *journal) hasLoss() bool {
 	return slices.ContainsFunc(j.groups, func(g journalGroup) bool { return g.what.loses() })
 }
 
-// log adds a settlement to the journal. A queue that is not durable logs only the losses that an undo needs.
+// log adds a settlement to the journal. A queue that is not durable logs only what an undo or a seek needs.
 func (q *Queue) log(e entry, what Settlement, by *ConsumerRef) {
-	if (q.Durable || what.loses() && q.LogsLosses()) && q.journal.add(e, what, by, q.exactTo()) {
+	if (q.Durable || what.isHistory() && q.LogsLosses()) && q.journal.add(e, what, by, q.exactTo()) {
 		q.agenda.scheduleJournal(q)
 	}
 }

@@ -26,6 +26,12 @@ func (s Settlement) loses() bool {
 	return s.Reason.Removes() && s != removalOf(segment.RemovedOther)
 }
 
+// isHistory reports whether the log needs a settlement even if its message does not survive a restart. An undo needs the losses, and a
+// seek the releases of scheduled messages.
+func (s Settlement) isHistory() bool {
+	return s.loses() || s.Wait.Kind() == segment.WaitScheduled
+}
+
 // LogsLosses reports whether the log records the messages that leave the queue unprocessed, so that they can be explained and restored.
 func (q *Queue) LogsLosses() bool { return q.Durable || !q.Exclusive && q.rules.Holds == ForConsumers }
 

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"slices"
 	"sync/atomic"
 
 	"github.com/millrace-mq/millrace/index"
@@ -38,6 +39,11 @@ func (rs *Restores) Predecessors() []segment.QueueID {
 		return *ids
 	}
 	return nil
+}
+
+// Lineage returns the ids of the queue's predecessors, followed by its own. It needs no lock.
+func (q *Queue) Lineage() []segment.QueueID {
+	return append(slices.Clone(q.Restores().Predecessors()), q.ID)
 }
 
 // SetPredecessors replaces the predecessors, under the append lock.
