@@ -16,6 +16,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/dev/conservation"
 	"github.com/millrace-mq/millrace/internal/groupdir"
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/wal"
 )
@@ -131,7 +132,7 @@ func (r *run) compareLogsOf(group int, stopped bool) error {
 	return nil
 }
 
-// recordSums returns a checksum of each record of a log, up to last. It leaves out the route of a message, which compaction rewrites.
+// recordSums returns a checksum of each record of a log, up to last. It leaves out what compaction rewrites: routes and old secrets.
 func recordSums(dir string, last segment.LSN) (map[segment.LSN]uint32, error) {
 	reader, err := wal.OpenReader(dir)
 	if err != nil {
@@ -144,7 +145,10 @@ func recordSums(dir string, last segment.LSN) (map[segment.LSN]uint32, error) {
 	for cursor.Next() && cursor.LSN() <= last {
 		record := cursor.Record()
 		parts := [][]byte{{byte(record.Kind())}, record.Payload()}
-		if record.Kind() == segment.KindPublish {
+		switch record.Kind() {
+		case segment.KindTopology:
+			parts[1] = schema.Masked(parts[1])
+		case segment.KindPublish:
 			p, err := record.Publish()
 			if err != nil {
 				return sums, err
