@@ -142,8 +142,7 @@ func (c *incident) happen() {
 		if h.stream || !c.way.is(fromContents) {
 			return true
 		}
-		summary, _, _ := strings.Cut(c.must("log queue $queue --at $end --json"), "\n")
-		return c.number(summary, "messages") == len(h.want)
+		return c.number(c.must("log export -o $archive.held --force --queue $queue --at $end --json"), "messages") == len(h.want)
 	})
 	c.way.lose(c)
 	if c.way.prepare != "" {
