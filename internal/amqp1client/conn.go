@@ -50,6 +50,8 @@ type Conn struct {
 	// FrameMax and ChannelMax are the limits that both sides accept.
 	FrameMax   int
 	ChannelMax uint16
+	// Product is what the broker calls itself.
+	Product string
 
 	heartbeat *time.Timer // nil if the broker needs none
 }
@@ -126,6 +128,8 @@ func (c *Conn) open(cfg Config) error {
 		return err
 	}
 	c.FrameMax = int(max(min(answer.MaxFrameSize.Or(frameMax), frameMax), amqp1.MinMaxFrameSize))
+	product, _ := answer.Properties.Get("product")
+	c.Product, _ = amqp1.Text(product)
 	c.ChannelMax = answer.ChannelMax.Or(math.MaxUint16)
 	if answer.IdleTimeOut > 0 {
 		c.sendHeartbeats(max(time.Duration(answer.IdleTimeOut)*time.Millisecond/2, minHeartbeat))

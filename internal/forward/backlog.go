@@ -8,18 +8,23 @@ type slot struct {
 	size    int // as counted in backlog.bytes
 	arrived time.Time
 	taken   bool // by the destination, or dropped
+	number  uint64
+
+	// See detour.
+	unrouted  bool // it has waited for a route
+	overtaken bool // a later message had been taken when it was last sent
 }
 
 // footprint is how much memory a message occupies.
 func (m *Message) footprint() int {
-	return cap(m.Keys) + cap(m.Header) + cap(m.Body) + cap(m.Consumer) + cap(m.Native) + cap(m.spare)
+	return cap(m.Keys) + cap(m.SourceKeys) + cap(m.Header) + cap(m.Body) + cap(m.Consumer) + cap(m.Native) + cap(m.spare)
 }
 
 // Reset empties the message and keeps its memory.
 func (m *Message) Reset() {
 	*m = Message{
 		Keys: m.Keys[:0], Header: m.Header[:0], Body: m.Body[:0], Consumer: m.Consumer[:0],
-		Native: m.Native[:0], spare: m.spare[:0],
+		Native: m.Native[:0], SourceKeys: m.SourceKeys[:0], spare: m.spare[:0],
 	}
 }
 
@@ -77,6 +82,7 @@ func (b *backlog) empty() *slot {
 
 func (b *backlog) push(s *slot) {
 	s.size, s.arrived, s.taken = s.footprint(), time.Now(), false
+	s.number, s.unrouted = b.tail, false
 	b.ring[b.tail%uint64(len(b.ring))] = s
 	b.tail++
 	b.bytes += s.size

@@ -19,9 +19,6 @@ const (
 	patience = 30 * time.Second
 )
 
-// ErrRejected matches the refusal of a message for what it contains.
-var ErrRejected = errors.New("the broker rejected a message")
-
 var errSilent = errors.New("destination: no message has been confirmed for " + patience.String())
 
 // connection is the account of what was sent on one connection to the destination. It is that connection's [Feedback].
@@ -45,6 +42,7 @@ type connection struct {
 	refusedAt   time.Time
 	progressed  bool // a message was taken
 	advanced    bool // one was taken since the last pause
+	explained   bool // the connection has ended for one message, which will not be the next to be sent
 	finished    bool
 	watchdog    *time.Timer // nil unless it is set
 	heardAt     time.Time   // of the last outcome, or of the send that has waited longest for one
@@ -91,6 +89,7 @@ type step uint8
 const (
 	stepWait step = iota
 	stepSend
+	stepSetAside
 	stepFlush
 	stepPrepare
 	stepPause
@@ -109,7 +108,13 @@ func (c *connection) next() (step, *slot) {
 	stopping := p.ctx.Err() != nil
 	mayGoOn := !stopping && !c.rewind && p.mu.blocked == nil
 	if mayGoOn {
-		if s := c.dueLocked(); s != nil && c.unsettled < c.window {
+		switch s := c.dueLocked(); {
+		case s == nil, c.unsettled >= c.window:
+		case c.unsettled > 0 && (s.Refusal != nil || len(p.mu.detour.closed) > 0 || p.isRiskyLocked(s)):
+		case s.Refusal != nil:
+			p.mu.sending = s
+			return stepSetAside, s
+		default:
 			c.launchLocked(s)
 			return stepSend, s
 		}
@@ -132,6 +137,10 @@ func (c *connection) next() (step, *slot) {
 			c.batch = append(c.batch, &p.mu.held.at(n).Message)
 		}
 		return stepPrepare, nil
+	case mayGoOn && c.unsettled == 0 && len(p.mu.detour.closed) > 0:
+		p.mu.detour.giveUp()
+		c.cursor = 0
+		return stepPause, nil
 	}
 	return stepWait, nil
 }
@@ -147,17 +156,21 @@ func (c *connection) dueLocked() *slot {
 		if c.cursor = held.untaken(c.cursor); c.cursor >= min(p.mu.prepared, p.mu.end) {
 			return nil
 		}
-		s := held.at(c.cursor)
-		if !s.Dropped {
+		switch s := held.at(c.cursor); {
+		case s.Dropped:
+			s.taken = true
+			p.mayAck.wake()
+		case p.mu.detour.skips(s):
+			c.cursor++
+		default:
 			return s
 		}
-		s.taken = true
-		p.mayAck.wake()
 	}
 }
 
 func (c *connection) launchLocked(s *slot) {
 	c.pump.mu.sending = s
+	s.alone, s.overtaken = c.unsettled == 0, s.number < c.pump.mu.newestTaken
 	c.cursor++
 	c.sent++
 	c.flight[c.sent%uint64(len(c.flight))] = s
@@ -195,14 +208,16 @@ func (c *connection) Settle(first, last uint64, refusal error) {
 	if c.finished {
 		return
 	}
-	if errors.Is(refusal, ErrRejected) {
-		refusal = c.blameLocked(refusal)
-	}
 	size, settled := uint64(len(c.flight)), 0
 	for n := max(first, c.floor+1); n <= min(last, c.sent); n++ {
 		if s := c.flight[n%size]; s != nil {
 			s.taken, c.flight[n%size] = refusal == nil, nil
 			settled++
+			if s.taken {
+				c.noteTakenLocked(s)
+			} else if p.judgeLocked(s, refusal) {
+				c.advanced = true
+			}
 		}
 	}
 	if settled == 0 {
@@ -213,10 +228,13 @@ func (c *connection) Settle(first, last uint64, refusal error) {
 	}
 	c.unsettled -= settled
 	c.heardAt = time.Now()
-	if refusal != nil {
-		c.refusedLocked(refusal)
-	} else {
+	switch {
+	case refusal == nil:
 		c.takenLocked(settled)
+	case p.options.SetAside != nil && IsUnacceptable(refusal): // it is not sent again, so there is no order to protect
+		c.rewind = true
+	default:
+		c.refusedLocked(refusal)
 	}
 	p.maySend.wake()
 }

@@ -19,6 +19,10 @@ func (p *pump) deliver(life context.Context, opener OpenDestination) {
 		if p.ctx.Err() != nil {
 			return
 		}
+		if c.explained {
+			pauses.reset()
+			continue
+		}
 		err = fmt.Errorf("destination: %w", err)
 		if isFinal(err) {
 			p.stop(err)
@@ -59,17 +63,26 @@ func (c *connection) run(life context.Context, opener OpenDestination, connected
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return c.blameLocked(context.Cause(c.ctx))
+	err = context.Cause(c.ctx)
+	c.judgeCloseLocked(err)
+	return p.blame(c.onlyUnsettledLocked(), err)
 }
 
-// blameLocked adds to an error the message that is on its way, if there is only one. After a failure messages go one by one, so a message
-// that the broker cannot take is named by the second attempt at the latest.
-func (c *connection) blameLocked(err error) error {
-	describe, s := c.pump.options.Describe, c.flight[c.sent%uint64(len(c.flight))]
-	if err == nil || describe == nil || c.unsettled != 1 || s == nil {
+// onlyUnsettledLocked returns the message that is on its way, if there is only one. After a failure messages go one by one, so this finds a
+// message for which the broker closes the connection.
+func (c *connection) onlyUnsettledLocked() *slot {
+	if c.unsettled != 1 {
+		return nil
+	}
+	return c.flight[c.sent%uint64(len(c.flight))]
+}
+
+// blame adds a message, which may be nil, to an error.
+func (p *pump) blame(s *slot, err error) error {
+	if err == nil || s == nil || p.options.Describe == nil {
 		return err
 	}
-	return fmt.Errorf("%s: %w", describe(&s.Message), err)
+	return fmt.Errorf("%s: %w", p.options.Describe(&s.Message), err)
 }
 
 // send does what the connection's state asks for, until the connection fails or the pump has stopped and all outcomes are known.
@@ -79,7 +92,12 @@ func (c *connection) send(destination Destination) (err error) {
 	for err == nil && c.ctx.Err() == nil {
 		switch step, s := c.next(); step {
 		case stepSend:
-			err = destination.Send(&s.Message)
+			if err = destination.Send(&s.Message); err != nil && IsUnsendable(err) {
+				c.withdraw(s, err)
+				err = nil
+			}
+		case stepSetAside:
+			err = c.setAside(s)
 		case stepFlush:
 			if err = destination.Flush(); err == nil && p.options.Ack != OnConfirm {
 				c.Settle(1, c.sent, nil)

@@ -15,6 +15,9 @@
 // so first arrivals stay in order. A refusal can break the order, because later messages are on their way by then. After one, messages
 // go one at a time until there has been none for a second.
 //
+// A message that the destination will never take goes to [Options.SetAside], and is acknowledged in its turn once that copy is safe.
+// aside.go tells such refusals from those that pass.
+//
 // Run has three goroutines, which receive, send and acknowledge, and waits for them. Each takes all the work that is ready, so writes and
 // acknowledgements form batches under load and are not delayed otherwise. An idle link sets no timer.
 package forward

@@ -20,6 +20,8 @@ type Message struct {
 	Origin      amqp.Origin // zero unless the source is a Millrace that tells it
 	Stamp       amqp.Stamp  // for a Millrace as the destination; it needs a Ticket
 	Dropped     bool        // set by a hook: it is acknowledged in its turn, and never sent
+	Refusal     error       // set by a source, a hook or the engine: the message goes to Options.SetAside instead of the destination
+	SourceKeys  amqp.Keys   // for a hook that changes Keys, and wants the old ones in Options.SetAside
 
 	// Due says that a queue of Millrace has delivered the message, so it has finished waiting. Streams and RabbitMQ ignore schedules.
 	Due bool
@@ -29,6 +31,7 @@ type Message struct {
 	// so that only a repeat of this very message is a duplicate.
 	Scope amqp.Token
 
+	alone bool   // all earlier sends had their outcomes when it was sent
 	spare []byte // in which the next header is built
 }
 
@@ -46,7 +49,7 @@ type Source interface {
 
 // Destination is one connection to where messages go. One goroutine calls Send and Flush.
 type Destination interface {
-	// Send publishes a message, or buffers it. Sends are numbered from 1. It neither keeps nor changes m.
+	// Send publishes a message, or buffers it. Sends are numbered from 1. It neither keeps nor changes m. See [Unsendable].
 	Send(m *Message) error
 	// Flush writes what Send has buffered.
 	Flush() error
@@ -57,7 +60,7 @@ type Destination interface {
 // Feedback is how a destination answers, from any goroutine. Its methods do not block.
 type Feedback interface {
 	// Settle gives the outcome of the sends numbered first to last, except for those that have one already. A nil refusal means that
-	// the broker has taken responsibility for them. Others are sent again.
+	// the broker has taken responsibility for them. Others are sent again, unless they are [Unacceptable].
 	Settle(first, last uint64, refusal error)
 	// Blocked reports why the broker takes no messages for now, or "" when it goes on.
 	Blocked(reason string)

@@ -35,9 +35,13 @@ type Options struct {
 	// Describe names the message at which a destination has failed. If it is nil, errors name none.
 	Describe func(m *Message) string
 
-	// Rewrite is called once for each message, in order, and may be nil. It may change the message or set Dropped. An error ends Run.
+	// Rewrite is called once for each message, in order, and may be nil. It may change the message or set Dropped. An error is the
+	// message's Refusal, or ends Run if there is no SetAside or the error is [Final] or [ErrDone].
 	Rewrite func(m *Message) error
 	// Prepare is called with each batch of messages after Rewrite and before any of them is first sent, and may be nil. It may block,
 	// change the messages or set Dropped. A message that is sent again is not prepared again. An error ends Run.
 	Prepare func(ctx context.Context, batch []*Message) error
+	// SetAside stores a message that the destination will never take, and returns when the copy is safe. The message then counts as dropped.
+	// After an error it is called again. If it is nil, such a message holds up the link.
+	SetAside func(ctx context.Context, m *Message, cause error) error
 }

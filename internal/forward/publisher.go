@@ -54,11 +54,7 @@ func Publish(conn *client.Conn, feedback Feedback, config PublisherConfig) (Dest
 // Send implements [Destination].
 func (p *publisher) Send(m *Message) error {
 	if err := p.conn.CheckHeader(m.Header); err != nil {
-		// The error ends the connection, and earlier messages without a confirm would be sent again.
-		ctx, cancel := context.WithTimeout(context.Background(), client.CallTimeout)
-		defer cancel()
-		_ = p.client.Wait(ctx) // the feedback gets the outcomes
-		return fmt.Errorf("%w; remove the message from its source, or use a shovel with dest-protocol amqp10", err)
+		return Unsendable(fmt.Errorf("%w; a shovel with dest-protocol amqp10 can send more", err))
 	}
 	if p.config.Mandatory {
 		p.returns.expect(m)
@@ -66,7 +62,7 @@ func (p *publisher) Send(m *Message) error {
 	var stamp amqp.Stamp
 	if p.current && !p.config.NoConfirm && m.Ticket != 0 {
 		stamp = m.Stamp
-		stamp.Follows, p.lastTag = m.Tag > p.lastTag, m.Tag // a message that is sent again has no higher tag
+		stamp.Follows, p.lastTag = m.Tag > p.lastTag && !m.alone, m.Tag // a message that is sent again has no higher tag
 	}
 	ticket := p.ticket(m, &stamp)
 	_, err := p.client.Publish(context.Background(), client.Publishing{

@@ -61,7 +61,7 @@ func (p *pump) receive(source Source) {
 			return
 		}
 		if err == nil && p.options.Rewrite != nil {
-			err = p.options.Rewrite(&s.Message)
+			err = p.rewrite(&s.Message)
 		}
 		p.mu.Lock()
 		switch held := &p.mu.held; {
@@ -75,6 +75,15 @@ func (p *pump) receive(source Source) {
 		p.mu.Unlock()
 		p.maySend.wake()
 	}
+}
+
+func (p *pump) rewrite(m *Message) error {
+	err := p.options.Rewrite(m)
+	if err == nil || err == ErrDone || p.options.SetAside == nil || isFinal(err) {
+		return err
+	}
+	m.Refusal = err
+	return nil
 }
 
 // room waits until another message may be held, and returns a slot for it. It returns nil if no more are wanted.

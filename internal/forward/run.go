@@ -96,6 +96,11 @@ type pump struct {
 		down      error // why there is no destination
 		blocked   error // why the destination takes nothing
 		trouble   error // the last refusal or lost connection, until messages flow again
+
+		detour       detour
+		newestTaken  uint64 // number of the latest message that the destination has taken
+		largestTaken int    // and the length of the longest
+		suspects     uint64 // one of the messages before this one has made the destination close a connection
 	}
 }
 

@@ -66,6 +66,21 @@ func splitAddress(address []byte) (exchange, key []byte, ok bool) {
 	return nil, nil, false
 }
 
+// KeysOfAddress returns the exchange and the routing key that an address names. A bare name counts as a queue.
+func KeysOfAddress(address string) (exchange, key string) {
+	named, namedKey, ok := splitAddress([]byte(address))
+	if !ok {
+		return "", address
+	}
+	plain := func(escaped []byte) string {
+		if text, ok := appendUnescaped(nil, escaped); ok {
+			return string(text)
+		}
+		return string(escaped)
+	}
+	return plain(named), plain(namedKey)
+}
+
 var topicExchangeName = []byte(topicExchange)
 
 // isAddressOf reports whether an address says no more than a message's exchange and routing key.

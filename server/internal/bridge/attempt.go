@@ -70,7 +70,10 @@ func (a *Attempt) Meter() *forward.Meter { return &a.job.meter }
 
 // Options returns the engine's options with the link's meter and delay.
 func (a *Attempt) Options(mode spec.AckMode, prefetch int) forward.Options {
-	return forward.Options{Ack: ackModes[mode], Prefetch: prefetch, Delay: a.job.ReconnectDelay, Meter: a.Meter(), Describe: amqp10.Describe}
+	return forward.Options{
+		Ack: ackModes[mode], Prefetch: prefetch, Delay: a.job.ReconnectDelay, Meter: a.Meter(),
+		Describe: amqp10.Describe, SetAside: a.setAsideRefused,
+	}
 }
 
 var ackModes = map[spec.AckMode]forward.AckMode{spec.OnConfirm: forward.OnConfirm, spec.OnPublish: forward.OnPublish, spec.NoAck: forward.NoAck}

@@ -12,20 +12,24 @@ import (
 type redeclaring struct {
 	forward.Destination
 	forward.Feedback
-	sent atomic.Uint64
+	sent atomic.Int64
 }
 
 // Send implements [forward.Destination].
 func (r *redeclaring) Send(m *forward.Message) error {
 	r.sent.Add(1)
-	return r.Destination.Send(m)
+	err := r.Destination.Send(m)
+	if err != nil && forward.IsUnsendable(err) {
+		r.sent.Add(-1)
+	}
+	return err
 }
 
 // Settle implements [forward.Feedback]. It waits for the return of the last send, because a later one might still reach a new queue, and
 // would then be sent twice.
 func (r *redeclaring) Settle(first, last uint64, refusal error) {
 	r.Feedback.Settle(first, last, refusal)
-	if errors.Is(refusal, forward.ErrUnroutable) && last == r.sent.Load() {
+	if errors.Is(refusal, forward.ErrUnroutable) && last == uint64(r.sent.Load()) {
 		r.Fail(refusal)
 	}
 }

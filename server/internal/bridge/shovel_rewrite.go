@@ -109,11 +109,12 @@ func (r *rewriter) address(m *forward.Message) {
 	if to.Queue != "" || to.HasKey {
 		key = r.key
 	}
+	m.SourceKeys = append(m.SourceKeys[:0], m.Keys...)
 	m.SetKeys(exchange, key)
 	m.Ticket = r.ticket
 }
 
-// removeForeignUser removes a user_id that the owner may not claim. One such message would otherwise stop the shovel for good.
+// removeForeignUser removes a user_id that the owner may not claim. The message would otherwise be set aside.
 func (r *rewriter) removeForeignUser(m *forward.Message) error {
 	if r.onlyUser == "" {
 		return nil

@@ -142,7 +142,8 @@ func (s *Stream) start(r *Reading) error {
 			from = s.entries.Last()
 		}
 	case StartOffset:
-		if from, err = s.recordAt(r.Offset); r.Rewinds && from > s.entries.Last() {
+		// The offsets that a restore has skipped lie before the end, even if no message follows them yet.
+		if from, err = s.recordAt(r.Offset); r.Rewinds && from > s.entries.Last() && r.Offset >= state.MarkBefore(endOfLog).First {
 			from = state.After + 1
 		} else {
 			inside = from <= s.entries.Last() && !r.whole

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/millrace-mq/millrace/internal/message"
+	"github.com/millrace-mq/millrace/internal/message/aside"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 )
@@ -25,6 +26,8 @@ const (
 	Spring
 	// Endpoint is MassTransit or NServiceBus. They note a queue, which usually has an exchange of the same name.
 	Endpoint
+	// Carrier is a bridge or a move that has set the message aside. It notes a queue, an exchange, both or neither.
+	Carrier
 )
 
 // Origin says where and why a message has failed. Its names fit a short string.
@@ -39,6 +42,11 @@ type Origin struct {
 // OriginOf returns the origin of a message that is in the named queue. Frameworks republish a failed message with its old headers, so their
 // own headers are newer than a publisher's x-death.
 func OriginOf(m *message.Message, in string) Origin {
+	if table, _ := m.Header.Headers(); aside.IsQueue(in) {
+		if n, found := aside.NoteIn(table); found && max(len(n.Queue), len(n.Exchange), len(n.Key)) <= math.MaxUint8 {
+			return Origin{Witness: Carrier, Cause: cut(n.Cause), Queue: n.Queue, Exchange: n.Exchange, Key: n.Key}
+		}
+	}
 	o := Origin{}
 	if m.Flags&segment.FlagDeadLettered == 0 {
 		o = frameworkOrigin(m, in)

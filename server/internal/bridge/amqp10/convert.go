@@ -40,16 +40,30 @@ func (c *converter) store(m *forward.Message, payload []byte) error {
 	return nil
 }
 
+// storeOrWrap is store, but after an error m has the whole payload as its body.
+func (c *converter) storeOrWrap(m *forward.Message, payload []byte) error {
+	err := c.store(m, payload)
+	if err != nil {
+		m.SetKeys(nil, nil)
+		m.Header, m.Body = amqp.AppendHeader(m.Header, uint64(len(payload)), &amqp.Properties{}), append(m.Body, payload...)
+	}
+	return err
+}
+
+// Stored returns a message of either protocol in the stored form.
+func Stored(m *forward.Message) *forward.Message {
+	if len(m.Header) > 0 {
+		return m
+	}
+	stored := new(forward.Message)
+	_ = new(converter).storeOrWrap(stored, m.Native) // no byte is lost
+	return stored
+}
+
 // Describe names a message of either protocol, for an error.
 func Describe(m *forward.Message) string {
-	if len(m.Native) == 0 {
-		return client.Describe(m.Keys.RoutingKey(), m.Header)
-	}
-	var stored forward.Message
-	if new(converter).store(&stored, m.Native) != nil {
-		return fmt.Sprintf("the message of %d bytes", len(m.Native))
-	}
-	return Describe(&stored)
+	m = Stored(m)
+	return client.Describe(m.Keys.RoutingKey(), m.Header)
 }
 
 // keysOf returns the exchange and the routing key that RabbitMQ and Millrace note in annotations. For other brokers the subject is the key.

@@ -84,15 +84,15 @@ func (d *destination) Send(m *forward.Message) (err error) {
 	payload := m.Native
 	if len(payload) == 0 {
 		if payload, err = d.converter.encode(m); err != nil {
-			return err
+			return forward.Unsendable(err)
 		}
 	}
 	d.prepareHop(m)
 	if payload, err = d.editor.apply(payload); err != nil {
-		return err
+		return forward.Unsendable(err)
 	}
 	if limit := d.attach.MaxMessageSize; limit > 0 && uint64(len(payload)) > limit {
-		return fmt.Errorf("a message has %d bytes, and the broker takes at most %d", len(payload), limit)
+		return forward.Unsendable(fmt.Errorf("the message is larger than the broker's limit of %d bytes", limit))
 	}
 	var tag [8]byte
 	binary.BigEndian.PutUint64(tag[:], d.sends)
@@ -195,7 +195,7 @@ func (d *destination) readFrame() error {
 		}
 		return err
 	}
-	return d.unexpected()
+	return markEnd(d.unexpected())
 }
 
 // takeFlow notes the broker's window and credit (part 2, 2.5.6 and 2.6.7). Both of our counts began at 0.
@@ -224,25 +224,8 @@ func (d *destination) settle(o *wire.Disposition) error {
 	if first >= count || last > first {
 		return errors.New("the broker settled a message that was not sent")
 	}
-	d.feedback.Settle(count-first, count-last, refusalOf(&o.State))
+	d.feedback.Settle(count-first, count-last, d.refusalOf(&o.State))
 	return nil
-}
-
-// refusalOf returns nil for the one outcome by which a broker takes responsibility for a message.
-func refusalOf(s *wire.State) error {
-	switch {
-	case s.Code == wire.CodeAccepted:
-		return nil
-	case s.Code == wire.CodeReleased:
-		return errors.New("the broker released a message: it reaches no queue")
-	case s.Code == wire.CodeRejected && s.Error == nil:
-		return forward.ErrRejected
-	case s.Code == wire.CodeRejected && s.Error.Condition == wire.ResourceLimitExceeded: // the message is not at fault
-		return fmt.Errorf("%v: %w", forward.ErrRejected, s.Error)
-	case s.Code == wire.CodeRejected:
-		return fmt.Errorf("%w: %w", forward.ErrRejected, s.Error)
-	}
-	return errors.New("the broker settled a message without accepting it")
 }
 
 // Close implements [forward.Destination]. It waits for the broker's close, so that messages that were sent settled are not cut off.

@@ -79,7 +79,7 @@ func (s *source) Receive(m *forward.Message) (err error) {
 	if s.cfg.Native {
 		m.Native, err = s.appendMessage(m.Native)
 	} else if s.payload, err = s.appendMessage(emptied(s.payload)); err == nil {
-		err = s.converter.store(m, s.payload)
+		m.Refusal = s.converter.storeOrWrap(m, s.payload)
 	}
 	if err != nil {
 		return err

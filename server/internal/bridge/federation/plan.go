@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/millrace-mq/millrace/internal/message/aside"
 	"github.com/millrace-mq/millrace/internal/policy"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/internal/access"
@@ -147,7 +148,7 @@ func wantedLinks(h *state.Host, inventory *state.Inventory, u upstreams) iter.Se
 			}
 			_, applied := inventory.SettingsOf(h, &q.Declaration)
 			// A stream's consumers take nothing away, and a name that the broker made means nothing at the upstream.
-			if _, internal := q.Arguments[purposeArgument]; !internal && !q.Stream && !q.ServerNamed &&
+			if _, internal := q.Arguments[purposeArgument]; !internal && !q.Stream && !q.ServerNamed && !aside.IsQueue(name) &&
 				!offer(bridge.FederatedQueue, name, byPolicy[applied.Policy], router.Exchange{}, q) {
 				return
 			}

@@ -164,24 +164,6 @@ func TestQueueOfAShovelFollowsItsSettingsAndOutlastsNoOwner(t *testing.T) {
 	s.awaitOwnQueues(0)
 }
 
-func TestShovelNamesTheMessageThatItsDestinationCannotTake(t *testing.T) {
-	t.Parallel()
-	near, far := newSite(t, server.Config{}), newSite(t, server.Config{MaxMessageSize: 1000})
-	eachWay(func(q string, between func(_, _, _, _ string) object) {
-		if !strings.HasSuffix(q, "on-confirm") {
-			return
-		}
-		// The refusal may cost the first message its confirm. Its repeat is a real duplicate.
-		far.Declare(q, brokertest.QueueSpec{Durable: true, Args: amqp.Table{"x-deduplicate-ids": "1d"}})
-		near.fill(q)
-		near.SendConfirmed("", q, amqp.Publishing{MessageId: "fits", Body: make([]byte, 1000), DeliveryMode: amqp.Persistent})
-		near.SendConfirmed("", q, amqp.Publishing{MessageId: q, Body: make([]byte, 1001)})
-		near.setShovel("guest", between("amqp://", q, far.uri("guest"), q))
-		near.awaitCause(fmt.Sprintf("message-id %q", q))
-		far.WantReady(q, 1)
-	})
-}
-
 func fromExchange(address string) object {
 	return object{"src-uri": "amqp://guest:guest@" + address, "src-queue": nil, "src-exchange": "amq.fanout"}
 }

@@ -1,0 +1,23 @@
+package monitor
+
+import (
+	"github.com/millrace-mq/millrace/internal/message/aside"
+	"github.com/millrace-mq/millrace/internal/units"
+)
+
+// SetAside is the kind of the finding for messages that a bridge or a move could not deliver.
+const SetAside = "set-aside"
+
+// setAside finds the queues that hold such messages.
+func setAside(all []Queue) (found []Finding) {
+	for i := range all {
+		if q := &all[i]; q.Ready > 0 && aside.IsQueue(q.Name) {
+			found = append(found, Finding{
+				Kind: SetAside, VHost: q.VHost, Queue: q.Name,
+				Text:   units.Count(q.Ready, "message") + " set aside after a refusal by the destination of a bridge or a move",
+				Advice: "'millrace queue groups' shows the causes; remove them and run 'millrace queue retry', or run 'millrace queue discard'",
+			})
+		}
+	}
+	return some(found)
+}
