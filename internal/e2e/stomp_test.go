@@ -1,13 +1,17 @@
 package e2e_test
 
 import (
+	"context"
 	"fmt"
 	"net"
 	"net/http"
 	"net/http/httptest"
 	"os/exec"
+	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/coder/websocket"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/dev/stomptest"
@@ -75,5 +79,33 @@ func TestBrowserReceivesOverSTOMP(t *testing.T) {
 	defer p.Signal(syscall.SIGTERM) // a kill would leave its children writing to the folder
 	if m, err := c.Receive(); err != nil || m.Body != "page got grüße" {
 		t.Errorf("got %v, %v", m, err)
+	}
+}
+
+func TestWebSocketMessageIsTextExactlyIfItIsUTF8(t *testing.T) {
+	t.Parallel()
+	web := brokertest.FreeAddress(t, "127.0.0.1")
+	c := dialSTOMP(t, brokertest.Start(t, t.TempDir(), append([]string{"--stomp-ws", web}, withSTOMP...)...), "/")
+	ctx, cancel := context.WithTimeout(t.Context(), brokertest.Timeout)
+	defer cancel()
+	page, _, err := websocket.Dial(ctx, "ws://"+web, nil)
+	check(t, err)
+	defer page.CloseNow()
+	page.SetReadLimit(-1)
+	subscribe := stomptest.Encode("SUBSCRIBE", "", "destination", "/queue/q", "id", "s")
+	check(t, page.Write(ctx, websocket.MessageText, append(stomptest.Connect("guest", "guest", "/"), subscribe...)))
+	_, _, err = page.Read(ctx)
+	check(t, err)
+	for _, letters := range []int{10, 128<<10 - 30, 2 << 20} {
+		for end, want := range map[string]websocket.MessageType{"": websocket.MessageText, "\xff": websocket.MessageBinary} {
+			body := strings.Repeat("ü", letters) + end
+			check(t, c.Call("SEND", body, "destination", "/queue/q"))
+			kind, frame, err := page.Read(ctx)
+			check(t, err)
+			head, rest, _ := strings.Cut(string(frame), "\n\n")
+			if kind != want || rest != body+"\x00" || !strings.Contains(head+"\n", fmt.Sprintf("\ncontent-length:%d\n", len(body))) {
+				t.Errorf("%d bytes arrive as %v with %q, want %v", len(body), kind, head, want)
+			}
+		}
 	}
 }

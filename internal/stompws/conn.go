@@ -14,9 +14,6 @@ import (
 	"github.com/millrace-mq/millrace/internal/stompwire"
 )
 
-// maxText is the largest frame that is gathered to see whether it is text. A larger one is passed on as it comes, as a binary message.
-const maxText = 256 << 10
-
 type conn struct {
 	net.Conn // closes the socket
 	ctx      context.Context
@@ -82,12 +79,12 @@ func (c *conn) writeSome(p []byte) (rest []byte, err error) {
 		return nil, err
 	case size > 0:
 		return p[size:], c.send(p[:size])
-	case c.frames.Announced() <= maxText:
+	case c.frames.Announced() <= stompwire.LargeFrame:
 		c.partial = bytes.Clone(p)
 		return nil, nil
 	}
 	c.missing, c.frames = c.frames.Announced(), unlimited
-	c.large, err = c.socket.Writer(c.ctx, websocket.MessageBinary)
+	c.large, err = c.socket.Writer(c.ctx, messageType(stompwire.IsMarkedText(p)))
 	if err != nil {
 		c.missing = 0
 	}
@@ -95,8 +92,12 @@ func (c *conn) writeSome(p []byte) (rest []byte, err error) {
 }
 
 func (c *conn) send(frame []byte) error {
-	if len(frame) <= maxText && utf8.Valid(frame) {
-		return c.socket.Write(c.ctx, websocket.MessageText, frame)
+	return c.socket.Write(c.ctx, messageType(utf8.Valid(frame)), frame)
+}
+
+func messageType(text bool) websocket.MessageType {
+	if text {
+		return websocket.MessageText
 	}
-	return c.socket.Write(c.ctx, websocket.MessageBinary, frame)
+	return websocket.MessageBinary
 }

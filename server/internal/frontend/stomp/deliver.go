@@ -34,7 +34,10 @@ func (c *conn) AppendDelivery(out *frontend.Output, d *queue.Delivery, record se
 	}
 	buf = append(strconv.AppendBool(append(buf, "redelivered:"...), d.Redelivered), '\n')
 	buf = c.appendTable(c.appendProperties(buf, &header), &header)
-	if out.Buf = append(wire.AppendNumber(buf, "content-length", uint64(len(p.Body))), '\n'); out.ShouldSplice(len(p.Body)) {
+	buf = append(wire.AppendNumber(buf, "content-length", uint64(len(p.Body))), '\n')
+	wire.MarkText(buf[len(out.Buf):], p.Body)
+	out.Buf = buf
+	if out.ShouldSplice(len(p.Body)) {
 		out.Splice(p.Body, d)
 	} else {
 		out.Buf = append(out.Buf, p.Body...)

@@ -3,7 +3,6 @@ package stomp
 import (
 	"fmt"
 	"math"
-	"net/url"
 	"strings"
 	"unicode/utf8"
 
@@ -65,13 +64,8 @@ func (c *conn) destination() (d destination, err error) {
 
 func isName(text string) bool { return len(text) <= math.MaxUint8 && utf8.ValidString(text) }
 
-// unescape leaves a name alone if its percent signs are not escapes.
-func unescape(name string) string {
-	if plain, err := url.PathUnescape(name); err == nil {
-		return plain
-	}
-	return name
-}
+// unescape decodes only the slash, as RabbitMQ does. Applications put URL-encoded text into their names.
+func unescape(name string) string { return strings.ReplaceAll(name, "%2F", "/") }
 
 // appendDestination appends the destination to which a message was sent.
 func (c *conn) appendDestination(dst []byte, keys amqp.Keys) []byte {

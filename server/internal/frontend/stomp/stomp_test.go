@@ -3,6 +3,7 @@ package stomp_test
 import (
 	"errors"
 	"net"
+	"net/url"
 	"slices"
 	"strings"
 	"testing"
@@ -170,5 +171,16 @@ func TestBadFrameGetsAClearError(t *testing.T) {
 		if err := dial(t, s).Ask([]byte(frame)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%.50q: got %v, want %q", frame, err, want)
 		}
+	}
+}
+
+func TestOnlyTheSlashIsDecodedInADestination(t *testing.T) {
+	s := start(t)
+	c := dial(t, s)
+	for _, name := range []string{"a%40b", "a%2fb", "a%25b", "100%"} {
+		s.API(t, "PUT", "queues/%2F/"+url.PathEscape(name+"/c"), map[string]any{"durable": true}, nil)
+		c.do("SUBSCRIBE id=" + name + " destination=/amq/queue/" + name + "%2Fc")
+		c.send("/queue/"+name+"%2Fc", name)
+		c.want(name)
 	}
 }
