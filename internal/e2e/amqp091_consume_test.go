@@ -157,6 +157,24 @@ func TestCancelledConsumerKeepsWhatItHolds(t *testing.T) {
 }
 
 // QUEUE-13, CONS-07
+// php-amqp's test of basic.recover relies on this.
+func TestAcksBeforeACancelStillBringDeliveries(t *testing.T) {
+	t.Parallel()
+	c := brokertest.Start(t, t.TempDir()).Connect(t)
+	c.Prefetch(5)
+	for _, name := range strings.Split("abcde", "") {
+		q := c.Queue(name, brokertest.QueueSpec{Durable: true})
+		c.SendAll("", q, strings.Split("0123456789", "")...)
+		for _, d := range c.NewConsumer(q, brokertest.ConsumerSpec{Tag: name}).WantBodies("0", "1") {
+			check(t, d.Ack(false))
+		}
+		check(t, c.Cancel(name, false))
+		if ready := c.Ready(q); ready != 3 {
+			t.Fatalf("%d messages are ready, want 3", ready)
+		}
+	}
+}
+
 func TestDeletedQueueCancelsItsConsumers(t *testing.T) {
 	t.Parallel()
 	b := brokertest.Shared(t)

@@ -145,6 +145,15 @@ func (h *Horizon) covers(l *lane, lsn segment.LSN) bool {
 // holdsBack reports whether a delivery waits for a record.
 func (h *Horizon) holdsBack() bool { return h.needed != 0 || h.blocked }
 
+// AwaitsHorizon reports whether the consumer's acks have made room for a delivery that may be waiting for a record.
+func (c *Consumer) AwaitsHorizon() bool {
+	q := c.queue
+	if q == nil || c.NoAck || !c.progress.finished || c.places() == 0 || q.Ready() == 0 {
+		return false
+	}
+	return q.horizon.holdsBack() || q.horizon.stored > q.horizon.at
+}
+
 func (h *Horizon) request() {
 	h.requested = true
 	h.q.agenda.scheduleJournal(h.q)

@@ -104,6 +104,9 @@ func (ch *channel) cancelConsumer(tag string) {
 }
 
 func (ch *channel) basicCancel(m *amqp.BasicCancel) error {
+	if consumer := ch.consumers[m.ConsumerTag]; consumer != nil {
+		ch.AwaitEarned(consumer)
+	}
 	ch.cancelConsumer(m.ConsumerTag)
 	ch.Replies.Cancel(m.ConsumerTag)
 	ch.replyUnless(m.NoWait, &amqp.BasicCancelOk{ConsumerTag: m.ConsumerTag}) // also for an unknown tag (CONS-06)
