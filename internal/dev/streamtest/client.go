@@ -162,7 +162,13 @@ func bodyOf(message []byte) string {
 	if s.Parse(message) != nil {
 		return string(message)
 	}
-	return string(amqp1.Value(s.Body).Content().Data())
+	var body []byte
+	for rest := s.Body; len(rest) > 0; {
+		var section amqp1.Value
+		section, rest, _ = amqp1.Split(rest) // Parse has checked it
+		body = append(body, section.Content().Data()...)
+	}
+	return string(body)
 }
 
 // LeaderOf returns the address that Metadata gives for a stream.

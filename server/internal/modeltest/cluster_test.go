@@ -46,7 +46,7 @@ func (r *run) startCluster() {
 	r.plan("serve on three nodes: %v", settings)
 	t := runTest{r.clusterTest, r}
 	// The model has no clock, so a new leader must publish wills at once.
-	common := []string{"--segment-size", fmt.Sprint(segmentBytes), "--retain-bytes", fmt.Sprint(historyBytes), "--mqtt-will-grace", "0", "--stomp", "127.0.0.1:0"}
+	common := []string{"--segment-size", fmt.Sprint(segmentBytes), "--retain-bytes", fmt.Sprint(historyBytes), "--mqtt-will-grace", "0", "--stomp", "127.0.0.1:0", "--stream", "127.0.0.1:0"}
 	if r.groupCount > 0 {
 		common = append(common, "--cluster-groups", fmt.Sprint(r.groupCount), "--cluster-rebalance-after", "0")
 		r.groups = &leadership{}

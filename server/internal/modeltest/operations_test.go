@@ -124,6 +124,9 @@ func operations() []operation {
 		{"streams", "read from an offset", 12, readStream},
 		{"streams", "read with a selector", 8, selectFromStream},
 		{"streams", "read from a stored position", 24, resumeStream},
+		{"streams", "publish a bundle", 24, publishBundle},
+		{"streams", "subscribe over the stream protocol", 16, subscribeToStream},
+		{"streams", "store an offset", 16, storeOffset},
 
 		{"MQTT", "connect", 18, connectDevice},
 		{"MQTT", "disconnect", 12, disconnectDevice},

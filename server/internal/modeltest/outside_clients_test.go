@@ -135,10 +135,10 @@ func (s *streamReader) work() {
 }
 
 // announced returns the address of a port, as the broker has printed it.
-func (o *outside) announced(protocol string) string {
+func (r *run) announced(protocol string) string {
 	var found []string
-	line, broker := regexp.MustCompile(`for `+protocol+` on .*?(127\.0\.0\.\d+:\d+).*\n`), o.entry().broker
-	o.within(brokertest.Timeout, func() string {
+	line, broker := regexp.MustCompile(`for `+protocol+` on .*?(127\.0\.0\.\d+:\d+).*\n`), r.entry().broker
+	r.within(brokertest.Timeout, func() string {
 		if found = line.FindStringSubmatch(broker.Stdout.String()); found == nil {
 			return "the broker has announced no port for " + protocol
 		}

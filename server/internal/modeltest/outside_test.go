@@ -27,7 +27,7 @@ func TestClientsAndBridgesCarryOnAfterARestoreOfACluster(t *testing.T) {
 }
 
 var outsideFlags = append([]string{
-	"--stream", "127.0.0.1:0", "--mqtt-sn", "127.0.0.1:0", "--mqtt-sn-user", nearHost + ":" + model.Admin, "--mqtt-sn-pass", model.Admin, "--mqtt-sn-topics", "1=" + sensorQueue,
+	"--mqtt-sn", "127.0.0.1:0", "--mqtt-sn-user", nearHost + ":" + model.Admin, "--mqtt-sn-pass", model.Admin, "--mqtt-sn-topics", "1=" + sensorQueue,
 }, wholeHistory...)
 
 // outside is all that a restore does not take back. Its run has the broker that is restored.

@@ -81,7 +81,7 @@ func (r *run) start(dir string) {
 	if r.beforeStart != nil {
 		r.must(r.beforeStart(dir))
 	}
-	ports := []string{"--http", "127.0.0.1:0", "--mqtt", "127.0.0.1:0", "--stomp", "127.0.0.1:0"}
+	ports := []string{"--http", "127.0.0.1:0", "--mqtt", "127.0.0.1:0", "--stomp", "127.0.0.1:0", "--stream", "127.0.0.1:0"}
 	var err error
 	r.dir = dir
 	r.broker, err = brokertest.Launch(r.binary, dir, slices.Concat(ports, fixedFlags, r.settings, r.flags)...)

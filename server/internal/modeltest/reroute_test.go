@@ -121,6 +121,11 @@ func (r *run) republish(h *model.Host, q *model.Queue) {
 			request["properties"] = object{"headers": object{"color": again.Color}}
 		}
 	}
+	if original.Bundled {
+		offset, known := r.offsetOf(q, at)
+		r.skipUnless(known)
+		request["offset"] = offset
+	}
 	m, want := h.Republish(original, again)
 	r.plan("%s: republish %s of %s as %s", h.Name, label(original.Body), q.Name, describeNew(&m))
 	messages, refusal := r.browse(model.QueueName{Host: h.Name, Queue: q.Name}, q)

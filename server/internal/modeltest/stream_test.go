@@ -28,12 +28,17 @@ func (r *run) pickOffset(q *model.Queue) (at int, offset int64) {
 	return 0, 0
 }
 
-// expectStreamed compares a delivery with a stream's entry. A newer message has a higher offset than any that clients have seen, even
-// than those of messages that a restore has discarded (guarantee 21).
+// expectStreamed compares a delivery with a stream's entry.
 func (r *run) expectStreamed(got amqp.Delivery, q *model.Queue, at int) {
-	e := q.Entries[at]
-	r.expectDelivery(got, model.Entry{Message: e.Message}) // STR-04: never redelivered
+	r.expectDelivery(got, model.Entry{Message: q.Entries[at].Message}) // STR-04: never redelivered
 	offset, _ := got.Headers["x-stream-offset"].(int64)
+	r.expectOffset(q, at, offset)
+}
+
+// expectOffset checks the offset of a stream's entry. A newer message has a higher offset than any that clients have seen, even than
+// those of messages that a restore has discarded (guarantee 21).
+func (r *run) expectOffset(q *model.Queue, at int, offset int64) {
+	e := q.Entries[at]
 	if want, known := r.offsetOf(q, at); known {
 		r.expect("offset of "+label(e.Body), offset, want)
 	}
@@ -59,6 +64,7 @@ func (r *run) readStream(h *model.Host, q *model.Queue) {
 	case "first":
 		argument, at = "first", 0
 	case "last":
+		r.skipUnless(!q.Entries[len(q.Entries)-1].Bundled) // it would begin with the whole bundle
 		argument, at = "last", len(q.Entries)-1
 	}
 	r.plan("%s: read stream %s from %v", h.Name, q.Name, argument)

@@ -30,6 +30,7 @@ type Message struct {
 	restarted bool     // an operator has sent it since its last death, so Deaths no longer count
 	source    Seq      // the record of which it is a copy: its original, or the message that a branch held; 0 for none
 	retained  bool
+	Bundled   bool // it came over the stream protocol
 	uncertain bool // whether a backfill or rescue finds it is unspecified
 }
 

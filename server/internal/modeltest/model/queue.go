@@ -33,6 +33,8 @@ type Queue struct {
 	Paused  bool
 	First   int              // the offset of a stream's first entry
 	Places  map[string]Place // of a stream's consumers, by tag
+	// LastIDs and Stored are those of the stream protocol's publishers and consumers, by name.
+	LastIDs, Stored map[string]uint64
 
 	host      *Host
 	declared  Seq
@@ -83,6 +85,7 @@ func (h *Host) DeclareQueue(d Declaration) *Queue {
 	}
 	d.Type = cmp.Or(d.Type, Classic)
 	q := &Queue{Declaration: d, host: h, declared: h.broker.next(), Places: map[string]Place{}, series: map[LossKind]*Loss{}}
+	q.LastIDs, q.Stored = map[string]uint64{}, map[string]uint64{}
 	q.lineage, q.attended = []Seq{q.declared}, q.OfMQTT()
 	h.Queues[d.Name] = q
 	return q

@@ -1,5 +1,7 @@
 package model
 
+import "slices"
+
 // Place is where the next consumer of a tag continues in a stream: at an offset from Earliest to Latest. The two differ after a crash,
 // which may forget the last acknowledgements.
 type Place struct {
@@ -10,6 +12,14 @@ type Place struct {
 
 // End returns the offset of the stream's next message.
 func (q *Queue) End() int { return q.First + len(q.Entries) }
+
+// Append stores a message of a named publisher of the stream protocol, unless the stream has seen its id.
+func (q *Queue) Append(publisher string, id uint64, body string) {
+	if id > q.LastIDs[publisher] {
+		q.LastIDs[publisher] = id
+		q.host.store(Message{Key: q.Name, Body: body, Persistent: true, Bundled: true}, []*Queue{q})
+	}
+}
 
 // Resume returns the place of a consumer that names no offset. A new tag starts at the end, and that is stored at once.
 func (q *Queue) Resume(tag string) Place {
@@ -46,6 +56,7 @@ func (q *Queue) securePlaces() {
 func (q *Queue) applyRetention() {
 	most, limited := q.number("max-length-bytes")
 	segment, small := q.number("stream-max-segment-size-bytes")
+	q.host.unspecifiedIf(limited && small && slices.ContainsFunc(q.Entries, func(e Entry) bool { return e.Bundled }), "retention counts a bundle as it is encoded")
 	for limited && small && bytesOf(q.Entries) > most {
 		n := 1
 		for n < len(q.Entries) && bytesOf(q.Entries[:n]) < segment {

@@ -223,6 +223,7 @@ func (h *Host) declareAgain(deleted *Queue) *Queue {
 	q := h.DeclareQueue(deleted.Declaration)
 	h.unspecifiedIf(deleted.Paused, "a deleted queue may come back paused")
 	q.First, q.Places = deleted.First, maps.Clone(deleted.Places)
+	q.LastIDs, q.Stored = maps.Clone(deleted.LastIDs), maps.Clone(deleted.Stored)
 	q.doubtPlaces()
 	if q.OfMQTT() {
 		h.adopt(q, deleted.session)
