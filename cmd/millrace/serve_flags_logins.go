@@ -48,6 +48,7 @@ func ldapFlags(flags *pflag.FlagSet, c *server.LDAPLogin) {
 	flags.StringVar(&c.AuthorityFile, "auth-ldap-ca", "", "CA certificate `file` for the LDAP servers; by default --auth-ca")
 	flags.DurationVar(&c.Timeout, "auth-ldap-timeout", 5*time.Second, "give up on an LDAP server after this `time`")
 	flags.StringVar(&c.UserPattern, "auth-ldap-user-pattern", "", "`name` to bind as or search for, with ${username} in it; by default the user name alone")
+	flags.StringVar(&c.LookupPattern, "auth-ldap-lookup-pattern", "", "like --auth-ldap-user-pattern, but bind as this `name` if the search finds no entry")
 	flags.StringVar(&c.SearchBase, "auth-ldap-search-base", "", "search for the user below this `entry`, and bind as the result")
 	flags.StringVar(&c.SearchAttribute, "auth-ldap-search-attribute", "uid", "`attribute` that holds the user name")
 	flags.StringVar(&c.SearchUser, "auth-ldap-search-user", "", "`name` to bind as for the search; by default it is anonymous")

@@ -3,6 +3,7 @@ package e2e_test
 import (
 	"fmt"
 	"net"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -12,6 +13,8 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
+	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
 // slapdConfig lets an empty password bind anonymously, as Active Directory does.
@@ -105,5 +108,63 @@ func TestSilentLDAPServerHoldsUpOnlyItsOwnLogins(t *testing.T) {
 	}
 	if brokertest.Await(t, "the end of the login", result).Value == nil {
 		t.Error("the login succeeded")
+	}
+}
+
+func TestLDAPKeysOfRabbitMQKeepTheirMeaning(t *testing.T) {
+	t.Parallel()
+	plain, _ := startSlapd(t, brokertest.NewAuthority(t))
+	search := "servers.1=127.0.0.1 port=" + plain[strings.LastIndex(plain, ":")+1:] + " dn_lookup_base=o=shop dn_lookup_bind=anon "
+	for keys, user := range map[string]string{
+		"dn_lookup_attribute=uid user_bind_pattern=${username}@example.com":                "worker",
+		"dn_lookup_attribute=uid user_bind_pattern=${username} user_dn_pattern=${ad_user}": `SHOP\worker`,
+		"dn_lookup_attribute=uid user_dn_pattern=uid=${username},o=shop":                   "worker",
+		"user_bind_pattern=uid=${username},ou=guests,o=shop":                               "visitor",
+	} {
+		file := filepath.Join(t.TempDir(), "rabbitmq.conf")
+		check(t, os.WriteFile(file, []byte(strings.ReplaceAll(" "+search+keys, " ", "\nauth_ldap.")), 0o600))
+		b := startWithLDAP(t, "--config "+file, user)
+		b.As(user, "ldap-secret", "/").Connect(t)
+		b.As(user, "wrong", "/").WantNoLogin(t)
+	}
+}
+
+func TestLDAPOutageIsNotReportedAsAWrongPassword(t *testing.T) {
+	t.Parallel()
+	const noticeOfDisconnection = "\x30\x24\x02\x01\x00\x78\x1f\x0a\x01\x34\x04\x00\x04\x00\x8a\x16" + "1.3.6.1.4.1.1466.20036"
+	for name, flags := range map[string]string{"plain": "", "StartTLS": " --auth-ldap-starttls"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			directory, err := net.Listen("tcp", "127.0.0.1:0")
+			check(t, err)
+			defer directory.Close()
+			go func() {
+				for c, err := directory.Accept(); err == nil; c, err = directory.Accept() {
+					_, _ = c.Read(make([]byte, 1000))
+					_, _ = c.Write([]byte(noticeOfDisconnection))
+					c.Close()
+				}
+			}()
+			api, devices := brokertest.FreeAddress(t, "127.0.0.1"), brokertest.FreeAddress(t, "127.0.0.1")
+			b := startWithLDAP(t, fmt.Sprintf("--login-wait 5s --http %s --mqtt %s --auth-ldap ldap://%s%s", api, devices, directory.Addr(), flags), "worker")
+			for range 7 {
+				response, err := http.Get("http://worker:secret@" + api + "/api/whoami")
+				check(t, err)
+				response.Body.Close()
+				if response.StatusCode != http.StatusServiceUnavailable {
+					t.Fatalf("the API answers %s", response.Status)
+				}
+			}
+			answer, _ := mqtttest.DialClient(t, devices, mqtt.V5, brokertest.Timeout).Handshake("d", mqtttest.Login("worker", "secret"))
+			if answer.Code != mqtt.ServerUnavailable {
+				t.Errorf("MQTT answers %v", answer.Code)
+			}
+			if found := answerOf(t, "GET", "http://guest:guest@"+api+"/api/attention", ""); !strings.Contains(found, "logins-down") {
+				t.Errorf("attention has %s", found)
+			}
+			if strings.Contains(b.Stderr.String(), "after failed logins") {
+				t.Error("the outage has delayed later logins")
+			}
+		})
 	}
 }

@@ -15,7 +15,8 @@ var ldapTranslations = []translation{
 	{"auth_ldap.queries.*", "auth-ldap", ldapQuery},
 	{"auth_ldap.use_starttls", "auth-ldap-starttls", nil},
 	{"auth_ldap.timeout", "auth-ldap-timeout", ldapTimeout},
-	{"auth_ldap.user_bind_pattern", "auth-ldap-user-pattern", nil},
+	{"auth_ldap.user_bind_pattern", "auth-ldap-user-pattern", ldapBindPattern},
+	{"auth_ldap.user_dn_pattern", "auth-ldap-lookup-pattern", ldapLookupPattern},
 	{"auth_ldap.user_dn_pattern", "auth-ldap-user-pattern", unless("auth_ldap.user_bind_pattern", asItIs)},
 	{"auth_ldap.dn_lookup_base", "auth-ldap-search-base", ldapBase},
 	{"auth_ldap.dn_lookup_bind", "auth-ldap-search-base", ldapBase},
@@ -64,10 +65,32 @@ func ldapPassword(l line, f file) (string, error) {
 	return notEncrypted(l, f)
 }
 
-// ldapBase turns the search on if RabbitMQ would search before the user's bind. A later search serves only its queries.
+// searchesLDAP reports whether RabbitMQ would search before the user's bind. A later search serves only its queries. Without an attribute
+// it binds by a pattern; if there is none either, the search is by uid.
+func (f file) searchesLDAP() bool {
+	before := f.last("auth_ldap.dn_lookup_bind.user_dn") != "" || f.is("auth_ldap.dn_lookup_bind", "anon")
+	byPattern := f.is("auth_ldap.dn_lookup_attribute", "none") ||
+		f.last("auth_ldap.dn_lookup_attribute") == "" && f.last("auth_ldap.user_dn_pattern")+f.last("auth_ldap.user_bind_pattern") != ""
+	return before && !byPattern && f.last("auth_ldap.dn_lookup_base") != ""
+}
+
 func ldapBase(_ line, f file) (string, error) {
-	if f.last("auth_ldap.dn_lookup_bind.user_dn") == "" && !f.is("auth_ldap.dn_lookup_bind", "anon") {
+	if !f.searchesLDAP() {
 		return "", ignore("")
 	}
 	return f.last("auth_ldap.dn_lookup_base"), nil
+}
+
+func ldapBindPattern(l line, f file) (string, error) {
+	if f.searchesLDAP() {
+		return "", ignore("as in RabbitMQ, a search before the bind uses only auth_ldap.user_dn_pattern")
+	}
+	return l.value, nil
+}
+
+func ldapLookupPattern(l line, f file) (string, error) {
+	if !f.searchesLDAP() {
+		return "", errNextRow
+	}
+	return l.value, nil
 }

@@ -102,7 +102,7 @@ func (f FirstStart) Changes(random io.Reader) ([]Change, error) {
 
 // PublicReason describes a failed login without a backend's error text, which may name internal hosts and files.
 func PublicReason(name string, err error) string {
-	for _, reason := range []error{ErrWrongPassword, ErrBlankPassword, ErrNoPassword, ErrLoopbackOnly, ErrNoUser} {
+	for _, reason := range []error{ErrWrongPassword, ErrUnavailable, ErrBlankPassword, ErrNoPassword, ErrLoopbackOnly, ErrNoUser} {
 		if errors.Is(err, reason) {
 			return fmt.Sprintf("login of %.255q: %v", name, reason)
 		}

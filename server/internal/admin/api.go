@@ -56,6 +56,8 @@ type Config struct {
 	Definitions func() *definitions.Definitions
 	// CheckBridgeHosts refuses URIs whose hosts bridges may not dial. If it is nil, they may dial all.
 	CheckBridgeHosts func(...spec.URI) error
+	// MaxMessageSize returns the largest body that a request may give a message. It may be nil.
+	MaxMessageSize func() uint64
 	// PathPrefix is the path below which clients see the API, without a final slash. Requests arrive without it.
 	PathPrefix string
 	// LogTool reads the log; nil disables the routes that need it.
@@ -181,8 +183,8 @@ func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if refused && a.serveIfPublic(w, r) {
 		return
 	}
-	if errors.Is(err, errNoUsers) {
-		reply(w, errNoUsers)
+	if answer := uncheckedLogin(err); answer != nil {
+		reply(w, answer)
 		return
 	}
 	if refused {
@@ -239,13 +241,24 @@ func (a *API) logIn(r *http.Request, with access.Credentials, inSession bool) (a
 	if errors.Is(err, errNoUsers) {
 		return user, err
 	}
-	if !inSession {
+	if !inSession && access.IsVerdict(err) {
 		a.users.LoginEnded(client.Peer, err == nil)
 	}
 	if err != nil {
 		a.Logger.Warn("HTTP login refused", "peer", client.Peer, "error", err)
 	}
 	return user, err
+}
+
+// uncheckedLogin returns the answer to a login that could not be checked, or nil. A 401 would end the console's session.
+func uncheckedLogin(err error) *failure {
+	switch {
+	case errors.Is(err, errNoUsers):
+		return errNoUsers
+	case errors.Is(err, access.ErrUnavailable):
+		return &failure{http.StatusServiceUnavailable, "login_unavailable", access.ErrUnavailable.Error()}
+	}
+	return nil
 }
 
 // awaitLogin delays a login if others from its address have failed. It returns false if the client disconnects.

@@ -86,6 +86,9 @@ func (c *connection) send(r *request, m *message.Message) (routed bool, err erro
 	if len(m.Header.Raw) > maxProperties {
 		return false, tooLarge("the properties exceed %d bytes and do not fit in an AMQP frame", maxProperties)
 	}
+	if err := r.checkMessageSize(m.Header.BodySize); err != nil {
+		return false, err
+	}
 	m.Time, m.KeyMayBeTopic = api.Broker.Now(), r.typesTopics()
 	if routed, err = c.session.Publish(m); err != nil {
 		return false, err
@@ -109,6 +112,14 @@ func (c *connection) send(r *request, m *message.Message) (routed bool, err erro
 		return false, badRequest("a queue is full and rejected the message")
 	}
 	return routed, nil
+}
+
+// checkMessageSize refuses a body that no protocol would accept.
+func (r *request) checkMessageSize(size uint64) error {
+	if limit := r.api.MaxMessageSize; limit != nil && size > limit() {
+		return tooLarge("message size %d is larger than configured max size %d", size, limit())
+	}
+	return nil
 }
 
 // publishBody reads the body if the user may write to the exchange in the path.

@@ -8,7 +8,6 @@ import (
 	"crypto/sha256"
 	"encoding/base64"
 	"encoding/json"
-	"errors"
 	"net"
 	"net/http"
 	"time"
@@ -126,8 +125,8 @@ func (a *API) serveSession(w http.ResponseWriter, r *http.Request) {
 		with, _ := credentials(r) // who has sent the form
 		with.Name, with.Password, with.Bearer = asked.Name, asked.Password, false
 		user, err := a.logIn(r, with, false)
-		if errors.Is(err, errNoUsers) {
-			reply(w, errNoUsers)
+		if answer := uncheckedLogin(err); answer != nil {
+			reply(w, answer)
 			return
 		}
 		if err != nil {

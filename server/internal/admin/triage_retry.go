@@ -48,6 +48,7 @@ func retryMessages(r *request) (any, error) {
 	if changes := b.nested("edit"); b.has("edit") {
 		t.edit = new(changes.edit())
 		b.fail(changes.fault)
+		b.fail(r.checkMessageSize(uint64(len(t.edit.Body))))
 		for _, name := range changes.unknown(editFields...) {
 			b.fail(badRequest(fmt.Sprintf(`edit: unknown field %.100q; use %s, as in {"properties": {"headers": {"tenant": "north"}}}`,
 				name, strings.Join(editFields, ", "))))

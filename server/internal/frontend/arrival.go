@@ -129,7 +129,10 @@ func (c *Conn) receiveLogin(with access.Credentials, invalid error) (login acces
 		with.Peer = c.facts.PeerHost()
 		login, err = r.Control.Authenticate(with, c.facts.Loopback)
 	}
-	if r.Failures.Ended(from, err == nil, time.Now()); err != nil {
+	if access.IsVerdict(err) {
+		r.Failures.Ended(from, err == nil, time.Now())
+	}
+	if err != nil {
 		return access.Login{}, c.ReferRefused()
 	}
 	return login, nil

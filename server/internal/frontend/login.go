@@ -10,7 +10,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/broker"
 )
 
-// ErrLoginRefused is returned for every failed login. The cause goes to the log, not to the client.
+// ErrLoginRefused is returned for every login that was checked and has failed. The cause goes to the log, not to the client.
 var ErrLoginRefused = errors.New("login refused")
 
 // Handshake reads the PROXY header, completes the TLS handshake, and records the client's identity. The timeout runs
@@ -38,7 +38,8 @@ func WithoutOwnIdentity(mechanism string, response []byte) []byte {
 
 // Login authenticates the client. invalid is the error from parsing the credentials, which counts as a failed login.
 // To slow down password guessing, Login waits first if logins from the same address have failed, and delays a refusal
-// (ERR-10). It returns [ErrLoginRefused], or the error of an interrupted wait. A reception refers a client that it would refuse.
+// (ERR-10). It returns [ErrLoginRefused], [access.ErrUnavailable] or the error of an interrupted wait.
+// A reception refers a client that it would refuse.
 func (c *Conn) Login(with access.Credentials, invalid error) (access.Login, error) {
 	if inside, ok := c.net.(*Inside); ok && inside.Login != nil {
 		login := *inside.Login
@@ -64,11 +65,16 @@ func (c *Conn) Login(with access.Credentials, invalid error) (access.Login, erro
 		with.Peer = c.facts.PeerHost()
 		login, err = b.Login(with, c.facts.Loopback)
 	}
-	b.LoginEnded(peer, err == nil)
+	if access.IsVerdict(err) {
+		b.LoginEnded(peer, err == nil)
+	}
 	if err != nil {
 		b.LoggedIn(&c.facts, with.Name, err)
 		c.Logger().Warn("login refused", "error", err)
 		c.DelayReply(c.Config.AuthFailureDelay)
+		if errors.Is(err, access.ErrUnavailable) { // many clients stop reconnecting after a refusal
+			return access.Login{}, access.ErrUnavailable
+		}
 		return access.Login{}, ErrLoginRefused
 	}
 	b.LoggedIn(&c.facts, login.Name, nil) // a token names its own user

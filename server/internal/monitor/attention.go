@@ -105,6 +105,7 @@ func (m *Monitor) Attention(ctx context.Context, pass func(vhost string) bool, m
 	if machine {
 		all = append(all, m.machine(certificates)...)
 		all = append(all, m.backupFindings()...)
+		all = append(all, loginOutages(m.broker.Control().Outages(), time.Now())...)
 	}
 	return UrgentFirst(all)
 }

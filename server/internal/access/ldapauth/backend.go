@@ -3,11 +3,9 @@ package ldapauth
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"net"
 	"net/url"
 	"strings"
 	"sync/atomic"
@@ -30,6 +28,8 @@ type Config struct {
 	// UserPattern makes the name to bind as, or to search for, from ${username}. ${ad_domain} and ${ad_user} are the parts of DOMAIN\user.
 	// The default is the name alone.
 	UserPattern string
+	// LookupPattern is used if UserPattern is empty. If a search for it finds no entry, it is the name to bind as.
+	LookupPattern string
 	// SearchBase, unless empty, has the user's entry found below it by SearchAttribute, whose default is uid. SearchUser and SearchPassword
 	// are the login for that search, which is anonymous without them.
 	SearchBase, SearchAttribute, SearchUser, SearchPassword string
@@ -49,7 +49,7 @@ func (c *Config) Validate() error {
 			fail(fmt.Sprintf("server %d is not ldap://HOST[:PORT] or ldaps://HOST[:PORT]", i+1))
 		}
 	}
-	if p := c.UserPattern; p != "" && !strings.Contains(p, "${username}") && !strings.Contains(p, "${ad_user}") {
+	if p := cmp.Or(c.UserPattern, c.LookupPattern); p != "" && !strings.Contains(p, "${username}") && !strings.Contains(p, "${ad_user}") {
 		fail("the user pattern lacks ${username}, so one password would log in every user")
 	}
 	if (c.SearchUser == "") != (c.SearchPassword == "") {
@@ -67,15 +67,18 @@ type Backend struct {
 	cfg   Config
 	roots *x509.CertPool
 	first atomic.Int64 // the server that answered last
+
+	health health
 }
 
 // New returns a backend for a valid configuration. Its logins are cancelled when ctx ends. roots is nil for the system's CAs.
 func New(ctx context.Context, cfg Config, roots *x509.CertPool) *Backend {
+	cfg.Timeout = cmp.Or(cfg.Timeout, 5*time.Second)
 	return &Backend{ctx: ctx, cfg: cfg, roots: roots}
 }
 
-// Authenticate implements [access.Backend].
-func (b *Backend) Authenticate(with access.Credentials) (_ access.Login, err error) {
+// Authenticate implements [access.Backend]. The error matches [access.ErrUnavailable] if no server has judged the login.
+func (b *Backend) Authenticate(with access.Credentials) (access.Login, error) {
 	switch {
 	case with.Bearer:
 		return access.Login{}, access.ErrIsToken
@@ -84,65 +87,69 @@ func (b *Backend) Authenticate(with access.Credentials) (_ access.Login, err err
 	case with.Name == "":
 		return access.Login{}, access.ErrNoUser
 	}
-	first := int(b.first.Load())
+	if cause := b.health.begin(time.Now(), 2*b.cfg.Timeout*time.Duration(len(b.cfg.URLs))); cause != nil {
+		return access.Login{}, cause
+	}
+	first, failures := int(b.first.Load()), []string(nil)
 	for i := range b.cfg.URLs {
 		server := (first + i) % len(b.cfg.URLs)
-		failure := b.check(b.cfg.URLs[server], with)
-		if failure == nil || errors.Is(failure, access.ErrWrongPassword) || errors.Is(failure, access.ErrNoUser) {
+		err := b.check(b.cfg.URLs[server], with)
+		if err == nil || errors.Is(err, access.ErrWrongPassword) || errors.Is(err, access.ErrNoUser) || errors.Is(err, errRefused) {
 			b.first.Store(int64(server))
-			return access.Login{User: access.User{Name: with.Name}}, failure
+			b.health.end(time.Now(), nil)
+			return access.Login{User: access.User{Name: with.Name}}, err
 		}
-		err = errors.Join(err, fmt.Errorf("%s: %w", b.cfg.URLs[server], failure))
+		failures = append(failures, fmt.Sprintf("%s: %.300s", b.cfg.URLs[server], err))
 	}
-	return access.Login{}, err
+	cause := fmt.Errorf("%w: %s", access.ErrUnavailable, strings.Join(failures, "; "))
+	b.health.end(time.Now(), cause)
+	return access.Login{}, cause
 }
 
+// errRefused is matched by a server's verdict on one user, such as on a locked account.
+var errRefused = errors.New("refused by the directory")
+
 // check asks one server.
-func (b *Backend) check(server string, with access.Credentials) (err error) {
-	ctx, cancel := context.WithTimeoutCause(b.ctx, cmp.Or(b.cfg.Timeout, 5*time.Second), errors.New("no answer in time"))
+func (b *Backend) check(server string, with access.Credentials) error {
+	ctx, cancel := context.WithTimeoutCause(b.ctx, b.cfg.Timeout, errors.New("no answer in time"))
 	defer cancel()
-	u, _ := url.Parse(server) // already validated
-	socket, err := new(net.Dialer).DialContext(ctx, "tcp", net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), ports[u.Scheme])))
-	if err != nil {
-		return err
-	}
-	context.AfterFunc(ctx, func() { socket.Close() })
-	stream, secure, trust := socket, u.Scheme == "ldaps", &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: b.roots, ServerName: u.Hostname()}
-	if secure {
-		encrypted := tls.Client(socket, trust)
-		if err := encrypted.HandshakeContext(ctx); err != nil {
-			return err
-		}
-		stream = encrypted
-	}
-	conn := ldap.NewConn(stream, secure)
-	conn.Start()
-	defer conn.Close()
-	if b.cfg.StartTLS && !secure {
-		err = conn.StartTLS(trust)
-	}
+	conn, err := b.connect(ctx, server)
 	if err == nil {
+		conn.Start()
+		defer conn.Close()
 		err = b.bind(conn, with)
 	}
 	return cmp.Or(context.Cause(ctx), err)
 }
 
-func (b *Backend) bind(conn *ldap.Conn, with access.Credentials) (err error) {
+func (b *Backend) bind(conn *ldap.Conn, with access.Credentials) error {
 	name := b.fill(with.Name)
 	if b.cfg.SearchBase != "" {
-		if name, err = b.search(conn, name); err != nil {
+		entry, err := b.search(conn, name)
+		if err != nil && !(errors.Is(err, access.ErrNoUser) && b.bindsUnfound()) {
 			return err
 		}
+		name = cmp.Or(entry, name)
 	}
-	if err = conn.Bind(name, with.Password); ldap.IsErrorWithCode(err, ldap.LDAPResultInvalidCredentials) {
+	err := conn.Bind(name, with.Password)
+	switch {
+	case ldap.IsErrorWithCode(err, ldap.LDAPResultInvalidCredentials):
 		return access.ErrWrongPassword
+	case ldap.IsErrorAnyOf(err, ldap.LDAPResultNoSuchObject, ldap.LDAPResultInvalidDNSyntax, ldap.LDAPResultInappropriateAuthentication,
+		ldap.LDAPResultInsufficientAccessRights, ldap.LDAPResultConstraintViolation, ldap.LDAPResultUnwillingToPerform):
+		return fmt.Errorf("%w: %w", errRefused, err)
 	}
 	return err
 }
 
+// bindsUnfound reports whether a user whom the search does not find may bind by the pattern. Otherwise the search base keeps that user out.
+func (b *Backend) bindsUnfound() bool {
+	return b.cfg.UserPattern == "" && b.cfg.LookupPattern != "" || strings.Contains(b.cfg.UserPattern, "=")
+}
+
 // fill puts a user's name into the pattern. In a distinguished name it is escaped, so that it cannot name another entry.
 func (b *Backend) fill(name string) string {
-	pattern := cmp.Or(b.cfg.UserPattern, "${username}")
+	pattern := cmp.Or(b.cfg.UserPattern, b.cfg.LookupPattern, "${username}")
 	domain, user, ok := strings.Cut(name, `\`)
 	if !ok {
 		domain, user = "", name
@@ -165,12 +172,12 @@ func (b *Backend) search(conn *ldap.Conn, value string) (string, error) {
 		Filter: "(" + cmp.Or(b.cfg.SearchAttribute, "uid") + "=" + ldap.EscapeFilter(value) + ")",
 	})
 	switch {
+	case ldap.IsErrorWithCode(err, ldap.LDAPResultSizeLimitExceeded), errors.Is(err, ldap.ErrSizeLimitExceeded), err == nil && len(found.Entries) > 1:
+		return "", fmt.Errorf("%w: several entries have that name", errRefused)
 	case err != nil:
 		return "", fmt.Errorf("search: %w", err)
 	case len(found.Entries) == 0:
 		return "", fmt.Errorf("in the directory: %w", access.ErrNoUser)
-	case len(found.Entries) > 1:
-		return "", errors.New("several entries have that name")
 	}
 	return found.Entries[0].DN, nil
 }

@@ -113,6 +113,8 @@ func (c *conn) authenticate(response []byte) error {
 	credentials.Protocol = "amqp010"
 	if c.login, err = c.Login(credentials, err); errors.Is(err, frontend.ErrLoginRefused) {
 		c.send(0, &wire.ConnectionClose{ReplyCode: wire.CloseForced, ReplyText: "Authentication failed"}) // Qpid's words
+	} else if errors.Is(err, access.ErrUnavailable) {
+		c.send(0, &wire.ConnectionClose{ReplyCode: wire.CloseForced, ReplyText: err.Error()})
 	}
 	if err != nil {
 		return frontend.ErrEnd

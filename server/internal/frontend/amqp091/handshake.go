@@ -99,6 +99,8 @@ func (c *conn) startOk(m *amqp.ConnectionStartOk) error {
 	switch c.login, err = c.Login(credentials, err); {
 	case errors.Is(err, frontend.ErrLoginRefused) && c.features.authClose: // CONN-06, CONN-07
 		return asReplyError(access.LoginRefused(m.Mechanism), 0)
+	case errors.Is(err, access.ErrUnavailable) && c.features.authClose:
+		return amqp.Errorf(amqp.ConnectionForced, 0, "%s", err)
 	case err != nil:
 		return frontend.ErrEnd
 	}

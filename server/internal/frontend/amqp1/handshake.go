@@ -85,6 +85,8 @@ func (c *conn) authenticate(response []byte) error {
 			return wire.Errorf(wire.UnauthorizedAccess, "%s", err)
 		}
 		c.send(0, &wire.SASLOutcome{Result: wire.SASLAuth})
+	} else if errors.Is(err, access.ErrUnavailable) && c.MustAnswer() {
+		c.send(0, &wire.SASLOutcome{Result: wire.SASLSysTemp})
 	}
 	if err != nil {
 		return frontend.ErrEnd

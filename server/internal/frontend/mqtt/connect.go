@@ -124,6 +124,8 @@ func (c *conn) connect(p *mqtt.Connect) error {
 			return c.refuse(mqtt.NotAuthorized, err.Error())
 		}
 		return c.refuse(mqtt.BadUserNameOrPassword, err.Error())
+	} else if errors.Is(err, access.ErrUnavailable) {
+		return c.refuse(mqtt.ServerUnavailable, err.Error())
 	} else if err != nil {
 		return c.refuseFor(mqtt.ServerUnavailable, err)
 	}

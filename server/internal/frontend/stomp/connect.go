@@ -79,6 +79,8 @@ func (c *conn) logIn() error {
 	login, err := c.Login(with, err)
 	if errors.Is(err, frontend.ErrLoginRefused) {
 		return fatal(badConnect, "Access refused for user '%.255s'", with.Name)
+	} else if errors.Is(err, access.ErrUnavailable) {
+		return fatal("Service unavailable", "%s", err)
 	} else if err != nil {
 		return err
 	}
