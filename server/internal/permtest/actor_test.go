@@ -37,6 +37,9 @@ func (t *tenant) newActor(k *kind, lifetime time.Duration) *actor {
 	case !k.ownersName:
 		a.create(password)
 	}
+	if k.byLDAP {
+		a.password = directoryPassword
+	}
 	if k.anonymous {
 		a.password = ""
 	}

@@ -72,14 +72,15 @@ func (c *streamClient) subscribe(start uint16) {
 	c.call(wire.Subscribe, uint8(0), "journal", wire.Start{Kind: start}, uint16(10), map[string]string{})
 }
 
+func streamRequest(name string, needs rights, e effect, key wire.Key, fields ...any) row {
+	return row{name: "stream " + name, needs: needs, effect: e, play: func(c *cell) {
+		conn := c.streamsOver("stream")
+		c.begin()
+		conn.call(key, fields...)
+	}}
+}
+
 func streamRows() []row {
-	request := func(name string, needs rights, e effect, key wire.Key, fields ...any) row {
-		return row{name: "stream " + name, needs: needs, effect: e, play: func(c *cell) {
-			conn := c.streamsOver("stream")
-			c.begin()
-			conn.call(key, fields...)
-		}}
-	}
 	subscribe := func(listener string) row {
 		return row{name: "listener " + listener, needs: read, effect: shows(secretBody), readOnly: true, play: func(c *cell) {
 			conn := c.streamsOver(listener)
@@ -91,14 +92,17 @@ func streamRows() []row {
 	return []row{
 		subscribe("stream"),
 		subscribe("stream/ssl"),
-		request("Create", configure, changes, wire.Create, "new", 0),
-		request("Delete", configure, changes, wire.Delete, "journal"),
-		request("CreateSuperStream", configure|write|read, changes, wire.CreateSuperStream, "new", []string{"new-0"}, []string{"0"}, 0),
-		request("DeleteSuperStream", configure, changes, wire.DeleteSuperStream, "parts").after(addSuperStream),
-		request("DeclarePublisher", write, answers, wire.DeclarePublisher, uint8(0), "", "journal").leavesTenant(),
-		request("StreamStats", read, answers, wire.StreamStats, "journal").leavesTenant(),
-		request("ResolveOffsetSpec", read, answers, wire.ResolveOffset, "journal", wire.Start{Kind: wire.StartLast}).leavesTenant(),
-		request("QueryOffset", read, answers, wire.QueryOffset, "reader", "journal").after((*tenant).connectOwnersStream),
+		streamRequest("Create", configure, changes, wire.Create, "new", 0),
+		streamRequest("Delete", configure, changes, wire.Delete, "journal"),
+		streamRequest("CreateSuperStream", configure|write|read, changes, wire.CreateSuperStream, "new", []string{"new-0"}, []string{"0"}, 0),
+		streamRequest("DeleteSuperStream", configure, changes, wire.DeleteSuperStream, "parts").after(addSuperStream),
+		streamRequest("DeclarePublisher", write, answers, wire.DeclarePublisher, uint8(0), "", "journal").leavesTenant(),
+		streamRequest("StreamStats", read, answers, wire.StreamStats, "journal").leavesTenant(),
+		streamRequest("ResolveOffsetSpec", read, answers, wire.ResolveOffset, "journal", wire.Start{Kind: wire.StartLast}).leavesTenant(),
+		streamRequest("QueryOffset", read, answers, wire.QueryOffset, "reader", "journal").after((*tenant).connectOwnersStream),
+		streamRequest("QueryPublisherSequence", enter|readOrWrite, answers, wire.QuerySequence, "writer", "journal").leavesTenant(),
+		streamRequest("Route", enter, answers, wire.Route, "0", "parts").after(addSuperStream),
+		streamRequest("Partitions", enter, answers, wire.Partitions, "parts").after(addSuperStream),
 		{name: "stream StoreOffset", needs: read, effect: answers, play: func(c *cell) {
 			conn := c.streamsOver("stream")
 			c.begin()

@@ -56,6 +56,7 @@ const (
 	singleNode setup = iota
 	oneGroup
 	severalGroups
+	sharded // like severalGroups, with two shards for each tenant
 )
 
 // startBroker starts the setup that the flags ask for.
@@ -86,7 +87,8 @@ func startBrokerOn(t *testing.T, on setup) *broker {
 		TLS:  server.TLSConfig{CertificateFile: flag("--tls-cert"), KeyFile: flag("--tls-key")},
 		MQTT: server.MQTTConfig{SysInterval: 5 * time.Millisecond},
 		Logins: server.LoginConfig{
-			Backends: []string{"internal", "oauth2"},
+			Backends: []string{"internal", "oauth2", "ldap:internal"},
+			LDAP:     server.LDAPLogin{URLs: []string{startDirectory(t)}},
 			OAuth2:   server.OAuth2Login{Resource: "mq", Keys: []string{authority.Write(t, "token.pem", "PUBLIC KEY", publicDER)}},
 		},
 	}
@@ -98,7 +100,7 @@ func startBrokerOn(t *testing.T, on setup) *broker {
 		s = serve(t, cfg)
 	case oneGroup:
 		s = startFollower(t, cfg)
-	case severalGroups:
+	case severalGroups, sharded:
 		s = startGroups(t, cfg)
 	}
 

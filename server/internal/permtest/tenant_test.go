@@ -105,10 +105,16 @@ func (b *broker) newTenant(t *testing.T, vhost string) *tenant {
 	t.Helper()
 	n := b.serial.Add(1)
 	v := &tenant{broker: b, t: t, vhost: cmp.Or(vhost, fmt.Sprint("tenant-", n)), ownerName: fmt.Sprint("owner-", n), userName: fmt.Sprint(secretUser, n)}
-	if b.setup == severalGroups {
+	switch b.setup {
+	case severalGroups:
 		v.place()
+	case sharded:
+		v.admin("PUT /api/vhosts/{vhost}", object{"shards": 2})
 	}
 	v.admin("POST /api/definitions", tenantDefinitions)
+	if b.setup == sharded {
+		v.addPartitions()
+	}
 
 	v.owner = v.dialAMQP(&transcript{}, "amqp", v.ownerName, password, amqp.Table{"connection_name": secretConnection})
 	v.owner.call(&amqp.BasicConsume{Queue: "watched", ConsumerTag: secretName})

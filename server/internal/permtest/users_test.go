@@ -107,6 +107,7 @@ type kind struct {
 	fewTopics  bool     // topic permissions allow only otherTopics
 	scopes     []string // the user logs in with a token that has these scopes
 	ownersName bool
+	byLDAP     bool // the directory checks its password
 	anonymous  bool // the user sends no password
 
 	// revoke takes rights away in the middle of a row, after it has opened its connections. Such a user starts with everything.
@@ -133,6 +134,7 @@ var kinds = []kind{
 	{name: "no write", rights: permitted&^write | manage, tags: "management", permission: patterns{anyName, ownNames, anyName}},
 	{name: "no read", rights: permitted&^read | manage, tags: "management", permission: patterns{anyName, anyName, ownNames}},
 	{name: "topic permissions", rights: permitted&^topics | manage, tags: "management", permission: allNames, fewTopics: true},
+	{name: "LDAP", rights: narrow | manage, tags: "management", permission: onlyOwn, byLDAP: true},
 	{name: "token with the owner's name", rights: narrow | manage, scopes: ownScopes, ownersName: true},
 
 	{name: "no tag", rights: permitted, permission: allNames},
@@ -146,6 +148,7 @@ var kinds = []kind{
 	{name: "tags withdrawn", rights: permitted | manage, tags: allTags, permission: allNames, revoke: (*actor).demote},
 	{name: "permission withdrawn", rights: logIn | manage, tags: allTags, permission: allNames, revoke: (*actor).shutOut},
 	{name: "deleted", tags: allTags, permission: allNames, revoke: (*actor).delete},
+	{name: "deleted, but still in LDAP", tags: allTags, permission: allNames, byLDAP: true, revoke: (*actor).delete},
 	{name: "deleted and made again", tags: allTags, permission: allNames, revoke: (*actor).replace, disconnected: true},
 	{name: "token expired", scopes: allScopes, revoke: (*actor).awaitExpiry, expires: true, disconnected: true},
 }
