@@ -84,6 +84,12 @@ type Delivery struct {
 	properties amqp1.Properties
 }
 
+// Parse decodes a message that has come without a link, as over the stream protocol.
+func Parse(message []byte) (*Delivery, error) {
+	d := &Delivery{Payload: message}
+	return d, d.parse()
+}
+
 func (d *Delivery) parse() error {
 	err := d.Sections.Parse(d.Payload)
 	if err == nil {

@@ -10,6 +10,9 @@
 // must agree. back_coverage_test.go fails if the product has a command or a POST route with neither a row nor a reason. It cannot find a new
 // flag or argument: add a row if that changes which messages come back.
 //
+// The table "in and out" is in the inout_*_test.go files. A message goes in by one protocol and out by another, past an obstacle such as a
+// limit, an alarm or a kill. It must arrive intact, or its sender must be told. Each obstacle has a node of its own.
+//
 // Add a new fault as a case, so that every way meets it. Take the expected result from what a user wants, not from the reference.
 // site_test.go has the brokers and the cells, which know nothing of any table.
 package contract

@@ -69,22 +69,6 @@ func TestEveryProtocol(t *testing.T) {
 	}
 }
 
-func TestEveryProtocolReachesEveryOther(t *testing.T) {
-	t.Parallel()
-	for name, p := range protocols {
-		t.Run(name, func(t *testing.T) {
-			f := start(t, server.Config{}, p, overTCP)
-			consumer := f.subscribe()
-			for from, p := range protocols {
-				f.protocol = p
-				f.connect(from).publish("\x00\xff from " + from)
-				consumer.receive("\x00\xff from " + from)
-			}
-			f.awaitQueue(0)
-		})
-	}
-}
-
 // A client that stops in the middle of a message is closed. A client that is idle between messages stays.
 func stalledPublisher(t *testing.T, f *fixture) {
 	idle := f.connect("idle")
