@@ -19,9 +19,14 @@ type StreamConfig struct {
 	// Advertise is the address to which clients reconnect: HOST, HOST:PORT or :PORT. The defaults are the port that a client has used, and
 	// its TLS server name, localhost or the machine's name. AdvertiseTLS is the same for TLS, and takes its default host from Advertise.
 	Advertise, AdvertiseTLS string
+	// MaxFrameSize is the frame size that is offered to clients, from 8 KiB to 512 MiB. 0 means 1 MiB.
+	MaxFrameSize int64
 }
 
 func (c *StreamConfig) validate() error {
+	if c.MaxFrameSize != 0 && (c.MaxFrameSize < 8<<10 || c.MaxFrameSize > 512<<20) {
+		return fmt.Errorf("stream frame size of %d bytes: expected 8KiB to 512MiB", c.MaxFrameSize)
+	}
 	for _, address := range []string{c.Advertise, c.AdvertiseTLS} {
 		host, port := streams.SplitAddress(address)
 		if n, err := strconv.ParseUint(cmp.Or(port, "1"), 10, 16); err != nil || n == 0 || strings.ContainsAny(host, "/, ") {
@@ -38,6 +43,7 @@ func (c *Config) streams() streams.Config {
 	return streams.Config{
 		Heartbeat: shared.Heartbeat, MaxMessageSize: int(shared.MaxMessageSize), SASL: shared.SASL, Version: c.Version, Hostname: hostname,
 		Advertise: withPortOf(c.Stream.Advertise, c.Stream.Listen), AdvertiseTLS: withPortOf(c.Stream.AdvertiseTLS, c.Stream.TLSListen),
+		FrameMax: uint32(c.Stream.MaxFrameSize),
 	}
 }
 

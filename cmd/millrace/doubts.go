@@ -78,6 +78,7 @@ var plausibleValues = map[string]plausible{
 	"amqp1-max-links":           {},
 	"amqp1-link-credit":         {},
 	"amqp1-incoming-window":     {},
+	"stream-max-frame-size":     {},
 	"amqp1-max-frame-size":      {},
 	"amqp1-transaction-timeout": {least: "1s"},
 }

@@ -88,6 +88,8 @@ func TestValuesThatRabbitMQAcceptsAreAccepted(t *testing.T) {
 		{"mqtt.default_user = device", "mqtt-anonymous-user=device amqp1-anonymous-user=guest"},
 		{"session_max_per_connection = 64\nlink_max_per_session = 4294967295", "amqp1-max-sessions=64 amqp1-max-links=2147483647"},
 		{"max_link_credit = 170\nmax_incoming_window = 400", "amqp1-link-credit=170 amqp1-incoming-window=400"},
+		{"stream.frame_max = 2097152", "stream-max-frame-size=2MiB"},
+		{"stream.frame_max = 0", "stream-max-frame-size=512MiB"},
 		{"frame_max = 0", "amqp1-max-frame-size=1MiB"},
 		{"frame_max = 4096", "amqp1-max-frame-size=8KiB"},
 		{"deprecated_features.permit.amqp_address_v1 = false", "amqp1-address-v1=false"},

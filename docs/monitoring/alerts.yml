@@ -99,6 +99,18 @@ groups:
           summary: "{{ $labels.instance }} found {{ $value }} damaged records at startup"
           description: Run 'millrace log verify' and check the disk.
 
+      - alert: MillraceStreamConsumerBehind
+        # The lag of a stuck consumer stops growing at the retention limit, so the rule asks whether it has fallen.
+        expr: >-
+          millrace_stream_consumer_lag_messages{job="millrace"} > 10000
+          and millrace_stream_consumer_lag_messages{job="millrace"}
+          >= 0.95 * min_over_time(millrace_stream_consumer_lag_messages{job="millrace"}[30m] offset 10m)
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "A consumer of {{ $labels.queue }} in {{ $labels.vhost }} is {{ $value }} messages behind"
+          description: Find it with 'millrace queue show'. Speed it up before retention removes messages that it has not read.
+
       - alert: MillraceQueueWithoutConsumers
         expr: >-
           millrace_queue_messages{job="millrace"} - millrace_queue_messages_scheduled{job="millrace"} > 1000

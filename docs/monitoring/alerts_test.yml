@@ -208,6 +208,20 @@ tests:
           - {labels: '{alertname="MillraceGroupNoLeader",raft_group="0"}', value: 1}
           - {labels: '{alertname="MillraceGroupLagging",raft_group="1"}', value: 1}
 
+  - name: stream consumers
+    interval: 1m
+    input_series:
+      - {series: 'millrace_stream_consumer_lag_messages{job="millrace",queue="keeps-up"}', values: '50x40'}
+      - {series: 'millrace_stream_consumer_lag_messages{job="millrace",queue="replays"}', values: '900000-20000x40'}
+      - {series: 'millrace_stream_consumer_lag_messages{job="millrace",queue="slow"}', values: '0+2000x40'}
+      - {series: 'millrace_stream_consumer_lag_messages{job="millrace",queue="stuck"}', values: '50000x40'}
+    promql_expr_test:
+      - expr: count by (alertname, queue) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="MillraceStreamConsumerBehind",queue="slow"}', value: 1}
+          - {labels: '{alertname="MillraceStreamConsumerBehind",queue="stuck"}', value: 1}
+
   - name: history
     interval: 1m
     input_series:

@@ -1,6 +1,7 @@
 package message
 
 import (
+	"bytes"
 	"encoding/binary"
 	"math"
 	"strings"
@@ -22,6 +23,8 @@ type Delivered struct {
 
 	Offset    uint64 // in a stream
 	HasOffset bool
+	// OmitNested leaves out the headers that would become x-opt-headers, as RabbitMQ does. Some stream clients cannot decode them.
+	OmitNested bool
 
 	// Time is that of the record, or 0. It gives the milliseconds of a dead letter's last death.
 	Time int64
@@ -46,6 +49,9 @@ func (a *AMQP1) Encode(dst []byte, keys amqp.Keys, header, body []byte, flags se
 		encoded = !s.HasFraming && h.Has(amqp.PropertyType) && string(h.Shortstr(amqp.PropertyType)) == sections.EncodedBody
 	} else {
 		s, encoded = a.sectionsOf(keys, &h, body, flags)
+		if d.OmitNested && bytes.Contains(s.Annotations, []byte(annotationHeaders)) {
+			s.Annotations = withoutKeys(s.Annotations, func(name []byte) bool { return string(name) == annotationHeaders })
+		}
 	}
 
 	first := wire.Header{

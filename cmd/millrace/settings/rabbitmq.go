@@ -110,6 +110,7 @@ var translations = slices.Concat([]translation{
 	{"stream.listeners.tcp.*", "stream", listener},
 	{"stream.listeners.ssl", "stream-tls", none},
 	{"stream.listeners.ssl.*", "stream-tls", listener},
+	{"stream.frame_max", "stream-max-frame-size", streamFrameMax},
 	{"stream.advertised_host", "stream-advertise", advertised},
 	{"stream.advertised_port", "stream-advertise", advertised},
 	{"stream.advertised_tls_host", "stream-tls-advertise", advertised},

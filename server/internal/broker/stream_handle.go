@@ -85,7 +85,12 @@ func (s Stream) Sequence(reference string) (uint64, error) {
 	return last.ID, s.session.connection.vhost.broker.AwaitSafe(last.Record)
 }
 
-// StoreOffset stores an offset under a name. The log has it within a second.
+// promptOffsets is the number of a stream's stored offsets up to which each change is logged at once, so that a fail-over repeats few
+// messages. Applying such a record copies them all.
+const promptOffsets = 1000
+
+// StoreOffset stores an offset under a name. The log has it within a second. A lower offset than before is logged at once, because losing
+// it would skip messages.
 func (s Stream) StoreOffset(name string, offset uint64) error {
 	vh := s.session.connection.vhost
 	_, logged := s.Queue.AsStream().State().Stored[name]
@@ -95,6 +100,9 @@ func (s Stream) StoreOffset(name string, offset uint64) error {
 		}
 	}
 	err := s.locked(func(stream *queue.Stream) error {
+		if before, _ := stream.Stored(name); offset < before || len(stream.State().Stored) <= promptOffsets {
+			stream.LogStored()
+		}
 		if !stream.Store(name, offset) {
 			return refusal.AtLimit(refusal.Precondition, "stream '%s' has the maximum of %d stored offsets", s.Queue.Name, queue.MaxStoredOffsets)
 		}
@@ -106,34 +114,70 @@ func (s Stream) StoreOffset(name string, offset uint64) error {
 	return err
 }
 
-// StoredOffset returns the offset that is stored under a name.
+// StoredOffset returns the offset that is stored under a name. Clients take the answer as the confirm of their StoreOffset, so it comes from
+// the log, and waits for a sync. On a full disk it may be an earlier offset.
 func (s Stream) StoredOffset(name string) (offset uint64, found bool, err error) {
+	b, unlogged := s.session.connection.vhost.broker, false
 	err = s.locked(func(stream *queue.Stream) error {
-		offset, found = stream.Stored(name)
+		newest, stored := stream.Stored(name)
+		offset, found = stream.State().Stored[name]
+		if unlogged = stored != found || newest != offset; unlogged {
+			stream.LogStored()
+		}
 		return nil
 	})
-	return offset, found, err
+	if unlogged {
+		_, err = b.journal.awaitUnlessFull()
+		offset, found = s.Queue.AsStream().State().Stored[name]
+	}
+	if err != nil {
+		return 0, false, err
+	}
+	return offset, found, b.AwaitAllSafe()
 }
 
-// Resolve returns the offsets at which consumers with these starts would begin now. It waits until no power cut can reassign them.
-func (s Stream) Resolve(starts ...policy.StreamOffset) (offsets []uint64, err error) {
-	b := s.session.connection.vhost.broker
-	readings := make([]queue.Reading, len(starts))
-	for i := range starts {
-		if err := b.setStart(&readings[i], &starts[i]); err != nil {
-			return nil, err
-		}
-	}
-	offsets = make([]uint64, len(starts))
+// Grant adds to the credit of one of the stream's consumers.
+func (s Stream) Grant(consumer *queue.Consumer, chunks int64) {
+	vh := s.session.connection.vhost
+	vh.LockQueues()
+	now := vh.broker.Now()
+	consumer.GrantChunks(chunks, now)
+	vh.unlockAndSend(now, true)
+}
+
+// Rewind is [queue.Consumer.Rewind]. It passes the result to rewound before the consumer gets another delivery.
+func (s Stream) Rewind(to *queue.Delivery, credit int64, rewound func(queue.Tag)) {
+	vh := s.session.connection.vhost
+	vh.LockQueues()
+	rewound(to.Consumer.Rewind(to, credit))
+	vh.UnlockAndDispatch()
+}
+
+// Bounds is [queue.Stream.Bounds]. It waits until no power cut can reassign the offsets.
+func (s Stream) Bounds() (bounds queue.Bounds, ok bool, err error) {
 	if err := s.locked(func(stream *queue.Stream) (err error) {
-		for i := 0; i < len(starts) && err == nil; i++ {
-			offsets[i], err = stream.Resolve(&readings[i])
-		}
+		bounds, ok, err = stream.Bounds()
 		return err
 	}); err != nil {
-		return nil, err
+		return bounds, false, err
 	}
-	return offsets, b.AwaitAllSafe()
+	return bounds, ok, s.session.connection.vhost.broker.AwaitAllSafe()
+}
+
+// Resolve returns the offset at which a consumer would begin now. It waits until no power cut can reassign it.
+func (s Stream) Resolve(start policy.StreamOffset) (offset uint64, err error) {
+	b := s.session.connection.vhost.broker
+	var reading queue.Reading
+	if err := b.setStart(&reading, &start); err != nil {
+		return 0, err
+	}
+	if err := s.locked(func(stream *queue.Stream) (err error) {
+		offset, err = stream.Resolve(&reading)
+		return err
+	}); err != nil {
+		return 0, err
+	}
+	return offset, b.AwaitAllSafe()
 }
 
 // StreamPublisher publishes bundles to a stream. Its connection must publish nothing else.

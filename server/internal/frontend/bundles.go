@@ -19,6 +19,11 @@ func (w *Writer) withinChunk() bool {
 	return this.Tag == next.Tag && this.Consumer == next.Consumer && this.Consumer != nil
 }
 
+// isRewound reports whether a delivery is part of a chunk that its queue will make again.
+func isRewound(d *queue.Delivery) bool {
+	return d.Consumer != nil && d.Consumer.Chunks && d.Consumer.Link.(queue.ChunkLink).Drops(d.Tag)
+}
+
 // unbundling is the state of a writer that sends the messages of a bundle singly.
 type unbundling struct {
 	message.Unbundler

@@ -237,7 +237,7 @@ func (w *Writer) encode() {
 }
 
 func (w *Writer) delivery(d *queue.Delivery) error {
-	if w.out.failed || w.conn.Client.Outlet.LeftToNextLeader(d) {
+	if w.out.failed || w.conn.Client.Outlet.LeftToNextLeader(d) || d.Returns != 0 && isRewound(d) {
 		return nil
 	}
 	if w.bundle != nil && w.bundle.Has(d.LSN) {

@@ -205,6 +205,7 @@ var objectTotals = []metric{
 	{heading{"", "rabbitmq_queue_messages_bytes", "Body size of all messages.", gauge}, number(func(s *scrape) float64 { return float64(s.queues.Bytes) })},
 	{heading{"", "rabbitmq_queue_messages_ready_bytes", "Body size of ready messages.", gauge}, number(func(s *scrape) float64 { return float64(s.queues.ReadyBytes) })},
 	{heading{"", "rabbitmq_queue_messages_unacked_bytes", "Body size of unacked messages.", gauge}, number(func(s *scrape) float64 { return float64(s.queues.Bytes - s.queues.ReadyBytes - s.queues.Waiting.Bytes) })},
+	{heading{"", lagName, lagHelp, gauge}, number(func(s *scrape) float64 { return float64(s.queues.ConsumerLag) })},
 	{heading{"", "rabbitmq_queue_consumers", "Consumers.", gauge}, number(func(s *scrape) float64 { return float64(s.queues.Consumers) })},
 	{heading{"", "rabbitmq_queue_consumer_utilisation", "Sum of the consumer capacity of all queues.", gauge}, number(func(s *scrape) float64 { return s.queues.Capacity })},
 	{heading{"", "rabbitmq_queue_process_memory_bytes", "Estimated memory of queues.", gauge}, number(func(s *scrape) float64 { return float64(s.queues.Memory) })},

@@ -26,7 +26,7 @@ var scopedMetrics = []string{
 	"rabbitmq_identity_info", "rabbitmq_build_info", "rabbitmq_queues", "rabbitmq_consumers", "rabbitmq_connections", "rabbitmq_channels",
 	"rabbitmq_queue_messages_ready", "rabbitmq_queue_messages_unacked", "rabbitmq_queue_messages", "rabbitmq_queue_messages_bytes",
 	"rabbitmq_queue_consumers", "rabbitmq_queue_messages_ready_bytes", "rabbitmq_queue_messages_unacked_bytes",
-	"millrace_messages_scheduled", "millrace_messages_retrying", "millrace_messages_parked", "millrace_blocked_groups",
+	"millrace_messages_scheduled", "millrace_messages_retrying", "millrace_messages_parked", "millrace_blocked_groups", lagName,
 }
 
 // identify returns a scrape that has only the names of the node and its cluster, and the cluster's status.
@@ -94,6 +94,7 @@ func (v view) totals(p *page) {
 	p.metrics(transactionMetrics, s, all)
 	p.metrics(bridgeMetrics, s, all)
 	objects(p, queueColumns, isNotable, func() []observed { return v.observe(s.queues.Notable) }, queueLabels)
+	objects(p, streamColumns, isNotable, func() []observed { return v.observe(s.queues.Lagging) }, queueLabels)
 }
 
 // perObject is /metrics/per-object: the metrics of /metrics, with a series per object where there is one.
@@ -159,6 +160,7 @@ func (v view) objects(p *page, selected selection, inHost, isQueue func(string) 
 	})
 	objects(p, queueColumns, selected, queues, queueLabels)
 	objects(p, queueInfoColumns, selected, queues, queueInfoLabels)
+	objects(p, streamColumns, selected, func() []observed { return streamsAmong(queues()) }, queueLabels)
 
 	flows := sync.OnceValue(func() []monitor.Flow {
 		return slices.DeleteFunc(v.Monitor.Flows(inHost), func(f monitor.Flow) bool { return !isQueue(f.Queue) })

@@ -27,6 +27,7 @@ const (
 	ParkedMessages   = "parked-messages"
 	UnroutableKeys   = "unroutable"
 	DroppedLetters   = "dropped-dead-letters"
+	Overtaken        = "consumer-overtaken"
 	ConsumerTimeout  = "consumer-timeout"
 	BlockedPublisher = "blocked-publishers"
 	RateLimited      = "rate-limited"
@@ -94,6 +95,7 @@ func (m *Monitor) Attention(ctx context.Context, pass func(vhost string) bool, m
 	}
 	all = append(all, m.growing(queues)...)
 	all = append(all, parked(queues)...)
+	all = append(all, m.overtaken(queues)...)
 	all = append(all, m.misreadHeaders(pass)...)
 	all = append(all, m.overdueTransactions(pass)...)
 	all = append(all, m.missedQueues(pass)...)

@@ -47,14 +47,17 @@ type Survey struct {
 	Memory                     int
 	Capacity                   float64
 	Notable                    []Depth // by virtual host and name
+	ConsumerLag                uint64  // the highest of any stream
+	Lagging                    []Depth // the streams with the highest
 }
 
 // Survey looks at the queues of the virtual hosts that pass. Those with the most messages are notable, and so are those with the
-// oldest, which keep the log from being shortened. most bounds each of the two groups.
+// oldest, which keep the log from being shortened. most bounds each of the two groups, and the lagging streams.
 func (m *Monitor) Survey(pass func(vhost string) bool, most int) Survey {
 	var s Survey
 	full := ranking{most: most, of: func(d *Depth) uint64 { return uint64(d.Messages()) }}
 	old := ranking{most: most, of: func(d *Depth) uint64 { return -uint64(d.Oldest) }} // 0 without a message
+	lagging := ranking{most: most, of: func(d *Depth) uint64 { return d.ConsumerLag }}
 	for d := range m.Depths(pass) {
 		s.Queues++
 		s.Messages += d.Messages()
@@ -68,7 +71,10 @@ func (m *Monitor) Survey(pass func(vhost string) bool, most int) Survey {
 		s.Capacity += d.Capacity
 		full.add(d)
 		old.add(d)
+		lagging.add(d)
+		s.ConsumerLag = max(s.ConsumerLag, d.ConsumerLag)
 	}
+	s.Lagging = lagging.first()
 	s.Notable = append(full.first(), old.first()...)
 	name := func(a, b Depth) int { return cmp.Or(cmp.Compare(a.VHost, b.VHost), cmp.Compare(a.Name, b.Name)) }
 	slices.SortFunc(s.Notable, name)

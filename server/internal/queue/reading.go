@@ -38,13 +38,14 @@ type Reading struct {
 	Finder any
 
 	position
-	whole     bool // see [Consumer.Chunks]
-	hadChunk  bool
-	listed    bool // waits to be served; in a stream, is in runnable or atEnd
-	moved     bool // in Stream.moved
-	settled   bool // it has settled a delivery, so its place is worth storing
-	cancelled bool // the subscription has ended at the offset resumeAt
-	resumeAt  uint64
+	whole      bool      // see [Consumer.Chunks]
+	chunks     *chunking // nil for other consumers
+	startsLate bool      // retention had removed its start, and the stream has not noted that yet
+	listed     bool      // waits to be served; in a stream, is in runnable or atEnd
+	moved      bool      // in Stream.moved
+	settled    bool      // it has settled a delivery, so its place is worth storing
+	cancelled  bool      // the subscription has ended at the offset resumeAt
+	resumeAt   uint64
 	// firstRequeued is the first offset that it has requeued, plus one; 0 is none. It does not get that message again, but the next
 	// consumer of its tag does: libraries requeue their prefetched messages when a subscription ends.
 	firstRequeued uint64
@@ -206,6 +207,7 @@ func (c *Choice) Choose(wants func(i int) bool) {
 		}
 	}
 	r.choosing = false
+	r.finishRewind()
 	c.Consumer.wake()
 }
 

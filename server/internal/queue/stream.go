@@ -31,6 +31,10 @@ type Stream struct {
 	atEnd    []*Consumer // have read all messages up to end
 	end      segment.LSN
 
+	committed   atomic.Uint64 // see Committed
+	committedAt segment.LSN   // the end for which it was computed
+	missed      []Missed      // oldest first
+
 	moved    []*Consumer       // their places are not logged yet
 	logging  map[string]uint64 // the last result of TakePlaces, which may not be in the log yet
 	enrolled map[string]uint64 // places of new tags, not logged yet
@@ -121,12 +125,16 @@ func (s *Stream) Change(c *StreamState) { s.state.Store(s.State().With(c)) }
 // subscribe finds the place of a new consumer.
 func (s *Stream) subscribe(c *Consumer) error {
 	r := c.Reading
-	r.whole = c.Chunks
+	if c.Chunks {
+		r.whole, r.chunks = true, new(chunking)
+	}
 	if r.Remembered {
 		if at, ok := s.placeOf(c.Tag); ok {
 			r.Start, r.Offset = StartOffset, at
 		}
 	}
+	offset, resumes := r.resumesAt()
+	r.startsLate = resumes && offset < s.State().First
 	return s.start(r)
 }
 
@@ -208,7 +216,7 @@ func (s *Stream) deliver(now int64) {
 // serve delivers one burst to a consumer, and puts it on the list that will resume it.
 func (s *Stream) serve(c *Consumer, end segment.LSN, now int64) {
 	r := c.Reading
-	if after := s.State().After; r.place.Next() <= after && s.moveTo(r, after+1) != nil { // retention has overtaken the consumer
+	if s.passRemoved(c, now) != nil {
 		s.atEnd = append(s.atEnd, c) // Reread resumes it
 		return
 	}

@@ -38,15 +38,29 @@ func (m *member) streamAddresses(cfg *streams.Config) map[string]string {
 		}
 		advertisedHost, advertisedPort := cfg.Advertised(secure)
 		all[streamProtocol(secure)] = net.JoinHostPort(cmp.Or(advertisedHost, host), cmp.Or(advertisedPort, port))
+		if advertisedHost != "" {
+			all[streamProtocol(secure)+advertisedSuffix] = all[streamProtocol(secure)]
+		}
 	}
 	return all
 }
 
-// streamLeader implements clusterHooks: see [streams.Server.LeaderOf].
-func (m *member) streamLeader(group int, secure bool) (address string, ok bool) {
-	name, _ := m.groups.Leader(group)
-	addresses, ok := m.groups.AddressesOf(name)
-	return addresses[streamProtocol(secure)], ok
+// advertisedSuffix makes a second key for an address whose host is configured.
+const advertisedSuffix = " advertised"
+
+// streamNodes implements clusterHooks: see [streams.Server.NodesOf].
+func (m *member) streamNodes(group int, secure bool) (leader streams.Node, others []streams.Node, ok bool) {
+	leads, _ := m.groups.Leader(group)
+	for _, name := range m.groups.Running() {
+		addresses, heard := m.groups.AddressesOf(name)
+		n := streams.Node{Address: addresses[streamProtocol(secure)], Advertised: addresses[streamProtocol(secure)+advertisedSuffix] != ""}
+		if name == leads {
+			leader, ok = n, heard
+		} else {
+			others = append(others, n)
+		}
+	}
+	return leader, others, ok
 }
 
 // serveShards serves a stream client of a sharded virtual host.
@@ -80,5 +94,5 @@ func (m *member) nearestShard(groups []int) int {
 	if shard := slices.IndexFunc(groups, func(group int) bool { t, _ := m.serving(group); return t != nil }); shard >= 0 {
 		return shard
 	}
-	return max(slices.IndexFunc(groups, func(group int) bool { _, ok := m.streamLeader(group, false); return ok }), 0)
+	return max(slices.IndexFunc(groups, func(group int) bool { _, _, ok := m.streamNodes(group, false); return ok }), 0)
 }

@@ -102,6 +102,7 @@ type QueueDepth struct {
 	DueAt             int64
 	Counts            queue.Counts
 	Deduplicated      uint64
+	ConsumerLag       uint64 // see [queue.Stream.ConsumerLag]
 }
 
 // QueueDepths yields the depth of every queue that clients can see.
@@ -111,7 +112,7 @@ func (h *Host) QueueDepths(now int64) iter.Seq2[*queue.Queue, *QueueDepth] {
 		d.Bytes, d.ReadyBytes = q.Bytes()
 		d.Capacity = Capacity(d.Consumers, d.Ready > 0 && !q.Stream, func() queue.Activity { return q.Stats().Activity(now) })
 		d.OldestDue, d.DueAt = q.OldestDue()
-		d.Deduplicated = q.Stats().Deduplicated()
+		d.Deduplicated, d.ConsumerLag = q.Stats().Deduplicated(), q.AsStream().ConsumerLag()
 		return d
 	})
 }

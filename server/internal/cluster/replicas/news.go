@@ -192,6 +192,20 @@ func (s *Set) AddressesOf(node string) (addresses map[string]string, ok bool) {
 	return s.cfg.Addresses, node == s.cfg.Node.Name
 }
 
+// Running returns the sorted names of this node and of the others in its cluster that are heard from.
+func (s *Set) Running() []string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	names := []string{s.cfg.Node.Name}
+	for name, b := range s.mu.heard {
+		if b.Cluster == s.mu.own.Cluster {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
 // bulletinsLocked yields this node's bulletin, and those of the other nodes of its cluster.
 func (s *Set) bulletinsLocked(yield func(*bulletin) bool) {
 	if !yield(s.mu.own) {

@@ -34,6 +34,9 @@ type conn struct {
 		subscriptions map[uint8]*subscription
 	}
 
+	large    int // the size of the incomplete frame for which memory is reserved, or 0
+	reserved int
+
 	gathered gathered
 	confirms confirms
 
@@ -54,12 +57,11 @@ func (c *conn) HandleInput() error {
 		}
 		input := in.Unread()
 		size := wire.Size(input)
-		if size-4 > c.frameMax {
-			return &closeError{code: wire.FrameTooLarge, text: fmt.Sprintf("a frame has %d bytes; the limit is %d", size-4, c.frameMax)}
+		if err := c.checkSize(input, size); err != nil {
+			return err
 		}
 		if size == 0 || size > len(input) {
-			c.In.Expect(uint64(size))
-			return nil
+			return c.expect(size)
 		}
 		in.Advance(size)
 		if err = c.handleFrame(wire.Parse(input[:size])); err == nil && c.Phase == frontend.Running {
@@ -73,7 +75,7 @@ func (c *conn) HandleInput() error {
 
 // Classify implements [frontend.Classifier]. Consumers go on while publishers wait.
 func (c *conn) Classify(input []byte) (channel uint16, class frontend.FrameClass, size int) {
-	if size = wire.Size(input); size < wire.HeadSize || size > min(len(input), c.frameMax+4) {
+	if size = wire.Size(input); size < wire.HeadSize || size > len(input) || c.checkSize(input, size) != nil {
 		return 0, frontend.Command, 0
 	}
 	switch wire.Parse(input).Key {
@@ -135,7 +137,11 @@ func (c *conn) FinishInput() error {
 	if len(c.In.Unread()) > 0 {
 		c.ExpectMore()
 	}
-	c.Recount(&c.In, c.PostponedBytes()+c.gathered.memory()+c.confirms.memory())
+	if c.reserved > 0 && c.large == 0 {
+		c.releaseLarge()
+		c.In.Shrink()
+	}
+	c.Recount(&c.In, c.PostponedBytes()+c.gathered.memory()+c.confirms.memory()-min(c.reserved, c.In.Size()))
 	return c.Out.AwaitDrain()
 }
 

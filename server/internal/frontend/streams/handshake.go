@@ -19,7 +19,6 @@ import (
 const (
 	handshakeFrameMax = 8 << 10
 	minFrameMax       = 64
-	maxFrameMax       = 1 << 20
 
 	// compatibleVersion is the version of RabbitMQ by which clients decide which commands they may use.
 	compatibleVersion = "4.3.0"
@@ -115,7 +114,7 @@ func (c *conn) authenticate(correlation uint32, f *wire.Frame) (err error) {
 	}
 	c.step = awaitTune
 	c.answer(f.Key|wire.Response, correlation, wire.OK)
-	c.answer(wire.Tune, uint32(maxFrameMax), uint32(c.cfg.Heartbeat/time.Second))
+	c.answer(wire.Tune, c.cfg.frameMax(), uint32(c.cfg.Heartbeat/time.Second))
 	return nil
 }
 
@@ -137,7 +136,7 @@ func (c *conn) renew(r *request) error {
 
 func (c *conn) tune(f *wire.Frame) error {
 	facts := c.Facts()
-	facts.FrameMax = max(min(cmp.Or(f.Uint32(), maxFrameMax), maxFrameMax), minFrameMax)
+	facts.FrameMax = max(min(cmp.Or(f.Uint32(), math.MaxUint32), c.cfg.frameMax()), minFrameMax)
 	c.step, facts.Heartbeat = awaitOpen, time.Duration(min(f.Uint32(), math.MaxUint16))*time.Second
 	return f.Err()
 }

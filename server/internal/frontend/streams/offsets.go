@@ -58,9 +58,9 @@ func (c *conn) resolveOffset(r *request) error {
 	if err != nil {
 		return err
 	}
-	offsets, err := s.Resolve(offsetOf(start))
+	offset, err := s.Resolve(offsetOf(start))
 	if err == nil {
-		r.result[0] = wire.Start{Kind: wire.StartOffset, Value: offsets[0]}
+		r.result[0] = wire.Start{Kind: wire.StartOffset, Value: offset}
 	}
 	return err
 }
@@ -72,14 +72,13 @@ func (c *conn) stats(r *request) error {
 	if err != nil {
 		return err
 	}
-	offsets, err := s.Resolve(policy.StreamOffset{Kind: policy.FromFirst}, policy.StreamOffset{Kind: policy.FromLast}, policy.StreamOffset{Kind: policy.FromNext})
+	b, ok, err := s.Bounds()
 	if err != nil {
 		return err
 	}
-	first, last, newest := offsets[0], offsets[1], offsets[2]-1
-	if last == offsets[2] { // the stream is empty
-		first, last, newest = math.MaxUint64, math.MaxUint64, math.MaxUint64 // -1
+	if !ok {
+		b.First, b.LastRecord, b.Last = math.MaxUint64, math.MaxUint64, math.MaxUint64 // -1
 	}
-	r.result = []any{4, "first_chunk_id", first, "last_chunk_id", last, "committed_chunk_id", last, "committed_offset", newest}
+	r.result = []any{4, "first_chunk_id", b.First, "last_chunk_id", b.LastRecord, "committed_chunk_id", b.LastRecord, "committed_offset", b.Last}
 	return nil
 }

@@ -2,6 +2,7 @@ package streams
 
 import (
 	"encoding/binary"
+	"fmt"
 	"hash/crc32"
 
 	"github.com/millrace-mq/millrace/internal/bundle"
@@ -31,16 +32,26 @@ func (c *conn) AppendHeartbeat(dst []byte) []byte { return wire.Append(dst, wire
 // AppendDelivery implements [frontend.Encoder]. Reading the record may fault, and the writer then calls it again. So it changes the
 // state only after its last read.
 func (c *conn) AppendDelivery(out *frontend.Output, d *queue.Delivery, record segment.Record) error {
-	s, u := &c.sending, d.Consumer.Link.(*subscription)
-	pieces, entries, messages, err := s.entriesOf(record)
+	s, u := &c.sending, d.Consumer.Link.(*feed)
+	pieces, entries, messages, err := s.entriesOf(record, u.nested)
 	if err != nil {
 		return err
 	}
+	size, time := len(pieces[0])+len(pieces[1])+len(pieces[2]), record.Time()
+	if size > u.room && entries > 1 {
+		s.tag, s.chunk = d.Tag, wire.Chunk{}
+		return u.appendParts(out, d, time, pieces[bodyPiece])
+	}
 	offset, _ := d.Offset()
 	chunk, frame, head, writes := s.chunk, s.frame, s.head, c.Facts().Writes.Load()
-	begins := d.Tag != s.tag || writes != s.writes || chunk.Messages == 0 || offset != chunk.First+uint64(chunk.Messages)
+	begins := d.Tag != s.tag || writes != s.writes || chunk.Messages == 0 || offset != chunk.First+uint64(chunk.Messages) ||
+		chunk.Size+size > u.room || !withinSpan(time, chunk.Time)
 	if begins {
-		chunk, frame = wire.Chunk{First: offset}, len(out.Buf)
+		if u.unspent.Load() <= 0 {
+			u.rewind(*d)
+			return nil
+		}
+		chunk, frame = wire.Chunk{First: offset, Time: time}, len(out.Buf)
 		out.Buf = u.beginDeliver(out.Buf, offset)
 		head = len(out.Buf) - wire.ChunkHeadSize
 	}
@@ -61,25 +72,68 @@ func (c *conn) AppendDelivery(out *frontend.Output, d *queue.Delivery, record se
 			out.Splice(piece, d)
 		}
 	}
-	chunk.Entries, chunk.Messages, chunk.Time = chunk.Entries+entries, chunk.Messages+messages, record.Time()
+	chunk.Entries, chunk.Messages, chunk.Time = chunk.Entries+entries, chunk.Messages+messages, min(chunk.Time, time)
 
 	chunk.Put(out.Buf[head:])
 	binary.BigEndian.PutUint32(out.Buf[frame:], uint32(head-frame-4+wire.ChunkHeadSize+chunk.Size))
 	if begins {
-		if u.unspent.Add(-1); d.Tag == s.tag { // the queue's chunk has become two
-			u.correction.Add(-1)
-		}
+		u.unspent.Add(-1)
 	}
+	u.noteRecord(time, size)
 	s.chunk, s.frame, s.head, s.writes, s.tag = chunk, frame, head, writes, d.Tag
 	u.sent.Add(uint64(messages))
 	u.next.Store(offset + uint64(messages))
 	return nil
 }
 
+// appendParts sends a bundle that exceeds the agreed frame size as several chunks, while the credit lasts. It leaves out the entries before
+// the subscription's next offset. An entry that is too large by itself gets a chunk of its own: the protocol cannot split it, and clients
+// take such frames, because RabbitMQ sends them.
+func (f *feed) appendParts(out *frontend.Output, d *queue.Delivery, time int64, rest []byte) error {
+	offset, _ := d.Offset()
+	dst, from, credit := out.Buf, f.next.Load(), f.unspent.Load()
+	var chunks, messages int64
+	for len(rest) > 0 && chunks < credit {
+		chunk, body := wire.Chunk{First: offset, Time: time}, rest
+		for len(rest) > 0 {
+			entry, after := bundle.CutEntry(rest)
+			if entry == nil {
+				return fmt.Errorf("record %d: bad entry in a bundle: %w", d.LSN, segment.ErrCorrupt)
+			}
+			if chunk.Entries > 0 && chunk.Size+len(entry) > f.room {
+				break
+			}
+			if rest, offset = after, offset+uint64(bundle.Count(entry)); offset <= from {
+				chunk.First, body = offset, rest
+			} else {
+				chunk.Entries, chunk.Size = chunk.Entries+1, chunk.Size+len(entry)
+			}
+		}
+		chunk.Messages, chunk.CRC = int(offset-chunk.First), crc32.ChecksumIEEE(body[:chunk.Size])
+		frame := len(dst)
+		dst = f.beginDeliver(dst, chunk.First)
+		chunk.Put(dst[len(dst)-wire.ChunkHeadSize:])
+		dst = wire.End(append(dst, body[:chunk.Size]...), frame)
+		chunks, messages = chunks+1, messages+int64(chunk.Messages)
+	}
+	out.Buf = dst
+	f.noteRecord(time, f.room)
+	f.unspent.Add(-chunks)
+	f.sent.Add(uint64(messages))
+	f.next.Store(max(offset, from))
+	if len(rest) > 0 {
+		f.rewind(*d)
+	}
+	return nil
+}
+
+// deliverHead is the most that a Deliver frame has before its entries.
+const deliverHead = wire.HeadSize + 1 + 8 + wire.ChunkHeadSize
+
 // beginDeliver appends a Deliver frame with an empty chunk header.
 func (u *subscription) beginDeliver(dst []byte, offset uint64) []byte {
 	if u.deliverV2 {
-		dst = binary.BigEndian.AppendUint64(append(wire.Begin(dst, wire.Deliver, 2), u.id), max(offset, u.committed.Load()))
+		dst = binary.BigEndian.AppendUint64(append(wire.Begin(dst, wire.Deliver, 2), u.id), max(offset, u.stream.Queue.AsStream().Committed()))
 	} else {
 		dst = append(wire.Begin(dst, wire.Deliver, 1), u.id)
 	}
@@ -90,7 +144,7 @@ func (u *subscription) beginDeliver(dst []byte, offset uint64) []byte {
 const bodyPiece = 1
 
 // entriesOf returns the entries for a record, in pieces.
-func (s *sending) entriesOf(record segment.Record) (pieces [3][]byte, entries, messages int, err error) {
+func (s *sending) entriesOf(record segment.Record, nested bool) (pieces [3][]byte, entries, messages int, err error) {
 	if record.IsBundle() {
 		b, err := bundle.Of(record)
 		return [3][]byte{bodyPiece: b.Body}, b.Entries, b.Messages, err
@@ -100,7 +154,8 @@ func (s *sending) entriesOf(record segment.Record) (pieces [3][]byte, entries, m
 		return pieces, 0, 0, err
 	}
 	head := append(s.converted[:0], make([]byte, bundle.MessageHead)...)
-	head, body, tail, err := s.converter.Encode(head, p.Keys, p.Header, p.Body, record.Flags(), &message.Delivered{First: true, Time: record.Time()})
+	delivered := message.Delivered{First: true, Time: record.Time(), OmitNested: !nested}
+	head, body, tail, err := s.converter.Encode(head, p.Keys, p.Header, p.Body, record.Flags(), &delivered)
 	if cap(head) <= frontend.SpliceFrom {
 		s.converted = head
 	}
@@ -111,7 +166,7 @@ func (s *sending) entriesOf(record segment.Record) (pieces [3][]byte, entries, m
 // AppendUndelivered implements [frontend.Encoder]. The client sees a gap in the offsets. If the record would have begun a chunk, its
 // credit returns, because the client grants more only for a chunk.
 func (c *conn) AppendUndelivered(dst []byte, d *queue.Delivery) []byte {
-	if s, u := &c.sending, d.Consumer.Link.(*subscription); d.Tag != s.tag {
+	if s, u := &c.sending, d.Consumer.Link.(*feed); d.Tag != s.tag {
 		s.tag, s.chunk = d.Tag, wire.Chunk{}
 		c.Request(func() error {
 			u.grant(1)

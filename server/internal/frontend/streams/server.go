@@ -17,6 +17,8 @@ import (
 type Config struct {
 	// Heartbeat is the interval that is offered to clients.
 	Heartbeat time.Duration
+	// FrameMax is the frame size that is offered to clients, in bytes. 0 means DefaultFrameMax.
+	FrameMax uint32
 	// MaxMessageSize is the largest encoded message accepted, in bytes.
 	MaxMessageSize int
 	SASL           access.SASL
@@ -27,6 +29,8 @@ type Config struct {
 	// Version is shown to clients.
 	Version string
 }
+
+func (c *Config) frameMax() uint32 { return cmp.Or(c.FrameMax, DefaultFrameMax) }
 
 // Port describes the port that has accepted a client.
 type Port struct {
@@ -74,9 +78,11 @@ func SplitAddress(address string) (host, port string) {
 
 // Server holds what the connections to one broker share. The zero value is ready to use.
 type Server struct {
-	// LeaderOf returns the address of a raft group's leader, with or without TLS. That is empty if the node has no such port, and ok is false
-	// if there is no leader. Only sharded virtual hosts need it.
-	LeaderOf func(group int, secure bool) (address string, ok bool)
+	// NodesOf returns a raft group's leader and the other running nodes, for clients with or without TLS. ok is false if there is no leader.
+	// It is nil on a single node.
+	NodesOf func(group int, secure bool) (leader Node, others []Node, ok bool)
+	// Group is the raft group of this broker.
+	Group int
 
 	groups groups
 }

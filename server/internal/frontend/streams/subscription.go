@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
+	"time"
 
-	"github.com/millrace-mq/millrace/internal/policy"
 	"github.com/millrace-mq/millrace/internal/refusal"
 	wire "github.com/millrace-mq/millrace/internal/streamwire"
 	"github.com/millrace-mq/millrace/internal/units"
@@ -32,13 +32,12 @@ type subscription struct {
 	consumer *queue.Consumer // nil while it waits in its group; changes under conn.mu
 	member   *member         // nil without a group
 	asked    uint32          // the correlation id of a ConsumerUpdate that waits for its answer, or 0
+	revival  *time.Timer     // see reviveLater; may be nil
 	ended    bool
 
 	// Shared with the writer.
 	unspent    atomic.Int64  // the client's credit, less the chunks that were sent
-	correction atomic.Int64  // credit that the queue has charged for no chunk, less chunks that it has not charged for
 	sent, next atomic.Uint64 // messages, and the offset after them
-	committed  atomic.Uint64 // the id of the stream's last chunk when the consumer began
 }
 
 func (u *subscription) memory() int {
@@ -91,13 +90,15 @@ func (u *subscription) partition() int {
 // consume starts the consumer, without credit.
 func (u *subscription) consume(start wire.Start) error {
 	c := u.conn
-	offsets, err := u.stream.Resolve(offsetOf(start), policy.StreamOffset{Kind: policy.FromLast})
+	offset, err := u.stream.Resolve(offsetOf(start))
 	if err != nil {
 		return err
 	}
-	u.next.Store(offsets[0])
-	u.committed.Store(offsets[1])
-	arguments := map[string]any{"x-stream-offset": int64(offsets[0])}
+	u.next.Store(offset)
+	if start.Kind == wire.StartOffset || start.Kind == wire.StartFirst {
+		offset = min(offset, start.Value) // the stream reports a consumer that asks for a removed offset, other than 0
+	}
+	arguments := map[string]any{"x-stream-offset": int64(offset)}
 	var wanted []any
 	for key, value := range u.properties {
 		if strings.HasPrefix(key, "filter.") {
@@ -107,12 +108,14 @@ func (u *subscription) consume(start wire.Start) error {
 	if wanted != nil {
 		arguments["x-stream-filter"], arguments["x-stream-match-unfiltered"] = wanted, u.properties["match-unfiltered"] == "true"
 	}
-	consumer := &queue.Consumer{Tag: fmt.Sprint("stream.subid-", u.id), Session: c.session.Session, NoAck: true, Chunks: true, Arguments: arguments, Link: u}
+	link := &feed{subscription: u, room: c.frameMax - deliverHead, nested: u.properties["nested-headers"] == "true"}
+	consumer := &queue.Consumer{Tag: fmt.Sprint("stream.subid-", u.id), Session: c.session.Session, NoAck: true, Chunks: true, Arguments: arguments, Link: link}
 	consumer.UseCredit()
 	if err := c.Client.Consume(u.stream.Queue.Name, consumer, func() {}); err != nil {
 		return err
 	}
-	if u.setConsumer(consumer); c.Client.Deleted(u.stream.Queue) { // the consumer may have found another stream of that name
+	u.setConsumer(consumer)
+	if c.Client.Deleted(u.stream.Queue) { // the consumer may have found another stream of that name
 		return wire.NoStream
 	}
 	return nil
@@ -137,8 +140,8 @@ func (c *conn) credit(f *wire.Frame) error {
 
 // grant passes credit to the consumer, if there is one.
 func (u *subscription) grant(chunks int64) {
-	if chunks += u.correction.Swap(0); u.consumer != nil {
-		u.conn.Client.ChangeCredit(u.consumer, false, func(credit *queue.Credit) { credit.Messages += chunks })
+	if u.consumer != nil {
+		u.stream.Grant(u.consumer, chunks)
 	}
 }
 
@@ -152,6 +155,9 @@ func (c *conn) unsubscribe(r *request) error {
 }
 
 func (u *subscription) cancel() {
+	if u.revival != nil {
+		u.revival.Stop()
+	}
 	if u.consumer != nil {
 		u.conn.Client.CancelConsumer(u.consumer)
 		u.setConsumer(nil)
@@ -161,7 +167,8 @@ func (u *subscription) cancel() {
 func (u *subscription) end() {
 	c := u.conn
 	u.ended = true
-	if u.cancel(); u.member != nil {
+	u.cancel()
+	if u.member != nil {
 		c.server.groups.leave(u.member)
 	}
 	c.unlink(u, u.stream, u.memory())
@@ -211,12 +218,31 @@ func (c *conn) updateAnswered(f *wire.Frame) error {
 		if code, _ := codeOf(err); code == wire.NoStream || code == wire.AccessRefused {
 			return c.loseStream(u.stream.Queue)
 		}
-		credit := max(u.unspent.Load(), u.initial) // a client may return no credit for the chunks that it dropped when it stepped down
-		u.unspent.Store(credit)
-		u.grant(credit)
+		if credit := u.unspent.Load(); credit > 0 {
+			u.grant(credit)
+		} else if u.initial > 0 {
+			u.reviveLater()
+		}
 		return err
 	}
 	return nil
+}
+
+// reviveAfter is how long a member that has become active again may be without credit.
+const reviveAfter = 10 * time.Second
+
+// reviveLater gives the consumer one credit, unless the client grants some in time. A client that returns credit as it handles messages
+// returns none for those that it dropped when it stepped down, and its partition would stand still for ever.
+func (u *subscription) reviveLater() {
+	consumer, sent := u.consumer, u.sent.Load()
+	u.revival = time.AfterFunc(reviveAfter, func() {
+		u.conn.Request(func() error {
+			if u.consumer == consumer && u.sent.Load() == sent && u.unspent.CompareAndSwap(0, 1) {
+				u.grant(1)
+			}
+			return nil
+		})
+	})
 }
 
 // ReportCredit implements [broker.Creditor]. No report is asked for.

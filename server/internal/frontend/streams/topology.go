@@ -1,8 +1,6 @@
 package streams
 
 import (
-	"cmp"
-	"slices"
 	"strconv"
 
 	"github.com/millrace-mq/millrace/internal/refusal"
@@ -78,42 +76,4 @@ func (c *conn) partitions(r *request) error {
 	}
 	r.result = []any{names}
 	return err
-}
-
-// metadata names the leaders and no replicas, because followers serve no reads. Its response has a code for each stream, and none of its own.
-func (c *conn) metadata(r *request) error {
-	names := r.Texts()
-	if err := r.Err(); err != nil {
-		return err
-	}
-	var addresses []string
-	var brokers, streams []any
-	for _, name := range names {
-		address, code := c.leaderOf(name)
-		if code == wire.OK && !slices.Contains(addresses, address) {
-			host, text := SplitAddress(address)
-			port, _ := strconv.ParseUint(text, 10, 16) // the settings are valid
-			brokers, addresses = append(brokers, uint16(len(addresses)), host, uint32(port)), append(addresses, address)
-		}
-		streams = append(streams, name, code, uint16(slices.Index(addresses, address)), 0) // -1 is no leader
-	}
-	c.send(wire.Metadata|wire.Response, r.correlation, len(addresses), brokers, len(names), streams)
-	r.answered = true
-	return nil
-}
-
-// leaderOf returns the address at which a client should use a stream.
-func (c *conn) leaderOf(stream string) (address string, code wire.Code) {
-	h, directory := c.Client.Host, c.Config.Access()
-	shard, partition := directory.ShardOf(h.Name, stream)
-	if q := h.QueueNamed(stream); !partition && (q == nil || !q.Stream) {
-		return "", wire.NoStream
-	}
-	if v, _ := directory.VHost(h.Name); v.Shards != nil {
-		var ok bool
-		if address, ok = c.server.LeaderOf(v.Shards[shard], c.Facts().TLS != nil); !ok {
-			return "", wire.NotAvailable
-		}
-	}
-	return cmp.Or(address, c.address), wire.OK
 }
