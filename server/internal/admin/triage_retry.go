@@ -157,6 +157,7 @@ func (t *retry) stay(lsn segment.LSN, why string) { t.stays[lsn] = cmp.Or(t.stay
 func (t *retry) addressOf(m *message.Message) (broker.Address, bool) {
 	t.checkEdit(m)
 	o := t.filter.Origins.Of(m)
+	removeNote(m, &o)
 	if !t.to.origin {
 		if o.Queue = t.to.Queue; o.Witness == triage.Spring && t.mayUseExchange(m, &o) {
 			return throughExchange(&o), t.address.fits(m)
@@ -182,6 +183,8 @@ func (t *retry) wayBack(m *message.Message, o *triage.Origin) (broker.Address, e
 	switch {
 	case o.Witness == triage.Spring, o.Witness == triage.Endpoint && t.mayUseExchange(m, o):
 		return throughExchange(o), nil // if it fails again, Spring notes the exchange of this delivery
+	case o.Witness == triage.Carrier && o.Exchange != "" && (o.Queue == "" || t.mayUseExchange(m, o)):
+		return throughExchange(o), nil
 	case o.Witness == triage.Endpoint:
 		return broker.Address{Queue: o.Queue, Key: o.Queue}, nil
 	}
@@ -212,6 +215,10 @@ func (t *retry) whyStays(m *message.Message, o *triage.Origin) string {
 	switch {
 	case o.VHost != "" && o.VHost != vh.Name:
 		return "the source queue is in another virtual host"
+	case o.Witness == triage.Carrier && o.Queue == "" && o.Exchange != "":
+		return ""
+	case o.Witness == triage.Carrier && o.Queue == "":
+		return "no end of the bridge is a queue here; forward them with a shovel from this queue"
 	case q == nil && o.Witness == triage.Spring:
 		if queues := t.filter.Origins.Route(m, o.Exchange, o.Key); len(queues) > 1 {
 			slices.Sort(queues)

@@ -5,10 +5,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/units"
 )
 
-// SetAside is the kind of the finding for messages that a bridge or a move could not deliver.
-const SetAside = "set-aside"
-
-// setAside finds the queues that hold such messages.
+// setAside finds the queues with messages that a bridge or a move could not deliver.
 func setAside(all []Queue) (found []Finding) {
 	for i := range all {
 		if q := &all[i]; q.Ready > 0 && aside.IsQueue(q.Name) {

@@ -48,6 +48,8 @@ const (
 	BridgeDown    = "bridge-down"
 	BridgeStalled = "bridge-stalled"
 	BridgeFault   = "bridge-fault"
+	BridgeGap     = "bridge-gap"
+	SetAside      = "set-aside"
 	BridgeBehind  = "bridge-behind"
 	BridgePaused  = "bridge-paused"
 
@@ -94,6 +96,7 @@ func (m *Monitor) Attention(ctx context.Context, pass func(vhost string) bool, m
 		queues = m.Queues(pass)
 	}
 	all = append(all, m.growing(queues)...)
+	all = append(all, setAside(queues)...)
 	all = append(all, parked(queues)...)
 	all = append(all, m.overtaken(queues)...)
 	all = append(all, m.misreadHeaders(pass)...)
