@@ -50,8 +50,8 @@ type Conn struct {
 	// FrameMax and ChannelMax are the limits that both sides accept.
 	FrameMax   int
 	ChannelMax uint16
-	// Product is what the broker calls itself.
-	Product string
+	// Product and Version are the broker's.
+	Product, Version string
 
 	heartbeat *time.Timer // nil if the broker needs none
 }
@@ -130,6 +130,8 @@ func (c *Conn) open(cfg Config) error {
 	c.FrameMax = int(max(min(answer.MaxFrameSize.Or(frameMax), frameMax), amqp1.MinMaxFrameSize))
 	product, _ := answer.Properties.Get("product")
 	c.Product, _ = amqp1.Text(product)
+	version, _ := answer.Properties.Get("version")
+	c.Version, _ = amqp1.Text(version)
 	c.ChannelMax = answer.ChannelMax.Or(math.MaxUint16)
 	if answer.IdleTimeOut > 0 {
 		c.sendHeartbeats(max(time.Duration(answer.IdleTimeOut)*time.Millisecond/2, minHeartbeat))

@@ -25,6 +25,9 @@ type Message struct {
 
 	// Due says that a queue of Millrace has delivered the message, so it has finished waiting. Streams and RabbitMQ ignore schedules.
 	Due bool
+	// Offset is the message's in its stream, if HasOffset is set. A source of AMQP 0-9-1 leaves it in the header x-stream-offset instead.
+	Offset    int64
+	HasOffset bool
 	// Moved is [amqp.Origin.Moved], from a source of either protocol.
 	Moved bool
 	// Scope, unless it is zero, limits deduplication at the destination: see [amqp.StampScope]. A source sets it to the message's origin,

@@ -23,6 +23,8 @@ type job struct {
 		sync.Mutex
 		source, destination End
 		backlog             int64
+		gap                 string // see Status.Gap
+		gapAt               time.Time
 		warning             string
 		owner               *access.Login // as of the last attempt; nil before the first
 	}

@@ -75,7 +75,8 @@ func (s *shovel) Run(ctx context.Context, a *Attempt) error {
 
 // Retire implements [Retirer].
 func (s *shovel) Retire(ctx context.Context, a *Attempt) error {
-	return errors.Join(s.host.StoreState(broker.StateChange{Key: progressKey(a.job.Key)}), s.deleteSourceQueues(ctx, a))
+	key := progressKey(a.job.Key)
+	return errors.Join(s.host.StoreState(broker.StateChange{Key: key}, broker.StateChange{Key: key + streamSuffix}), s.deleteSourceQueues(ctx, a))
 }
 
 // namesOffset reports whether the settings say where to begin in a stream.
@@ -104,7 +105,7 @@ func (s *shovel) forward(ctx context.Context, a *Attempt, progress *progress) er
 	options := a.Options(s.AckMode, s.Source.Prefetch)
 	options.Volatile = s.volatile.Load
 	if s.Source.Protocol == spec.AMQP10 {
-		source = s.source10(a)
+		source = s.source10(a, progress)
 	}
 	if r := s.rewriter(a); s.Destination.Protocol == spec.AMQP10 {
 		destination, options.Rewrite = s.destination10(a, r.onlyUser), r.setScope
@@ -112,7 +113,7 @@ func (s *shovel) forward(ctx context.Context, a *Attempt, progress *progress) er
 		options.Rewrite = r.rewrite
 		source, destination = a.ExactlyOnce(source, destination, &options)
 	}
-	return forward.Run(ctx, progress.track(source, s.namesOffset() && s.AckMode != spec.NoAck), destination, options)
+	return forward.Run(ctx, progress.track(source), destination, options)
 }
 
 func (s *shovel) deleteItself() error {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"time"
 
 	"github.com/millrace-mq/millrace/internal/forward"
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -20,7 +21,6 @@ func (s *shovel) source091(a *Attempt, progress *progress) forward.OpenSource {
 		Tag:      cmp.Or(from.ConsumerName, fmt.Sprintf("shovel-%x", s.parameter.ID)), // a stream stores its offset under it
 		Prefetch: a.Meter().Prefetch(from.Prefetch), NoAck: s.AckMode == spec.NoAck, Arguments: maps.Clone(from.ConsumerArgs),
 	}
-	progress.place().resume(config.Arguments)
 	return func(ctx context.Context) (forward.Source, error) {
 		if !s.namesOffset() {
 			ofQueue := config
@@ -49,7 +49,12 @@ func (s *shovel) consume(ctx context.Context, a *Attempt, progress *progress, co
 	}
 	s.fromExchange.Store(from.Queue == "")
 	s.volatile.Store(from.Queue == "" && !keeps)
-	if err == nil && config.Transfer && !config.NoAck && !s.volatile.Load() && (!from.URIs[0].IsLocal() || a.remoteHost(from.URIs[0]) != nil) {
+	// Millrace itself stores the offset of a consumer that names none.
+	peeker, isStream := streamPeeker{a, uri, from.Queue}, s.namesOffset() && !config.NoAck
+	if err == nil && !isStream && from.Queue != "" && !conn.Transfers() && hasRabbitMQStreams(conn.Server()["product"], conn.Server()["version"]) {
+		isStream, err = peeker.isStream(ctx)
+	}
+	if err == nil && !isStream && config.Transfer && !config.NoAck && !s.volatile.Load() && (!from.URIs[0].IsLocal() || a.remoteHost(from.URIs[0]) != nil) {
 		err = a.Meter().AwaitOldConsumer(ctx, conn, queue.Queue)
 	}
 	if err != nil {
@@ -59,11 +64,31 @@ func (s *shovel) consume(ctx context.Context, a *Attempt, progress *progress, co
 	if config.Queue = queue.Queue; from.DeleteAfter.QueueLength {
 		progress.limit(int64(queue.MessageCount))
 	}
+	if isStream {
+		return s.consumeStream(ctx, conn, peeker, progress, config)
+	}
 	consumer, err := forward.Consume(conn, config)
 	if err != nil {
 		return nil, err
 	}
 	return consumer, nil
+}
+
+// consumeStream takes over the connection, also if it fails.
+func (s *shovel) consumeStream(ctx context.Context, conn *client.Conn, of stream, progress *progress, config forward.ConsumerConfig) (forward.Source, error) {
+	config.Backlog, config.Arguments = nil, amqp.Table{}
+	maps.Copy(config.Arguments, s.Source.ConsumerArgs)
+	if offset := s.resumeAt(progress); offset != nil {
+		config.Arguments[streamOffset], config.Arguments[amqp.RewindArgument] = offset, true
+	}
+	asked := time.Now()
+	consumer, err := forward.Consume(conn, config)
+	if err != nil {
+		return nil, err
+	}
+	source := progress.follow(ctx, consumer, of, asked)
+	source.rewinds, source.filtered = conn.Stamps(), config.Arguments["x-stream-filter"] != nil || config.Arguments["x-selector"] != nil
+	return source, nil
 }
 
 // destination091 returns the opener of a destination that speaks AMQP 0-9-1.

@@ -4,8 +4,10 @@ import (
 	"context"
 	"fmt"
 	"net/url"
+	"time"
 
 	"github.com/millrace-mq/millrace/internal/forward"
+	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/client"
 	"github.com/millrace-mq/millrace/server/internal/bridge/amqp10"
@@ -13,19 +15,42 @@ import (
 )
 
 // source10 returns the opener of a source that speaks AMQP 1.0.
-func (s *shovel) source10(a *Attempt) forward.OpenSource {
+func (s *shovel) source10(a *Attempt, progress *progress) forward.OpenSource {
 	config := amqp10.SourceConfig{
 		Address: s.Source.Address, Prefetch: a.Meter().Prefetch(s.Source.Prefetch), Settled: s.AckMode == spec.NoAck, MaxSize: forward.MaxBody,
-		Native: s.Destination.Protocol == spec.AMQP10, Name: s.Source.ConsumerName,
+		Native: s.Destination.Protocol == spec.AMQP10, Name: s.Source.ConsumerName, Offset: s.resumeAt(progress),
 	}
 	return func(ctx context.Context) (forward.Source, error) {
 		if err := a.Meter().AwaitRequeue(ctx, s.ReconnectDelay); err != nil {
 			return nil, err
 		}
 		return tryEach(ctx, s.Source.URIs, func(u spec.URI) (forward.Source, error) {
-			return s.receive(ctx, a, u, config)
+			asked := time.Now()
+			source, err := s.receive(ctx, a, u, config)
+			exchange, queue := message.KeysOfAddress(config.Address)
+			if err != nil || exchange != "" || s.fromExchange.Load() || config.Settled {
+				return source, err
+			}
+			peeker := streamPeeker{a, u, queue}
+			if !isStream10(ctx, amqp10.PeerOf(source), peeker, config.Offset != nil) {
+				return source, nil
+			}
+			amqp10.ReadOffsets(source)
+			return progress.follow(ctx, source, peeker, asked), nil
 		})
 	}
+}
+
+// isStream10 reports whether a source is a stream of Millrace or RabbitMQ. If RabbitMQ cannot be asked, the source is what it was before.
+func isStream10(ctx context.Context, peer amqp10.Peer, peeker streamPeeker, was bool) bool {
+	if !hasRabbitMQStreams(peer.Product, peer.Version) && peer.Product != "Millrace" {
+		return false
+	}
+	if peer.Mode != "" {
+		return peer.Mode == "copy"
+	}
+	is, err := peeker.isStream(ctx)
+	return is || was && err != nil
 }
 
 // receive opens a source. A subscription to an exchange would end with its connection, so at Millrace the shovel replaces it by a

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/forward"
+	"github.com/millrace-mq/millrace/internal/message/aside"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/bridge/spec"
 )
@@ -67,6 +68,11 @@ func (r *rewriter) rewrite(m *forward.Message) error {
 	r.address(m)
 	if err := cmp.Or(r.setScope(m), r.removeForeignUser(m)); err != nil {
 		return err
+	}
+	if aside.IsQueue(r.shovel.Source.Queue) { // this shovel is a retry
+		if err := m.EditHeaders(nil, aside.Headers()...); err != nil {
+			return err
+		}
 	}
 	if len(to.PublishProperties) > 0 {
 		if err := overwriteProperties(m, to.PublishProperties); err != nil {

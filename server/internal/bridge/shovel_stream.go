@@ -1,6 +1,7 @@
 package bridge
 
 import (
+	"context"
 	"errors"
 	"hash/crc32"
 	"sync"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/forward"
 	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/internal/bridge/amqp10"
 )
 
 // streamOffset is an argument of a stream's consumer, and a header of its messages.
@@ -36,8 +38,11 @@ const (
 
 // placeOf returns noPlace for a message without an offset. The checksum leaves out the headers table, which brokers add to.
 func placeOf(m *forward.Message) streamPlace {
-	value, _ := m.Lookup(streamOffset)
-	offset, ok := value.Int()
+	offset, ok := m.Offset, m.HasOffset
+	if m = amqp10.Stored(m); !ok {
+		value, _ := m.Lookup(streamOffset)
+		offset, ok = value.Int()
+	}
 	header, err := amqp.ParseHeader(m.Header)
 	if !ok || offset < 0 || err != nil {
 		return noPlace
@@ -49,22 +54,29 @@ func placeOf(m *forward.Message) streamPlace {
 	return place
 }
 
-// resume changes a consumer's arguments so that it begins at the place.
-func (p streamPlace) resume(arguments amqp.Table) {
-	switch p {
-	case noPlace:
-	case streamStart:
-		arguments[streamOffset] = "first"
-	default:
-		arguments[streamOffset], arguments[amqp.RewindArgument] = p.offset, true
-	}
+// restoredOffsets is below every offset that Millrace gives out after a restore, and above those that counting reaches.
+const restoredOffsets = 1e15
+
+// stream is what a [streamSource] needs besides the messages. [streamPeeker] implements it.
+type stream interface {
+	firstOffset(context.Context) (int64, error)
+	reportGap(first, last int64)
 }
 
 // streamSource is a source that keeps a shovel's place in its stream.
 type streamSource struct {
 	forward.Source
+	ctx      context.Context // of the connection
 	progress *progress
-	expected streamPlace // of the first delivery, until that has come; owned by the caller of Receive
+	stream   stream
+	rewinds  bool // the broker obeys [amqp.RewindArgument]
+	filtered bool // the broker leaves messages out
+
+	// Owned by the caller of Receive.
+	expected streamPlace // of the first delivery, until that has come
+	next     int64       // the offset after the last delivery; 0 if there was none
+	harmless int64       // the longest jump that was no gap
+	checked  time.Time   // when a jump was last checked
 
 	mu struct { // comes before the lock of the progress
 		sync.Mutex
@@ -79,46 +91,91 @@ type streamDelivery struct {
 
 // Receive implements [forward.Source].
 func (s *streamSource) Receive(m *forward.Message) error {
-	err := s.skipForwarded(m)
-	if err == nil {
-		err = s.Source.Receive(m)
-	}
+	place, err := s.receive(m)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err == errPlaceLost || errors.Is(err, forward.ErrCancelled) {
-		// The stream is a new one, or its retention has passed the place. Either way, none of its messages has been forwarded.
+		// The stream is a new one, so none of its messages has been forwarded.
 		s.mu.unacked = nil
 		s.progress.setPlace(streamStart)
 	}
 	if err != nil {
 		return err
 	}
-	if place := placeOf(m); place != noPlace {
+	if place != noPlace {
 		s.mu.unacked = append(s.mu.unacked, streamDelivery{m.Tag, place})
 	}
 	return nil
 }
 
-// skipForwarded takes the message with which a resumed consumer begins, and checks that it is the one that was forwarded last.
-func (s *streamSource) skipForwarded(m *forward.Message) error {
+// receive takes the next message that has not been forwarded. A resumed consumer begins with the one that was forwarded last.
+func (s *streamSource) receive(m *forward.Message) (streamPlace, error) {
 	expected := s.expected
-	if s.expected = noPlace; expected.offset < 0 {
-		return nil
+	s.expected = noPlace
+	if err := s.await(m, expected.offset >= 0 && !s.rewinds); err != nil {
+		return noPlace, err
 	}
-	defer m.Reset()
-	warning := time.AfterFunc(placeTimeout, func() { s.progress.warn(placeWarning) })
-	defer func() {
-		if !warning.Stop() {
-			s.progress.warn("")
-		}
-	}()
-	if err := s.Source.Receive(m); err != nil {
-		return err
+	place, next := placeOf(m), s.next
+	switch s.next = place.offset + 1; {
+	case expected.offset < 0:
+		s.checkJump(next, place.offset)
+		return place, nil
+	case place != expected:
+		return place, s.checkResumed(expected.offset, place.offset)
 	}
-	if placeOf(m) != expected {
+	if err := s.Source.Ack(m.Tag); err != nil { // the destination took it in an earlier run, and the engine has no message to acknowledge yet
+		return noPlace, err
+	}
+	m.Reset()
+	return s.receive(m)
+}
+
+// await receives a message, and may warn if that takes long.
+func (s *streamSource) await(m *forward.Message, warns bool) error {
+	if warns {
+		warning := time.AfterFunc(placeTimeout, func() { s.progress.warn(placeWarning) })
+		defer func() {
+			if !warning.Stop() {
+				s.progress.warn("")
+			}
+		}()
+	}
+	return s.Source.Receive(m)
+}
+
+// checkResumed decides whether a stream that lacks the last forwarded message is still the same stream. It is if retention or a restore
+// has removed that message.
+func (s *streamSource) checkResumed(last, got int64) error {
+	if got <= last {
 		return errPlaceLost
 	}
-	return s.Source.Ack(m.Tag) // the destination took it in an earlier run, and the engine has no message to acknowledge yet
+	first, err := s.stream.firstOffset(s.ctx)
+	if err != nil || first > got {
+		first = got
+	}
+	if first <= last && got < restoredOffsets {
+		return errPlaceLost
+	}
+	if first > last+1 {
+		s.stream.reportGap(last+1, first-1)
+	}
+	return nil
+}
+
+// checkJump reports the offsets that retention has removed ahead of a connected consumer. Offsets also jump at a restore, and over the
+// offsets that RabbitMQ's clients store. Those short jumps can be frequent, so not each of them is checked.
+func (s *streamSource) checkJump(next, got int64) {
+	const interval = 10 * time.Second
+	jump := got - next
+	if next == 0 || jump <= 0 || s.filtered || jump <= s.harmless && time.Since(s.checked) < interval {
+		return
+	}
+	s.checked = time.Now()
+	if first, err := s.stream.firstOffset(s.ctx); err != nil || first > next {
+		s.stream.reportGap(next, got-1)
+	} else if got < restoredOffsets {
+		s.harmless = max(s.harmless, jump)
+	}
 }
 
 // Ack implements [forward.Source]. The destination has taken the messages, so they need not be read again.

@@ -29,8 +29,8 @@ func TestAStreamThatEndsBeforeThePlaceGetsAWarning(t *testing.T) {
 			}
 		}}
 		s := &streamSource{Source: source, progress: p, expected: streamPlace{offset: 5}}
-		if err := s.Receive(new(forward.Message)); err != errPlaceLost || p.place() != streamStart {
-			t.Errorf("Receive returns %v, and the place is %v", err, p.place())
+		if err := s.Receive(new(forward.Message)); err != errPlaceLost || p.mu.place != streamStart {
+			t.Errorf("Receive returns %v, and the place is %v", err, p.mu.place)
 		}
 		if !slices.Equal(warnings, []string{placeWarning, ""}) {
 			t.Errorf("warnings: %q", warnings)

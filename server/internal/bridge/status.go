@@ -64,6 +64,8 @@ type Status struct {
 	Since time.Time
 	// Cause says why the link is stalled or down, or what fault it has while it runs.
 	Cause string
+	// Gap names the latest messages that a stream's retention has removed before the link read them, for a day.
+	Gap string
 
 	Source, Destination End
 
@@ -98,6 +100,9 @@ func (r *runner) status() (Status, bool) {
 	j.mu.Lock()
 	s.Source, s.Destination, s.Backlog = j.mu.source, j.mu.destination, j.mu.backlog
 	s.Cause = cmp.Or(s.Cause, j.mu.warning)
+	if time.Since(j.mu.gapAt) < gapShownFor {
+		s.Gap = j.mu.gap
+	}
 	owner := j.mu.owner
 	j.mu.Unlock()
 	if ready, ok := r.supervisor.readyAt(s.Source, owner); ok {

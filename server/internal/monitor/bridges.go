@@ -89,16 +89,22 @@ func (m *Monitor) MeasuredBridges(ctx context.Context, pass func(vhost string) b
 	return m.Bridges(pass)
 }
 
-// BridgeFindings returns the links that are down, stalled, faulty or falling behind.
+// BridgeFindings returns the links that are down, stalled, faulty or falling behind, or have missed messages.
 func BridgeFindings(all []Bridge, now time.Time) []Finding {
 	byKind := make(map[string][]Finding)
 	for i := range all {
+		if b := &all[i]; b.Gap != "" {
+			byKind[BridgeGap] = append(byKind[BridgeGap], Finding{
+				Kind: BridgeGap, VHost: b.VHost, Bridge: b.Name, Text: fmt.Sprintf("retention removed %s before shovel %q read them", b.Gap, b.Name),
+				Advice: "the destination lacks those messages; raise the stream's retention, or the shovel's prefetch count",
+			})
+		}
 		if f, ok := all[i].finding(now); ok {
 			f.VHost, f.Bridge = all[i].VHost, all[i].Name
 			byKind[f.Kind] = append(byKind[f.Kind], f)
 		}
 	}
-	return slices.Concat(some(byKind[BridgeDown]), some(byKind[BridgeStalled]), some(byKind[BridgeFault]), some(byKind[BridgeBehind]))
+	return slices.Concat(some(byKind[BridgeDown]), some(byKind[BridgeStalled]), some(byKind[BridgeGap]), some(byKind[BridgeFault]), some(byKind[BridgeBehind]))
 }
 
 // PauseFindings returns the virtual hosts whose bridges are paused. One without links counts too, since cleanups and new links wait.

@@ -20,6 +20,7 @@ type SourceConfig struct {
 	Prefetch int    // the most messages that are unacked or on their way
 	Settled  bool   // the broker settles messages as it sends them
 	MaxSize  int    // in bytes; a larger message fails the source, and stays with its broker
+	Offset   any    // where a stream begins, as in x-stream-offset; may be nil
 	// Native leaves messages as they are encoded, for a destination of this package. Otherwise they get the stored form.
 	Native bool
 }
@@ -31,6 +32,7 @@ type source struct {
 
 	reading   sync.Mutex // held by Receive; guards the link's input and these fields
 	converter converter
+	offsets   bool // see ReadOffsets
 	payload   []byte
 	received  uint64 // whole messages, and so the last tag
 
@@ -53,7 +55,7 @@ func Receive(ctx context.Context, socket net.Conn, uri spec.URI, cfg SourceConfi
 	// With released as the default outcome, a lost connection does not count as a failed delivery. The attach names no size limit, because
 	// a broker may drop or dead-letter a message that exceeds it.
 	a := &wire.Attach{Name: cfg.Name, Role: wire.Receiver, Target: &wire.Target{}, Source: &wire.Source{
-		Terminus: wire.Terminus{Address: cfg.Address}, DefaultOutcome: wire.State{Code: wire.CodeReleased},
+		Terminus: wire.Terminus{Address: cfg.Address}, DefaultOutcome: wire.State{Code: wire.CodeReleased}, Filter: offsetFilter(cfg.Offset),
 	}}
 	if cfg.Settled {
 		a.SenderSettleMode = wire.Settled
@@ -84,10 +86,14 @@ func (s *source) Receive(m *forward.Message) (err error) {
 	if err != nil {
 		return err
 	}
-	if s.hasHops() && s.cfg.Native {
-		readHop(m, m.Native)
-	} else if s.hasHops() {
-		readHop(m, s.payload)
+	payload := s.payload
+	if s.cfg.Native {
+		payload = m.Native
+	}
+	if s.hasHops() {
+		readHop(m, payload)
+	} else if s.offsets {
+		readOffset(m, payload)
 	}
 	s.received++
 	if m.Tag = s.received; s.cfg.Settled {
