@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/url"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -20,6 +21,7 @@ type Site struct {
 	Millrace *Broker // the latest process, or nil for RabbitMQ
 
 	rabbitMQ *RabbitMQ
+	stream   string // RabbitMQ's port for the stream protocol
 	owner    testing.TB
 	flags    []string
 }
@@ -40,13 +42,15 @@ func StartSite(t *testing.T, a *Authority, flags ...string) *Site {
 	return s
 }
 
-// StartRabbitMQSite starts the RabbitMQ in home with TLS and the plugins for shovels and federation.
-func StartRabbitMQSite(t *testing.T, home string, a *Authority) *Site {
+// StartRabbitMQSite starts the RabbitMQ in home with TLS and the plugins for shovels, federation and streams. More are further lines of its
+// configuration.
+func StartRabbitMQSite(t *testing.T, home string, a *Authority, more ...string) *Site {
 	t.Helper()
-	s := &Site{Product: "RabbitMQ", TLS: FreeAddress(t, "127.0.0.1"), owner: t}
+	s := &Site{Product: "RabbitMQ", TLS: FreeAddress(t, "127.0.0.1"), stream: FreeAddress(t, "127.0.0.1"), owner: t}
 	cert, key := a.ServerFiles(t)
 	settings := fmt.Sprintf("listeners.ssl.1 = %s\nssl_options.certfile = %s\nssl_options.keyfile = %s\nssl_options.verify = verify_none\n", s.TLS, cert, key)
-	s.rabbitMQ = StartRabbitMQWith(t, home, settings, "rabbitmq_shovel", "rabbitmq_shovel_management", "rabbitmq_federation_management")
+	settings += "stream.listeners.tcp.1 = " + s.stream + "\nstream.advertised_host = 127.0.0.1\n" + strings.Join(append(more, ""), "\n")
+	s.rabbitMQ = StartRabbitMQWith(t, home, settings, "rabbitmq_shovel", "rabbitmq_shovel_management", "rabbitmq_federation_management", "rabbitmq_stream")
 	s.AMQP, s.HTTP = s.rabbitMQ.Nodes[0].AMQP, s.rabbitMQ.API[len("http://"):]
 	s.awaitAPI(t)
 	return s
@@ -85,6 +89,14 @@ func (s *Site) process() *proc.Process {
 		return s.rabbitMQ.Nodes[0].Process
 	}
 	return s.Millrace.Process
+}
+
+// StreamAddress returns the address of the stream protocol's listener.
+func (s *Site) StreamAddress(t testing.TB) string {
+	if s.rabbitMQ != nil {
+		return s.stream
+	}
+	return s.Millrace.StreamAddress(t)
 }
 
 // URL returns the URL with which guest connects to a virtual host.
