@@ -27,6 +27,7 @@ var commandUses = map[use][]string{
 		"cluster remove: n", "cluster transfer", "connection close: --user guest", "definitions import: $DEFINITIONS",
 		"exchange declare: x", "exchange delete: x", "limits clear: max-queues --vhost old", "limits set: max-queues 1 --vhost old",
 		"mqtt delete-retained: t", "mqtt delete-session: s", "permission clear: guest", "permission set: guest",
+		"offset set: q n 0", "offset delete: q n", "offset forget-publishers: q --keep 0",
 		"policy delete: p", "policy set: p ^q max-length=1",
 		"queue cancel: q --all", "queue declare: q", "queue delete: q", "queue get: q", "queue move: q sink", "queue retry: q --yes --to sink", "queue discard: q --yes",
 		"queue pause: q",
@@ -59,7 +60,7 @@ var commandUses = map[use][]string{
 	},
 	queries: {
 		"attention", "binding ls", "bridge ls", "cluster status", "connection ls", "connection show: c", "consumer ls", "definitions export",
-		"exchange ls", "health", "limits ls", "mqtt get-retained: t", "mqtt retained", "mqtt sessions", "mqtt subscriptions",
+		"exchange ls", "health", "limits ls", "mqtt get-retained: t", "mqtt retained", "mqtt sessions", "mqtt subscriptions", "offset ls: q",
 		"permission ls", "policy ls", "queue browse: q", "queue messages: q", "queue groups: q", "queue download: q",
 		"queue ls", "queue show: q", "queue waiting: q", "status", "topic-permission ls",
 		"transaction ls", "transaction show: --record 1", "user ls", "vhost ls",

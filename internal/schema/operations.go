@@ -94,6 +94,10 @@ const (
 	// These two follow an operator's decision, whose own record is a publish that compaction drops.
 	CommittedBranch  Removal = "transaction.commit"
 	RolledBackBranch Removal = "transaction.rollback"
+	// These change what a stream remembers of its clients. They count offsets or publishers, and the field "to" has the details.
+	SetOffset        Removal = "offset.set"
+	DeletedOffsets   Removal = "offset.delete"
+	ForgotPublishers Removal = "offset.forget-publishers"
 )
 
 // Routine is the flag of a deletion that is a part of a client's ordinary work. The audit trail does not keep it beyond the complete history.

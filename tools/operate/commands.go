@@ -22,6 +22,7 @@ func Commands() []*cobra.Command {
 		noun("binding", "list, add and delete bindings", bindingCommands()...),
 		noun("connection", "list, show and close connections", connectionCommands()...),
 		noun("consumer", "list consumers", consumerList()),
+		noun("offset", "list, set and delete the offsets that streams store", offsetCommands()...),
 		noun("transaction", "list, commit and roll back prepared transactions", transactionCommands()...),
 		noun("mqtt", "manage MQTT sessions, subscriptions and retained messages", mqttCommands()...),
 		noun("user", "manage users, their passwords and their tags", userCommands()...),

@@ -19,7 +19,7 @@ var noWayBack = map[string][]string{
 		"/backup", "/queue-matches", "/queues/*/*/get", "/queues/*/*/messages/list", "/queues/*/*/messages/groups", "/queues/*/*/messages/download",
 	},
 	"it adds no message to a queue": {
-		"cluster", "connection", "context", "definitions", "exchange", "limits", "mqtt", "permission", "policy", "serve", "topic-permission",
+		"cluster", "connection", "context", "definitions", "exchange", "limits", "mqtt", "offset", "permission", "policy", "serve", "topic-permission",
 		"user", "vhost", "binding delete", "log compact", "log rebuild-index", "log verify",
 		"queue cancel", "queue declare", "queue delete", "queue discard", "queue pause", "queue purge", "queue release", "queue resume",
 		"/all-configuration", "/auth", "/cluster", "/definitions", "/login", "/rebalance", "/users", "/vhosts",

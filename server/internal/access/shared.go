@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"sync"
 
@@ -27,8 +28,8 @@ const (
 
 // Limits of one virtual host. Every group keeps a copy of the directory.
 const (
-	maxShared           = 2000
-	maxSharedPartitions = 10_000
+	MaxShared           = 2000
+	MaxSharedPartitions = 10_000
 )
 
 // SharedID identifies a shared object.
@@ -45,9 +46,12 @@ type Shared struct {
 	SharedID
 	// Settings are a policy's table, or the arguments of the partitions.
 	Settings amqp.Table
-	// Partitions are in the order over which clients hash. Of n shards, shard i mod n has partition i.
+	// Partitions are in the order over which clients hash.
 	Partitions []Partition
-	Declarer   Identity
+	// Layout has the placement of each partition. If it is nil, all have the same Settings and Declarer, and of n shards, shard i mod n has
+	// partition i.
+	Layout   []Placement
+	Declarer Identity
 }
 
 // Partition is a stream of a super stream, with its binding key.
@@ -61,7 +65,8 @@ type sharedKey struct {
 // catalog has the shared objects of a virtual host. Immutable; the zero value is empty.
 type catalog struct {
 	objects map[sharedKey]*Shared
-	// partitions maps the names of partitions to their numbers. It is built on first use, because a replay makes many catalogs.
+	// partitions maps the names of partitions to numbers that give their shards, modulo the count of those. It is built on first use,
+	// because a replay makes many catalogs.
 	partitions func() map[string]int
 }
 
@@ -75,7 +80,7 @@ func (c catalog) with(key sharedKey, object *Shared) catalog {
 		numbers := make(map[string]int)
 		for _, one := range objects {
 			for i, p := range one.Partitions {
-				numbers[p.Stream] = i
+				numbers[p.Stream] = one.ShardOf(i, math.MaxInt)
 			}
 		}
 		return numbers
@@ -119,29 +124,36 @@ func (s *State) ShardOf(vhost, queue string) (shard int, partition bool) {
 	return number % len(s.vhosts[vhost].vhost.Groups()), partition
 }
 
-// PutShared creates a shared object, or replaces a policy. Repeating it is valid.
+// PutShared creates a shared object, replaces a policy, or adds partitions to a super stream. Repeating it is valid.
 type PutShared struct{ *Shared }
 
 // DeleteShared deletes a shared object, if it still exists.
 type DeleteShared struct{ SharedID }
 
 func (c PutShared) validate(s *State) error {
-	if v, _ := s.VHost(c.VHost); v.Shards == nil {
+	v, _ := s.VHost(c.VHost)
+	if v.Shards == nil {
 		return fmt.Errorf("%w with shards: %q", ErrNoVHost, c.VHost)
 	}
-	if known := s.Shared(c.VHost, c.Kind, c.Name); known != nil {
-		if c.Kind == SuperStream && known.Number != c.Number {
-			return refusal.StreamExists.Errorf("super stream '%s' exists already", c.Name)
-		}
+	all, known := s.catalog(c.VHost), s.Shared(c.VHost, c.Kind, c.Name)
+	objects := len(all.objects)
+	switch {
+	case known == nil:
+		known, objects = &Shared{}, objects+1
+	case c.Kind != SuperStream:
 		return nil
+	case known.Number != c.Number:
+		return refusal.StreamExists.Errorf("super stream '%s' exists already", c.Name)
+	case !c.keeps(known, len(v.Shards)):
+		return refusal.Errorf(refusal.Precondition, "super stream '%s' has gained a partition meanwhile; try again", c.Name)
 	}
 	for _, p := range c.Partitions {
-		if _, taken := s.ShardOf(c.VHost, p.Stream); taken {
+		if _, taken := s.ShardOf(c.VHost, p.Stream); taken && !slices.Contains(known.Partitions, p) {
 			return refusal.Errorf(refusal.Precondition, "stream '%s' is a partition of another super stream", p.Stream)
 		}
 	}
-	if all := s.catalog(c.VHost); len(all.objects) >= maxShared || all.objects != nil && len(all.partitions())+len(c.Partitions) > maxSharedPartitions {
-		return refusal.AtLimit(refusal.Precondition, "a sharded virtual host can have %d super streams and policies, and %d partitions", maxShared, maxSharedPartitions)
+	if objects > MaxShared || all.objects != nil && len(all.partitions())+len(c.Partitions)-len(known.Partitions) > MaxSharedPartitions {
+		return refusal.AtLimit(refusal.Precondition, "a sharded virtual host can have %d super streams and policies, and %d partitions", MaxShared, MaxSharedPartitions)
 	}
 	return nil
 }
@@ -174,8 +186,8 @@ func diffShared(changes []Change, old, next catalog) []Change {
 			changes = append(changes, DeleteShared{one.SharedID})
 		}
 	}
-	for _, one := range next.objects {
-		if !old.has(one.SharedID) {
+	for key, one := range next.objects {
+		if !old.has(one.SharedID) || !slices.Equal(old.objects[key].Partitions, one.Partitions) {
 			changes = append(changes, PutShared{one})
 		}
 	}
@@ -193,7 +205,10 @@ func (c PutShared) encode(t amqp.Table) {
 		partitions = append(partitions, p.Stream, p.Key)
 	}
 	t["settings"], t["partitions"] = c.Settings, partitions
-	t["declarer"], t["declarer_backend"], t["declarer_id"] = c.Declarer.Name, c.Declarer.Backend, int64(c.Declarer.ID)
+	encodeDeclarer(t, c.Declarer)
+	if c.Layout != nil {
+		t["layout"] = encodeLayout(c.Layout)
+	}
 }
 
 func readSharedID(f *schema.Fields) SharedID {
@@ -203,7 +218,7 @@ func readSharedID(f *schema.Fields) SharedID {
 func readShared(f *schema.Fields) *Shared {
 	s := &Shared{
 		SharedID: readSharedID(f), Settings: schema.Field[amqp.Table](f, "settings"),
-		Declarer: Identity{Name: f.Text("declarer"), Backend: f.Text("declarer_backend"), ID: uint64(f.Int("declarer_id"))},
+		Declarer: readDeclarer(f),
 	}
 	for pair := range slices.Chunk(schema.Field[[]any](f, "partitions"), 2) {
 		stream, isStream := pair[0].(string)
@@ -211,5 +226,6 @@ func readShared(f *schema.Fields) *Shared {
 		f.Require(len(pair) == 2 && isStream && isKey, "partitions")
 		s.Partitions = append(s.Partitions, Partition{stream, key})
 	}
+	s.Layout = readLayout(f, len(s.Partitions))
 	return s
 }

@@ -101,7 +101,7 @@ func showTracking(r *request) (any, error) {
 	for name, offset := range logged.Stored {
 		offsets[name] = offset
 	}
-	for _, s := range logged.Sequences {
+	for s := range logged.Sequences.Since(0) {
 		writers[s.Reference] = s.ID
 	}
 	return object{"offsets": offsets, "writers": writers}, nil

@@ -6,12 +6,12 @@ import (
 	"github.com/millrace-mq/millrace/internal/bundle"
 	"github.com/millrace-mq/millrace/internal/policy"
 	"github.com/millrace-mq/millrace/internal/refusal"
-	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
+	"github.com/millrace-mq/millrace/server/internal/topology"
 )
 
 // Stream is a session's handle on a stream, for the stream protocol. That protocol bypasses exchanges, so its permissions are those of
@@ -61,18 +61,8 @@ func (s Stream) Watch(owner any, deleted func()) error {
 	})
 }
 
-// extend logs that the stream may have bundles and stored offsets from now on. Older versions refuse that record.
-func (s Stream) extend() error {
-	vh := s.session.connection.vhost
-	if s.Queue.AsStream().State().Extended {
-		return nil
-	}
-	if !vh.broker.registry.HasLevel(group.LevelBundles) {
-		return refusal.Errorf(refusal.Precondition, "the stream protocol needs the cluster's feature level %d; upgrade and start all nodes", group.LevelBundles)
-	}
-	batch, change := segment.Batch{Vital: true}, &queue.StreamState{Extended: true} // vital like any declaration
-	vh.AppendStream(&batch, s.Queue, change, vh.broker.Now())
-	return vh.broker.term.AppendIf(&batch, nil, func(segment.LSN) { vh.ChangeStream(s.Queue, change) })
+func (s Stream) tracking() topology.Tracking {
+	return topology.Tracking{Caller: &s.session.connection.Caller, Stream: s.Queue}
 }
 
 // Sequence returns the highest publishing id that is stored for a reference, or 0. The publisher will not send that id again, so the
@@ -95,11 +85,16 @@ func (s Stream) StoreOffset(name string, offset uint64) error {
 	vh := s.session.connection.vhost
 	_, logged := s.Queue.AsStream().State().Stored[name]
 	if !logged {
-		if err := cmp.Or(vh.Memory.CheckStoredOffset(s.Queue, name), s.extend()); err != nil {
+		if err := cmp.Or(vh.Memory.CheckStoredOffset(s.Queue, name), s.tracking().Extend()); err != nil {
 			return err
 		}
 	}
+	mayEvict := !logged && vh.broker.registry.HasLevel(group.LevelTracking)
 	err := s.locked(func(stream *queue.Stream) error {
+		if e := (queue.PositionEditor{Stream: stream}); mayEvict && e.IsFull(name) {
+			e.MakeRoom()
+			vh.Evictions.Note(state.EvictedOffsets, s.Queue.Name)
+		}
 		if before, _ := stream.Stored(name); offset < before || len(stream.State().Stored) <= promptOffsets {
 			stream.LogStored()
 		}
@@ -194,12 +189,12 @@ const firstEntries = 128
 func (s Stream) NewPublisher(reference string) (*StreamPublisher, error) {
 	c := s.session.connection
 	if _, known := s.Queue.AsStream().State().Sequence(reference); reference != "" && !known {
-		if err := c.vhost.Memory.CheckStoredOffset(s.Queue, reference); err != nil {
+		if err := s.tracking().AdmitPublisher(reference); err != nil {
 			return nil, err
 		}
 	}
 	source := state.Source{Stream: s.Queue, Keys: amqp.MakeKeys("", s.Queue.Name), User: c.user.Name, Reference: reference}
-	return &StreamPublisher{Stream: s, source: source}, s.extend()
+	return &StreamPublisher{Stream: s, source: source}, s.tracking().Extend()
 }
 
 // Publish stages entries for the next flush. Each of their messages takes a number for [Sink.Confirm].

@@ -41,6 +41,12 @@ const LevelLayouts = 8
 // LevelPins is the feature level at which history floors have pins, and policies the key history-time.
 const LevelPins = 8
 
+// LevelTracking is the feature level at which streams remember many publishers, and their stored offsets can be deleted.
+const LevelTracking = 8
+
+// LevelPartitions is the feature level at which sharded super streams can gain partitions.
+const LevelPartitions = 8
+
 // Cluster connects a term to the other nodes. The cluster moves the term's Safe with [Term.Commit], and ends the term.
 type Cluster interface {
 	// Member returns the value for the log's Config.Member.

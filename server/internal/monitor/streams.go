@@ -1,9 +1,6 @@
 package monitor
 
 import (
-	"cmp"
-	"slices"
-
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
@@ -16,20 +13,12 @@ func (q *Queue) NamedConsumers() (all []api.NamedConsumer) {
 	if !q.Stream {
 		return nil
 	}
-	add := func(name string, next uint64) {
-		c := api.NamedConsumer{Name: name, Next: next}
-		if lag, ok := q.host.StreamLag(q.live, next); ok {
+	for _, p := range q.StreamState().Positions() {
+		c := api.NamedConsumer{Name: p.Name, Next: p.Next()}
+		if lag, ok := q.host.StreamLag(q.live, c.Next); ok {
 			c.Lag = &lag
 		}
 		all = append(all, c)
 	}
-	logged := q.StreamState()
-	for tag, next := range logged.Places {
-		add(tag, next)
-	}
-	for name, last := range logged.Stored {
-		add(name, last+1)
-	}
-	slices.SortStableFunc(all, func(a, b api.NamedConsumer) int { return cmp.Compare(a.Name, b.Name) })
 	return all
 }

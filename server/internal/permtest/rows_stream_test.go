@@ -142,6 +142,10 @@ func streamRouteRows() []row {
 		route("DELETE /api/stream/super-streams/{vhost}/{exchange=parts}", manage|enter|configure, changes).after(addSuperStream),
 		route("DELETE /api/stream/connections/{vhost}/{connection}", closeConnections|enter, changes),
 		route("GET /api/stream/{vhost}/{queue=journal}/tracking", seeHost, shows(secretName)).after((*tenant).connectOwnersStream),
+		route("GET /api/stream-offsets/{vhost}/{queue=journal}", seeHost, shows(secretName)).after((*tenant).connectOwnersStream),
+		route("PUT /api/stream-offsets/{vhost}/{queue=journal}", manage|enter|read, answers, `{"name": "forged", "offset": 0, "protocol": "amqp"}`),
+		route("DELETE /api/stream-offsets/{vhost}/{queue=journal}?name=reader", manage|enter|read, answers).after((*tenant).connectOwnersStream),
+		route("DELETE /api/stream-sequences/{vhost}/{queue=journal}?keep=0", manage|enter|configure, answers),
 	}
 	for _, path := range []string{
 		"connections", "connections/{vhost}", "connections/{vhost}/{connection=stream}", "connections/{vhost}/{connection=stream}/publishers",

@@ -21,6 +21,7 @@ type Stream struct {
 	q       *Queue
 	entries *index.Queue // a stream has one lane
 	state   atomic.Pointer[StreamState]
+	routed  atomic.Bool // see NoteRoute
 
 	// tail is the last message's record and the next offset. It changes under both the append lock and the state lock.
 	tail    Mark
@@ -40,9 +41,10 @@ type Stream struct {
 	enrolled map[string]uint64 // places of new tags, not logged yet
 	storeAt  int64             // when to log the places and the end, in ms; 0 if they are logged, or storeRequested
 
-	storing       map[string]uint64 // stored offsets that are not logged yet
-	loggingStored map[string]uint64 // those in the last result of TakePlaces
-	watchers      map[any]func()
+	storing                    map[string]uint64 // stored offsets that are not logged yet
+	loggingStored              map[string]uint64 // those in the last result of TakePlaces
+	unstoring, loggingUnstored map[string]bool   // the same for deleted ones
+	watchers                   map[any]func()
 
 	examined  segment.LSN // the newest message at the last retention check
 	expiresAt int64       // when the oldest segment expires, in ms; 0 if unknown
@@ -73,8 +75,17 @@ type StreamState struct {
 	Extended bool
 	// Stored are the offsets that clients have stored, by name.
 	Stored map[string]uint64
-	// Sequences are those of the named publishers, in log order.
-	Sequences []Sequence
+	// Sequences are those of the named publishers.
+	Sequences Sequences
+
+	// The remaining fields are set only in a change.
+
+	// Unstored are the names of stored offsets to delete.
+	Unstored []string
+	// Whole says that Places and Stored replace all earlier ones. Otherwise an older snapshot would bring deleted names back.
+	Whole bool
+	// EvictsPlaces says that places are deleted because of MaxPlaces. It is not logged.
+	EvictsPlaces bool
 }
 
 // With returns the state after a change.
@@ -90,8 +101,11 @@ func (s *StreamState) With(c *StreamState) *StreamState {
 	if c.End.After > s.End.After {
 		next.End = c.End
 	}
+	if c.Whole {
+		next.Places, next.Stored = nil, nil
+	}
 	if len(c.Places) > 0 {
-		next.Places = maps.Clone(s.Places)
+		next.Places = maps.Clone(next.Places)
 		if next.Places == nil {
 			next.Places = make(map[string]uint64, len(c.Places))
 		}
@@ -104,14 +118,8 @@ func (s *StreamState) With(c *StreamState) *StreamState {
 		}
 	}
 	next.Extended = s.Extended || c.Extended
-	if len(c.Stored) > 0 {
-		next.Stored = make(map[string]uint64, len(s.Stored)+1)
-		maps.Copy(next.Stored, s.Stored)
-		maps.Copy(next.Stored, c.Stored)
-	}
-	if len(c.Sequences) > 0 {
-		next.Sequences = mergeSequences(s.Sequences, c.Sequences)
-	}
+	next.Stored = storedWith(next.Stored, c)
+	next.Sequences = s.Sequences.With(c.Sequences)
 	return &next
 }
 

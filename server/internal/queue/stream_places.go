@@ -1,7 +1,6 @@
 package queue
 
 import (
-	"cmp"
 	"maps"
 	"slices"
 )
@@ -15,9 +14,9 @@ const placesInterval = 1000
 // storeRequested in Stream.storeAt means that the journal writer is about to take the places.
 const storeRequested = -1
 
-// maxPlaces bounds a stream's stored places, because many clients make a new tag for each subscription. The lowest offsets are dropped
+// MaxPlaces bounds a stream's stored places, because many clients make a new tag for each subscription. The lowest offsets are dropped
 // first, but never those of subscribed consumers.
-const maxPlaces = 1000
+const MaxPlaces = 1000
 
 // Enrol gives a new consumer's tag a place at the end of the stream, unless the tag has one or the stream will refuse the consumer. It
 // reports whether the log lacks the tag's place; the journal then writes it next.
@@ -48,7 +47,7 @@ func (s *Stream) placeOf(tag string) (at uint64, ok bool) {
 		}
 	}
 	if at, ok = s.enrolled[tag]; ok {
-		return at, true
+		return at, at != ForgottenPlace
 	}
 	if at, ok = s.logging[tag]; !ok {
 		at, ok = s.State().Places[tag]
@@ -99,6 +98,7 @@ func (s *Stream) TakePlaces() *StreamState {
 		return nil
 	}
 	s.logging, s.loggingStored, s.storing = nil, s.storing, nil
+	s.loggingUnstored, s.unstoring = s.unstoring, nil
 	known, places := s.state.Load().Places, make(map[string]uint64, len(s.moved))
 	maps.Copy(places, s.enrolled)
 	for _, c := range s.moved {
@@ -108,30 +108,31 @@ func (s *Stream) TakePlaces() *StreamState {
 			at = c.nextPlace()
 		}
 		r.moved = false
-		if before, ok := known[c.Tag]; !ok || before != at {
+		if before, ok := known[c.Tag]; !ok || before != at || len(s.enrolled) > 0 { // an operator may just have set it
 			places[c.Tag] = at
 		}
 	}
 	clear(s.moved)
 	s.moved, s.storeAt = s.moved[:0], 0
 	s.q.agenda.setTimer(s.q)
-	if len(places)+len(s.loggingStored) == 0 && !s.endMoved() {
+	if len(places)+len(s.loggingStored)+len(s.loggingUnstored) == 0 && !s.endMoved() {
 		return nil
 	}
-	s.dropPlaces(known, places)
+	evicts := s.dropPlaces(known, places)
 	s.logging, s.enrolled = places, nil
-	return &StreamState{End: s.tail, Places: places, Stored: s.loggingStored}
+	return &StreamState{End: s.tail, Places: places, Stored: s.loggingStored, Unstored: slices.Sorted(maps.Keys(s.loggingUnstored)), EvictsPlaces: evicts}
 }
 
-// dropPlaces adds a ForgottenPlace to changed for each place beyond maxPlaces.
-func (s *Stream) dropPlaces(known, changed map[string]uint64) {
-	if len(known)+len(changed) <= maxPlaces {
-		return
+// dropPlaces adds a ForgottenPlace to changed for each place beyond MaxPlaces, and reports whether there was one.
+func (s *Stream) dropPlaces(known, changed map[string]uint64) bool {
+	if len(known)+len(changed) <= MaxPlaces {
+		return false
 	}
 	all := make(map[string]uint64, len(known)+len(changed))
 	maps.Copy(all, known)
 	maps.Copy(all, changed)
-	excess := max(0, len(all)-maxPlaces)
+	maps.DeleteFunc(all, func(_ string, at uint64) bool { return at == ForgottenPlace })
+	excess := max(0, len(all)-MaxPlaces)
 	for tag := range s.enrolled { // about to subscribe
 		delete(all, tag)
 	}
@@ -140,8 +141,9 @@ func (s *Stream) dropPlaces(known, changed map[string]uint64) {
 			delete(all, c.Tag)
 		}
 	}
-	tags := slices.SortedFunc(maps.Keys(all), func(a, b string) int { return cmp.Or(cmp.Compare(all[a], all[b]), cmp.Compare(a, b)) })
-	for _, tag := range tags[:min(excess, len(tags))] {
+	tags := furthestBehind(all, excess)
+	for _, tag := range tags {
 		changed[tag] = ForgottenPlace
 	}
+	return len(tags) > 0
 }

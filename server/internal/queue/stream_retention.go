@@ -55,7 +55,7 @@ func (s *Stream) OldestSegment() (shed Shed, ok bool) {
 	head, _ := s.entries.Head() // at or before state.After if the record of an earlier removal was lost
 	after := max(to, state.After)
 	first, err := s.offsetAt(after + 1)
-	shed.From, shed.To, shed.After = min(head, state.After+1), to, &StreamState{After: after, First: first, Sequences: state.Sequences}
+	shed.From, shed.To, shed.After = min(head, state.After+1), to, &StreamState{After: after, First: first}
 	return shed, err == nil
 }
 

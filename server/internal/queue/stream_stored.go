@@ -1,15 +1,36 @@
 package queue
 
-// Clients of the stream protocol store offsets under names of their choice. These are logged with the places, but never dropped, and the
+import "maps"
+
+// Clients of the stream protocol store offsets under names of their choice. These are logged with the places, but the
 // broker resumes no consumer from them.
 
-// MaxStoredOffsets bounds the names of a stream's stored offsets.
-const MaxStoredOffsets = 10_000
+// MaxStoredOffsets bounds the names of a stream's stored offsets: see [PositionEditor.MakeRoom].
+const MaxStoredOffsets = 20_000
+
+// storedWith returns the stored offsets after a change. It does not modify them.
+func storedWith(stored map[string]uint64, c *StreamState) map[string]uint64 {
+	if len(c.Stored)+len(c.Unstored) == 0 {
+		return stored
+	}
+	next := maps.Clone(stored)
+	if next == nil {
+		next = make(map[string]uint64, len(c.Stored))
+	}
+	maps.Copy(next, c.Stored)
+	for _, name := range c.Unstored {
+		delete(next, name)
+	}
+	if len(c.Unstored) > 0 { // a map and its clones never shrink
+		next = maps.Collect(maps.All(next))
+	}
+	return next
+}
 
 // Store stores an offset. It returns false if the name is new and the stream has no room for it. A new name is logged at once.
 func (s *Stream) Store(name string, offset uint64) bool {
 	if _, known := s.Stored(name); !known {
-		if max(len(s.State().Stored), len(s.storing)) >= MaxStoredOffsets {
+		if max(len(s.State().Stored), len(s.storing)) >= MaxStoredOffsets+MaxStoredOffsets/10 { // deletions may not be logged yet
 			return false
 		}
 		s.q.agenda.scheduleJournal(s.q)
@@ -18,12 +39,16 @@ func (s *Stream) Store(name string, offset uint64) bool {
 		s.storing = make(map[string]uint64)
 	}
 	s.storing[name] = offset
+	delete(s.unstoring, name)
 	s.q.agenda.schedule(s.q) // sets the timer for logging it
 	return true
 }
 
 // Stored returns a stored offset, which may not be logged yet.
 func (s *Stream) Stored(name string) (offset uint64, ok bool) {
+	if _, again := s.storing[name]; !again && (s.unstoring[name] || s.loggingUnstored[name]) {
+		return 0, false
+	}
 	for _, offsets := range [...]map[string]uint64{s.storing, s.loggingStored, s.State().Stored} {
 		if offset, ok = offsets[name]; ok {
 			break

@@ -171,6 +171,13 @@ func (t *Branches) drop(br *branch) {
 	t.charge(br, -br.charged)
 }
 
+// Open returns how many branches count against [BranchLimits.Open].
+func (t *Branches) Open() int {
+	t.host.LockQueues()
+	defer t.host.UnlockQuiet()
+	return len(t.xa.byID) + len(t.open.byID)
+}
+
 // Sweep forgets a bounded number of the outcomes that are too old. It returns when to call it again, or 0. The state lock is held.
 func (t *Branches) Sweep(now int64) (next int64) {
 	const atOnce = 4096
@@ -191,6 +198,7 @@ func (t *Branches) forgetOutcomes(now int64, most int) (next int64) {
 }
 
 func (t *Branches) forgetOutcomesBeyond(bytes, now int64, most int) (next int64) {
+	noted := t.host.of.Replaying()
 	for l := &t.decided; len(l.all) > 0; l.removeOldest() {
 		br := l.all[0]
 		if br.dropped() {
@@ -203,6 +211,9 @@ func (t *Branches) forgetOutcomesBeyond(bytes, now int64, most int) (next int64)
 			if most--; most < 0 {
 				return now
 			}
+		} else if !noted && br.at+t.host.of.cfg.Branches.OutcomeTime > now {
+			noted = true
+			t.host.Evictions.Note(EvictedOutcomes, "")
 		}
 		t.drop(br)
 	}

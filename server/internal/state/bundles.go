@@ -141,7 +141,7 @@ func (u *bundles) advance(h *Host, first segment.LSN) {
 	for place, one := range u.staged {
 		if one.ids != nil {
 			last := queue.Sequence{Reference: one.Reference, ID: one.ids[len(one.ids)-1], Record: first + segment.LSN(place)}
-			h.ChangeStream(one.Stream, &queue.StreamState{Sequences: []queue.Sequence{last}})
+			h.ChangeStream(one.Stream, &queue.StreamState{Sequences: queue.Sequences{}.Add(last)})
 		}
 	}
 }
@@ -156,7 +156,7 @@ func (u *bundles) reset() {
 func ChangeOfBundle(b *bundle.Bundle, lsn segment.LSN) *queue.StreamState {
 	change := &queue.StreamState{Extended: true}
 	if len(b.Reference) > 0 {
-		change.Sequences = []queue.Sequence{{Reference: string(b.Reference), ID: b.LastID, Record: lsn}}
+		change.Sequences = change.Sequences.Add(queue.Sequence{Reference: string(b.Reference), ID: b.LastID, Record: lsn})
 	}
 	return change
 }

@@ -56,7 +56,7 @@ func definitionOf(h *Host, c *Change) (entries []byte) {
 			put(Change{Op: schema.RestoreQueue, Queue: q.Declaration, Restore: &Restore{At: at, Predecessors: q.Restores().Predecessors()}})
 		}
 		if q.Stream {
-			entries = appendStreamEntry(entries, h.ID, q)
+			entries = appendStreamEntry(entries, h.ID, q, 0)
 		}
 		bindings = routes.SomeBindings(router.ToQueue, q.Name, maxDefinedBindings+1)
 	}

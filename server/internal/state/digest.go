@@ -80,6 +80,7 @@ func (d *Digest) hashView(v *View) (err error) {
 		delete(t, "horizon")
 		delete(t, "horizon_gaps")
 		delete(t, "untimed")
+		delete(t, "whole") // older versions do not write it
 		delete(t, "marks") // a replay adds one wherever this node's files begin
 		hash := sha256.Sum256(t.Raw())
 		sum := &topology

@@ -119,22 +119,26 @@ func offsetsFootprint(s *queue.StreamState) (f router.Footprint) {
 	for name := range s.Stored {
 		f = f.Plus(offsetFootprint(name))
 	}
-	return f.Plus(sequencesFootprint(s))
+	return f.Plus(sequencesFootprint(s.Sequences))
 }
 
-func sequencesFootprint(s *queue.StreamState) (f router.Footprint) {
-	for _, one := range s.Sequences {
-		f = f.Plus(offsetFootprint(one.Reference))
-	}
-	return f
+func sequencesFootprint(s queue.Sequences) router.Footprint {
+	one, count, names := offsetFootprint(""), int64(s.Len()), int64(s.NameBytes())
+	return router.Footprint{Heap: count*one.Heap + names, Data: count*one.Data + names}
 }
 
 // chargeOffsets records the effect that a change is about to have on a stream's stored offsets and sequences.
 func (m *Memory) chargeOffsets(stream *queue.Queue, change *queue.StreamState) {
-	var removed, added router.Footprint
 	before := stream.AsStream().State()
-	if len(change.Sequences) > 0 {
-		removed, added = sequencesFootprint(before), sequencesFootprint(before.With(change))
+	if change.Whole || len(change.Unstored) > 0 || change.Sequences.From() != 0 {
+		m.charge(offsetsFootprint(before), offsetsFootprint(before.With(change)))
+		return
+	}
+	var removed, added router.Footprint
+	for one := range change.Sequences.Since(0) {
+		if _, known := before.Sequence(one.Reference); !known && one.Record >= before.Sequences.From() {
+			added = added.Plus(offsetFootprint(one.Reference))
+		}
 	}
 	for name := range change.Stored {
 		if _, ok := before.Stored[name]; !ok {

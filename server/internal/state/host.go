@@ -31,8 +31,10 @@ type Host struct {
 	Memory Memory
 	// Dropped has the dead letters that no queue took.
 	Dropped DropNotices
-	of      *State
-	leader  Leader
+	// Evictions has the limits that have made the broker forget something.
+	Evictions Evictions
+	of        *State
+	leader    Leader
 
 	traced, ignoresTransactionID, ignoresSequence atomic.Bool  // written under the same locks as State.Control
 	shard, shards                                 atomic.Int32 // likewise
@@ -124,7 +126,7 @@ func (noLeader) EachUnsent(func([]segment.LSN))            {}
 
 func newHost(of *State, id uint32, name string) *Host {
 	h := &Host{ID: id, Name: name, Memory: of.openMemory(name), of: of}
-	h.leader, h.stateLock.Account, h.Dropped.host = noLeader{h}, &of.Locks, h
+	h.leader, h.stateLock.Account, h.Dropped.host, h.Evictions.host = noLeader{h}, &of.Locks, h, h
 	h.IndexMemory.host, h.Windows.host, h.Branches.host, h.ClientKeys.host, h.Successors.host = h, h, h, h, h
 	h.Topology.Router = NewRouter(name)
 	h.Topology.Holding = make(map[HoldingKey]*queue.Queue)

@@ -67,7 +67,7 @@ func (v *View) Payloads(yield func(payload []byte)) {
 				put(&Change{Op: schema.RestoreQueue, VHost: h.ID, Queue: q.Declaration, Restore: restore})
 			}
 			if q.Stream {
-				chunk = appendStreamEntry(chunk, h.ID, q)
+				chunk = appendStreamEntry(chunk, h.ID, q, 0)
 				end()
 			}
 		}

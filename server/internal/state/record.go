@@ -33,7 +33,8 @@ type Change struct {
 	// paused is set if consumers get no deliveries.
 	paused bool
 	// Stream is the changed part of a stream's state, or all of it in a snapshot.
-	Stream *queue.StreamState
+	Stream         *queue.StreamState
+	sequencesSince uint64 // the record leaves out the sequences that this version of them has
 	// By is the author. The log records it for all that removes or releases messages, and for policies; events report it for all changes.
 	By access.Author
 	// Messages is the number of messages that were purged, released or cancelled.

@@ -24,14 +24,19 @@ type Snapshot struct {
 	statesUsed bool                        // batch has the entry for Used, which the snapshot of an empty state lacks
 	entries    []byte                      // the changes since
 	moved      map[segment.QueueID]movedHorizon
-	gapBytes   int                     // in moved
-	streams    map[*queue.Queue]uint32 // streams that changed, with their virtual hosts
-	history    *History                // the state's, if it changed
+	gapBytes   int // in moved
+	streams    map[*queue.Queue]changedStream
+	history    *History // the state's, if it changed
 
 	// since holds entries and moved as records. It uses few, so that record counts stay a rough measure of space. Horizons come last,
 	// because any other kind of record ends a snapshot: see Replayer.
 	since segment.Batch
 	stale bool // since must be rebuilt
+}
+
+type changedStream struct {
+	vhost     uint32
+	sequences uint64 // the batch has at least this version of them
 }
 
 type movedHorizon struct {
@@ -137,8 +142,8 @@ func (r *Snapshot) changes(used Used, now int64) *segment.Batch {
 		r.stale = false
 		r.since.Reset()
 		entries := slices.Clip(r.entries)
-		for q, vhost := range r.streams {
-			entries = appendStreamEntry(entries, vhost, q)
+		for q, s := range r.streams {
+			entries = appendStreamEntry(entries, s.vhost, q, s.sequences)
 		}
 		if r.history != nil {
 			entries = appendEntry(entries, r.history.appendTo)
@@ -196,15 +201,17 @@ func (r *Snapshot) Horizon(vhost uint32, id segment.QueueID, at segment.LSN, gap
 	r.changed()
 }
 
-// stream notes a logged change to a stream.
+// stream notes a logged change to a stream, before it is applied.
 func (r *Snapshot) stream(vhost uint32, q *queue.Queue) {
 	if r.batch.Value() == nil {
 		return
 	}
 	if r.streams == nil {
-		r.streams = make(map[*queue.Queue]uint32)
+		r.streams = make(map[*queue.Queue]changedStream)
 	}
-	r.streams[q] = vhost
+	if _, noted := r.streams[q]; !noted {
+		r.streams[q] = changedStream{vhost, q.AsStream().State().Sequences.Version()}
+	}
 	r.changed()
 }
 

@@ -26,8 +26,11 @@ func (h *Host) ChangeStream(q *queue.Queue, change *queue.StreamState) {
 			h.Memory.chargeOffsets(q, change)
 		}
 	}
-	q.AsStream().Change(change)
 	h.of.Snapshot.stream(h.ID, q)
+	q.AsStream().Change(change)
+	if change.EvictsPlaces {
+		h.Evictions.Note(EvictedTags, q.Name)
+	}
 }
 
 // ShedStream removes a stream's oldest messages. It does nothing if the stream was deleted.
@@ -44,6 +47,7 @@ func (h *Host) ShedStream(log Log, q *queue.Queue, shed *queue.Shed) error {
 	batch := segment.Batch{Vital: true} // it frees disk space
 	gone := segment.Range{From: shed.From, To: shed.To}
 	batch.AppendSettled(segment.SettleHead{Time: now, VHost: h.ID, Queue: q.ID, Reason: cause.Reason(), Mark: cause.Mark()}, []segment.Range{gone})
+	shed.After.Sequences = q.AsStream().State().Sequences.Within(shed.From, shed.To) // compaction may drop their bundles
 	h.AppendStream(&batch, q, shed.After, now)
 	return log.AppendIf(&batch, nil, func(segment.LSN) {
 		h.LockQueues()
@@ -113,11 +117,15 @@ func (r *Replayer) restoreStream(q *queue.Queue, messages *segment.RestoreList) 
 	return err
 }
 
-// StreamPayload returns a stream's state for a checkpoint, encoded as a snapshot entry.
-func (h *Host) StreamPayload(q *queue.Queue) []byte { return appendStreamEntry(nil, h.ID, q) }
+// StreamPayload returns a stream's state for a checkpoint, encoded as a snapshot entry. It leaves out the sequences of an earlier version.
+func (h *Host) StreamPayload(q *queue.Queue, since uint64) []byte {
+	return appendStreamEntry(nil, h.ID, q, since)
+}
 
-func appendStreamEntry(dst []byte, vhost uint32, q *queue.Queue) []byte {
-	c := Change{Op: schema.NoteStream, VHost: vhost, Queue: queue.Declaration{ID: q.ID}, Stream: q.AsStream().State()}
+func appendStreamEntry(dst []byte, vhost uint32, q *queue.Queue, since uint64) []byte {
+	s := *q.AsStream().State()
+	s.Whole = true
+	c := Change{Op: schema.NoteStream, VHost: vhost, Queue: queue.Declaration{ID: q.ID}, Stream: &s, sequencesSince: since}
 	return appendEntry(dst, c.AppendTo)
 }
 
@@ -148,19 +156,23 @@ func (c *Change) appendStream(dst []byte) []byte {
 		}
 		dst = amqp.AppendTableField(dst, "places", places)
 	}
-	if len(c.Stream.Sequences) > 0 {
-		sequences := make([]any, 0, 3*len(c.Stream.Sequences))
-		for _, s := range c.Stream.Sequences {
-			sequences = append(sequences, s.Reference, int64(s.ID), int64(s.Record))
-		}
-		dst = append(dst, amqp.Table{"sequences": sequences}.Raw()...)
-	}
+	dst = appendSequences(dst, c.Stream.Sequences, c.sequencesSince)
 	if len(c.Stream.Stored) > 0 { // a list, because a name may be too long for the key of a table
 		stored := make([]any, 0, 2*len(c.Stream.Stored))
 		for _, name := range slices.Sorted(maps.Keys(c.Stream.Stored)) {
 			stored = append(stored, name, int64(c.Stream.Stored[name]))
 		}
 		dst = append(dst, amqp.Table{"stored": stored}.Raw()...)
+	}
+	if len(c.Stream.Unstored) > 0 {
+		names := make([]any, len(c.Stream.Unstored))
+		for i, name := range c.Stream.Unstored {
+			names[i] = name
+		}
+		dst = amqp.AppendField(dst, "unstored", names)
+	}
+	if c.Stream.Whole {
+		dst = amqp.AppendFlagField(dst, "whole", true)
 	}
 	return dst
 }
@@ -169,12 +181,13 @@ func (c *Change) appendStream(dst []byte) []byte {
 func readExtension(f *schema.Fields, s *queue.StreamState) {
 	s.Extended = f.Table["op"] == schema.NoteBundles
 	sequences, stored := schema.Optional[[]any](f, "sequences"), schema.Optional[[]any](f, "stored")
+	s.Sequences = queue.SequencesFrom(segment.LSN(f.OptionalInt("sequences_from")))
 	for ; len(sequences) >= 3; sequences = sequences[3:] {
 		reference, isText := sequences[0].(string)
 		id, isID := amqp.Int(sequences[1])
 		record, isRecord := amqp.Int(sequences[2])
 		f.Require(isText && isID && isRecord, "sequences")
-		s.Sequences = append(s.Sequences, queue.Sequence{Reference: reference, ID: uint64(id), Record: segment.LSN(record)})
+		s.Sequences = s.Sequences.Add(queue.Sequence{Reference: reference, ID: uint64(id), Record: segment.LSN(record)})
 	}
 	f.Require(len(sequences) == 0, "sequences")
 	if len(stored) > 0 {
@@ -187,10 +200,15 @@ func readExtension(f *schema.Fields, s *queue.StreamState) {
 		s.Stored[name] = uint64(offset)
 	}
 	f.Require(len(stored) == 0, "stored")
+	for _, item := range schema.Optional[[]any](f, "unstored") {
+		name, isText := item.(string)
+		f.Require(isText, "unstored")
+		s.Unstored = append(s.Unstored, name)
+	}
 }
 
 func readStream(f *schema.Fields) *queue.StreamState {
-	s := &queue.StreamState{}
+	s := &queue.StreamState{Whole: schema.Optional[bool](f, "whole")}
 	if f.Has("after") {
 		s.After, s.First = segment.LSN(f.Int("after")), uint64(f.Int("first"))
 	}

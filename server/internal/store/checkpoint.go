@@ -184,10 +184,7 @@ func (c *Checkpointer) Write() error {
 	needed := s.scanQueues(mark+1, func(h *state.Host, q *queue.Queue) { c.copyQueue(ck, h, q) })
 	for _, id := range dropped {
 		ck.DropQueue(id)
-		if _, ok := c.streams[id]; ok {
-			delete(c.streams, id)
-			ck.DeleteObject(streamKey(id))
-		}
+		c.dropStream(ck, id)
 	}
 
 	if repeats := s.CheckpointRepeats(needed); repeats != nil {
@@ -288,9 +285,8 @@ func (c *Checkpointer) copyQueue(ck *index.Checkpoint, h *state.Host, q *queue.Q
 	for level := range q.Levels() {
 		ck.Queue(level)
 	}
-	if q.Stream && c.streams[q.ID] != q.AsStream().State() {
-		c.streams[q.ID] = q.AsStream().State()
-		ck.PutObject(streamKey(q.ID), h.StreamPayload(q))
+	if q.Stream {
+		c.copyStream(ck, h, q)
 	}
 }
 

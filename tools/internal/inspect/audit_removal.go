@@ -38,6 +38,12 @@ func (n *removalNote) String() string {
 		return "to " + strings.Join(n.to, ", ")
 	case schema.DeletedSessions:
 		return units.Count(n.count, "session")
+	case schema.SetOffset:
+		return strings.Join(n.to, ", ")
+	case schema.DeletedOffsets:
+		return units.Count(n.count, "offset") + ": " + strings.Join(n.to, ", ")
+	case schema.ForgotPublishers:
+		return units.Count(n.count, "publisher")
 	}
 	text := units.Count(n.count, "message")
 	if len(n.to) > 0 {

@@ -204,7 +204,6 @@ export interface Queue extends QueueRow {
     head_message_returns?: number;
     dead_letter_exchange?: string;
     dead_letter_routing_key?: string;
-    named_consumers?: { name: string; next_offset: number; lag?: number }[];
   };
 }
 

@@ -13,6 +13,7 @@ import login from './steps/login.mjs';
 import logout from './steps/logout.mjs';
 import mqtt from './steps/mqtt.mjs';
 import names from './steps/names.mjs';
+import offsets from './steps/offsets.mjs';
 import outages from './steps/outages.mjs';
 import queues from './steps/queues.mjs';
 import routing from './steps/routing.mjs';
@@ -30,6 +31,7 @@ try {
   await login(test);
   await queues(test);
   await waiting(test);
+  await offsets(test);
   await transactions(test);
   await bridges(test);
   await beginGrowth(test);

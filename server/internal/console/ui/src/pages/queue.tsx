@@ -14,6 +14,7 @@ import { StateChip } from '../parts/features';
 import { Effects, type Forecast, useTyped } from '../parts/forecast';
 import { Messages } from '../parts/messages';
 import { act, type Notice } from '../parts/notice';
+import { Offsets } from '../parts/offsets';
 import { Chip, Empty, type Fact, Facts, Head, Missing, Panel } from '../parts/panel';
 import { PublishDialog } from '../parts/publish';
 import { ReplayDialog } from '../parts/replay';
@@ -86,6 +87,7 @@ function QueueNow({ vhost, name, history }: Props & { history: History }) {
             subject={queue?.type === 'stream' ? 'stream' : 'queue'}
             pick={readsLog ? { hint: 'Click the chart to see the queue at that time.', open: openMoment } : undefined}
           />
+          {queue?.type === 'stream' && <Offsets vhost={vhost} stream={name} />}
           {queue && <Messages vhost={vhost} name={name} ready={queue.messages_ready} />}
           {queue && waitingIn(queue) > 0 && <Waiting address={address} queue={queue} />}
         </div>
@@ -130,9 +132,6 @@ function factsOf({ millrace: own, message_stats: stats, ...queue }: Queue): Fact
     ['First message requeued', !!own.head_message_returns && counted(own.head_message_returns, 'time')],
     ['Blocked groups', queue.blocked_groups > 0 && count(queue.blocked_groups)],
     ['Deduplicated', !!queue.messages_deduplicated && `${counted(queue.messages_deduplicated, 'message')} since startup`],
-    ...(own.named_consumers ?? []).map(
-      ({ name, lag }): Fact => [`Lag of ${visible(name)}`, lag === undefined ? 'unknown' : counted(lag, 'message')],
-    ),
     ['History reaches back', queue.type !== 'stream' && own.history_since !== undefined && age(own.history_since)],
     ['Size', size(queue.message_bytes)],
     ['Shard', queue.shard !== undefined && `${queue.shard}, on ${visible(queue.node)}`],

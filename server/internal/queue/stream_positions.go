@@ -1,0 +1,116 @@
+package queue
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+)
+
+// Position is an offset that a stream keeps for a consumer: a stored offset of the stream protocol, or the place of an AMQP consumer tag.
+type Position struct {
+	Name  string
+	IsTag bool
+	// Offset is that of the next message for a tag, and otherwise that of the last one handled.
+	Offset uint64
+}
+
+// Next returns the offset at which the consumer resumes.
+func (p Position) Next() uint64 {
+	if p.IsTag {
+		return p.Offset
+	}
+	return p.Offset + 1
+}
+
+// Positions returns the positions of both kinds, by name.
+func (s *StreamState) Positions() []Position {
+	all := make([]Position, 0, len(s.Places)+len(s.Stored))
+	for tag, offset := range s.Places {
+		all = append(all, Position{tag, true, offset})
+	}
+	for name, offset := range s.Stored {
+		all = append(all, Position{name, false, offset})
+	}
+	slices.SortStableFunc(all, func(a, b Position) int { return cmp.Compare(a.Name, b.Name) })
+	return all
+}
+
+// PositionEditor changes a stream's positions for an operator or a limit. The journal logs its changes next, in order with those of
+// consumers. The state lock is held.
+type PositionEditor struct{ Stream *Stream }
+
+// End returns the offset of the stream's next message.
+func (e PositionEditor) End() uint64 { return e.Stream.tail.First }
+
+// InUse reports whether a position is that of a subscribed tag, whose consumer would overwrite a change.
+func (e PositionEditor) InUse(p Position) bool {
+	if !p.IsTag {
+		return false
+	}
+	for c := range e.Stream.q.consumers.each {
+		if c.Reading.Remembered && c.Tag == p.Name {
+			return true
+		}
+	}
+	return false
+}
+
+// Set creates or changes a position that is not in use. It returns false if the stream has no room for it.
+func (e PositionEditor) Set(p Position) bool {
+	s := e.Stream
+	s.q.agenda.scheduleJournal(s.q)
+	if !p.IsTag {
+		return !e.IsFull(p.Name) && s.Store(p.Name, p.Offset)
+	}
+	s.moved = slices.DeleteFunc(s.moved, func(c *Consumer) bool { return c.Tag == p.Name })
+	if s.enrolled == nil {
+		s.enrolled = make(map[string]uint64)
+	}
+	s.enrolled[p.Name] = p.Offset
+	return true
+}
+
+// Delete deletes a position that is not in use.
+func (e PositionEditor) Delete(p Position) {
+	s := e.Stream
+	if p.IsTag {
+		e.Set(Position{p.Name, true, ForgottenPlace})
+		return
+	}
+	if s.unstoring == nil {
+		s.unstoring = make(map[string]bool)
+	}
+	s.unstoring[p.Name] = true
+	delete(s.storing, p.Name)
+	s.q.agenda.scheduleJournal(s.q)
+}
+
+// IsFull reports whether a stored offset with a name would be one too many.
+func (e PositionEditor) IsFull(name string) bool {
+	s := e.Stream
+	if len(s.State().Stored)-len(s.unstoring) < MaxStoredOffsets {
+		return false
+	}
+	_, known := s.Stored(name)
+	return !known
+}
+
+// MakeRoom deletes the stored offsets that are furthest behind. It takes several, so that few new names pay for the search.
+func (e PositionEditor) MakeRoom() {
+	const spare = MaxStoredOffsets / 200
+	s, all := e.Stream, make(map[string]uint64, MaxStoredOffsets)
+	for name := range s.State().Stored {
+		if offset, ok := s.Stored(name); ok {
+			all[name] = offset
+		}
+	}
+	for _, name := range furthestBehind(all, len(all)-MaxStoredOffsets+spare) {
+		e.Delete(Position{Name: name})
+	}
+}
+
+// furthestBehind returns up to n names with the lowest offsets.
+func furthestBehind(offsets map[string]uint64, n int) []string {
+	names := slices.SortedFunc(maps.Keys(offsets), func(a, b string) int { return cmp.Or(cmp.Compare(offsets[a], offsets[b]), cmp.Compare(a, b)) })
+	return names[:min(max(n, 0), len(names))]
+}

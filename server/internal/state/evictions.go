@@ -1,0 +1,83 @@
+package state
+
+import (
+	"slices"
+	"sync"
+)
+
+// Most limits refuse a request, which tells its client and the log. A few make room by forgetting something instead. No client hears of
+// that, so all of them report it here.
+
+// Eviction is a limit that makes the broker forget something, in an operator's words.
+type Eviction struct{ Text, Advice string }
+
+// The evictions.
+var (
+	EvictedPublishers = &Eviction{
+		"the stream has forgotten the named publishers that were silent for longest; their resent messages would be stored twice",
+		"give publishers names that last, spread them over more streams, or raise max-object-memory; a cluster must have finished its upgrade",
+	}
+	EvictedOffsets = &Eviction{
+		"the stream has too many stored offsets, and has deleted those that were furthest behind",
+		"give consumers names that last, and remove unused ones with 'millrace offset delete'",
+	}
+	EvictedTags = &Eviction{
+		"the stream has offsets for too many consumer tags, and has deleted the inactive ones that were furthest behind",
+		"give consumers tags that last, or an x-stream-offset; remove unused tags with 'millrace offset delete'",
+	}
+	EvictedOutcomes = &Eviction{
+		"outcomes of transactions are forgotten before --transaction-outcome-time is over; a repeated decision then gets 'not found'",
+		"lower --transaction-outcome-time, or spread the transactions over more virtual hosts",
+	}
+)
+
+const (
+	evictionShownFor = 60 * 60 * 1000 // ms; the log repeats a warning after the same time
+	maxEvictions     = 100            // notices of a host
+)
+
+// EvictionNotice says that a limit has recently made the broker forget something.
+type EvictionNotice struct {
+	*Eviction
+	Queue        string // empty for a limit of the virtual host
+	at, loggedAt int64  // in ms
+}
+
+// Evictions has the notices of a virtual host. They are not stored.
+type Evictions struct {
+	host *Host
+
+	mu   sync.Mutex // a leaf
+	list []EvictionNotice
+}
+
+// Note reports an eviction. The caller may hold any lock.
+func (e *Evictions) Note(what *Eviction, queue string) {
+	cfg := &e.host.of.cfg
+	if e.add(what, queue, cfg.Now()) {
+		cfg.Logger.Warn(what.Text, "vhost", e.host.Name, "queue", queue, "advice", what.Advice)
+	}
+}
+
+func (e *Evictions) add(what *Eviction, queue string, now int64) (mustLog bool) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	i := slices.IndexFunc(e.list, func(n EvictionNotice) bool { return n.Eviction == what && n.Queue == queue })
+	if i >= 0 && now-e.list[i].loggedAt < evictionShownFor {
+		e.list[i].at = now
+		return false
+	}
+	if i >= 0 || len(e.list) == maxEvictions {
+		i = max(i, 0)
+		e.list = slices.Delete(e.list, i, i+1)
+	}
+	e.list = append(e.list, EvictionNotice{what, queue, now, now})
+	return true
+}
+
+// Recent returns the notices of the last hour.
+func (e *Evictions) Recent(now int64) []EvictionNotice {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(e.list), func(n EvictionNotice) bool { return now-n.at >= evictionShownFor })
+}
