@@ -223,7 +223,7 @@ func (r *request) ends() (router.Binding, error) {
 		if _, ok := h.ExchangeNamed(b.Destination); !ok {
 			return b, r.api.Broker.In(h).NoExchange(b.Destination)
 		}
-	} else if h.QueueNamed(b.Destination) == nil {
+	} else if h.QueueNamed(b.Destination) == nil && topology.FindRemotePartition(r.api.Broker.In(h), b.Destination) == nil {
 		return b, r.api.Broker.In(h).NoQueue(b.Destination)
 	}
 	return b, nil

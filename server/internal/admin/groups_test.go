@@ -22,6 +22,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/definitions"
 	"github.com/millrace-mq/millrace/server/internal/metrics"
+	"github.com/millrace-mq/millrace/server/internal/topology"
 )
 
 // fakeGroups has a broker for each group.
@@ -53,6 +54,10 @@ func (linkedGroup) Cluster() string { return "id" }
 
 func (g linkedGroup) Forward(by access.Author, changes []access.Change) error {
 	return g.of[0].broker.ChangeAccessBy(by, changes...)
+}
+
+func (linkedGroup) CountQueue(int, string, string) (topology.QueueInfo, error) {
+	return topology.QueueInfo{}, nil
 }
 
 func (g linkedGroup) Spread(s *access.State, lsn segment.LSN) error {

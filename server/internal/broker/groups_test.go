@@ -14,6 +14,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/coretest"
 	"github.com/millrace-mq/millrace/server/internal/definitions"
+	"github.com/millrace-mq/millrace/server/internal/topology"
 )
 
 // linkedGroup connects one of several brokers to the others, as a cluster would.
@@ -37,6 +38,10 @@ func (g linkedGroup) Count() int    { return len(*g.all) }
 
 func (g linkedGroup) Forward(author access.Author, changes []access.Change) error {
 	return (*g.all)[0].Broker.ChangeAccessBy(author, changes...)
+}
+
+func (linkedGroup) CountQueue(int, string, string) (topology.QueueInfo, error) {
+	return topology.QueueInfo{}, nil
 }
 
 func (g linkedGroup) Spread(s *access.State, lsn segment.LSN) error {

@@ -36,6 +36,9 @@ func (c *Connection) DeclareQueue(d topology.QueueDeclaration) (topology.QueueIn
 	if info, known := c.vhost.replyQueue(router.CleanName(d.Name)); known {
 		return info, nil
 	}
+	if facts := c.Facts(); facts != nil { // Millrace's tools and bridges learn the shard of a partition from its refusal
+		d.InOwnShard = facts.Properties[amqp.TransferProperty] == true
+	}
 	return c.Caller.DeclareQueue(d)
 }
 

@@ -104,7 +104,8 @@ func (r *routes) find(p *message.Message, copies [][]byte) (*state.Route, error)
 	if x := r.exchange; x == nil || r.exchangeAt != generation || x.name != string(exchange) {
 		r.exchange, r.exchangeAt = r.vhost.countsOf(string(exchange)), generation
 	}
-	if r.last = nil; m.ByKeys {
+	r.last = nil
+	if m.ByKeys && (len(m.Route.Queues) > 0 || !r.vhost.Sharded()) { // another shard may gain a partition for the key
 		r.generation, r.last, r.permitted = generation, m.Route, 0
 		r.lastKeys = append(r.lastKeys[:0], p.Keys...)
 	}

@@ -95,12 +95,19 @@ func (c *superStreamChronicle) readShared(entry []byte, r segment.Record) error 
 	change, err := access.Decode(t)
 	switch change := change.(type) {
 	case access.PutShared:
-		if change.VHost == c.history.Host.Name && change.Kind == access.SuperStream && c.existing[change.Name] == nil {
-			l := &LostSuperStream{Shared: change.Shared, Streams: map[string]segment.LSN{}}
+		if change.VHost != c.history.Host.Name || change.Kind != access.SuperStream {
+			break
+		}
+		l := c.existing[change.Name]
+		if l == nil {
+			l = &LostSuperStream{Shared: change.Shared, Streams: map[string]segment.LSN{}}
 			c.existing[l.Name] = l
-			for _, p := range l.Partitions {
-				c.partitions[p.Stream] = l
-			}
+		}
+		if l.SharedID == change.SharedID { // it may have gained partitions
+			l.Shared = change.Shared
+		}
+		for _, p := range l.Partitions {
+			c.partitions[p.Stream] = l
 		}
 	case access.DeleteShared:
 		if l := c.existing[change.Name]; l != nil && l.SharedID == change.SharedID {

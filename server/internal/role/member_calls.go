@@ -18,6 +18,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/events"
 	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/role/relay"
+	"github.com/millrace-mq/millrace/server/internal/topology"
 )
 
 // ownGroup connects the broker of one group to the others. It implements topology.Groups.
@@ -61,6 +62,33 @@ func (g ownGroup) Define(group int, part *definitions.Part) (definitions.Outcome
 	return reply.Outcome, err
 }
 
+// CountQueue implements topology.Groups.
+func (g ownGroup) CountQueue(group int, vhost, queue string) (topology.QueueInfo, error) {
+	reply, err := g.member.call(g.ctx, group, &call{Count: &queueName{vhost, []byte(queue)}}, countWait)
+	reply.Counts.Name = queue
+	return reply.Counts, err
+}
+
+// countWait limits a call for a queue's counts, for which a client's connection waits.
+const countWait = 5 * time.Second
+
+type queueName struct {
+	VHost string `json:"vhost"`
+	Queue []byte `json:"queue"` // it need not be UTF-8
+}
+
+func (n *queueName) count(t *term) (topology.QueueInfo, error) {
+	for _, h := range t.broker.Hosts() {
+		if h.Name != n.VHost {
+			continue
+		}
+		if q := h.QueueNamed(string(n.Queue)); q != nil {
+			return t.broker.In(h).InfoOf(q), nil
+		}
+	}
+	return topology.QueueInfo{}, errors.New("no such queue")
+}
+
 // exportEvents sends events to the group that has the event exchange. They are lost if it has no leader.
 func (m *member) exportEvents(exported []events.Exported) (heard bool, err error) {
 	group, _ := m.directory.GroupOf(router.EventVHost)
@@ -72,18 +100,20 @@ func (m *member) exportEvents(exported []events.Exported) (heard bool, err error
 const callPath = "/cluster/call/"
 
 // call is a request from one group to the leader of another: a part of some definitions, events, virtual hosts to reclaim, the
-// directory's revision, or else changes of access.
+// directory's revision, a queue to count, or else changes of access.
 type call struct {
 	Part     *definitions.Part `json:"part,omitempty"`
 	Events   []events.Exported `json:"events,omitempty"`
 	Reclaim  []access.VHost    `json:"reclaim,omitempty"`
 	Revision bool              `json:"revision,omitempty"`
+	Count    *queueName        `json:"count,omitempty"`
 	Author   access.Author     `json:"author"`
 	Changes  [][]byte          `json:"changes,omitempty"`
 }
 
-// callReply is what a call returns: the outcome of a part, whether events have subscribers, or a revision that has the reclaimed hosts.
+// callReply is what a call returns: counts, the outcome of a part, whether events have subscribers, or a revision that has the reclaimed hosts.
 type callReply struct {
+	Counts   topology.QueueInfo  `json:"counts,omitzero"`
 	Outcome  definitions.Outcome `json:"outcome"`
 	Heard    bool                `json:"heard,omitempty"`
 	Revision access.Revision     `json:"revision,omitzero"`
@@ -182,6 +212,9 @@ func callTimeout(c *call) time.Duration {
 	if c.Events != nil {
 		return 500 * time.Millisecond
 	}
+	if c.Count != nil {
+		return countWait
+	}
 	return 10 * time.Minute
 }
 
@@ -193,6 +226,8 @@ func (m *member) answerCall(t *term, c *call) (reply callReply, err error) {
 		reply.Outcome, err = t.broker.DefinePart(c.Part)
 	case c.Events != nil:
 		reply.Heard, err = t.broker.ImportEvents(c.Events)
+	case c.Count != nil:
+		reply.Counts, err = c.Count.count(t)
 	case c.Revision:
 		reply.Revision, err = m.offerDirectory(t)
 	case c.Reclaim != nil:

@@ -275,7 +275,13 @@ func (r *Registry) define(defs *hostDefinitions, unlimited bool) (shared int, er
 			return 0, err
 		}
 	}
+	partitions := takePartitions(h, defs)
 	done, lsn, bound, err := h.defineAll(defs)
+	if err == nil && len(partitions) > 0 {
+		var added int
+		added, err = definePartitions(h, partitions)
+		done, lsn = done+added, r.cfg.Log().Last()
+	}
 	if refused, ok := errors.AsType[*refusal.Error](err); ok && refused.Limit {
 		return 0, refusal.AtLimit(refused.Cause, "%s; the import is incomplete, and can be repeated", refused.Text)
 	}
@@ -378,7 +384,7 @@ func (h *Host) missingQueuesLocked(defs []definitions.Queue) []*state.Change {
 	for i := range defs {
 		d := definedQueue(&defs[i])
 		if present, exists := h.Topology.Router.Queue(d.Name); exists {
-			if err := h.checkEquivalent(present, &d); err != nil {
+			if err := h.checkEquivalent(&present.Declaration, &d); err != nil {
 				h.warnOfMismatch("queue", d.Name, defs[i].Where, err)
 			}
 			continue

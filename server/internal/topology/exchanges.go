@@ -127,6 +127,11 @@ func (c *Caller) bind(b router.Binding) error {
 	if err := c.mayBind(&b); err != nil {
 		return err
 	}
+	if mayBePartition(h, &b) {
+		if _, others, err := bindPartitions(h, c.author(), b); len(others) == 0 {
+			return cmp.Or(err, c.settle(err == nil, 0))
+		}
+	}
 	h.Topology.Lock()
 	exists, err := c.checkBindLocked(&b)
 	if q, _ := h.Topology.Router.Queue(b.Destination); err == nil && !exists && b.DestinationKind == router.ToQueue && reachesBack(&b, q) {
@@ -147,7 +152,6 @@ func (c *Caller) bind(b router.Binding) error {
 		return h.bindingError(err, &b)
 	}
 	if !exists {
-		h.warnIfNotSpread(&b)
 		if err := h.of.cfg.Letters.TellHistory(h.Host, &b); err != nil {
 			return err
 		}

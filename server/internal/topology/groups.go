@@ -27,6 +27,8 @@ type Groups interface {
 	Spread(*access.State, segment.LSN) error
 	// Define has another group call [Registry.DefinePart].
 	Define(group int, part *definitions.Part) (definitions.Outcome, error)
+	// CountQueue has another group call [Host.InfoOf].
+	CountQueue(group int, vhost, queue string) (QueueInfo, error)
 }
 
 // isDirectory reports whether this broker decides changes of access.

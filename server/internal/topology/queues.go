@@ -26,6 +26,8 @@ type QueueDeclaration struct {
 	Generated bool
 	// AcceptsAny means that an existing queue is not compared with the declaration, and may be another connection's.
 	AcceptsAny bool
+	// InOwnShard means that a partition in another shard is refused, with the name of that shard.
+	InOwnShard bool
 	// Holder, unless nil, gets the queue to itself, or the declaration fails. The caller must end the hold with [Host.EndHold].
 	Holder *queue.Holder
 }
@@ -41,7 +43,8 @@ type QueueInfo struct {
 func (c *Caller) DeclareQueue(d QueueDeclaration) (QueueInfo, error) {
 	q, _, err := c.EnsureQueue(d)
 	if err != nil {
-		return QueueInfo{}, err
+		_, info, err := RedeclareRemote(c, d, err)
+		return info, err
 	}
 	return c.Host.InfoOf(q), nil
 }
@@ -61,7 +64,7 @@ func (c *Caller) EnsureQueue(d QueueDeclaration) (q *queue.Queue, created bool, 
 	if d.Exclusive {
 		d.Durable = false // it ends with its connection (QUEUE-10)
 	}
-	h.Topology.Lock()
+	lockUnlessMoving(h, d.Name)
 	q, exists := h.Topology.Router.Queue(d.Name)
 	var lsn segment.LSN
 	switch {
@@ -169,16 +172,16 @@ func (c *Caller) redeclare(q *queue.Queue, d QueueDeclaration) error {
 	if d.Passive {
 		return nil
 	}
-	return h.checkEquivalent(q, &queue.Declaration{Durable: d.Durable, AutoDelete: d.AutoDelete, Arguments: d.Arguments})
+	return h.checkEquivalent(&q.Declaration, &queue.Declaration{Durable: d.Durable, AutoDelete: d.AutoDelete, Arguments: d.Arguments})
 }
 
 // checkEquivalent compares a queue with what a declaration says it should be (QUEUE-07, QUEUE-08). Errors are
 // *refusal.Error.
-func (h *Host) checkEquivalent(q *queue.Queue, d *queue.Declaration) error {
+func (h *Host) checkEquivalent(q, d *queue.Declaration) error {
 	err := cmp.Or(router.EquivalentFlag("durable", q.Durable, d.Durable), router.EquivalentFlag("auto_delete", q.AutoDelete, d.AutoDelete))
 	if err == nil {
-		stored := policy.ParseStored(state.Facts(h.Name, &q.Declaration), amqp.Table(q.Arguments))
-		err = policy.Equivalent(stored.Type, amqp.Table(q.Arguments), h.WishAgain(&q.Declaration), amqp.Table(d.Arguments))
+		stored := policy.ParseStored(state.Facts(h.Name, q), amqp.Table(q.Arguments))
+		err = policy.Equivalent(stored.Type, amqp.Table(q.Arguments), h.WishAgain(q), amqp.Table(d.Arguments))
 	}
 	if mismatch, ok := errors.AsType[router.Mismatch](err); ok {
 		return h.inequivalent("queue", q.Name, mismatch)

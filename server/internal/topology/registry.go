@@ -51,11 +51,12 @@ type Config struct {
 
 // Registry is what can be declared in a broker, and by whom. Safe for concurrent use.
 type Registry struct {
-	cfg       Config
-	write     accessWrite
-	searches  searches
-	dryRuns   dryRuns
-	schedules past.Schedules // guarded by Config.KeepHistory
+	cfg          Config
+	write        accessWrite
+	searches     searches
+	dryRuns      dryRuns
+	partitioning partitioning
+	schedules    past.Schedules // guarded by Config.KeepHistory
 
 	QueuesCreated, QueuesDeleted atomic.Uint64                  // since the start
 	Restored                     map[state.Cause]*atomic.Uint64 // messages since the start; the map is immutable

@@ -70,17 +70,13 @@ func (h *Host) checkShardBinding(b *router.Binding) error {
 	return nil
 }
 
-// warnIfNotSpread warns of a super stream that a client assembles from its parts, which are already in the first shard by then.
-func (h *Host) warnIfNotSpread(b *router.Binding) {
-	if h.Sharded() && b.Arguments[argPartitionOrder] != nil {
-		h.of.cfg.Logger.Warn("a partition stays in the first shard; create a super stream in one request to spread it", "queue", b.Destination, "vhost", h.Name)
-	}
-}
-
 // CheckShardRoute refuses a routing key that leads to another shard, where the message would never arrive. routed says that the message has
 // a queue in this shard. No lock may be held.
 func (h *Host) CheckShardRoute(exchange, key string, routed bool) error {
 	if exchange == "" {
+		if moveOf(h, key) != nil {
+			return refusal.Errorf(refusal.NotFound, "queue '%s' is moving to another shard", key)
+		}
 		if why := h.otherShard(key); why != nil {
 			return why
 		}

@@ -75,8 +75,8 @@ func (r *Registry) dropShared(before, after *access.State) error {
 				continue
 			}
 			var partitions []Partition
-			for i, count := h.Shard(); i < len(s.Partitions); i += count {
-				partitions = append(partitions, s.Partitions[i])
+			for _, p := range s.In(h.Shard()) {
+				partitions = append(partitions, p)
 			}
 			if before.Revision().Cluster != after.Revision().Cluster {
 				partitions = nil
@@ -108,6 +108,7 @@ func (h *Host) follow(directory *access.State) (last segment.LSN, err error) {
 	var policies, streams []*state.Change
 	for _, s := range directory.AllShared(h.Name) {
 		if s.Kind == access.SuperStream {
+			dropStraysLocked(h, s)
 			streams = append(streams, h.superStreamChangesLocked(s, access.Author{User: s.Declarer.Name})...)
 			continue
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
@@ -20,7 +21,7 @@ import (
 // A super stream is a direct exchange with streams bound to it, in the order of a binding argument.
 const (
 	argSuperStream    = "x-super-stream"
-	argPartitionOrder = "x-stream-partition-order"
+	argPartitionOrder = access.PartitionOrder
 
 	// MaxPartitions limits the streams of a new super stream.
 	MaxPartitions = 1000
@@ -68,7 +69,11 @@ func (c *Caller) CreateSuperStream(name string, partitions []Partition, argument
 	s := h.newShared(access.SuperStream, name, ofStream(arguments))
 	s.Partitions, s.Declarer = partitions, access.Identity{Name: who.User, Backend: who.Backend, ID: who.ID}
 	var lsn segment.LSN
+	mayStay := h.Sharded() && h.of.HasLevel(group.LevelPartitions)
 	h.Topology.Lock()
+	if mayStay {
+		s = keepPresentLocked(h, s)
+	}
 	changes, err := c.planSuperStreamLocked(s)
 	if err == nil && !h.Sharded() {
 		lsn, err = h.commit(changes...)
@@ -81,6 +86,18 @@ func (c *Caller) CreateSuperStream(name string, partitions []Partition, argument
 		return h.of.settle(true, lsn)
 	}
 	return h.share(c.author(), access.PutShared{Shared: s})
+}
+
+// keepPresentLocked returns a new super stream in which the partitions that the first shard has already stay there.
+func keepPresentLocked(h *Host, s *access.Shared) *access.Shared {
+	_, shards := h.Shard()
+	for i, p := range s.Partitions {
+		if _, exists := h.Topology.Router.Queue(p.Stream); exists && s.ShardOf(i, shards) != 0 {
+			s = withLayout(h, s)
+			s.Layout[i].Shard = 0
+		}
+	}
+	return s
 }
 
 func (c *Caller) checkSuperStream(name string, partitions []Partition) error {
@@ -105,7 +122,7 @@ func (c *Caller) planSuperStreamLocked(s *access.Shared) ([]*state.Change, error
 	if _, exists := h.Topology.Router.Exchange(s.Name); exists {
 		return nil, ErrExists
 	}
-	first := partitionQueue(s, s.Partitions[0])
+	first := partitionQueue(s, 0)
 	if err := cmp.Or(c.mayCreateExchange(&router.Exchange{Name: s.Name}), h.checkQueue(&first, h.Wish(&first))); err != nil {
 		return nil, err
 	}
@@ -119,10 +136,10 @@ func (c *Caller) planSuperStreamLocked(s *access.Shared) ([]*state.Change, error
 	for i, p := range s.Partitions {
 		var err error
 		switch q, exists := h.Topology.Router.Queue(p.Stream); {
-		case exists && i%count != own:
+		case exists && s.ShardOf(i, count) != own:
 			err = refusal.Errorf(refusal.Precondition, "queue '%s' in vhost '%s' exists, and cannot move to shard %d", p.Stream, h.Name, i%count)
 		case exists:
-			err = h.checkEquivalent(q, &first)
+			err = h.checkEquivalent(&q.Declaration, &first)
 		case i%count == own:
 			added++
 			err = c.checkQueueLimits(p.Stream, added)
@@ -135,10 +152,16 @@ func (c *Caller) planSuperStreamLocked(s *access.Shared) ([]*state.Change, error
 	return changes, h.CheckGrowth(changes...)
 }
 
-func partitionQueue(s *access.Shared, p Partition) queue.Declaration {
+func partitionQueue(s *access.Shared, i int) queue.Declaration {
+	p := s.Placement(i, 1)
 	return queue.Declaration{
-		Name: p.Stream, Durable: true, Stream: true, Arguments: s.Settings, User: s.Declarer.Name, UserBackend: s.Declarer.Backend, UserID: s.Declarer.ID,
+		Name: s.Partitions[i].Stream, Durable: true, Stream: true, Arguments: p.Settings, User: p.Declarer.Name, UserBackend: p.Declarer.Backend, UserID: p.Declarer.ID,
 	}
+}
+
+func partitionBinding(s *access.Shared, i int) router.Binding {
+	p := s.Partitions[i]
+	return router.Binding{Source: s.Name, Destination: p.Stream, DestinationKind: router.ToQueue, Key: p.Key, Arguments: s.Placement(i, 1).Binding}
 }
 
 // superStreamChangesLocked returns the changes for those parts of a super stream that belong in this shard and are missing.
@@ -148,12 +171,11 @@ func (h *Host) superStreamChangesLocked(s *access.Shared, by access.Author) (cha
 		x = router.Exchange{Name: s.Name, Type: router.Direct, Durable: true, Arguments: map[string]any{argSuperStream: true}}
 		changes = append(changes, &state.Change{Op: schema.DeclareExchange, Exchange: x, By: by})
 	}
-	for i, count := h.Shard(); i < len(s.Partitions); i += count {
-		p := s.Partitions[i]
+	for i, p := range s.In(h.Shard()) {
 		if _, exists := h.Topology.Router.Queue(p.Stream); !exists {
-			changes = append(changes, &state.Change{Op: schema.DeclareQueue, Queue: partitionQueue(s, p), By: by})
+			changes = append(changes, &state.Change{Op: schema.DeclareQueue, Queue: partitionQueue(s, i), By: by})
 		}
-		b := router.Binding{Source: s.Name, Destination: p.Stream, DestinationKind: router.ToQueue, Key: p.Key, Arguments: map[string]any{argPartitionOrder: int64(i)}}
+		b := partitionBinding(s, i)
 		if x.Type == router.Direct && !h.Topology.Router.HasBinding(b) { // a client may just have taken the exchange's name
 			changes = append(changes, &state.Change{Op: schema.Bind, Binding: b, By: by})
 		}
@@ -189,6 +211,10 @@ func byPartitionOrder(a, b router.Binding) int {
 func (c *Caller) DeleteSuperStream(name string) error {
 	if err := cmp.Or(checkStreamName(name), c.MayUse(access.Configure, access.Exchange(name))); err != nil {
 		return err
+	}
+	if c.Host.Sharded() { // or a new partition could bring the super stream back
+		c.Host.of.partitioning.Lock()
+		defer c.Host.of.partitioning.Unlock()
 	}
 	partitions, err := c.Host.Partitions(name)
 	for i := 0; i < len(partitions) && err == nil; i++ {

@@ -57,8 +57,8 @@ func (c *Caller) UndoInShard(number uint64, dryRun, force bool) (partitions []Un
 	if err := cmp.Or(c.checkSuperStream(l.Name, l.Partitions), checkNamesAreFree(h, l)); err != nil {
 		return nil, routes, err
 	}
-	for i := own; i < len(l.Partitions); i += count {
-		name := l.Partitions[i].Stream
+	for _, p := range l.In(own, count) {
+		name := p.Stream
 		if h.QueueNamed(name) != nil {
 			continue
 		}
@@ -88,7 +88,7 @@ func checkNamesAreFree(h *Host, l *past.LostSuperStream) error {
 	own, count := h.Shard()
 	for i, p := range l.Partitions {
 		q := h.QueueNamed(p.Stream)
-		isBack := q != nil && i%count == own && q.Stream && (q.Restores().Last() != 0 || l.Streams[p.Stream] == 0)
+		isBack := q != nil && l.ShardOf(i, count) == own && q.Stream && (q.Restores().Last() != 0 || l.Streams[p.Stream] == 0)
 		if q != nil && !isBack || h.keepPartition(p.Stream) != nil {
 			return taken("queue", p.Stream)
 		}

@@ -28,6 +28,8 @@ func (s *Session) declareQueue(m *amqp010.QueueDeclare) error {
 	}
 	q, _, err := s.conn.EnsureQueue(d)
 	switch {
+	case q == nil && !m.Exclusive:
+		_, _, err = topology.RedeclareRemote(&s.conn.Caller, d, err)
 	case q == nil || !m.Exclusive:
 	case q.Holder() == s.holder:
 		s.remember(q)

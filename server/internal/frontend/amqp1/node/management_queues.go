@@ -31,7 +31,7 @@ func (c *Client) getQueue(r *request) (int, any, error) {
 	}
 	q := c.vhost.QueueNamed(name)
 	if q == nil {
-		return 0, nil, c.vhost.NoQueue(name)
+		return c.describeRemote(topology.QueueDeclaration{Name: name, Passive: true}, c.vhost.NoQueue(name))
 	}
 	return 200, c.describe(&q.Declaration, c.vhost.InfoOf(q)), nil
 }
@@ -50,7 +50,7 @@ func (c *Client) putQueue(r *request) (status int, body any, err error) {
 	}
 	q, created, err := c.conn.EnsureQueue(d)
 	if err != nil {
-		return 0, nil, err
+		return c.describeRemote(d, err)
 	}
 	if status = 200; created {
 		status = 201
@@ -59,6 +59,15 @@ func (c *Client) putQueue(r *request) (status int, body any, err error) {
 		c.registry.withQueue(key, func() { c.registry.mu.declaredDurable[key] = true })
 	}
 	return status, c.describe(&q.Declaration, c.vhost.InfoOf(q)), nil
+}
+
+// describeRemote answers a refused declaration if it is that of a partition in another shard.
+func (c *Client) describeRemote(d topology.QueueDeclaration, refused error) (int, any, error) {
+	p, info, err := topology.RedeclareRemote(&c.conn.Caller, d, refused)
+	if err != nil {
+		return 0, nil, err
+	}
+	return 200, c.describe(&p.Queue, info), nil
 }
 
 // describe returns a queue's map. Clients assert the type of each value (A1-MGMT-30).
