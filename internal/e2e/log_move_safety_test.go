@@ -198,3 +198,44 @@ func TestRoutingKeysAreKeptOnlyWithPermissionForTheQueue(t *testing.T) {
 		t.Errorf("the key is %q", d.RoutingKey)
 	}
 }
+
+func TestAMoveGoesOnPastAMessageThatItCannotSetAside(t *testing.T) {
+	from, _, old, _ := twoBrokers(t)
+	to, large := brokertest.Start(t, t.TempDir(), "--max-message-size", "4096"), strings.Repeat("x", 5000)
+	old.SendAll("", "q", large, "4")
+	old.WantReady("q", 5)
+	from.Operate(t, "permission", "set", "guest", "^$", "^$", ".*")
+	for _, source := range []string{from.URL, otherAddress(t, from, true)} {
+		brokertest.Run(t, "move", "q", "--declare", "--from-url", source, "--to-url", to.URL).WantRefusal(t, 1, "5000 bytes", "1 refused message left")
+		old.WantReady("q", 1)
+	}
+	to.Connect(t).WantBodies("q", "1", "2", "3", "4")
+}
+
+func TestAMoveWarnsOfATargetThatDropsMessages(t *testing.T) {
+	from, to, _, now := twoBrokers(t)
+	now.Declare("q", brokertest.QueueSpec{Durable: true, Args: amqp091.Table{"x-max-length": 2}})
+	if out := brokertest.Run(t, "move", "q", "--from-url", from.URL, "--to-url", to.URL); !strings.Contains(out.Stderr, "drops the oldest") {
+		t.Errorf("want a warning: %+v", out)
+	}
+}
+
+func TestAMessageThatAMoveSetsAsideIsRetriedOnTheTarget(t *testing.T) {
+	from, _, old, _ := twoBrokers(t)
+	to, large := brokertest.Start(t, t.TempDir(), "--max-message-size", "4096"), strings.Repeat("x", 5000)
+	old.SendAll("", "q", large, "4")
+	old.WantReady("q", 5)
+	move := func(queue string) brokertest.Result {
+		return brokertest.Run(t, "move", queue, "--declare", "--from-url", from.URL, "--to-url", to.URL)
+	}
+	move("q").WantRefusal(t, 1, "5000 bytes", "set-aside.move.q")
+	move("set-aside.move.q").WantRefusal(t, 1, "stays there")
+	to.Connect(t).WantBodies("q", "1", "2", "3", "4")
+	to = brokertest.Start(t, t.TempDir())
+	move("q")
+	move("set-aside.move.q")
+	to.Operate(t, "queue", "retry", "set-aside.move.q", "--yes")
+	if d := to.Connect(t).WantBodies("q", large)[0]; d.RoutingKey != "q" {
+		t.Errorf("the routing key is %q", d.RoutingKey)
+	}
+}

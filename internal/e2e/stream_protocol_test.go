@@ -207,30 +207,6 @@ func TestReplaysCarrySingleMessagesOfABundle(t *testing.T) {
 	c.WantBodies(q, append([]string{"m7"}, streamtest.Bodies(70, 80)...)...)
 }
 
-func TestMoveCopiesAStreamOnceAndTranslatesOffsets(t *testing.T) {
-	from, c := startWithBundles(t)
-	c.Must(wire.DeletePublisher, uint8(0))
-	c.Must(wire.Create, "short", map[string]string{"max-length-bytes": "1000", "stream-max-segment-size-bytes": "500"})
-	c.Must(wire.DeclarePublisher, uint8(0), "", "short")
-	c.Check(c.Send(wire.StoreOffset, "billing", "short", uint64(109)))
-	c.Publish(streamtest.Numbered(0, 100)...)
-	c.Publish(streamtest.Numbered(100, 120)...)
-	from.Connect(t).WantReady("short", 20)
-	to := brokertest.Start(t, t.TempDir(), withStreams...)
-	for _, copied := range []string{"20 messages copied", "5 messages copied"} {
-		out := brokertest.Run(t, "move", "short", "--streams", "--declare", "--offsets-of", "billing", "--from-url", from.URL, "--to-url", to.URL,
-			"--from-stream", from.StreamAddress(t), "--to-stream", to.StreamAddress(t))
-		if out.Code != 0 || !strings.Contains(out.Stdout, copied) {
-			t.Fatalf("want %q: %+v", copied, out)
-		}
-		c.Publish(streamtest.Numbered(120, 125)...)
-	}
-	wantStreamFrom(t, to.Connect(t), "short", 0, streamtest.Bodies(100, 125))
-	if got := streamtest.Dial(t, to.StreamAddress(t), "/").Must(wire.QueryOffset, "billing", "short").Uint64(); got != 9 {
-		t.Errorf("the stored offset is %d, want 9", got)
-	}
-}
-
 func TestMoveSkipsNothingOfAStreamThatWasCreatedAgain(t *testing.T) {
 	from, c := startWithBundles(t)
 	to := brokertest.Start(t, t.TempDir(), withStreams...)

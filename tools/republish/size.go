@@ -1,6 +1,7 @@
 package republish
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 
@@ -8,6 +9,9 @@ import (
 	"github.com/millrace-mq/millrace/server/client"
 	"github.com/millrace-mq/millrace/tools/archive"
 )
+
+// ErrHeaderTooLarge matches the error for a message whose properties exceed the broker's frame size.
+var ErrHeaderTooLarge = errors.New("too large")
 
 // largeMessage is a message with a larger body than all before it. Only such a message can be the first to exceed a broker's limit.
 type largeMessage struct {
@@ -26,7 +30,7 @@ func (s *Sender) fit(m *archive.Message, header []byte) ([]byte, error) {
 	}
 	header = sections.WithoutCopy(header, header)
 	if err := s.target.conn.CheckHeader(header); err != nil {
-		return nil, fmt.Errorf("%s: %w", describe(m), err)
+		return nil, fmt.Errorf("%s: %w: %w", describe(m), ErrHeaderTooLarge, err)
 	}
 	return header, nil
 }

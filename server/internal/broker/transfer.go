@@ -2,6 +2,7 @@ package broker
 
 import (
 	"cmp"
+	"fmt"
 
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/internal/refusal"
@@ -9,6 +10,7 @@ import (
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/intake"
+	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
@@ -112,6 +114,63 @@ func (c *Connection) CheckTransfer(name string, messages int) error {
 			name, vh.Name, rules.MaxBytes)
 	}
 	return nil
+}
+
+// CheckTransferKept refuses a queue that would not keep new messages for a consumer that comes later. docs/spec/transfer.md has the fields of the
+// question. Errors are *refusal.Error.
+func (c *Connection) CheckTransferKept(name string, question amqp.Table) error {
+	vh := c.vhost
+	q := vh.QueueNamed(name)
+	if err := c.Rights.mayWrite(&message.Message{Keys: amqp.MakeKeys("", name)}); err != nil || q == nil {
+		return err
+	}
+	vh.LockQueues()
+	defer vh.UnlockQuiet()
+	var reason string
+	switch {
+	case question["lasting"] == true:
+		reason = whyForgets(q)
+	case question["only-drops"] == true && (q.Stream || q.Rules().Rejects):
+	default:
+		messages, _ := amqp.Int(question["messages"])
+		bytes, _ := amqp.Int(question["bytes"])
+		reason = whyNoRoom(q, messages, bytes)
+	}
+	if reason == "" {
+		return nil
+	}
+	return refusal.Errorf(refusal.Precondition, "queue '%s' in vhost '%s' %s", name, vh.Name, reason)
+}
+
+func whyNoRoom(q *queue.Queue, messages, bytes int64) string {
+	if q.Stream {
+		return "is a stream"
+	}
+	rules, overflow := q.Rules(), "drops the oldest"
+	if rules.Rejects {
+		overflow = "rejects more"
+	}
+	switch length, size := q.Length(); {
+	case rules.TTL == 0:
+		return "has a message TTL of 0"
+	case rules.MaxLength >= 0 && messages > rules.MaxLength-int64(length):
+		return fmt.Sprintf("is full at %s, and then %s", units.Count(rules.MaxLength, "message"), overflow)
+	case rules.MaxBytes >= 0 && bytes > rules.MaxBytes-size:
+		return fmt.Sprintf("is full at %d bytes, and then %s", rules.MaxBytes, overflow)
+	}
+	return ""
+}
+
+func whyForgets(q *queue.Queue) string {
+	switch rules := q.Rules(); {
+	case rules.TTL > 0:
+		return fmt.Sprintf("has a message TTL of %d ms", rules.TTL)
+	case rules.Expires > 0:
+		return fmt.Sprintf("expires when it is unused for %d ms", rules.Expires)
+	case !q.Durable:
+		return "is not durable"
+	}
+	return ""
 }
 
 // CheckTransferSource refuses a queue that would deliver nothing to a client that moves its messages. Errors are *refusal.Error.

@@ -3,6 +3,7 @@
 // The first three read a source: a log, an archive or a queue of a running broker. Export writes an archive. Import and replay use a
 // delivery, which checks all messages before package republish sends the first. Move must also ack at its source, so it runs package
 // forward, in one goroutine for each virtual host. The file commands share only the choice of the broker; file_format.go describes their messages.
+// A stream copy (move_stream.go) speaks the stream protocol, and keeps its position on the target.
 //
 // One planner (planner.go) chooses the messages of imports, replays and their dry runs, and planner_order.go puts scheduled messages in
 // the order of delivery. The API gets the same plan from the hidden command 'log plan'.

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"maps"
 	"os"
@@ -64,6 +63,10 @@ The command exits when the queues are empty. With --follow it keeps moving new m
 
 The queues must exist on the target, except the temporary queues in a definitions file. If messages have a user-id
 property, log in to the target as a user with the impersonator tag.
+
+A message that the target will never take goes to the source's queue set-aside.move.QUEUE. The others move, and the
+command exits with 1. Once the cause is fixed, move that queue with --declare, and run 'millrace queue retry' for it
+on the target.
 
 With --streams, the names are streams. They are copied as far as they reach now, and the source keeps them. Run the
 command again to add newer messages; none arrives twice.`,
@@ -213,7 +216,9 @@ func (m *move) run(ctx context.Context, all []vhostMove) error {
 	var movers []*mover
 	for _, b := range all {
 		for _, part := range b.parts() {
-			movers = append(movers, &mover{vhostMove: part, command: m.command, destination: &m.to, follow: m.follow, force: m.force})
+			movers = append(movers, &mover{
+				vhostMove: part, command: m.command, destination: &m.to, follow: m.follow, force: m.force, refusals: refusals{setAside: map[string]int{}},
+			})
 		}
 	}
 	errs := make([]error, len(movers))
@@ -260,10 +265,13 @@ func (m *move) run(ctx context.Context, all []vhostMove) error {
 			return err
 		}
 	}
-	if m.follow && interrupted.Err() != nil { // the normal end of --follow
-		return errors.Join(errs...)
+	if !m.follow || interrupted.Err() == nil { // an interruption is the normal end of --follow
+		errs = []error{context.Cause(ctx)}
 	}
-	return context.Cause(ctx)
+	for _, mover := range movers {
+		errs = append(errs, mover.refusals.err())
+	}
+	return inOneLine(errs...)
 }
 
 func (m *move) senderConfig(b vhostMove, progress *terminal.Progress) republish.Config {

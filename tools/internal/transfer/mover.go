@@ -16,7 +16,7 @@ import (
 
 // mover moves the messages of queues to queues of the same names at another broker. It runs the engine of bridges, which acks only what
 // is confirmed: whenever it is stopped, each message is at one broker or the other, a few perhaps at both. Unlike a bridge, it gives up at
-// the first failure.
+// the first failure, unless that concerns only one message: see refusals.
 //
 // Millrace takes back unacked messages as they were. A broker without its transfer extension counts a delivery, so a mover takes
 // nothing from it that is not likely to move: see check.
@@ -27,10 +27,12 @@ type mover struct {
 	follow      bool // goes on when all queues are empty
 	force       bool // does not check the destination
 
-	sender  *republish.Sender
-	conn    *client.Conn // receives the messages
-	queries *client.Conn // asks the same broker for the queues' lengths
-	moved   int64
+	config   republish.Config // of sender
+	refusals refusals
+	sender   *republish.Sender
+	conn     *client.Conn // receives the messages
+	queries  *client.Conn // asks the same broker for the queues' lengths
+	moved    int64
 }
 
 // batchSize is how many messages are sent before their confirms are awaited. The prefetch is twice that, so the next batch arrives
@@ -39,6 +41,7 @@ const batchSize = 500
 
 // open connects to both brokers and checks them. It takes no message. close must follow, after an error too.
 func (m *mover) open(ctx context.Context, to republish.Config) (err error) {
+	m.config, m.refusals.held = to, nil
 	if m.sender, err = republish.Open(ctx, to); err != nil {
 		return m.destination.explain(err)
 	}
@@ -89,6 +92,9 @@ func (m *mover) run(ctx, work context.Context) error {
 	var meter forward.Meter
 	err := forward.Run(context.WithoutCancel(work), source.open, destination.open, forward.Options{Prefetch: 2 * batchSize, Meter: &meter})
 	m.moved += meter.Status().Forwarded
+	if err == nil && len(m.refusals.held) > 0 {
+		source.requeue()
+	}
 	switch {
 	case err == nil && (m.follow || source.empty):
 		return nil

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -22,6 +23,9 @@ func (m *mover) check(ctx context.Context, config client.Config) error {
 		return fmt.Errorf("%s and %s are the same virtual host of the same broker; use 'millrace queue move' instead", m.from, m.to)
 	}
 	there, err := m.findQueues()
+	if err == nil {
+		err = m.warnOfDrops(ctx, config, there)
+	}
 	if err != nil || m.conn.Transfers() || m.force {
 		return err
 	}
@@ -38,6 +42,36 @@ func (m *mover) check(ctx context.Context, config client.Config) error {
 		}
 	}
 	return nil
+}
+
+// warnOfDrops names the target's queues that cannot hold the backlog. Their consumers may still take it in time.
+func (m *mover) warnOfDrops(ctx context.Context, config client.Config, queues []*amqp.QueueDeclareOk) error {
+	to, err := client.DialWith(ctx, m.to, config, m.destination.connect)
+	if err != nil {
+		return err
+	}
+	defer to.Close()
+	for _, q := range queues {
+		if q.MessageCount == 0 || !to.Transfers() {
+			continue
+		}
+		to.SetTimeout(client.CallTimeout)
+		if reason, _ := wouldDrop(to, q.Queue, amqp.Table{"messages": int64(q.MessageCount), "only-drops": true}); reason != "" { // the move reports other errors
+			display.Warn(m.command, "%s: %s", m.destination.describe(m.to), reason)
+		}
+	}
+	return nil
+}
+
+// wouldDrop asks Millrace why a queue would not keep messages, and returns "" if it would. docs/spec/transfer.md has the fields of the
+// question. Older versions ignore it.
+func wouldDrop(conn *client.Conn, queue string, question amqp.Table) (reason string, err error) {
+	_, err = conn.Ask(&amqp.QueueDeclare{Queue: queue, Passive: true, Arguments: amqp.Table{amqp.TransferArgument: question}}, amqp.QueueDeclareOkID)
+	const refused = "PRECONDITION_FAILED - "
+	if closed, ok := errors.AsType[*client.Closed](err); ok && strings.HasPrefix(closed.Text, refused+"queue '") { // not for an earlier publish
+		return closed.Text[len(refused):], nil
+	}
+	return "", err
 }
 
 // findQueues returns the queues that both brokers have, and leaves out those of a definitions file that have vanished. It fails if the new

@@ -2,29 +2,34 @@ package transfer
 
 import (
 	"context"
+	"errors"
+	"math"
 
 	"github.com/millrace-mq/millrace/internal/forward"
 	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/tools/archive"
+	"github.com/millrace-mq/millrace/tools/republish"
 )
 
-// smallBody is a size in bytes that brokers are expected to take.
-const smallBody = 64 << 10
-
-// moveDestination is the queues of the new broker, as a [forward.Destination]. Every failure is final.
+// moveDestination is the queues of the new broker, as a [forward.Destination]. It passes over a message that the broker will never take. Every
+// other failure is final.
 type moveDestination struct {
 	*mover
 	ctx      context.Context
 	feedback forward.Feedback
 
-	sent         uint64
+	settled      uint64
 	batch        []unacked // sent, and not known to be confirmed
 	queue        string    // of the last message
-	largest      int       // body sent so far, in bytes
-	impersonates bool      // a message with another user's id has been sent
+	largest      int       // body that the broker has taken, in bytes
+	impersonates bool      // a message with another user's id has been taken
 }
 
 // unacked is a message that was sent to the new broker and is not acked at the old one.
-type unacked struct{ delivery, publish uint64 }
+type unacked struct {
+	delivery, publish uint64
+	message           *archive.Message // borrows from the engine until it is settled
+}
 
 func (d *moveDestination) open(_ context.Context, feedback forward.Feedback) (forward.Destination, error) {
 	d.feedback = feedback
@@ -33,9 +38,13 @@ func (d *moveDestination) open(_ context.Context, feedback forward.Feedback) (fo
 
 // Send implements [forward.Destination].
 func (d *moveDestination) Send(m *forward.Message) error {
+	// A broker that closes the channel for a message stores those before it without confirming them, so they would be sent twice.
+	// Therefore a message goes alone if it is the largest so far, or the first with another user's id.
+	impersonates := d.impersonates || d.hasOtherUser(m)
+	alone := len(m.Body) > d.largest || impersonates != d.impersonates
 	// A temporary queue has its batches to itself: if it vanishes, the whole batch stays at the old broker.
 	queue := string(m.Consumer)
-	if d.untried(m) || len(d.batch) == batchSize || d.temporary[queue] && queue != d.queue {
+	if alone || len(d.batch) == batchSize || d.temporary[queue] && queue != d.queue {
 		if err := d.Flush(); err != nil {
 			return err
 		}
@@ -45,34 +54,83 @@ func (d *moveDestination) Send(m *forward.Message) error {
 	if d.conn.Transfers() { // Millrace delivers no message that still waits
 		moved.Released = moved.Queues
 	}
-	if err := d.sender.Send(d.ctx, moved); err != nil {
-		return forward.Final(err)
+	err := d.publish(unacked{delivery: m.Tag, message: moved})
+	if err == nil && alone {
+		if err = d.confirm(); err == nil {
+			d.largest, d.impersonates = max(d.largest, len(m.Body)), impersonates
+		}
 	}
-	d.sent++
-	d.batch = append(d.batch, unacked{m.Tag, d.sender.Published()})
-	return nil
+	return d.isolate(err)
 }
 
-// untried reports whether a message is the first with another user's id, or the largest so far. The new broker may close the channel
-// for it, and then stores the messages before it without confirming them. Each attempt would send those again.
-func (d *moveDestination) untried(m *forward.Message) bool {
-	untried := len(m.Body) > max(d.largest, smallBody)
-	d.largest = max(d.largest, len(m.Body))
-	if d.impersonates {
-		return untried
-	}
+func (d *moveDestination) hasOtherUser(m *forward.Message) bool {
 	header, err := amqp.ParseHeader(m.Header)
-	d.impersonates = err == nil && header.Has(amqp.PropertyUserID) && string(header.UserID()) != d.to.User
-	return untried || d.impersonates
+	return err == nil && header.Has(amqp.PropertyUserID) && string(header.UserID()) != d.to.User
+}
+
+// publish adds a message to the batch, even if it cannot be sent.
+func (d *moveDestination) publish(u unacked) error {
+	err := d.sender.Send(d.ctx, u.message)
+	if u.publish = d.sender.Published(); err != nil {
+		u.publish = math.MaxUint64
+	}
+	d.batch = append(d.batch, u)
+	return err
 }
 
 // Flush implements [forward.Destination]. It waits for the confirms of the batch.
-func (d *moveDestination) Flush() error {
-	if err := d.sender.Confirm(d.ctx); err != nil {
+func (d *moveDestination) Flush() error { return d.isolate(d.confirm()) }
+
+func (d *moveDestination) confirm() error {
+	err := d.sender.Confirm(d.ctx)
+	if err == nil {
+		d.settle(len(d.batch))
+		clear(d.batch)
+		d.batch = d.batch[:0]
+	}
+	return err
+}
+
+func (d *moveDestination) settle(messages int) {
+	d.settled += uint64(messages)
+	d.feedback.Settle(1, d.settled, nil)
+}
+
+// isolate handles the result of a batch. If the broker has refused a message for its content, isolate sends the unconfirmed messages again one by
+// one, and passes over those that fail.
+func (d *moveDestination) isolate(cause error) error {
+	if cause == nil {
+		return nil
+	}
+	if !forward.IsUnacceptable(cause) && !errors.Is(cause, republish.ErrHeaderTooLarge) {
+		return forward.Final(cause)
+	}
+	stored, batch := d.sender.Stored(d.ctx), d.batch
+	sender, err := republish.Open(d.ctx, d.config)
+	if err != nil {
 		return forward.Final(err)
 	}
-	d.feedback.Settle(1, d.sent, nil)
-	d.batch = d.batch[:0]
+	_, _ = d.sender.Finish(d.ctx) // it repeats the cause
+	d.sender, d.batch = sender, nil
+	for _, u := range batch {
+		switch {
+		case stored(u.publish):
+			d.settle(1)
+		case len(batch) == 1:
+			if err := d.passOver(d.ctx, u, cause); err != nil {
+				return forward.Final(err)
+			}
+			d.moved-- // the engine counts it as forwarded
+			d.settle(1)
+		default:
+			if err = d.publish(u); err == nil {
+				err = d.confirm()
+			}
+			if err = d.isolate(err); err != nil {
+				return err
+			}
+		}
+	}
 	return nil
 }
 

@@ -29,6 +29,7 @@ type moveSource struct {
 	consumed []*amqp.QueueDeclareOk // the queues with a consumer, unless they have been deleted since
 	cancels  int                    // basic.cancel methods sent
 	received uint64                 // the last tag
+	resumed  uint64                 // the last tag before the present consumers
 	empty    bool                   // no message is left
 }
 
@@ -79,7 +80,7 @@ func (s *moveSource) step(m *forward.Message) (got bool, err error) {
 	if !mayEnd {
 		return false, nil
 	}
-	if _, left, err := s.remaining(true); left > 0 || err != nil {
+	if _, left, err := s.remaining(true); left > 0 && len(s.refusals.heldTags()) == 0 || err != nil {
 		return false, err
 	}
 	return false, s.cancel()
@@ -91,9 +92,11 @@ func (s *moveSource) finishOrResume() error {
 	if err != nil {
 		return err
 	}
-	if s.empty = left == 0; s.empty {
+	stuck := len(s.refusals.heldTags()) > 0 && s.received == s.resumed // a held message keeps back the rest of its group
+	if s.empty = left == 0 || stuck; s.empty {
 		return forward.ErrDone
 	}
+	s.resumed = s.received
 	return s.consume(there)
 }
 
@@ -129,7 +132,17 @@ func (s *moveSource) cancel() error {
 // Ack implements [forward.Source].
 func (s *moveSource) Ack(tag uint64) error {
 	defer s.acked.Store(tag)
-	return s.conn.Send(client.FirstChannel, &amqp.BasicAck{DeliveryTag: tag, Multiple: true})
+	held := s.refusals.heldTags()
+	if len(held) == 0 {
+		return s.conn.Send(client.FirstChannel, &amqp.BasicAck{DeliveryTag: tag, Multiple: true})
+	}
+	var out []byte
+	for one := s.acked.Load() + 1; one <= tag; one++ {
+		if _, isHeld := slices.BinarySearch(held, one); !isHeld {
+			out = amqp.AppendMethod(out, client.FirstChannel, &amqp.BasicAck{DeliveryTag: one})
+		}
+	}
+	return s.conn.Write(out)
 }
 
 // Close implements [forward.Source]. The connection stays open for requeue, and Receive returns when its read does.

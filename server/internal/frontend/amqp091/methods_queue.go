@@ -21,6 +21,11 @@ func (ch *channel) queueDeclare(m *amqp.QueueDeclare) error {
 			return err
 		}
 	}
+	if question, ok := m.Arguments[amqp.TransferArgument].(amqp.Table); ok && m.Passive {
+		if err := ch.conn.Client.CheckTransferKept(found.Name, question); err != nil {
+			return err
+		}
+	}
 	if m.Passive && m.Arguments[amqp.TransferSourceArgument] == true && found.Ready > 0 {
 		if err := ch.conn.Client.CheckTransferSource(found.Name); err != nil {
 			return err
