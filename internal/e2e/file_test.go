@@ -165,3 +165,80 @@ func TestCleanDeletesOnlyAbandonedPieces(t *testing.T) {
 	wantSameFile(t, filepath.Join(folder, "whole"), whole)
 	wantNoPieces(t, b)
 }
+
+func TestFileOutlastsTheConsumerTimeoutAndTheDeliveryLimit(t *testing.T) {
+	t.Parallel()
+	b, large, folder := brokertest.Start(t, t.TempDir(), "--consumer-timeout", "1s"), randomFile(t, "large", 2<<20), t.TempDir()
+	b.Operate(t, "queue", "declare", "files", "--type", "quorum")
+	b.Operate(t, "policy", "set", "strict", "^files$", "delivery-limit=0")
+	b.Operate(t, "file", "send", "files", large, randomFile(t, "next", 1))
+	proxy, c := brokertest.StartProxy(t, b.Address(t)), b.Connect(t)
+	receiveHalf := func() *proc.Process {
+		proxy.StallAfter(1 << 20)
+		p := startFileCommand(t, proxy.Address, "receive", "files", folder)
+		brokertest.Eventually(t, "half of the file has passed", proxy.Stalled)
+		return p
+	}
+	receiveHalf().Kill()
+	proxy.Cut()
+	c.WantReady("files", 2)
+	receiver := receiveHalf()
+	clock := c.Declare("clock", brokertest.QueueSpec{Durable: true})
+	c.Send("", clock, "unacked")
+	c.WantReady(clock, 1)
+	_, _, err := b.Connect(t).Get(clock, false)
+	check(t, err)
+	c.WantReady(clock, 1) // a later delivery has timed out
+	proxy.Resume()
+	if code := receiver.Wait(brokertest.Timeout); code != 0 || len(filesIn(folder)) != 2 {
+		t.Errorf("code %d, files %q", code, filesIn(folder))
+	}
+}
+
+func TestResumedSendRepeatsOnlyChangedFiles(t *testing.T) {
+	t.Parallel()
+	b, changed, late := brokertest.Start(t, t.TempDir()), randomFile(t, "changed", 1), filepath.Join(t.TempDir(), "late")
+	send := []string{"file", "send", "files", changed, late, randomFile(t, "same", 2), "--data", b.Dir}
+	wantSent := func(code, files int) {
+		t.Helper()
+		out, folder := brokertest.Run(t, send...), t.TempDir()
+		if got := b.Operate(t, "file", "receive", "files", folder); out.Code != code || strings.Count(got, "received") != files {
+			t.Fatalf("want code %d and %d files: %+v\n%s", code, files, out, got)
+		}
+	}
+	brokertest.Run(t, send...)
+	wantSent(1, 2)
+	check(t, os.WriteFile(changed, []byte("new"), 0o600))
+	check(t, os.WriteFile(late, nil, 0o600))
+	wantSent(0, 2)
+	wantSent(0, 3) // the send was complete, so this is a new one
+	wantNoPieces(t, b)
+}
+
+func TestSenderIsToldOfAQueueThatDropsFiles(t *testing.T) {
+	t.Parallel()
+	b, file := brokertest.Start(t, t.TempDir()), randomFile(t, "a", 1)
+	send := func(queue string) brokertest.Result {
+		return brokertest.Run(t, "file", "send", queue, file, "--data", b.Dir)
+	}
+	send("files")
+	for _, limit := range []string{"max-length=1", "max-length-bytes=200"} {
+		b.Operate(t, "policy", "set", "limit", "^files$", limit)
+		send("files").WantRefusal(t, 1, "is not sent", "is full")
+	}
+	b.Operate(t, "policy", "set", "limit", "^files$", "message-ttl=3600000")
+	if out := send("files"); out.Code != 0 || !strings.Contains(out.Stderr, "TTL") {
+		t.Errorf("want a warning: %+v", out)
+	}
+	b.Connect(t).WantReady("files", 2)
+	b.Operate(t, "queue", "declare", "log", "--type", "stream")
+	send("log").WantRefusal(t, 1, "is a stream")
+	send("two\nlines").WantRefusal(t, 1, "line breaks")
+}
+
+func TestSmallFileFollowsOneWhosePiecesAreTooLarge(t *testing.T) {
+	t.Parallel()
+	b := brokertest.Start(t, t.TempDir(), "--max-message-size", "4096")
+	brokertest.Run(t, "file", "send", "files", randomFile(t, "large", 5000), randomFile(t, "small", 1), "--data", b.Dir).WantRefusal(t, 1, "large is not sent", "4096")
+	b.Connect(t).WantReady("files", 1)
+}

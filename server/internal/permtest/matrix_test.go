@@ -52,7 +52,7 @@ func shows(text string) effect { return effect{shows: text, silent: true} }
 func allRows() []row {
 	return slices.Concat(routeRows(), retryRows(), transactionRouteRows(), bridgeStatusRows(), webRows(),
 		amqpRows(), amqp1Rows(), amqp010Rows(), transactionalRows(), mqttRows(), mqttGatewayRows(), stompRows(),
-		streamRows(), streamRouteRows(), shovelRows(), listenerRows())
+		streamRows(), streamRouteRows(), fileRows(), shovelRows(), listenerRows())
 }
 
 func TestMatrix(t *testing.T) {

@@ -25,20 +25,14 @@ func fileSendCommand() *cobra.Command {
 		Use:   "send QUEUE FILE…",
 		Short: "put files into a queue",
 		Long: `Put files into a queue, which is created if it is missing. A file is reported as sent when the broker has all of it on
-disk. If the command is interrupted, run it again: it continues where it stopped.`,
+disk. If the command is interrupted, run it again: it continues where it stopped. A file that cannot be sent does not
+stop the others.`,
 		Example: `
   millrace file send videos talk.mp4
   millrace file send scans page1.tiff page2.tiff --url amqp://ann:secret@broker:5672/`,
 		Args: command.Args("QUEUE", "FILE…"),
 	}
-	return withFileBroker(c, func(b *fileBroker, args []string) error {
-		for _, path := range args {
-			if err := b.send(path); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
+	return withFileBroker(c, (*fileBroker).sendAll)
 }
 
 func fileReceiveCommand() *cobra.Command {
@@ -47,7 +41,7 @@ func fileReceiveCommand() *cobra.Command {
 		Short: "take files out of a queue",
 		Long: `Take the files that wait in a queue, and write them to a folder, by default the current one. A file gets its name, and
 leaves the queue, only when it is on disk and its SHA-256 is right. If the command is interrupted, run it again: it
-continues where it stopped.`,
+continues where it stopped. A file that cannot be received stays in the queue, and does not stop the others.`,
 		Example: `
   millrace file receive videos
   millrace file receive scans incoming --follow --url amqp://ann:secret@broker:5672/`,

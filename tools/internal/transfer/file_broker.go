@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 
@@ -47,6 +49,9 @@ func withFileBroker(c *cobra.Command, run func(*fileBroker, []string) error) *co
 		if b.queue = args[0]; b.queue == "" || len(b.queue) > maxFileQueue {
 			return command.Usagef("the queue's name must have 1 to %d bytes", maxFileQueue)
 		}
+		if !utf8.ValidString(b.queue) || strings.ContainsAny(b.queue, "\r\n") { // an announcement could not name its pieces
+			return errors.New("the queue's name must be UTF-8 without line breaks")
+		}
 		if err := b.find(c, trust); err != nil || b.absent != nil {
 			return cmp.Or(err, b.absent)
 		}
@@ -65,11 +70,18 @@ type permanentError struct{ error }
 
 func permanentf(format string, args ...any) error { return permanentError{fmt.Errorf(format, args...)} }
 
+// fileError is a permanent failure that concerns only one file.
+type fileError struct{ error }
+
+func fileErrorf(format string, args ...any) error { return fileError{fmt.Errorf(format, args...)} }
+
+func (e fileError) Unwrap() error { return e.error }
+
 func isPermanent(err error) bool {
 	if closed, ok := errors.AsType[*client.Closed](err); ok {
 		return closed.Code != 0 && closed.Code != amqp.ConnectionForced && closed.Code != amqp.InternalError
 	}
-	return errors.As(err, new(permanentError)) || errors.As(err, new(*fs.PathError))
+	return errors.As(err, new(permanentError)) || errors.As(err, new(fileError)) || errors.As(err, new(*fs.PathError))
 }
 
 // retry calls work with a new connection until it succeeds, or has made no progress for fileRetryLimit.
@@ -177,13 +189,42 @@ func (c fileConn) consume(queue string, prefetch uint16, arguments amqp.Table) e
 	return c.do(&amqp.BasicConsume{Queue: queue, ConsumerTag: fileConsumer, Arguments: arguments}, amqp.BasicConsumeOkID)
 }
 
+// cancel ends the consumer, and drops the messages that are on their way.
+func (c fileConn) cancel() error {
+	return c.do(&amqp.BasicCancel{ConsumerTag: fileConsumer}, amqp.BasicCancelOkID)
+}
+
 func (c fileConn) appendMessage(dst []byte, queue string, properties amqp.Properties, body []byte) []byte {
-	properties.DeliveryMode = amqp.Persistent
 	dst = amqp.AppendMethod(dst, client.FirstChannel, &amqp.BasicPublish{Keys: amqp.MakeKeys("", queue), Mandatory: true})
+	return c.appendContent(dst, properties, body)
+}
+
+func (c fileConn) appendContent(dst []byte, properties amqp.Properties, body []byte) []byte {
+	properties.DeliveryMode = amqp.Persistent
 	return amqp.AppendContent(dst, client.FirstChannel, amqp.AppendHeader(nil, uint64(len(body)), &properties), body, c.FrameMax())
 }
 
+// checkRoom fails if the queue would refuse a file's announcement, or drop that of any file for it.
+func (c fileConn) checkRoom(queue string, a *announcement) error {
+	reason, err := wouldDrop(c.Conn, queue, amqp.Table{"messages": int64(1), "bytes": int64(len(a.encode()))})
+	if reason != "" {
+		return permanentf("%s is not sent: %s", display.Name(a.Name), reason)
+	}
+	return err
+}
+
+func (b *fileBroker) warnIfQueueForgets(conn fileConn) error {
+	reason, err := wouldDrop(conn.Conn, b.queue, amqp.Table{"lasting": true})
+	if reason != "" {
+		display.Warn(b.command, "%s; if a file is not received in time, 'millrace file clean --requeue' brings it back", reason)
+	}
+	return err
+}
+
 func (c fileConn) announce(queue string, a *announcement) error {
+	if err := c.checkRoom(queue, a); err != nil {
+		return err
+	}
 	return c.Write(c.appendMessage(nil, queue, amqp.Properties{ContentType: "application/json", Type: "millrace.file"}, []byte(a.encode())))
 }
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"net/http"
 	"net/url"
+	"strings"
 
 	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -12,7 +13,10 @@ import (
 )
 
 func (b *fileBroker) clean(requeue bool) error {
-	files, waiting, err := b.listFiles()
+	files, journals, waiting, err := b.listFiles()
+	for _, journal := range journals {
+		err = cmp.Or(err, b.retry(func(conn fileConn) error { return conn.delete(journal) }))
+	}
 	if err != nil {
 		return err
 	} else if len(files) == 0 && !b.asJSON {
@@ -34,12 +38,12 @@ func (b *fileBroker) clean(requeue bool) error {
 	return nil
 }
 
-// listFiles returns the files that have pieces, and whether the queue has messages.
-func (b *fileBroker) listFiles() (files []announcement, waiting bool, err error) {
+// listFiles returns the files that have pieces, the journals of senders, and whether the queue has messages.
+func (b *fileBroker) listFiles() (files []announcement, journals []string, waiting bool, err error) {
 	api := b.via
 	if api == nil {
 		if api, err = b.chosen.Connect(); err != nil {
-			return nil, false, err
+			return nil, nil, false, err
 		}
 	}
 	var queues []struct {
@@ -53,9 +57,12 @@ func (b *fileBroker) listFiles() (files []announcement, waiting bool, err error)
 		if a, ok := parseAnnouncement([]byte(text)); ok && a.Stream == q.Name && piecesName.FindStringSubmatch(q.Name)[1] == b.queue {
 			files = append(files, a)
 		}
+		if name, ok := strings.CutSuffix(q.Name, journalSuffix); ok && isPiecesName(name) && piecesName.FindStringSubmatch(name)[1] == b.queue {
+			journals = append(journals, q.Name)
+		}
 		waiting = waiting || q.Name == b.queue && q.Messages > 0
 	}
-	return files, waiting, err
+	return files, journals, waiting, err
 }
 
 // cleanFile returns what has become of a file.

@@ -16,11 +16,16 @@ const (
 	piecesAtOnce         = 8        // in a transaction, or on their way to a receiver
 	announcementArgument = "x-file" // of a stream; it lets a file that has lost its message get another
 	lockSuffix           = ".lock"
-	maxFileQueue         = 200 // bytes of a queue's name, which is the start of the other names
+	journalSuffix        = ".sent" // see fileBatch
+	maxFileQueue         = 200     // bytes of a queue's name, which is the start of the other names
 )
 
 // piecesName matches the name of a file's stream, which consists of the queue and the file's id.
 var piecesName = regexp.MustCompile(`^(.*)\.file-([0-9a-f]{32})$`)
+
+func isPiecesName(name string) bool {
+	return len(name+lockSuffix) <= 255 && piecesName.MatchString(name)
+}
 
 // announcement is the message that stands for a file in its queue.
 type announcement struct {
@@ -32,7 +37,7 @@ type announcement struct {
 
 // parseAnnouncement does not trust the sender: the result names a file's stream, and a file directly in the target folder.
 func parseAnnouncement(body []byte) (a announcement, ok bool) {
-	if json.Unmarshal(body, &a) != nil || a.Size < 0 || len(a.Stream+lockSuffix) > 255 || !piecesName.MatchString(a.Stream) {
+	if json.Unmarshal(body, &a) != nil || a.Size < 0 || !isPiecesName(a.Stream) {
 		return a, false
 	}
 	a.Name = strings.Map(func(r rune) rune {

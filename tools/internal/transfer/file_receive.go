@@ -5,6 +5,8 @@ import (
 	"errors"
 	"io/fs"
 	"os"
+	"slices"
+	"syscall"
 
 	"github.com/millrace-mq/millrace/internal/forward"
 	"github.com/millrace-mq/millrace/internal/policy"
@@ -20,6 +22,10 @@ type fileReceiver struct {
 	*fileBroker
 	folder        *os.Root
 	follow, force bool
+
+	// Of the connection for announcements.
+	consuming bool
+	heldNames map[string]bool // of the files that could not be received
 }
 
 var (
@@ -27,26 +33,77 @@ var (
 	errCancelled = errors.New("the broker has cancelled the consumer")
 )
 
-func (r *fileReceiver) receiveAll(conn fileConn) (err error) {
+func (r *fileReceiver) receiveAll(conn fileConn) error {
 	if r.follow {
-		if err := cmp.Or(conn.ensure(r.queue), conn.consume(r.queue, 1, nil)); err != nil {
+		if err := conn.ensure(r.queue); err != nil {
 			return err
 		}
 		r.madeProgress()
 	}
-	for m := new(forward.Message); err == nil; {
-		if !r.follow {
-			err = conn.Send(client.FirstChannel, &amqp.BasicGet{Queue: []byte(r.queue)})
+	r.consuming, r.heldNames = false, map[string]bool{}
+	var held []error
+	for m := new(forward.Message); len(held) < maxHeld; {
+		if ok, err := r.nextAnnouncement(conn, m); err != nil {
+			return err
+		} else if !ok {
+			break
 		}
-		if err = cmp.Or(err, conn.next(m)); err == nil {
-			if err = r.receive(conn, m); isPermanent(err) { // unlike a lost connection, a nack does not count towards a delivery limit
-				_, _ = conn.Send(client.FirstChannel, &amqp.BasicNack{DeliveryTag: m.Tag, Requeue: true}), conn.Close()
+		err := r.receive(conn, m)
+		if errors.As(err, new(fileError)) { // it stays unacked, and a new consumer gets the next message
+			if held = append(held, err); r.follow {
+				display.Warn(r.command, "%v", err)
 			}
-		} else if errors.Is(err, errCancelled) && !r.follow { // the queue is empty
-			return nil
+			r.consuming, err = false, conn.cancel()
+		}
+		if err != nil {
+			return err
 		}
 	}
-	return err
+	if len(held) == 0 {
+		return nil
+	}
+	return cmp.Or(conn.Close(), inOneLine(held...))
+}
+
+// nextAnnouncement returns false if the queue has no more messages for a receiver that does not follow it. The transfer extension exempts
+// the message from the consumer timeout and the delivery limit, which basic.get cannot.
+func (r *fileReceiver) nextAnnouncement(conn fileConn, m *forward.Message) (bool, error) {
+	const attempts = 10 // a queue may keep its messages from us, for example while it is paused
+	for range attempts {
+		if !r.consuming {
+			if err := conn.consume(r.queue, 1, amqp.Table{amqp.TransferArgument: true}); err != nil {
+				return false, err
+			}
+		}
+		if r.consuming = true; !r.follow {
+			conn.SetReadTimeout(idleAfter)
+		}
+		if err := conn.next(m); !errors.Is(err, os.ErrDeadlineExceeded) {
+			return true, err
+		}
+		r.consuming = false
+		if got, err := conn.cancelAndTake(m); got || err != nil {
+			return got, err
+		}
+		if ready, err := conn.count(r.queue); ready <= 0 {
+			return false, err
+		}
+	}
+	display.Warn(r.command, "%s has files, but does not deliver them; it may be paused", display.Name(r.queue))
+	return false, nil
+}
+
+// cancelAndTake ends a consumer with a prefetch of 1, and reports whether a message was on its way.
+func (c fileConn) cancelAndTake(m *forward.Message) (got bool, err error) {
+	defer c.SetReadTimeout(0)
+	err = c.Send(client.FirstChannel, &amqp.BasicCancel{ConsumerTag: fileConsumer})
+	for in := (incoming{conn: c.Conn}); err == nil && in.cancelled == 0; {
+		var complete bool
+		if complete, err = in.next(m); complete {
+			got, m = true, new(forward.Message) // the next frame would reset the message
+		}
+	}
+	return got, err
 }
 
 // next waits for a message. It returns errCancelled if the broker says that none will come.
@@ -57,7 +114,7 @@ func (c fileConn) next(m *forward.Message) error {
 		if ok, err := in.next(m); ok || err != nil {
 			return err
 		}
-		if in.ended > 0 || in.empty {
+		if in.ended > 0 {
 			return errCancelled
 		}
 	}
@@ -66,9 +123,18 @@ func (c fileConn) next(m *forward.Message) error {
 func (r *fileReceiver) receive(conn fileConn, m *forward.Message) error {
 	a, ok := parseAnnouncement(m.Body)
 	if !ok {
-		return permanentf("the next message in %s is not from 'millrace file send', and stays there", display.Name(r.queue))
+		return fileErrorf("a message in %s is not from 'millrace file send', and stays there", display.Name(r.queue))
+	}
+	if r.heldNames[a.Name] { // otherwise a retry would replace the newer version with the older
+		return fileErrorf("another %s stays in the queue behind the first", display.Name(a.Name))
 	}
 	err := r.connected(func(pieces fileConn) error { return r.take(pieces, &a) })
+	if unfit(err) {
+		err = fileErrorf("%s stays in the queue: %w", display.Name(a.Name), err)
+	}
+	if errors.As(err, new(fileError)) {
+		r.heldNames[a.Name] = true
+	}
 	if errors.Is(err, errNoPieces) {
 		display.Warn(r.command, "skipped %s: %v", display.Name(a.Name), err)
 		return conn.Send(client.FirstChannel, &amqp.BasicReject{DeliveryTag: m.Tag})
@@ -77,6 +143,13 @@ func (r *fileReceiver) receive(conn fileConn, m *forward.Message) error {
 	}
 	return cmp.Or(r.report(a, "received", "received %s (%s, SHA-256 %s)\n", display.Name(a.Name), units.RoundSize(a.Size), a.SHA256),
 		conn.Send(client.FirstChannel, &amqp.BasicAck{DeliveryTag: m.Tag}))
+}
+
+// unfit reports whether the file system refuses a file's name or size, or the broker refuses access to its pieces.
+func unfit(err error) bool {
+	errno, _ := errors.AsType[syscall.Errno](err)
+	return errors.As(err, new(*fs.PathError)) && slices.Contains([]syscall.Errno{syscall.ENAMETOOLONG, syscall.EILSEQ, syscall.EINVAL, syscall.EFBIG}, errno) ||
+		client.ClosedWith(err, amqp.AccessRefused)
 }
 
 // take stores a file and deletes its pieces. That precedes the ack, so that a crash cannot leave pieces without a message.
@@ -125,7 +198,7 @@ func (r *fileReceiver) checkFree(a *announcement) error {
 	} else if err != nil {
 		return err
 	}
-	return permanentf("%s exists, so the new file stays in the queue; move it away, or use --force", display.Name(a.Name))
+	return fileErrorf("%s exists, so the new file stays in the queue; move it away, or use --force", display.Name(a.Name))
 }
 
 // download completes and checks the temporary file, and gives it its name.
@@ -149,7 +222,7 @@ func (r *fileReceiver) download(conn fileConn, a *announcement) error {
 	case sum != a.SHA256 && info.Size() > 0: // it is not synced, so a power cut can do that
 		return cmp.Or(r.folder.Remove(a.partName()), errors.New("the part that was received earlier is damaged"))
 	case sum != a.SHA256:
-		return cmp.Or(r.folder.Remove(a.partName()), permanentf("%s has the wrong SHA-256, and stays in the queue", display.Name(a.Name)))
+		return cmp.Or(r.folder.Remove(a.partName()), fileErrorf("%s has the wrong SHA-256, and stays in the queue", display.Name(a.Name)))
 	}
 	if err := part.Sync(); err != nil {
 		return err
@@ -168,7 +241,7 @@ func (r *fileReceiver) readPieces(conn fileConn, a *announcement, part *os.File,
 		value, _ := m.Lookup(pieceHeader)
 		switch index, ok := value.Int(); { // a lower one is skipped: after a restore, offsets are ahead of indexes
 		case !ok || index > next:
-			return permanentf("piece %d of %s is missing", next, display.Name(a.Name))
+			return fileErrorf("piece %d of %s is missing", next, display.Name(a.Name))
 		case index == next:
 			_, err = part.WriteAt(m.Body, next*policy.FilePiece)
 			progress.Add(int64(len(m.Body)))
@@ -177,7 +250,7 @@ func (r *fileReceiver) readPieces(conn fileConn, a *announcement, part *os.File,
 		}
 		err = cmp.Or(err, conn.Send(client.FirstChannel, &amqp.BasicAck{DeliveryTag: m.Tag}))
 	}
-	return cmp.Or(err, conn.do(&amqp.BasicCancel{ConsumerTag: fileConsumer}, amqp.BasicCancelOkID))
+	return cmp.Or(err, conn.cancel())
 }
 
 // install prefers a link, which cannot replace a file that has just appeared. Some file systems have none.
@@ -189,7 +262,7 @@ func (r *fileReceiver) install(a *announcement) error {
 		return err
 	}
 	if err := r.folder.Rename(a.partName(), a.Name); err != nil {
-		return permanentError{err}
+		return fileErrorf("%s stays in the queue: %w", display.Name(a.Name), err)
 	}
 	return nil
 }

@@ -15,14 +15,17 @@ import (
 	"github.com/millrace-mq/millrace/internal/policy"
 	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/client"
 	"github.com/millrace-mq/millrace/tools/internal/display"
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
 
 // fileSender sends one file.
 type fileSender struct {
-	*fileBroker
+	*fileBatch
 	announcement
+	index      int  // in the batch
+	skipped    bool // an interrupted run has sent it
 	file       *os.File
 	info       fs.FileInfo
 	frames     []byte // scratch
@@ -30,25 +33,31 @@ type fileSender struct {
 	announcing bool   // the last commit was sent
 }
 
-func (b *fileBroker) send(path string) (err error) {
-	s := fileSender{fileBroker: b}
+func (b *fileBatch) send(index int) (err error) {
+	s, path := fileSender{fileBatch: b, index: index}, b.paths[index]
 	if s.info, err = os.Stat(path); err != nil || !s.info.Mode().IsRegular() {
-		return cmp.Or(err, fmt.Errorf("%s is not a regular file", display.Name(path)))
+		return fileError{cmp.Or(err, fmt.Errorf("%s is not a regular file", display.Name(path)))}
 	}
 	if s.file, err = os.Open(path); err != nil {
-		return err
+		return fileError{err}
 	}
 	defer s.file.Close()
 	s.Name, s.Size = filepath.Base(path), s.info.Size()
 	if s.SHA256, err = s.checksum(s.file, &s.announcement); err != nil {
-		return err
+		return cmp.Or(b.command.Context().Err(), error(fileError{err}))
 	}
 	if err = b.retry(s.attempt); errors.Is(err, errRefused) { // its pieces were committed all the same
 		err = errors.Join(err, b.connected(func(conn fileConn) error { return conn.delete(s.Stream) }))
 	}
-	if err != nil {
+	switch {
+	case client.ClosedWith(err, amqp.PreconditionFailed): // such as a limit on its size
+		return fileErrorf("%s is not sent: %w", display.Name(s.Name), err)
+	case err != nil:
 		return err
+	case s.skipped:
+		return b.report(s.announcement, "sent", "sent %s earlier (%s, SHA-256 %s)\n", display.Name(s.Name), units.RoundSize(s.Size), s.SHA256)
 	}
+	b.sentNow[s.Name] = true
 	return b.report(s.announcement, "sent", "sent %s (%s, SHA-256 %s)\n", display.Name(s.Name), units.RoundSize(s.Size), s.SHA256)
 }
 
@@ -85,7 +94,7 @@ func (s *fileSender) attempt(conn fileConn) error {
 	for i := stored; i < s.pieces(); i++ {
 		piece := buffer[:min(policy.FilePiece, s.Size-i*policy.FilePiece)]
 		if _, err := s.file.ReadAt(piece, i*policy.FilePiece); err != nil {
-			return cmp.Or(s.checkUnchanged(), permanentf("read %s: %w", display.Name(s.Name), err))
+			return cmp.Or(s.checkUnchanged(), fileErrorf("read %s: %w", display.Name(s.Name), err))
 		}
 		s.frames = conn.appendMessage(s.frames[:0], s.Stream, amqp.Properties{Headers: amqp.Table{pieceHeader: i}}, piece)
 		err := conn.Write(s.frames)
@@ -102,17 +111,28 @@ func (s *fileSender) attempt(conn fileConn) error {
 		return err
 	}
 	s.announcing = true
-	return s.commit(conn) // with the last pieces, so no interrupted sender leaves a complete stream
+	// The announcement goes with the last pieces, so no interrupted sender leaves a complete stream.
+	if err := s.commitRecorded(conn, false); err != nil || s.journal == "" {
+		return err
+	}
+	_ = s.commitRecorded(conn, true) // the file is sent; without this record, a later run may send it again
+	return nil
 }
 
 // prepare returns the number of pieces that are stored. Transactions ensure that there is no gap among them.
-func (s *fileSender) prepare(conn fileConn) (int64, error) {
-	if err := conn.ensure(s.queue); err != nil {
+func (s *fileSender) prepare(conn fileConn) (stored int64, err error) {
+	if err := s.begin(conn); err != nil {
 		return 0, err
 	}
-	stored, err := s.chooseStream(conn)
+	if s.skipped, err = s.sentEarlier(conn); s.skipped || err != nil {
+		return s.pieces(), err
+	}
+	stored, err = s.chooseStream(conn)
 	if err != nil || stored >= s.pieces() {
 		return stored, err
+	}
+	if err := conn.checkRoom(s.queue, &s.announcement); err != nil {
+		return 0, err
 	}
 	arguments := amqp.Table{"x-queue-type": "stream", policy.ArgFilePieces: s.pieces(), announcementArgument: s.encode()}
 	if err := conn.do(&amqp.QueueDeclare{Queue: s.Stream, Durable: true, Arguments: arguments}, amqp.QueueDeclareOkID); err != nil {
@@ -155,7 +175,7 @@ func (s *fileSender) commit(conn fileConn) error {
 func (s *fileSender) checkUnchanged() error {
 	now, err := s.file.Stat()
 	if err == nil && (now.Size() != s.Size || !now.ModTime().Equal(s.info.ModTime())) {
-		return permanentf("%s changed while it was being sent; send it again, and run 'millrace file clean'", display.Name(s.Name))
+		return fileErrorf("%s changed while it was being sent; send it again, and run 'millrace file clean'", display.Name(s.Name))
 	}
 	return err
 }
