@@ -30,6 +30,7 @@ const (
 // waysAcross returns the rows of the table.
 func waysAcross() []wayAcross {
 	return slices.Concat(
+		commandWays(),
 		shovelWays(),
 		federationWays(),
 	)
@@ -104,6 +105,7 @@ func TestCarry(t *testing.T) {
 	default:
 		peer = brokertest.StartRabbitMQSite(t, home, brokertest.NewAuthority(t), fmt.Sprint("max_message_size = ", peerLimit))
 	}
+	t.Run("stream migration", func(t *testing.T) { migrateStream(t, peer, pusher) })
 	var cells atomic.Int32
 	for _, w := range waysAcross() {
 		for _, o := range carryObstacles {
