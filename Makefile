@@ -260,9 +260,13 @@ compat-rabbitmq: ## the second half of compat: the scenarios on RabbitMQ only
 	go test -count 1 -timeout 20m -v -run '^TestScenariosOnRabbitMQ$$' ./internal/e2e -args -compat $(ARGS)
 	go test -count 1 -run '^TestTranscripts$$/rabbitmq' ./cmd/millrace -args -compat
 
+.PHONY: peers
+peers: plain-build ## check that every way to carry messages keeps one promise with RabbitMQ 4 and Mosquitto; ARGS are more flags of go test
+	$(PREBUILT) go test -count=1 -timeout 15m -parallel 6 -run '^TestCarry$$' ./internal/e2e/contract $(ARGS) -args -peers
+
 .PHONY: bridges
-bridges: ## shovels and federation with RabbitMQ 4, through kills and cut connections; PART=ring runs one part
-	go test -count 1 -timeout 1h -v -run '^TestBridgesWithRabbitMQ$$/$(PART)' ./internal/e2e -args -bridges $(ARGS)
+bridges: plain-build ## shovels and federation with RabbitMQ 4, through kills and cut connections; PART=ring runs one part
+	$(PREBUILT) go test -count 1 -timeout 1h -v -run '^TestBridgesWithRabbitMQ$$/$(PART)' ./internal/e2e -args -bridges $(ARGS)
 
 ### Benchmarks
 

@@ -57,7 +57,7 @@
 //
 // # Bridges with RabbitMQ
 //
-// Run `make bridges` if you change shovels or federation. It needs RabbitMQ 4, and CI does not run it. PART picks one of these:
+// Run `make bridges` if you change shovels or federation. It needs RabbitMQ 4, which `.ci/run peers` installs. PART picks one of these:
 //
 //	faults             through cuts and kills, no bridge loses a message or reorders first arrivals; -bridges.messages sets the size
 //	requeue            a shovel keeps order although RabbitMQ notices a cut connection late
