@@ -60,8 +60,9 @@ const routeTimeout = 3 * time.Second
 // held message of each address. If one is taken, the earlier messages that still have no route are set aside. Otherwise all wait.
 // Messages with the same address never overtake each other.
 type detour struct {
-	since  time.Time       // when messages began to wait for a route; zero if none does
-	closed map[string]bool // the keys and exchanges that this round has tried
+	since     time.Time       // when messages began to wait for a route; zero if none does
+	closed    map[string]bool // the keys and exchanges that this round has tried
+	succeeded bool            // the last round has set a message aside
 }
 
 func exchangeOf(keys amqp.Keys) amqp.Keys { return keys[:min(len(keys), 1+len(keys.Exchange()))] }
@@ -86,7 +87,7 @@ func (d *detour) giveUp() {
 	if len(d.closed) > 1 {
 		d.since = time.Now()
 	}
-	d.closed = nil
+	d.closed, d.succeeded = nil, false
 }
 
 // judgeLocked takes the refusal of one known message, and reports whether the link can go on without a long pause.
@@ -103,13 +104,13 @@ func (p *pump) judgeLocked(s *slot, refusal error) (goesOn bool) {
 		d.since, s.unrouted = time.Now(), true
 	case time.Since(d.since) < routeTimeout:
 	case s.overtaken:
-		s.Refusal = refusal
+		s.Refusal, d.succeeded = refusal, true
 	default:
 		if d.closed == nil {
 			d.closed = make(map[string]bool)
 		}
 		d.closed[string(address)], s.unrouted = true, true
-		return len(d.closed) > 1
+		return len(d.closed) > 1 || d.succeeded
 	}
 	return s.Refusal != nil
 }

@@ -11,8 +11,9 @@ import (
 )
 
 var (
-	errCut  = errors.New("connection cut")
-	errFull = errors.New("queue is full")
+	errCut     = errors.New("connection cut")
+	errInvalid = errors.New("message is invalid")
+	errFull    = errors.New("queue is full")
 )
 
 // world is a queue of numbered messages, a destination, and a link between them. It runs in a synctest bubble, and fails the test if
@@ -24,9 +25,10 @@ type world struct {
 	size    func(n int) int // of a body
 
 	// These are called with the lock held, and may be nil.
-	dial    func() error                 // may refuse a connection to the destination
-	answer  func(o *outlet, n int) error // may refuse a message, or cut the connection
-	latency func() time.Duration         // of a confirm
+	dial       func() error                 // may refuse a connection to the destination
+	answer     func(o *outlet, n int) error // may refuse a message, or cut the connection
+	unsendable func(n int) bool             // called without the lock
+	latency    func() time.Duration         // of a confirm
 
 	mu         sync.Mutex
 	changed    *sync.Cond
@@ -162,6 +164,9 @@ func (w *world) openDestination(_ context.Context, feedback Feedback) (_ Destina
 }
 
 func (o *outlet) Send(m *Message) error {
+	if o.unsendable != nil && o.unsendable(number(m)) {
+		return Unsendable(errInvalid)
+	}
 	o.buffered = append(o.buffered, number(m))
 	return nil
 }

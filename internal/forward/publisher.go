@@ -29,6 +29,8 @@ type publisher struct {
 	returns  returns
 	current  bool   // the broker takes stamps and all kinds of tickets
 	bridges  bool   // it also takes their flags, and scopes
+	topTag   uint64 // the highest that was sent
+	largest  int    // of the bodies that were sent without confirms
 	lastTag  uint64 // of the message that was sent last
 }
 
@@ -65,9 +67,29 @@ func (p *publisher) Send(m *Message) error {
 		stamp.Follows, p.lastTag = m.Tag > p.lastTag && !m.alone, m.Tag // a message that is sent again has no higher tag
 	}
 	ticket := p.ticket(m, &stamp)
-	_, err := p.client.Publish(context.Background(), client.Publishing{
-		Keys: m.Keys, Header: m.Header, Body: m.Body, Mandatory: p.config.Mandatory, Ticket: ticket, Stamp: stamp,
-	})
+	publishing := client.Publishing{Keys: m.Keys, Header: m.Header, Body: m.Body, Mandatory: p.config.Mandatory, Ticket: ticket, Stamp: stamp}
+	// If one of its queues is full, Millrace gives a mandatory message to none. So the other queues do not get a copy of each attempt.
+	publishing.Mandatory = publishing.Mandatory || m.Ticket.Kind() == amqp.TicketFederated && m.Tag <= p.topTag
+	p.topTag = max(p.topTag, m.Tag)
+	if p.config.NoConfirm && len(m.Body) > p.largest {
+		p.largest = len(m.Body)
+		return p.sendAndWait(publishing)
+	}
+	_, err := p.client.Publish(context.Background(), publishing)
+	return err
+}
+
+// sendAndWait is for a message that may exceed the broker's size limit, which AMQP 0-9-1 does not announce. A link that awaits no confirms
+// would lose it, and the messages behind it.
+func (p *publisher) sendAndWait(m client.Publishing) error {
+	ctx := context.Background() // Close ends the waits
+	err := p.client.Wait(ctx)
+	if err == nil {
+		_, err = p.client.Publish(ctx, m)
+	}
+	if err == nil {
+		err = p.client.Wait(ctx)
+	}
 	return err
 }
 

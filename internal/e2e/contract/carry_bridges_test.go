@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"maps"
+	"strings"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/dev/proc"
@@ -46,6 +47,7 @@ func shovelWays() (ways []wayAcross) {
 		{"amqp091", "push", "exchange"},
 		{"amqp091", "push", "stream"},
 		{"amqp091", "pull", "queue"},
+		{"amqp091", "pull", "exchange"},
 		{"amqp091", "pull", "stream"},
 		{"amqp091", "pull", "stream end"},
 		{"amqp10", "push", "queue"},
@@ -54,6 +56,7 @@ func shovelWays() (ways []wayAcross) {
 		{"local", "within", "queue"},
 	} {
 		w := wayAcross{name: "shovel " + s.protocol + " " + s.direction + " " + s.source, command: "bridge add shovel", pulls: s.direction == "pull", open: s.open}
+		w.follows = strings.HasPrefix(s.source, "stream")
 		switch s.protocol {
 		case "amqp10":
 			w.notFor = because("all messages go to one address", "forbidden topic", "no route")

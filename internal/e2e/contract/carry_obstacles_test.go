@@ -8,11 +8,13 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// carryObstacles are the columns of the table.
-var carryObstacles = []struct {
+// carryObstacle is a column of the table.
+type carryObstacle struct {
 	name string
 	play func(*crossing)
-}{
+}
+
+var carryObstacles = []carryObstacle{
 	{"none", func(c *crossing) {
 		all := c.send(100, parcel{})
 		c.start()

@@ -36,7 +36,11 @@ func (c *crossing) betweenQueues(sourceType string) carrier {
 	declare := func(s *brokertest.Site, at *brokertest.Client, name, kind string) {
 		c.addUser(s)
 		at.Must(at.ExchangeDeclare(name, "topic", true, false, false, false, nil))
-		at.Declare(name, brokertest.QueueSpec{Durable: true, Args: amqp.Table{"x-queue-type": kind}})
+		arguments := amqp.Table{"x-queue-type": kind}
+		if kind == "stream" {
+			arguments["x-stream-max-segment-size-bytes"] = streamSegment
+		}
+		at.Declare(name, brokertest.QueueSpec{Durable: true, Args: arguments})
 		at.Bind(name, usualTopic, name, nil)
 		at.Bind(name, oddTopic, name, nil)
 		at.ConfirmMode()
@@ -109,10 +113,12 @@ func (c *crossing) awaitBridge() {
 	c.await("a running bridge", func() bool { return c.bridgeStatus().State == "running" })
 }
 
-// finding returns what 'attention' says of one kind about the cell.
-func (c *crossing) finding(kind string) (f api.Finding) {
+func (c *crossing) finding(kind string) api.Finding { return c.findingAt(c.home, kind) }
+
+// findingAt returns what 'attention' says of one kind about the cell.
+func (c *crossing) findingAt(s *brokertest.Site, kind string) (f api.Finding) {
 	var all []api.Finding
-	if err := c.home.Request("GET", "/api/attention", nil, &all); err != nil {
+	if err := s.Request("GET", "/api/attention", nil, &all); err != nil {
 		c.t.Fatal(err)
 	}
 	if i := slices.IndexFunc(all, func(f api.Finding) bool { return f.Kind == kind && f.VHost == c.vhost }); i >= 0 {

@@ -41,6 +41,8 @@ type wayAcross struct {
 	name    string
 	command string // that starts it, without arguments
 	pulls   bool   // the peer is the source, and not the destination
+	// follows says that it keeps reading a stream, so it also meets streamObstacles.
+	follows bool
 	// notFor says, by the name of an obstacle, why its cell does not apply.
 	notFor map[string]string
 	// open prepares both ends. The carrier must reach the peer through [crossing.via].
@@ -108,7 +110,11 @@ func TestCarry(t *testing.T) {
 	t.Run("stream migration", func(t *testing.T) { migrateStream(t, peer, pusher) })
 	var cells atomic.Int32
 	for _, w := range waysAcross() {
-		for _, o := range carryObstacles {
+		columns := carryObstacles
+		if w.follows {
+			columns = slices.Concat(columns, streamObstacles)
+		}
+		for _, o := range columns {
 			name := w.name + "/" + o.name
 			if reason := w.notFor[o.name]; reason != "" {
 				t.Logf("%s does not apply: %s", name, reason)

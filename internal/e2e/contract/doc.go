@@ -13,6 +13,10 @@
 // The table "in and out" is in the inout_*_test.go files. A message goes in by one protocol and out by another, past an obstacle such as a
 // limit, an alarm or a kill. It must arrive intact, or its sender must be told. Each obstacle has a node of its own.
 //
+// The table "carry" is in the carry_*_test.go files. Its ways are shovels, federation, MQTT bridges, move, stream copies and files, and its
+// cases are the obstacles between two brokers. Messages must arrive in order, with no gap and few repeats, or be set aside for a retry. The
+// peer is a second Millrace. `make peers` uses RabbitMQ 4 and Mosquitto instead, and fails without them.
+//
 // Add a new fault as a case, so that every way meets it. Take the expected result from what a user wants, not from the reference.
 // site_test.go has the brokers and the cells, which know nothing of any table.
 package contract

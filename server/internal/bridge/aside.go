@@ -28,9 +28,15 @@ func (k Key) asideQueue() string {
 	return aside.Queue(k.Name + "." + k.Local)
 }
 
+// asideTarget is the virtual host in which a message is set aside.
+type asideTarget struct {
+	vhost string
+	grows bool // no original leaves it, so its limits apply
+}
+
 // SetAside copies the Header and Body of a message to the link's queue in its own virtual host, and returns when the copy is safe.
 func (a *Attempt) SetAside(ctx context.Context, m *forward.Message, note aside.Note) error {
-	return a.setAsideIn(ctx, a.job.VHost, m, note)
+	return a.setAsideIn(ctx, asideTarget{a.job.VHost, note.Queue == ""}, m, note)
 }
 
 // setAsideRefused is the engine's hook. The message stays in a virtual host where it was or was meant to be, if this broker has one. A
@@ -47,6 +53,7 @@ func (a *Attempt) setAsideRefused(ctx context.Context, m *forward.Message, cause
 			note.Queue = q.Name
 		}
 	}
+	grows := note.Queue == ""
 	switch {
 	case note.Queue == a.job.asideQueue():
 		return errors.New("the shovel reads its own set-aside queue")
@@ -66,7 +73,7 @@ func (a *Attempt) setAsideRefused(ctx context.Context, m *forward.Message, cause
 	default:
 		note.Key = string(keys.RoutingKey())
 	}
-	return a.setAsideIn(ctx, vhost, stored, note)
+	return a.setAsideIn(ctx, asideTarget{vhost, grows}, stored, note)
 }
 
 // sourceQueue returns the name of the queue that a shovel reads, or "".
@@ -83,7 +90,7 @@ func (a *Attempt) sourceQueue(from End) string {
 
 // setAsideIn acts as the broker, as a dead letter does. A connection of the owner would meet the very limits and permissions that may have
 // refused the message. The owner gains nothing: only this queue gets the message, and reading or retrying it needs the usual permissions.
-func (a *Attempt) setAsideIn(ctx context.Context, vhost string, m *forward.Message, note aside.Note) error {
+func (a *Attempt) setAsideIn(ctx context.Context, in asideTarget, m *forward.Message, note aside.Note) error {
 	b, name := a.supervisor.cfg.Broker, a.job.asideQueue()
 	if active := b.Alarms().Active(); active != 0 {
 		return fmt.Errorf("publishers are blocked: %s", active)
@@ -96,7 +103,7 @@ func (a *Attempt) setAsideIn(ctx context.Context, vhost string, m *forward.Messa
 			return err
 		}
 	}
-	if err := a.publishAsBroker(ctx, vhost, broker.Address{Queue: name, Key: note.Key}, noted); err != nil {
+	if err := a.publishAsBroker(ctx, in, broker.Address{Queue: name, Key: note.Key}, noted); err != nil {
 		return fmt.Errorf("queue %q: %w", name, err)
 	}
 	if text := "bridge sets messages aside"; a.job.log.noteWarning(text) {
@@ -126,20 +133,27 @@ func withNote(header, body []byte, note aside.Note) (*message.Message, error) {
 	return noted, message.CheckHeaderSize(&noted.Header)
 }
 
-func (a *Attempt) publishAsBroker(ctx context.Context, vhost string, to broker.Address, m *message.Message) error {
+func (a *Attempt) publishAsBroker(ctx context.Context, in asideTarget, to broker.Address, m *message.Message) error {
 	b := a.supervisor.cfg.Broker
-	login, err := b.Control().OwnerLogin(access.SavedLogin{}, vhost, time.Now())
+	login, err := b.Control().OwnerLogin(access.SavedLogin{}, in.vhost, time.Now())
 	if err != nil {
 		return err
 	}
 	user, outcome := broker.UserOf(login), make(outcomeSink, 1)
 	user.Connection = a.job.Key.String()
-	c, err := b.ConnectOperator(user, vhost, outcome)
+	connect := b.ConnectOperator
+	if in.grows {
+		connect = b.Connect
+	}
+	c, err := connect(user, in.vhost, outcome)
 	if err != nil {
 		return err
 	}
 	defer c.Gone()
 	defer c.Close()
+	if c.Quota.Limited() && c.Quota.StorageRoom() <= 0 {
+		return errors.New("the virtual host has reached max-stored-bytes")
+	}
 	q, _, err := c.EnsureQueue(topology.QueueDeclaration{Name: to.Queue, Durable: true, Arguments: aside.Arguments(), AcceptsAny: true})
 	if err != nil {
 		return err

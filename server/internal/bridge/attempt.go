@@ -88,6 +88,17 @@ func (a *Attempt) Warn(text string) {
 	}
 }
 
+// gapShownFor is how long a gap stays in a link's status.
+const gapShownFor = 24 * time.Hour
+
+// ReportGap tells operators why the link has missed messages for good.
+func (a *Attempt) ReportGap(cause string) {
+	a.job.log.logger.Warn("bridge has missed messages", "cause", cause)
+	a.job.mu.Lock()
+	defer a.job.mu.Unlock()
+	a.job.mu.gap, a.job.mu.gapAt = cause, time.Now()
+}
+
 // SetBacklog reports how many messages wait at the source.
 func (a *Attempt) SetBacklog(messages int64) {
 	a.job.mu.Lock()

@@ -41,7 +41,7 @@ func (s *shovel) consume(ctx context.Context, a *Attempt, progress *progress, co
 		return nil, err
 	}
 	var queue *amqp.QueueDeclareOk
-	keeps := from.Queue == "" && conn.Bridges() && s.broker.KeepsShovelQueues()
+	keeps := from.Queue == "" && s.broker.KeepsShovelQueues()
 	if keeps {
 		queue, err = s.bindSourceQueue(a, conn, uri, from.Exchange, from.Key)
 	} else {

@@ -16,8 +16,8 @@ import (
 // ShovelArgument is the argument that names the shovel to which a queue belongs.
 const ShovelArgument = "x-shovel"
 
-// sourceQueue is the durable queue through which a shovel reads an exchange of Millrace. Scheduled messages wait in it, so it must outlast
-// the connection. The broker chooses its name, so it needs the same permissions as the exclusive queue that a shovel has at other brokers.
+// sourceQueue is the durable queue through which a shovel reads an exchange. It keeps scheduled messages, and collects others while the
+// shovel is down. The broker chooses its name, so it needs the same permissions as the exclusive queue of RabbitMQ's shovel.
 //
 // A shovel has one at each broker among its alternatives. It stores them as client state, without credentials.
 type sourceQueue struct {

@@ -3,7 +3,6 @@ package bridge
 import (
 	"context"
 	"fmt"
-	"time"
 
 	"github.com/millrace-mq/millrace/internal/forward"
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -57,14 +56,7 @@ func (p streamPeeker) firstOffset(ctx context.Context) (int64, error) {
 	return placeOf(&m).offset, err
 }
 
-// gapShownFor is how long a gap stays in a link's status.
-const gapShownFor = 24 * time.Hour
-
 // reportGap tells operators that the stream has dropped the offsets from first to last before the shovel read them.
 func (p streamPeeker) reportGap(first, last int64) {
-	j := p.attempt.job
-	j.log.logger.Warn("retention has removed messages that the shovel had not read", "stream", p.queue, "first_offset", first, "last_offset", last)
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	j.mu.gap, j.mu.gapAt = fmt.Sprintf("offsets %d to %d of stream %q", first, last, p.queue), time.Now()
+	p.attempt.ReportGap(fmt.Sprintf("retention removed offsets %d to %d of stream %q before they were read", first, last, p.queue))
 }

@@ -64,7 +64,7 @@ type Status struct {
 	Since time.Time
 	// Cause says why the link is stalled or down, or what fault it has while it runs.
 	Cause string
-	// Gap names the latest messages that a stream's retention has removed before the link read them, for a day.
+	// Gap says why the link has missed messages in the last day, if it has.
 	Gap string
 
 	Source, Destination End

@@ -95,8 +95,8 @@ func BridgeFindings(all []Bridge, now time.Time) []Finding {
 	for i := range all {
 		if b := &all[i]; b.Gap != "" {
 			byKind[BridgeGap] = append(byKind[BridgeGap], Finding{
-				Kind: BridgeGap, VHost: b.VHost, Bridge: b.Name, Text: fmt.Sprintf("retention removed %s before shovel %q read them", b.Gap, b.Name),
-				Advice: "the destination lacks those messages; raise the stream's retention, or the shovel's prefetch count",
+				Kind: BridgeGap, VHost: b.VHost, Bridge: b.Name, Text: b.title() + " has missed messages: " + b.Gap,
+				Advice: "have their publisher send them again; for a stream, raise its retention or the shovel's prefetch count",
 			})
 		}
 		if f, ok := all[i].finding(now); ok {
@@ -120,11 +120,15 @@ func (m *Monitor) PauseFindings(pass func(vhost string) bool) (found []Finding) 
 	return some(found)
 }
 
-func (b *Bridge) finding(now time.Time) (Finding, bool) {
-	name := fmt.Sprintf("shovel %q", b.Name)
+func (b *Bridge) title() string {
 	if b.Kind != bridge.Shovel {
-		name = fmt.Sprintf("the link of %s %q to upstream %q", b.Kind, b.Local, b.Name)
+		return fmt.Sprintf("the link of %s %q to upstream %q", b.Kind, b.Local, b.Name)
 	}
+	return fmt.Sprintf("shovel %q", b.Name)
+}
+
+func (b *Bridge) finding(now time.Time) (Finding, bool) {
+	name := b.title()
 	failure := fmt.Sprintf("%s has been %s for %v", name, b.State, units.RoundDuration(max(now.Sub(b.Since).Round(time.Second), time.Second)))
 	if b.Backlog > 0 {
 		failure += fmt.Sprintf(", with %s waiting", units.Count(b.Backlog, "message"))

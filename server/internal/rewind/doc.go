@@ -32,7 +32,7 @@
 //	deduplication keys, producers        go back with the queue, so exactly the lost messages can be sent again
 //	publishing ids of streams            likewise
 //	a bridge's sequence numbers          a link draws a new producer name for each run, and an origin covers a record's time and content
-//	a shovel's place in a stream         has a checksum, so the shovel notices another message there and starts over
+//	a shovel's place in a stream         lies among the skipped offsets if it was lost, so the shovel goes on with the first new message
 //	prepared transactions                are open again, and their managers and check-backs decide them again
 //	retained messages, subscriptions     are those of the older time; nothing newer is known
 //	delivery tags, confirms, credit      end with their connection

@@ -14,6 +14,7 @@ import (
 	wire "github.com/millrace-mq/millrace/internal/amqp1"
 	"github.com/millrace-mq/millrace/internal/amqp1client"
 	"github.com/millrace-mq/millrace/internal/forward"
+	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/server/internal/bridge/spec"
 	"github.com/millrace-mq/millrace/server/internal/chans"
 )
@@ -93,6 +94,10 @@ func (d *destination) Send(m *forward.Message) (err error) {
 	}
 	if limit := d.attach.MaxMessageSize; limit > 0 && uint64(len(payload)) > limit {
 		return forward.Unsendable(fmt.Errorf("the message is larger than the broker's limit of %d bytes", limit))
+	}
+	// Millrace's limit is for the body, and what it announces to a shovel includes room for the other sections.
+	if limit := int(d.attach.MaxMessageSize) - message.BridgedSections.Bytes; limit > 0 && len(payload) > limit && d.hasHops() && len(Stored(m).Body) > limit {
+		return forward.Unsendable(fmt.Errorf("the body is larger than the broker's limit of %d bytes", limit))
 	}
 	var tag [8]byte
 	binary.BigEndian.PutUint64(tag[:], d.sends)

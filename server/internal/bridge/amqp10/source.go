@@ -32,7 +32,8 @@ type source struct {
 
 	reading   sync.Mutex // held by Receive; guards the link's input and these fields
 	converter converter
-	offsets   bool // see ReadOffsets
+	format    uint32 // of the current message
+	offsets   bool   // see ReadOffsets
 	payload   []byte
 	received  uint64 // whole messages, and so the last tag
 
@@ -85,6 +86,9 @@ func (s *source) Receive(m *forward.Message) (err error) {
 	}
 	if err != nil {
 		return err
+	}
+	if s.format != 0 {
+		m.Refusal = fmt.Errorf("the message has the unknown format %#x", s.format)
 	}
 	payload := s.payload
 	if s.cfg.Native {
@@ -155,11 +159,12 @@ func (s *source) count(t *wire.Transfer, first bool) error {
 	case s.mu.count == s.mu.limit:
 		return errors.New("the broker sent more messages than it had credit for")
 	default:
+		s.format = 0
 		s.mu.count++
 		s.mu.unsettled = append(s.mu.unsettled, t.DeliveryID.Value)
 	}
 	if t.MessageFormat.Value != 0 {
-		return fmt.Errorf("a message has the unknown format %#x", t.MessageFormat.Value)
+		s.format = t.MessageFormat.Value
 	}
 	if t.Aborted { // which settles it
 		s.mu.unsettled = s.mu.unsettled[:len(s.mu.unsettled)-1]

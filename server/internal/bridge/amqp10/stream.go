@@ -1,6 +1,8 @@
 package amqp10
 
 import (
+	"time"
+
 	wire "github.com/millrace-mq/millrace/internal/amqp1"
 	"github.com/millrace-mq/millrace/internal/forward"
 )
@@ -11,6 +13,8 @@ func offsetFilter(offset any) wire.Map {
 	switch n := offset.(type) {
 	case nil:
 		return nil
+	case time.Time:
+		offset = wire.Timestamp(n.UnixMilli())
 	case int64:
 		offset = uint64(n)
 	}

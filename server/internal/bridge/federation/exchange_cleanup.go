@@ -28,7 +28,7 @@ func Resume(b *broker.Broker, vh *broker.VHost, key bridge.Key, saved bridge.Sav
 		}
 		c.delegates = append(c.delegates, delegate{user: user})
 	}
-	l := exchangeLink{link{wanted{Key: key, choice: c}, b, vh}, new(string(saved.Queue))}
+	l := exchangeLink{link{wanted{Key: key, choice: c}, b, vh}, new(bool), new(string(saved.Queue))}
 	if *l.declared == "" {
 		err = l.loadQueueName()
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/client"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/bridge"
 	"github.com/millrace-mq/millrace/server/internal/bridge/spec"
@@ -16,6 +17,7 @@ import (
 // exchangeLink is the [bridge.Link] of a federated exchange.
 type exchangeLink struct {
 	link
+	prepared *bool   // an attempt with these settings has declared its queue at the upstream
 	declared *string // the stored name of its queue at the upstream, or ""; Run sets it
 }
 
@@ -45,10 +47,13 @@ func (l exchangeLink) Run(ctx context.Context, a *bridge.Attempt) error {
 	if err := l.useFormerQueue(ctx, s); err != nil {
 		return err
 	}
+	l.reportLostQueue(a, s)
 	s.bindings.apply(present)
 	if err := l.prepare(s, uri); err != nil {
 		return fmt.Errorf("%s: %w", bridge.Source, err)
 	}
+
+	*l.prepared = true
 
 	pump := exchangePump{link: l.link, attempt: a, uri: uri, queue: s.queue, here: s.bindings.local, there: s.bindings.upstream}
 	var pumping sync.WaitGroup
@@ -59,6 +64,19 @@ func (l exchangeLink) Run(ctx context.Context, a *bridge.Attempt) error {
 	}()
 	stop(keepUp(ctx, s, watch, a.Warn))
 	return context.Cause(ctx)
+}
+
+// reportLostQueue reports a gap if the link's queue has expired or was deleted at the upstream. A missing queue is normal at a new
+// upstream, and at another of the alternatives.
+func (l exchangeLink) reportLostQueue(a *bridge.Attempt, s *site) {
+	if !*l.prepared || len(l.upstream.URIs) > 1 {
+		return
+	}
+	s.conn.SetTimeout(client.CallTimeout)
+	defer s.conn.SetTimeout(0)
+	if _, err := s.conn.Ask(&amqp.QueueDeclare{Queue: s.queue, Passive: true}, amqp.QueueDeclareOkID); client.ClosedWith(err, amqp.NotFound) {
+		a.ReportGap(fmt.Sprintf("the upstream no longer had the link's queue %q", s.queue))
+	}
 }
 
 // farewell is how long a site's connection outlasts its context, so that it can close in good order.

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/url"
 	"reflect"
+	"slices"
 	"testing"
 	"time"
 
@@ -275,6 +276,20 @@ func TestLinkRepairsWhatIsDeletedUpstream(t *testing.T) {
 	up.wantBound("down B a.#", "down B b")
 	up.publish("b", "1")
 	down.wantOnly("q", "1")
+}
+
+func TestALostUpstreamQueueIsReportedAsAGap(t *testing.T) {
+	t.Parallel()
+	up, down := pair(t, nil)
+	up.publish("a.1", "1")
+	down.wantOnly("q", "1")
+	up.drop(linkQueuePath)
+	brokertest.Eventually(t, "the finding", func() bool {
+		type finding struct{ Kind string }
+		var found []finding
+		down.API(t, "GET", "attention", nil, &found)
+		return slices.Contains(found, finding{"bridge-gap"})
+	})
 }
 
 func TestChangedSettingsKeepTheQueue(t *testing.T) {

@@ -63,7 +63,7 @@ func (l link) plan() bridge.Plan {
 		p.Source.Queue, p.Destination.Queue, p.Link = l.Remote, l.Local, queueLink{l, prefetch}
 		p.Version += fmt.Sprint(" ", l.queue.ID, " ", prefetch)
 	} else {
-		p.Source.Exchange, p.Destination.Exchange, p.Link = l.Remote, l.Local, exchangeLink{l, new(string)}
+		p.Source.Exchange, p.Destination.Exchange, p.Link = l.Remote, l.Local, exchangeLink{l, new(bool), new(string)}
 		p.Version += fmt.Sprint(" ", l.exchange.Type, l.exchange.Arguments)
 		if p.Transient = !l.exchange.Durable || l.exchange.AutoDelete; p.Transient {
 			p.Version += " transient"

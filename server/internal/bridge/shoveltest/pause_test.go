@@ -77,3 +77,29 @@ func TestRestoredBrokerLeavesItsSourcesAlone(t *testing.T) {
 	near.API(t, "POST", "bridges/resume", nil, nil)
 	far.awaitOwnQueues(0)
 }
+
+func TestShovelRepeatsNothingOfARestoredStream(t *testing.T) {
+	t.Parallel()
+	near, far := newSite(t, server.Config{}), newSite(t, server.Config{})
+	_, err := far.QueueDeclare("from", true, false, false, false, amqp.Table{"x-queue-type": "stream"})
+	far.Must(err)
+	far.publish("", "from", "saved")
+	far.Must(far.Stop())
+	backup := t.TempDir()
+	far.Must(os.CopyFS(backup, os.DirFS(far.Server.Config.Data)))
+	far.Must(os.WriteFile(filepath.Join(backup, groupdir.Rewound), nil, 0o600))
+	far = far.restart()
+	far.publish("", "from", "lost")
+	proxy := brokertest.StartProxy(t, far.AMQP)
+	near.setShovel("guest", object{"src-uri": "amqp://guest:guest@" + proxy.Address, "src-consumer-args": object{"x-stream-offset": "first"}})
+	near.awaitForwarded(2)
+	proxy.Refuse()
+	near.awaitCause("source")
+
+	far = newSite(t, server.Config{Data: backup})
+	proxy.Redirect(far.AMQP)
+	proxy.Resume()
+	near.awaitRunning()
+	far.publish("", "from", "new")
+	near.take("to", "saved", "lost", "new")
+}

@@ -12,16 +12,13 @@ import (
 	"github.com/millrace-mq/millrace/server"
 )
 
-func TestShovelMovesMessagesInOrder(t *testing.T) {
+func TestShovelWithoutConfirmsMovesMessagesInOrder(t *testing.T) {
 	t.Parallel()
 	near, far := newSite(t, server.Config{}), newSite(t, server.Config{})
 	for i, c := range []struct {
 		from, to *site
 		settings object
 	}{
-		{near, near, object{}},
-		{near, near, object{"src-protocol": "local", "dest-protocol": "local", "src-prefetch-count": 1}},
-		{near, far, object{"dest-uri": far.uri("guest")}},
 		{far, near, object{"src-uri": far.uri("guest"), "ack-mode": "on-publish"}},
 		{far, far, object{"src-uri": far.uri("guest"), "dest-uri": far.uri("guest"), "ack-mode": "no-ack"}},
 	} {
