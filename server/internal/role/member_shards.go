@@ -38,26 +38,19 @@ func (m *member) streamAddresses(cfg *streams.Config) map[string]string {
 		}
 		advertisedHost, advertisedPort := cfg.Advertised(secure)
 		all[streamProtocol(secure)] = net.JoinHostPort(cmp.Or(advertisedHost, host), cmp.Or(advertisedPort, port))
-		if advertisedHost != "" {
-			all[streamProtocol(secure)+advertisedSuffix] = all[streamProtocol(secure)]
-		}
 	}
 	return all
 }
 
-// advertisedSuffix makes a second key for an address whose host is configured.
-const advertisedSuffix = " advertised"
-
 // streamNodes implements clusterHooks: see [streams.Server.NodesOf].
-func (m *member) streamNodes(group int, secure bool) (leader streams.Node, others []streams.Node, ok bool) {
+func (m *member) streamNodes(group int, secure bool) (leader string, others []string, ok bool) {
 	leads, _ := m.groups.Leader(group)
 	for _, name := range m.groups.Running() {
 		addresses, heard := m.groups.AddressesOf(name)
-		n := streams.Node{Address: addresses[streamProtocol(secure)], Advertised: addresses[streamProtocol(secure)+advertisedSuffix] != ""}
-		if name == leads {
-			leader, ok = n, heard
-		} else {
-			others = append(others, n)
+		if address := addresses[streamProtocol(secure)]; name == leads {
+			leader, ok = address, heard
+		} else if address != "" {
+			others = append(others, address)
 		}
 	}
 	return leader, others, ok

@@ -64,7 +64,7 @@ type clusterHooks interface {
 	nodeNames() []string
 	uploading(group int) shipper.Cluster
 	passBridge(*frontend.Inside)
-	streamNodes(group int, secure bool) (leader streams.Node, others []streams.Node, ok bool)
+	streamNodes(group int, secure bool) (leader string, others []string, ok bool)
 }
 
 // openTerm opens the data folder as a broker. prepare runs before the MQTT sessions are loaded.
@@ -74,7 +74,7 @@ func (n *Node) openTerm(cfg *Settings, open broker.Config, cluster clusterHooks,
 		t.group = open.Groups.Own()
 	}
 	if cluster != nil {
-		t.streams.NodesOf, t.streams.Group = cluster.streamNodes, t.group
+		t.streams.NodesOf, t.streams.Members = cluster.streamNodes, func() int { return len(cluster.nodeNames()) }
 	}
 	logins, cancel := context.WithCancel(context.Background())
 	t.cancelLogins = cancel

@@ -192,7 +192,7 @@ func (s *Set) AddressesOf(node string) (addresses map[string]string, ok bool) {
 	return s.cfg.Addresses, node == s.cfg.Node.Name
 }
 
-// Running returns the sorted names of this node and of the others in its cluster that are heard from.
+// Running returns the sorted names of this node and of the others in its cluster that are heard from. With one group, no others are.
 func (s *Set) Running() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()

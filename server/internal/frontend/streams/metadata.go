@@ -8,14 +8,6 @@ import (
 	wire "github.com/millrace-mq/millrace/internal/streamwire"
 )
 
-// Node is a member of a cluster, as clients reach it. Both fields are empty if it has no port for them.
-type Node struct {
-	// Address is the configured address, or else a guess.
-	Address string
-	// Advertised says that an operator has configured its host.
-	Advertised bool
-}
-
 // metadata names each stream's leader and replicas. Its response has a code for each stream, and none of its own.
 func (c *conn) metadata(r *request) error {
 	names := r.Texts()
@@ -24,8 +16,12 @@ func (c *conn) metadata(r *request) error {
 	}
 	var addresses []string
 	var brokers, streams []any
+	members := 1
+	if c.server.Members != nil {
+		members = max(c.server.Members(), 1)
+	}
 	for _, name := range names {
-		nodes, code := c.nodesOf(name)
+		nodes, code := c.nodesOf(name, members)
 		if code != wire.OK {
 			streams = append(streams, name, code, noLeader, 0)
 			continue
@@ -48,38 +44,22 @@ func (c *conn) metadata(r *request) error {
 
 const noLeader uint16 = 0xffff
 
-// nodesOf returns the addresses at which a client can use a stream, the leader's first. Every other running node relays, and so counts as a
+// nodesOf returns the addresses at which a client can use a stream, the leader's first. Every other node relays, and so counts as a
 // replica. Some clients insist on one, and others derive from their number how often to retry behind a load balancer.
-func (c *conn) nodesOf(stream string) (addresses []string, code wire.Code) {
+func (c *conn) nodesOf(stream string, members int) (addresses []string, code wire.Code) {
 	h, directory := c.Client.Host, c.Config.Access()
 	shard, partition := directory.ShardOf(h.Name, stream)
 	if q := h.QueueNamed(stream); !partition && (q == nil || !q.Stream) {
 		return nil, wire.NoStream
 	}
-	if c.server.NodesOf == nil {
-		return []string{c.address}, wire.OK
+	v, _ := directory.VHost(h.Name)
+	if v.Shards == nil {
+		// Consumers prefer replicas. Another node's address would gain them only a relay, and lock them out if they cannot reach it.
+		return slices.Repeat([]string{c.address}, members), wire.OK
 	}
-	secure := c.Facts().TLS != nil
-	if v, _ := directory.VHost(h.Name); v.Shards != nil {
-		leader, others, ok := c.server.NodesOf(v.Shards[shard], secure)
-		if !ok {
-			return nil, wire.NotAvailable
-		}
-		addresses = []string{cmp.Or(leader.Address, c.address)}
-		for _, n := range others {
-			if n.Address != "" {
-				addresses = append(addresses, n.Address)
-			}
-		}
-		return addresses, wire.OK
+	leader, others, ok := c.server.NodesOf(v.Shards[shard], c.Facts().TLS != nil)
+	if !ok {
+		return nil, wire.NotAvailable
 	}
-	_, others, _ := c.server.NodesOf(c.server.Group, secure)
-	addresses = []string{c.address}
-	for _, n := range others {
-		if !n.Advertised { // consumers prefer replicas, so a wrong guess would lock them out
-			n.Address = c.address
-		}
-		addresses = append(addresses, n.Address)
-	}
-	return addresses, wire.OK
+	return append([]string{cmp.Or(leader, c.address)}, others...), wire.OK
 }

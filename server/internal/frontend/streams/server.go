@@ -78,11 +78,11 @@ func SplitAddress(address string) (host, port string) {
 
 // Server holds what the connections to one broker share. The zero value is ready to use.
 type Server struct {
-	// NodesOf returns a raft group's leader and the other running nodes, for clients with or without TLS. ok is false if there is no leader.
-	// It is nil on a single node.
-	NodesOf func(group int, secure bool) (leader Node, others []Node, ok bool)
-	// Group is the raft group of this broker.
-	Group int
+	// NodesOf returns the addresses of a raft group's leader and of the other running nodes, with or without TLS. leader is empty if that node
+	// has no such port, and ok is false if there is no leader. Only sharded virtual hosts need it.
+	NodesOf func(group int, secure bool) (leader string, others []string, ok bool)
+	// Members counts the cluster's nodes. It is nil on a single node.
+	Members func() int
 
 	groups groups
 }
