@@ -98,7 +98,7 @@ func (m *Monitor) Attention(ctx context.Context, pass func(vhost string) bool, m
 	all = append(all, m.growing(queues)...)
 	all = append(all, setAside(queues)...)
 	all = append(all, parked(queues)...)
-	all = append(all, m.overtaken(queues)...)
+	all = append(all, overtaken(queues, m.broker.Now())...)
 	all = append(all, m.misreadHeaders(pass)...)
 	all = append(all, m.overdueTransactions(pass)...)
 	all = append(all, m.missedQueues(pass)...)

@@ -8,14 +8,14 @@ import (
 )
 
 // overtaken finds the streams whose retention has removed messages that a consumer had not read.
-func (m *Monitor) overtaken(all []Queue) (found []Finding) {
+func overtaken(all []Queue, now int64) (found []Finding) {
 	const named = 5
 	for i := range all {
 		q := &all[i]
 		if !q.Stream || q.StreamState().After == 0 {
 			continue
 		}
-		missed := q.missed(m.broker.Now())
+		missed := q.missed(now)
 		if len(missed) == 0 {
 			continue
 		}
@@ -36,6 +36,9 @@ func (m *Monitor) overtaken(all []Queue) (found []Finding) {
 	return some(found)
 }
 
+// copyNotes begins the names under which the copy of a stream stores offsets of its source. They belong to no consumer.
+const copyNotes = "millrace move: "
+
 // missed returns the first offset that each overtaken consumer has missed, by name. That includes absent ones that have a stored offset.
 func (q *Queue) missed(now int64) map[string]uint64 {
 	logged, missed := q.StreamState(), make(map[string]uint64)
@@ -51,7 +54,9 @@ func (q *Queue) missed(now int64) map[string]uint64 {
 		add(tag, next)
 	}
 	for name, last := range logged.Stored {
-		add(name, last+1)
+		if !strings.HasPrefix(name, copyNotes) {
+			add(name, last+1)
+		}
 	}
 	return missed
 }

@@ -202,6 +202,7 @@ func TestAttentionNamesTheConsumersThatRetentionOvertakes(t *testing.T) {
 	other.Prefetch(1)
 	other.NewConsumer(events, brokertest.ConsumerSpec{Tag: "amqp", Args: amqp.Table{"x-stream-offset": 0}}).WantBodies("m0")
 	p.Check(errors.Join(p.Send(wire.StoreOffset, "absent", events, uint64(4)), p.Send(wire.StoreOffset, "done", events, uint64(999))))
+	p.Check(p.Send(wire.StoreOffset, "millrace move: refused 1", events, uint64(4)))
 	p.Must(wire.QueryOffset, "done", events)
 	want := func(consumers string) {
 		t.Helper()
