@@ -18,6 +18,7 @@ var withMQTTSN = []string{"--mqtt-sn", "127.0.0.1:0", "--mqtt-sn-user", "guest",
 type sensor struct {
 	t      *testing.T
 	socket net.Conn
+	id     string     // unless empty, it is sent with each PINGREQ
 	noise  *rand.Rand // unless nil, loses, repeats and delays datagrams
 	late   []sn.Packet
 }
@@ -87,7 +88,7 @@ func (s *sensor) connect(id string, flags sn.Flags) *sensor {
 // fetch wakes the sensor until it has a number of messages, and the gateway has no more.
 func (s *sensor) fetch(count int) (got []mqttMessage) {
 	topics, open := map[uint16]string{7: "plant/door"}, map[uint16]bool{}
-	s.send(sn.Packet{Type: sn.PingReq})
+	s.send(sn.Packet{Type: sn.PingReq, Data: s.id})
 	for deadline := time.Now().Add(brokertest.Timeout); time.Now().Before(deadline); {
 		switch p := s.read(); {
 		case p.Type == sn.Register:
@@ -105,7 +106,7 @@ func (s *sensor) fetch(count int) (got []mqttMessage) {
 		case p.Type == sn.PingResp && len(got) >= count:
 			return got
 		case p.Type == sn.PingResp, p.Type == 0:
-			s.send(sn.Packet{Type: sn.PingReq})
+			s.send(sn.Packet{Type: sn.PingReq, Data: s.id})
 		}
 	}
 	return got
@@ -140,7 +141,7 @@ func TestSleepingSensorKeepsItsMessagesThroughAKill(t *testing.T) {
 	hub.publish("plant/door", "open", false)
 	b.Kill()
 	s := newSensor(t, brokertest.Start(t, b.Dir, withMQTTSN...))
-	s.ask(sn.Packet{Type: sn.PingReq, Data: "sleeper"}, sn.Disconnect)
+	s.ask(sn.Packet{Type: sn.PingReq}, sn.Disconnect)
 	s.connect("sleeper", 0)
 	got := s.fetch(1)
 	s.subscribeAndSleep("+/state")

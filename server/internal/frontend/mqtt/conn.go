@@ -13,6 +13,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/alarm"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
+	"github.com/millrace-mq/millrace/server/internal/frontend/sensor"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
@@ -229,6 +230,9 @@ func (c *conn) handle(data []byte) (rest []byte, err error) {
 			continue
 		}
 		p, n, err := mqtt.ParsePacket(data, c.version, c.server.cfg.MaxPacket)
+		if err != nil && data[0] == byte(mqtt.AUTH)<<4 && c.session.sensor.Load() != nil { // the limit for messages may be lower
+			p, n, err = mqtt.ParsePacket(data, c.version, sensor.MaxPacket)
+		}
 		if n == 0 || err != nil {
 			return data, err
 		}
@@ -285,7 +289,7 @@ func (c *conn) packet(p mqtt.Packet, wire []byte) error {
 	case mqtt.CONNECT:
 		return mqtt.Errorf(mqtt.ProtocolError, "CONNECT was sent twice")
 	case mqtt.AUTH:
-		return mqtt.Errorf(mqtt.ProtocolError, "unexpected AUTH: no authentication method was negotiated")
+		return sensorLink{c}.update(p)
 	}
 	return mqtt.Errorf(mqtt.ProtocolError, "a client must not send %s", p.Type)
 }
@@ -307,6 +311,7 @@ func (c *conn) disconnect(p mqtt.Packet) error {
 	}
 	if d.Code == mqtt.Success {
 		c.session.will = nil
+		c.session.endSleep()
 	}
 	return frontend.ErrEnd
 }

@@ -14,6 +14,8 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
+	"github.com/millrace-mq/millrace/server/internal/frontend/sensor"
+	"github.com/millrace-mq/millrace/server/internal/topicfilter"
 	"github.com/millrace-mq/millrace/server/internal/topology"
 	"github.com/millrace-mq/millrace/server/mqtt"
 	"github.com/millrace-mq/millrace/wal"
@@ -87,11 +89,12 @@ func (c *conn) refuseFor(code mqtt.ReasonCode, err error) error {
 // connect handles a CONNECT. The first check that fails determines the reply. An existing session is not touched until
 // all checks have passed.
 func (c *conn) connect(p *mqtt.Connect) error {
-	c.bridge = p.Bridge
+	firstProperty, _ := p.Properties.Text(mqtt.UserProperty)
+	c.bridge = p.Bridge || string(firstProperty) == topicfilter.BridgeProperty
 	if size, ok := p.Properties.Number(mqtt.MaximumPacketSize); ok {
 		c.maxPacketSize = min(size, mqtt.MaxPacket)
 	}
-	if _, ok := p.Properties.Text(mqtt.AuthenticationMethod); ok {
+	if method, ok := p.Properties.Text(mqtt.AuthenticationMethod); ok && string(method) != sensor.WakeMethod {
 		return c.refuse(mqtt.BadAuthenticationMethod, "enhanced authentication is not supported")
 	}
 	id, made := string(p.ClientID), false
@@ -206,6 +209,10 @@ func (c *conn) open(p *mqtt.Connect, id string, made bool, login access.SavedLog
 	if !c.server.hasTopicExchange(vh) {
 		return c.refuseRegistered(mqtt.ImplementationError, refusal.Errorf(refusal.Precondition, "virtual host '%s' has no topic exchange '%s'", vh.Name, cfg.Exchange))
 	}
+	sensorState, err := sensorLink{c}.requested(p, id)
+	if err != nil {
+		return c.refuseRegistered(mqtt.ImplementationError, err)
+	}
 	asked, expiry := c.expiry(p)
 	c.stored = expiry > 0
 	var lastWill *will
@@ -228,7 +235,7 @@ func (c *conn) open(p *mqtt.Connect, id string, made bool, login access.SavedLog
 	if lastWill != nil {
 		lastWill.renewed = one.will != nil
 	}
-	wasStored := one.stored
+	wasStored, slept := one.stored, one.lostAt() != 0
 	present, err := c.takeSession(one, p.Clean)
 	if err != nil {
 		c.server.release(one, err)
@@ -238,6 +245,7 @@ func (c *conn) open(p *mqtt.Connect, id string, made bool, login access.SavedLog
 	if !present { // the client discards its packet identifiers
 		one.staleIDs = nil
 	}
+	one.sensor.Store(sensorState)
 	err = c.storeConnect(expiry, lastWill)
 	// CONNACK promises the will, the session, and the end of the one before. An earlier connection may have changed the session without
 	// waiting for the sync, so this wait also justifies the packets that resume resends and the acks that resendAck repeats.
@@ -256,7 +264,7 @@ func (c *conn) open(p *mqtt.Connect, id string, made bool, login access.SavedLog
 		return err
 	}
 	lastWill.noteArrival()
-	if cfg.SkipOfflineQoS0 && present {
+	if cfg.SkipOfflineQoS0 && present && !slept {
 		one.missedTo = c.server.broker.Synced() // the wait above has covered all earlier records
 	}
 	c.delayAfterTakeovers()
@@ -323,6 +331,9 @@ func (c *conn) negotiate(p *mqtt.Connect, answer *mqtt.Connack, id string, made 
 	}
 	if granted := c.grantedKeepAlive(p); granted != p.KeepAlive {
 		*a = a.AppendNumber(mqtt.ServerKeepAlive, uint32(granted))
+	}
+	if state := c.session.sensor.Load(); state != nil {
+		*a = state.AppendTo(*a)
 	}
 	if made {
 		*a = a.AppendText(mqtt.AssignedClientID, []byte(id))
@@ -398,7 +409,7 @@ func (c *conn) endSession(cutOff, interrupted bool) {
 	case cutOff, s.will == nil:
 	case interrupted:
 		s.holdWill(true, s.leftAt, max(0, c.server.cfg.WillGrace.Milliseconds()))
-	case s.willAt() <= s.leftAt || c.replacedByCleanStart():
+	case s.willAt() <= s.leftAt || c.replacedByCleanStart() && s.lostAt() == 0:
 		c.publishOwnWill()
 	}
 	c.releaseStaged()

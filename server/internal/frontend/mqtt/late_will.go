@@ -26,7 +26,7 @@ func (s *Server) outdateWills(vh *broker.VHost, topic []byte, own *will) {
 		if !s.acquireIfIdle(one) {
 			continue
 		}
-		if own.succeeds(one.will) {
+		if own.succeeds(one.will) && one.lostAt() == 0 {
 			one.releaseWill() // subscribers get "offline" before "online", as on a single node
 		}
 		s.release(one, s.review(one))

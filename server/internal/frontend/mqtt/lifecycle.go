@@ -283,6 +283,7 @@ func (s *Server) end(one *session) error {
 	one.dirty, one.suspended = false, false
 	if one.will == nil {
 		one.leftAt, one.stored = 0, false
+		one.sensor.Store(nil)
 	}
 	return nil
 }

@@ -79,6 +79,7 @@ func (s *session) recount() {
 	now, memory := baseFootprint(s.key.name, s.expiry, s.will), s.key.vhost.Memory
 	now.add(int(s.subscriptions.ownBytes), false) // they are loaded from the bindings for each connection
 	now.add(int(s.subscriptions.sharedBytes), s.expiry > 0)
+	now.add(sensorSize(s.sensor.Load()), true)
 	if grown := now.objects - s.countedObjects.Swap(now.objects); grown != 0 {
 		memory.Objects.Add(int64(grown))
 	}

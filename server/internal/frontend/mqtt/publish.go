@@ -9,6 +9,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/server/internal/topicfilter"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
@@ -77,6 +78,9 @@ func (c *conn) publishOnce(m *mqtt.Publish) error {
 		return c.refusePublish(m, fault)
 	}
 	if fault := c.admitRetained(m); fault != nil {
+		if c.bridge { // see topicfilter.BridgeProperty
+			fault.Code = mqtt.ImplementationError
+		}
 		if c.version == mqtt.V5 && m.QoS > 0 {
 			return c.refusePublish(m, fault)
 		}
@@ -87,7 +91,11 @@ func (c *conn) publishOnce(m *mqtt.Publish) error {
 	}
 	routed, err := c.stage(m)
 	if refused, ok := errors.AsType[*refusal.Error](err); ok {
-		return c.refusePublish(m, refusalError(refused))
+		fault := refusalError(refused)
+		if c.bridge && checkPropertyLimits(m.Properties) != nil {
+			fault.Code = mqtt.ImplementationError
+		}
+		return c.refusePublish(m, fault)
 	}
 	if err != nil {
 		return err
@@ -107,12 +115,15 @@ func (c *conn) publishOnce(m *mqtt.Publish) error {
 	}
 	if c.channel.Confirms.Refused() {
 		// A refused message is sent again, and the queues that took it would get it twice. QoS 2 forbids that. Before 5.0 a refusal
-		// also ends the connection, so one full queue would have the others flooded with copies.
-		if m.QoS == 1 && c.version == mqtt.V5 || !c.channel.Confirms.AcceptPartial() {
+		// also ends the connection, so one full queue would have the others flooded with copies. So would a bridge, which retries.
+		if m.QoS == 1 && c.version == mqtt.V5 && !c.bridge || !c.channel.Confirms.AcceptPartial() {
 			return c.refuseForFullQueue(ack)
 		}
 		c.drop("a queue is full; the other queues still get the message", m.Topic)
 		ack = c.reason(ack, queueFull)
+		if c.bridge && c.version == mqtt.V5 {
+			ack.Properties = ack.Properties.AppendPair([]byte(topicfilter.BridgeProperty), []byte("partial"))
+		}
 	}
 	if m.QoS == 2 {
 		c.session.received = append(c.session.received, m.ID)

@@ -17,14 +17,14 @@ import (
 // been connected until the end, so it counts as that.
 func Rewind(b *broker.Broker) error {
 	for _, host := range b.Hosts() {
-		if err := rewindHost(host.Leader().(*broker.VHost)); err != nil {
+		if err := rewindHost(host.Leader().(*broker.VHost), b.Now()); err != nil {
 			return fmt.Errorf("MQTT sessions of virtual host %q: %w", host.Name, err)
 		}
 	}
 	return nil
 }
 
-func rewindHost(vh *broker.VHost) error {
+func rewindHost(vh *broker.VHost, now int64) error {
 	const changesAtOnce = 256
 	var changes []broker.StateChange
 	for _, k := range vh.ClientKeys.Stored(func(p schema.KeyPrefix) bool { return p == schema.MQTTSession || p == schema.MQTTReceived }) {
@@ -40,6 +40,9 @@ func rewindHost(vh *broker.VHost) error {
 			}
 			one.unretainReplacedWill() // that depends on the order of the records, which changes now
 			one.staleIDs, one.leftAt = (*staleIDs)(bytes.Repeat([]byte{0xFF}, len(staleIDs{}))), 0
+			if state := one.sensor.Load(); state != nil {
+				state.Heard(now)
+			}
 			change = one.record()
 		}
 		if changes = append(changes, change); len(changes) == changesAtOnce {

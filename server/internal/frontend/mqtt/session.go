@@ -10,6 +10,7 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/frontend/sensor"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
@@ -34,6 +35,9 @@ type session struct {
 	queue    string // the session's own queue; empty before the first subscription
 	will     *will
 	staleIDs *staleIDs // nil except after a rewind; while there is a writer, changes need its outbox's lock
+
+	// sensor is nil unless the client speaks MQTT-SN. The record holds it too. Any goroutine may read it, so a change replaces it.
+	sensor atomic.Pointer[sensor.State]
 
 	subscriptions subscriptions // also read by the writer and by operators; only the shared ones while the client is away
 	received      []uint16      // identifiers of QoS 2 messages that the client has not released
@@ -83,16 +87,18 @@ func (s *session) endsAt() int64 {
 	case NeverExpires:
 		return never
 	}
-	return s.leftAt + int64(s.expiry)*1000
+	return max(s.leftAt, s.lostAt()) + int64(s.expiry)*1000
 }
 
-// willAt returns when the will of an absent client is due, in ms. Only a held will outlasts its session.
+// willAt returns when the will of an absent client is due, in ms. Only a held will, or a sleeping sensor's, outlasts its session.
 func (s *session) willAt() int64 {
 	switch {
 	case s.will == nil:
 		return never
 	case s.will.heldUntil != 0:
 		return s.will.heldUntil
+	case s.lostAt() != 0:
+		return s.lostAt()
 	case s.suspended:
 		return 0
 	}
@@ -139,6 +145,9 @@ func (s *session) record() broker.StateChange {
 	c := mqtt.Connect{Version: mqtt.V5, Clean: s.adopted, Properties: mqtt.Properties(nil).AppendNumber(mqtt.SessionExpiry, s.expiry)}
 	if s.staleIDs != nil {
 		c.Properties = c.Properties.AppendText(mqtt.AuthenticationMethod, []byte("stale")).AppendText(mqtt.AuthenticationData, s.staleIDs[:])
+	}
+	if state := s.sensor.Load(); state != nil {
+		c.Properties = state.AppendTo(c.Properties)
 	}
 	if s.user != 0 {
 		c.HasPassword, c.Password = true, binary.BigEndian.AppendUint64(nil, uint64(s.user))
@@ -192,6 +201,7 @@ func (s *session) read(value []byte) error {
 	if stale, _ := c.Properties.Text(mqtt.AuthenticationData); len(stale) == len(staleIDs{}) {
 		s.staleIDs = new(staleIDs(stale))
 	}
+	s.sensor.Store(sensor.Parse(c.Properties))
 	rest := value[n:]
 	if len(rest) >= 8 { // older versions wrote only the packet
 		s.leftAt, rest = int64(binary.BigEndian.Uint64(rest)), rest[8:]

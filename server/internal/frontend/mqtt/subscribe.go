@@ -269,6 +269,10 @@ func (c *conn) consumeFrom(name, tag string, noAck bool) (*queue.Consumer, error
 	if !noAck {
 		consumer.Limit = c.out.mu.quota
 	}
+	if state := c.session.sensor.Load(); state != nil {
+		consumer.UseCredit()
+		consumer.SetCredit(creditOf(state))
+	}
 	return consumer, c.Client.Consume(name, consumer, func() {})
 }
 

@@ -31,8 +31,9 @@ func (s *session) holdWill(connected bool, now, grace int64) {
 	}
 }
 
-// releaseWill ends the hold on the session's will, if it has one.
+// releaseWill ends the hold on the session's will, if it has one, and a sensor's sleep.
 func (s *session) releaseWill() {
+	s.endSleep()
 	if s.will != nil {
 		s.will.heldUntil = 0
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	wire "github.com/millrace-mq/millrace/internal/snwire"
+	"github.com/millrace-mq/millrace/server/internal/frontend/sensor"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
@@ -21,9 +22,6 @@ const (
 	awake // it fetches its messages, and then sleeps again
 )
 
-// cleanExpiry, in seconds, lets a clean session outlast a restart of the broker during the longest sleep.
-const cleanExpiry = 2 * math.MaxUint16
-
 // client is the state of one client ID. The gateway's lock guards it.
 type client struct {
 	gateway *Gateway
@@ -35,7 +33,9 @@ type client struct {
 	requestedAt time.Time
 	will        mqtt.Will
 	joined      wire.Type // tells the client the broker's CONNACK
+	saves       bool      // the broker logs the whole session; an older one does not
 
+	sleep   uint16        // the announced duration in seconds, or 0
 	silence time.Duration // after which the client is lost
 	heardAt time.Time
 	timer   *time.Timer
@@ -79,6 +79,7 @@ func (c *client) connect(p wire.Packet, from netip.AddrPort) {
 		c.send(wire.Packet{Type: wire.WillTopicReq})
 	default:
 		c.request, c.requestedAt, c.state, c.silence = p, c.heardAt, askingWill, 3*lifetime
+		c.sleep = 0
 		if p.Flags&wire.Clean != 0 {
 			c.link.disconnect(mqtt.Disconnect{})
 			c.will, c.topics, c.requests, c.outbox = mqtt.Will{}, topics{}, requests{}, outbox{}
@@ -91,24 +92,6 @@ func (c *client) connect(p wire.Packet, from netip.AddrPort) {
 	}
 }
 
-// join connects to the broker, which also is the only way to give it a new will.
-func (c *client) join(answer wire.Type) {
-	clean, expiry := c.request.Flags&wire.Clean != 0, uint32(math.MaxUint32)
-	if clean {
-		expiry = cleanExpiry
-	}
-	connect := mqtt.Connect{ClientID: []byte(c.request.Data), Clean: clean && answer == wire.ConnAck}
-	connect.Properties = connect.Properties.AppendNumber(mqtt.SessionExpiry, expiry).
-		AppendNumber(mqtt.ReceiveMaximum, prefetch).AppendNumber(mqtt.MaximumPacketSize, maxPacket)
-	if len(c.will.Topic) > 0 {
-		connect.Will = &c.will
-	}
-	c.link.disconnect(mqtt.Disconnect{})
-	c.outbox.dropUnacked()
-	clear(c.requests.topics)
-	c.state, c.joined, c.link = joining, answer, c.gateway.dial(c.address, connect, c.link, c.receive)
-}
-
 // handle handles a packet from the client.
 func (c *client) handle(p wire.Packet) {
 	defer c.proceed()
@@ -117,20 +100,24 @@ func (c *client) handle(p wire.Packet) {
 	case p.Type == wire.WillTopic, p.Type == wire.WillMsg, p.Type == wire.WillTopicUpd, p.Type == wire.WillMsgUpd:
 		c.setWill(p)
 	case p.Type == wire.Disconnect && p.Duration == 0:
+		c.save(wire.Packet{})
 		c.leave(mqtt.Success)
-	case p.Type == wire.Disconnect:
-		c.state = asleep
-		c.allowSilence(p.Duration)
-		c.send(wire.Packet{Type: wire.Disconnect})
-	case p.Type == wire.PingReq && c.state == active:
-		c.send(wire.Packet{Type: wire.PingResp})
-	case p.Type == wire.PingReq:
-		c.state = awake
-		c.outbox.restart()
 	case p.Type == wire.RegAck, p.Type == wire.PubAck, p.Type == wire.PubRec, p.Type == wire.PubComp:
 		c.acknowledged(p)
-	case c.link.hasRoom():
+	case p.Type == wire.PingReq && c.state == active:
+		c.send(wire.Packet{Type: wire.PingResp})
+	case !c.link.hasRoom():
+	case p.Type == wire.Disconnect:
+		c.state, c.sleep = asleep, p.Duration
+		c.allowSilence(p.Duration)
+		c.save(wire.Packet{Type: wire.Disconnect})
+	case p.Type == wire.PingReq:
+		c.wake()
+	default:
 		c.forward(p)
+		if c.state == asleep { // its sleep starts again
+			c.save(wire.Packet{})
+		}
 	}
 }
 
@@ -138,7 +125,7 @@ func (c *client) setWill(p wire.Packet) {
 	answer := cmp.Or(map[wire.Type]wire.Type{wire.WillTopicUpd: wire.WillTopicResp, wire.WillMsgUpd: wire.WillMsgResp}[p.Type], wire.ConnAck)
 	repeated := answer == wire.ConnAck && c.state != askingWill
 	switch {
-	case len(p.Data) > maxWill || p.Flags.QoS() == wire.Unconnected:
+	case len(p.Data) > sensor.MaxWill || p.Flags.QoS() == wire.Unconnected:
 		c.send(wire.Packet{Type: answer, Code: wire.NotSupported})
 		return
 	case repeated:
@@ -165,19 +152,20 @@ func (c *client) receive(l *link, p *mqtt.Packet) {
 	switch {
 	case l != c.link:
 	case p == nil:
-		if c.link = nil; c.state != askingWill {
-			c.leave(mqtt.Success)
+		c.link = nil
+		if l.left && c.state == gone && c.gateway.byAddress[c.address] == nil { // the broker has logged that the will is not due
+			c.gateway.send(wire.Packet{Type: wire.Disconnect}, c.address)
+		}
+		if c.state != askingWill {
+			c.drop()
 		}
 	case l.closing, c.state == gone:
 	case p.Type == mqtt.CONNACK:
 		a, _ := mqtt.ParseConnack(*p, mqtt.V5) // the broker's packets are valid
-		if c.send(wire.Packet{Type: c.joined, Code: codeOf(a.Code)}); a.Code.Failed() {
-			l.disconnect(mqtt.Disconnect{})
-			c.forget()
-			return
-		}
-		c.state, c.heardAt = active, time.Now()
-		c.allowSilence(c.request.Duration)
+		c.connected(a)
+	case p.Type == mqtt.AUTH:
+		fields, _ := mqtt.ParseDisconnect(*p, mqtt.V5)
+		c.saved(fields.Code)
 	case p.Type == mqtt.PUBLISH, p.Type == mqtt.PUBREL:
 		c.outbox.add(p)
 	default:
@@ -194,6 +182,9 @@ func (c *client) proceed() {
 	if c.state != gone && time.Since(c.heardAt) >= c.silence {
 		c.leave(mqtt.DisconnectWithWill)
 	}
+	if c.state == asleep {
+		c.returnPrefetched()
+	}
 	next := c.silence - time.Since(c.heardAt)
 	if c.state == active || c.state == awake {
 		next = min(next, c.deliver())
@@ -205,18 +196,32 @@ func (c *client) proceed() {
 
 func (c *client) leave(code mqtt.ReasonCode) {
 	d := mqtt.Disconnect{Code: code}
-	if c.request.Flags&wire.Clean != 0 {
+	if c.isClean() {
 		d.Properties = d.Properties.AppendNumber(mqtt.SessionExpiry, 0)
 	}
 	c.link.disconnect(d)
-	c.send(wire.Packet{Type: wire.Disconnect})
+	if code == mqtt.Success {
+		c.link.left = true
+	} else {
+		c.send(wire.Packet{Type: wire.Disconnect})
+	}
+	c.forget()
+}
+
+// drop ends a client whose link or gateway ends. A sleeper need not know, because its next PINGREQ finds the session in the log.
+func (c *client) drop() {
+	sleeps := c.state == asleep && c.saves || c.state == joining && c.joined == wire.PingResp
+	if !sleeps {
+		c.send(wire.Packet{Type: wire.Disconnect})
+	}
 	c.forget()
 }
 
 // forget ends the client. Its ID stays until its link has ended, so that the next link waits for that.
 func (c *client) forget() {
 	g := c.gateway
-	if c.will, c.outbox = (mqtt.Will{}), (outbox{}); g.byAddress[c.address] == c {
+	c.will, c.outbox, c.topics, c.sleep = mqtt.Will{}, outbox{}, topics{}, 0
+	if g.byAddress[c.address] == c {
 		delete(g.byAddress, c.address)
 	}
 	if c.state = gone; c.link != nil {

@@ -32,7 +32,6 @@ const (
 	maxClients = 10_000
 	maxSources = 1000 // of messages with QoS -1
 	maxName    = 255  // bytes of a topic or a client ID
-	maxWill    = 4096
 	// lifetime is how long a copy of a datagram is assumed to stay in the network.
 	lifetime = 10 * time.Second
 )
@@ -87,8 +86,7 @@ func (g *Gateway) Addr() net.Addr { return (*net.TCPAddr)(g.socket.LocalAddr().(
 func (g *Gateway) Close() error {
 	g.mu.Lock()
 	for _, c := range g.byID {
-		c.send(wire.Packet{Type: wire.Disconnect})
-		c.forget()
+		c.drop()
 	}
 	err := g.socket.Close()
 	g.mu.Unlock()
@@ -109,7 +107,7 @@ func (g *Gateway) read() {
 	}
 }
 
-// handle answers an address that has not connected with no more bytes than it has sent.
+// handle answers an address that has not named a client with no more bytes than it has sent.
 func (g *Gateway) handle(p wire.Packet, from netip.AddrPort) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -118,6 +116,8 @@ func (g *Gateway) handle(p wire.Packet, from netip.AddrPort) {
 		g.connect(p, from)
 	case p.Type == wire.Publish && p.Flags.QoS() == wire.Unconnected:
 		g.publishUnconnected(p, from)
+	case p.Type == wire.PingReq && p.Data != "" && (c == nil || c.request.Data != p.Data):
+		g.wake(p, from)
 	case c != nil:
 		c.handle(p)
 	case p.Type != wire.Disconnect || p.Duration > 0: // two gateways must not answer each other forever
@@ -141,11 +141,36 @@ func (g *Gateway) connect(p wire.Packet, from netip.AddrPort) {
 	case c == nil:
 		c = newClient(g)
 	}
+	g.move(c, p.Data, from)
+	c.connect(p, from)
+}
+
+// wake handles a PINGREQ from an address that its client did not have. The client ID decides who wakes (MQTT-SN 1.2, 6.14), because a NAT
+// may give an address to several sleepers in turn.
+func (g *Gateway) wake(p wire.Packet, from netip.AddrPort) {
+	c := g.byID[p.Data]
+	if c == nil && len(p.Data) <= maxName && len(g.byID) < maxClients {
+		c = newClient(g)
+	}
+	if c == nil || c.state != gone && c.sleep == 0 {
+		g.send(wire.Packet{Type: wire.Disconnect}, from)
+		return
+	}
+	g.move(c, p.Data, from)
+	c.address = from
+	if c.state == gone {
+		c.request, c.silence = wire.Packet{Data: p.Data}, 3*lifetime
+		c.join(wire.PingResp)
+	}
+	c.handle(p)
+}
+
+// move gives an address to a client. Another client that had the address keeps its session until it times out.
+func (g *Gateway) move(c *client, id string, to netip.AddrPort) {
 	if g.byAddress[c.address] == c {
 		delete(g.byAddress, c.address)
 	}
-	g.byID[p.Data], g.byAddress[from] = c, c // another client that had the address keeps its session until it times out
-	c.connect(p, from)
+	g.byID[id], g.byAddress[to] = c, c
 }
 
 func (g *Gateway) publishUnconnected(p wire.Packet, from netip.AddrPort) {

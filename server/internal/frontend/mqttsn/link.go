@@ -7,6 +7,8 @@ import (
 	"sync"
 	"time"
 
+	wire "github.com/millrace-mq/millrace/internal/snwire"
+	"github.com/millrace-mq/millrace/server/internal/frontend/sensor"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
@@ -22,6 +24,11 @@ type link struct {
 	backlog []byte // waits to be written
 	closing bool
 	done    chan struct{}
+
+	answers []wire.Packet // to the client, one for each save that the broker has yet to confirm
+	sleeps  bool          // the broker was told that the client sleeps
+	left    bool          // the client has sent DISCONNECT, and gets its answer when the broker has closed the link
+	fetched bool          // the broker was allowed to deliver
 }
 
 // brokerEnd is the broker's end of a link.
@@ -63,8 +70,8 @@ func (g *Gateway) dial(from netip.AddrPort, connect mqtt.Connect, before *link, 
 func (l *link) read(receive func(*link, *mqtt.Packet)) {
 	var p mqtt.Packet
 	packets := bufio.NewScanner(l.conn)
-	packets.Buffer(make([]byte, 256), 2*maxPacket)
-	packets.Split(mqtt.SplitInto(&p, mqtt.V5, maxPacket))
+	packets.Buffer(make([]byte, 256), 2*sensor.MaxPacket)
+	packets.Split(mqtt.SplitInto(&p, mqtt.V5, sensor.MaxPacket))
 	for packets.Scan() {
 		l.changed.L.Lock()
 		receive(l, &p)
@@ -86,7 +93,7 @@ func (l *link) writeBacklog() {
 }
 
 // hasRoom reports whether a client's request may be passed on. One that is not counts as lost, and is sent again.
-func (l *link) hasRoom() bool { return len(l.backlog) < maxBacklog }
+func (l *link) hasRoom() bool { return len(l.backlog) < maxBacklog && len(l.answers) < maxRequests }
 
 func (l *link) write(packet []byte) {
 	if !l.closing {

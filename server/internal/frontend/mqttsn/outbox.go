@@ -19,7 +19,9 @@ const (
 	retryAfter, maxAttempts = 3 * time.Second, 10
 	// linger is how long an awake client waits for the messages that its last ack has made room for.
 	linger = 200 * time.Millisecond
-	never  = time.Duration(math.MaxInt64)
+	// firstLinger is how long it waits for the first message, if the broker has some.
+	firstLinger = time.Second
+	never       = time.Duration(math.MaxInt64)
 )
 
 // outbox holds what the broker has sent for a client. Only the first item is in flight, which keeps the order.
@@ -30,17 +32,24 @@ type outbox struct {
 	sent      wire.Packet // for the first item
 	attempts  int
 	due       time.Time // of the next attempt, or the end of the linger
+	lingerEnd time.Time // zero until a waking client has got a message
 	releasing bool      // the broker's PUBREL comes next
 }
 
 // item is a PUBLISH with the name of its topic, or a PUBREL.
 type item struct {
 	wire.Packet
-	name string
+	name    string
+	expires time.Time // zero if it never does
 }
 
 func (i item) size() int      { return 64 + len(i.name) + len(i.Data) }
 func (i item) needsAck() bool { return i.Type == wire.PubRel || i.Flags.QoS() > 0 }
+
+// expired is false for a QoS 2 message that the client may have, because its handshake must end.
+func (i item) expired() bool {
+	return !i.expires.IsZero() && time.Now().After(i.expires) && (i.Flags.QoS() < 2 || i.Flags&wire.Dup == 0)
+}
 
 func (o *outbox) full() bool { return o.bytes >= maxOutbox && !o.releasing }
 func (o *outbox) restart()   { o.sent, o.attempts, o.due = wire.Packet{}, 0, time.Time{} }
@@ -54,7 +63,10 @@ func (o *outbox) add(p *mqtt.Packet) {
 		}
 	} else {
 		m, _ := mqtt.ParsePublish(*p, mqtt.V5)
-		one = item{wire.Packet{Type: wire.Publish, Flags: wire.Flags(m.QoS) * wire.QoS1, ID: m.ID, Data: string(m.Payload)}, string(m.Topic)}
+		one = item{wire.Packet{Type: wire.Publish, Flags: wire.Flags(m.QoS) * wire.QoS1, ID: m.ID, Data: string(m.Payload)}, string(m.Topic), time.Time{}}
+		if seconds, ok := m.Properties.Number(mqtt.MessageExpiry); ok {
+			one.expires = time.Now().Add(time.Duration(seconds) * time.Second)
+		}
 		if m.Retain {
 			one.Flags |= wire.Retain
 		}
@@ -91,9 +103,14 @@ func (c *client) deliver() time.Duration {
 		switch wait := time.Until(o.due); {
 		case wait > 0 && (o.attempts > 0 || len(o.items) == 0):
 			return wait
+		case len(o.items) > 0 && o.attempts == 0 && o.items[0].expired():
+			c.finishFirst(mqtt.ImplementationError)
+			continue
+		case len(o.items) == 0 && len(c.link.answers) > 0: // the broker has yet to say whether messages wait
+			return never
 		case c.state == awake && (len(o.items) == 0 || o.attempts == maxAttempts):
 			c.state = asleep
-			c.send(wire.Packet{Type: wire.PingResp})
+			c.save(wire.Packet{Type: wire.PingResp})
 			return never
 		case len(o.items) == 0:
 			return never
@@ -106,7 +123,7 @@ func (c *client) deliver() time.Duration {
 			continue
 		}
 		if o.items[0].Flags |= wire.Dup; !o.items[0].needsAck() {
-			o.remove(0)
+			c.finishFirst(mqtt.Success)
 		}
 	}
 	return never
@@ -141,7 +158,7 @@ func (c *client) acknowledged(p wire.Packet) {
 	if !answersTo(p, o.sent) || p.Code == wire.Congestion {
 		return
 	}
-	first, code := o.items[0], mqtt.Success
+	code := mqtt.Success
 	if p.Code != wire.Accepted {
 		code = mqtt.ImplementationError
 	} else if p.Type == wire.RegAck {
@@ -149,7 +166,15 @@ func (c *client) acknowledged(p wire.Packet) {
 		o.restart()
 		return
 	}
-	switch o.remove(0); {
+	c.finishFirst(code)
+}
+
+// finishFirst removes the first item, and tells the broker its outcome.
+func (c *client) finishFirst(code mqtt.ReasonCode) {
+	o := &c.outbox
+	first := o.items[0]
+	o.remove(0)
+	switch {
 	case first.Type == wire.PubRel:
 		c.link.ack(mqtt.PUBCOMP, first.ID, code)
 	case first.Flags.QoS() == 1:
@@ -158,7 +183,10 @@ func (c *client) acknowledged(p wire.Packet) {
 		c.link.ack(mqtt.PUBREC, first.ID, code)
 		o.releasing = code == mqtt.Success
 	}
-	o.due = time.Now().Add(linger)
+	if first.needsAck() || o.lingerEnd.IsZero() { // a steady flow with QoS 0 must not keep the client awake
+		o.lingerEnd = time.Now().Add(linger)
+	}
+	o.due = o.lingerEnd
 }
 
 func answersTo(answer, sent wire.Packet) bool {

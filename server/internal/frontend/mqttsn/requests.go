@@ -59,10 +59,10 @@ func (c *client) forward(p wire.Packet) {
 	switch p.Type {
 	case wire.Register:
 		answer := wire.Packet{Type: wire.RegAck, ID: p.ID, Topic: c.register(p.Data)}
-		if c.topics.setKnown(answer.Topic, true); answer.Topic == 0 {
+		if answer.Topic == 0 {
 			answer.Code = wire.NotSupported
 		}
-		c.send(answer)
+		c.save(answer)
 	case wire.Publish:
 		c.publish(p)
 	case wire.PubRel:
@@ -106,6 +106,7 @@ func (c *client) subscribe(p wire.Packet) {
 		name = c.gateway.cfg.Topics[p.Topic]
 	} else if p.Flags&wire.Short == 0 && p.Type == wire.Subscribe {
 		p.Topic = c.register(name)
+		c.save(wire.Packet{}) // the broker answers in order, so SUBACK follows the sync of the id
 	}
 	if name == "" {
 		c.send(wire.Packet{Type: refusal, ID: p.ID, Code: wire.InvalidTopic})
