@@ -2,6 +2,7 @@ package operate
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"maps"
@@ -169,17 +170,29 @@ func mqttBridgeAdd() *cobra.Command {
 	c := &cobra.Command{
 		Use: "mqtt NAME URI TOPIC…", Short: "share MQTT topics with another broker", Args: command.Args("NAME", "URI", "TOPIC…"),
 		Long: "Add a shovel that carries MQTT topics to and from another broker. Each TOPIC is like a topic line of mosquitto.conf:\n" +
-			"'PATTERN [in|out|both [QOS [LOCAL-PREFIX REMOTE-PREFIX]]]'. NAME is also the client ID at the other broker.",
+			"'PATTERN [in|out|both [QOS [LOCAL-PREFIX REMOTE-PREFIX]]]'.\n\n" +
+			"The client ID at the other broker is NAME with a random suffix, so several sites can use one name. --replace keeps it,\n" +
+			"and --set mqtt-client-id=ID chooses it.",
 		Example: "\n  millrace bridge add mqtt home-17 mqtts://home@cloud.example.com 'sensors/# out 1' 'lamps/# in 2' --password-file cloud.txt",
 	}
 	file := c.Flags().String("password-file", "", "read the password for the URI from this `file`; - is stdin or a prompt")
-	flags := addBridgeFlags(c, "mqtt-client-id= mqtt-version=3.1.1 reconnect-delay=")
+	flags := addBridgeFlags(c, `mqtt-client-id= mqtt-max-packet-size= mqtt-notification-topic= mqtt-notifications=both mqtt-notifications=local
+		mqtt-retain=false mqtt-try-private=false mqtt-version=3.1.1 reconnect-delay=`)
 	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
 		uri, err := withPassword(c, args[1], *file)
 		if err != nil {
 			return err
 		}
-		return flags.put(ctx, a, api.Shovel, args[0], object{"uri": uri, "mqtt-topics": args[2:], "mqtt-client-id": args[0]})
+		previous, err := a.find(ctx, bridgePath(api.Shovel, *flags.vhost, args[0]))
+		if err != nil {
+			return err
+		}
+		settings, _ := previous["value"].(map[string]any)
+		id, exists := settings["mqtt-client-id"]
+		if !exists {
+			id = fmt.Sprintf("%.50s-%.8s", args[0], strings.ToLower(rand.Text()))
+		}
+		return flags.put(ctx, a, api.Shovel, args[0], object{"uri": uri, "mqtt-topics": args[2:], "mqtt-client-id": id})
 	})
 }
 

@@ -32,6 +32,7 @@ func waysAcross() []wayAcross {
 	return slices.Concat(
 		commandWays(),
 		shovelWays(),
+		mqttWays(),
 		federationWays(),
 	)
 }

@@ -138,7 +138,7 @@ func (q sourceQueue) checkUnused(conn *client.Conn) error {
 
 // replaceShovel lets a shovel hand over to its successor.
 func (r *runner) replaceShovel(old, next *job) {
-	if old == nil || old.resumed { // next may already have used the queues
+	if old == nil {
 		return
 	}
 	if link, ok := old.Link.(shovelLink); ok {
@@ -151,6 +151,9 @@ func (*shovel) finish(*runner, Plan) {}
 
 // handOver deletes the queues of a shovel that was deleted and created again. The new shovel takes over those that are unreachable.
 func (s *shovel) handOver(r *runner, old, next *job) {
+	if old.resumed { // next may already have used the queues
+		return
+	}
 	successor, _ := next.Link.(*shovel)
 	if successor == nil || len(r.queues.all()) == 0 || s.parameter.ID == successor.parameter.ID && s.host == successor.host {
 		return

@@ -19,6 +19,9 @@ func tlsConfig(o *spec.TLS) (*tls.Config, error) {
 		return nil, nil
 	}
 	config := &tls.Config{ServerName: o.ServerName, InsecureSkipVerify: o.Insecure || o.SkipName}
+	if o.ALPN != "" {
+		config.NextProtos = []string{o.ALPN}
+	}
 	if o.CAFile != "" {
 		authorities, err := readPEM(o.CAFile, certfile.Certificates)
 		if err != nil {

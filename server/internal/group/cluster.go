@@ -35,6 +35,9 @@ const LevelDenials = 7
 // LevelGaps is the feature level from which on delivery horizons may have gaps.
 const LevelGaps = 8
 
+// LevelPeerOptions is the feature level at which bridges have ALPN, and MQTT bridges notifications and settings for older brokers.
+const LevelPeerOptions = 8
+
 // LevelLayouts is the feature level from which on log files have the layouts of segment.FeatureSelective.
 const LevelLayouts = 8
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/bridge/spec"
 	"github.com/millrace-mq/millrace/server/internal/definitions"
 	"github.com/millrace-mq/millrace/server/internal/group"
 )
@@ -63,7 +64,17 @@ func (r *Registry) checkLevel(changes []access.Change) error {
 		return refusal.Errorf(refusal.Precondition,
 			"shovels and federation need the cluster's feature level %d; upgrade and start all nodes", group.LevelBridges)
 	}
+	if slices.ContainsFunc(changes, hasPeerOptions) && !r.HasLevel(group.LevelPeerOptions) {
+		return refusal.Errorf(refusal.Precondition,
+			"these bridge settings need the cluster's feature level %d; upgrade and start all nodes", group.LevelPeerOptions)
+	}
 	return nil
+}
+
+func hasPeerOptions(c access.Change) bool {
+	set, ok := c.(access.SetVHostParameter)
+	p := set.Parameter
+	return ok && spec.HasPeerOptions(p.Component, p.VHost, p.Name, p.Value)
 }
 
 // planBridges returns the changes that give s the bridges of d, and remove those that only previous has.

@@ -9,7 +9,7 @@ import (
 	"io"
 	"math"
 	"net"
-	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/millrace-mq/millrace/server/internal/bridge/spec"
@@ -28,59 +28,96 @@ type Options struct {
 	ClientID string
 	Window   uint32 // limits the unacked messages from the broker; 0 is the default
 	Discard  bool   // end the session
-	Legacy   bool   // do not try MQTT 5.0
 	MayEcho  bool   // the broker must not return the link's own messages
+	// StateTopic, unless it is empty, gets the retained will "0". See also [End.Announce].
+	StateTopic string
+	spec.MQTTPeer
 }
 
 // End is a connection to a broker. One goroutine may read, and any may write.
 type End struct {
-	// Window limits the unacked messages to the broker.
-	Window uint32
+	limits
 	// Resumed says that the broker had a session.
 	Resumed bool
 
-	uri     spec.URI
-	conn    net.Conn
-	version mqtt.Version
-	packets *bufio.Scanner
-	packet  mqtt.Packet
-	maxQoS  uint8
+	uri        spec.URI
+	stateTopic string
+	conn       *socket
+	version    mqtt.Version
+	packets    *bufio.Scanner
+	packet     mqtt.Packet
+	requests   atomic.Int64 // grows before and after each write that the broker might refuse
 }
 
-var errVersion = errors.New("the broker has neither MQTT 5.0 nor Mosquitto's bridge mode, so no topic may go both ways")
+const stepsPerRequest = 2
+
+// lostError is the end of a connection.
+type lostError struct {
+	error
+	end  *End
+	code mqtt.ReasonCode // of the broker's DISCONNECT, if it has sent one
+}
+
+func (e *lostError) Unwrap() error { return e.error }
+
+var (
+	errVersion = errors.New("the broker has neither MQTT 5.0 nor Mosquitto's bridge mode, so no topic may go both ways")
+	errWill    = errors.New("the broker refuses the will")
+)
+
+// offers returns the versions to try, the best first.
+func (o *Options) offers() (all []mqtt.Connect) {
+	if !o.Legacy {
+		all = append(all, mqtt.Connect{Version: mqtt.V5})
+	}
+	if o.TryPrivate {
+		all = append(all, mqtt.Connect{Version: mqtt.V311, Bridge: true})
+	}
+	if !o.TryPrivate || !o.MayEcho {
+		all = append(all, mqtt.Connect{Version: mqtt.V311})
+	}
+	return all
+}
 
 // Open connects with the best version that the broker accepts. The caller closes what dial has returned.
 func Open(ctx context.Context, o Options, dial func() (net.Conn, error)) (*End, error) {
-	tries := []mqtt.Connect{{Version: mqtt.V5}, {Version: mqtt.V311, Bridge: true}, {Version: mqtt.V311}}
-	if o.Legacy { // such a broker may hang up on the bridge flag too
-		tries = []mqtt.Connect{{Version: mqtt.V311, Bridge: o.MayEcho}}
-	} else if o.MayEcho {
-		tries = tries[:2]
+	var will *mqtt.Will
+	if o.StateTopic != "" {
+		will = &mqtt.Will{Topic: []byte(o.StateTopic), Payload: []byte("0"), QoS: 1, Retain: !o.NoRetain}
 	}
-	for _, connect := range tries {
+	for offers := o.offers(); len(offers) > 0; {
 		conn, err := dial()
 		if err != nil {
 			return nil, err
 		}
-		e := &End{uri: o.URI, conn: conn, version: connect.Version, packets: bufio.NewScanner(conn), Window: maxWindow, maxQoS: 2}
+		connect := offers[0]
+		connect.Will = will
+		e := &End{uri: o.URI, stateTopic: o.StateTopic, conn: &socket{Conn: conn}, version: connect.Version}
+		e.packets = bufio.NewScanner(e.conn)
 		e.packets.Buffer(nil, mqtt.MaxPacket)
 		e.packets.Split(mqtt.SplitInto(&e.packet, e.version, mqtt.MaxPacket))
 		stop := context.AfterFunc(ctx, func() { conn.Close() })
 		err = e.connect(&connect, &o)
-		if stop(); err != errVersion {
+		stop()
+		if err == errVersion {
+			offers = offers[1:]
+		} else if err != errWill {
 			return e, err
 		}
+		conn.Close()
 	}
 	return nil, errVersion
 }
 
+// connect returns errWill after it has changed the will to one that the broker may accept.
 func (e *End) connect(c *mqtt.Connect, o *Options) error {
 	c.ClientID, c.Clean, c.KeepAlive = []byte(o.ClientID), o.Discard, uint16(o.URI.Heartbeat/time.Second)
 	c.HasUser, c.HasPassword, c.User, c.Password = o.URI.HasCredentials, o.URI.Password != "", []byte(o.URI.User), []byte(o.URI.Password)
 	if !o.Discard {
 		c.Properties = c.Properties.AppendNumber(mqtt.SessionExpiry, math.MaxUint32).AppendNumber(mqtt.ReceiveMaximum, cmp.Or(o.Window, maxWindow))
 	}
-	if err := e.write(mqtt.AppendConnect(nil, c)); err != nil {
+	c.Properties = c.Properties.AppendPair([]byte(topicfilter.BridgeProperty), []byte("1"))
+	if err := e.request(mqtt.AppendConnect(nil, c)); err != nil {
 		return err
 	}
 	p, err := e.read(o.URI.ConnectionTimeout)
@@ -91,20 +128,21 @@ func (e *End) connect(c *mqtt.Connect, o *Options) error {
 	switch {
 	case string(p.Body) == "\x00\x01", a.Code == mqtt.UnsupportedVersion:
 		return errVersion
+	case a.Code == retainNotSupported && c.Will != nil && c.Will.Retain:
+		c.Will.Retain = false
+		return errWill
+	case a.Code == qosNotSupported && c.Will != nil && c.Will.QoS > 0:
+		c.Will.QoS = 0
+		return errWill
 	case err == nil && a.Code.Failed():
 		return fmt.Errorf("the login was refused: %s", reason(a.Code, a.Properties))
 	}
-	e.Resumed = a.SessionPresent
-	for p := range a.Properties.All() {
-		switch p.ID {
-		case mqtt.ReceiveMaximum:
-			e.Window = min(e.Window, p.Number)
-		case mqtt.MaximumQoS:
-			e.maxQoS = uint8(p.Number)
-		}
-	}
+	e.Resumed, e.limits = a.SessionPresent, limitsOf(o, e.version, a.Properties)
 	return err
 }
+
+// URI returns the alternative that the end has connected to.
+func (e *End) URI() spec.URI { return e.uri }
 
 // Address returns the address from which the broker sees the connection.
 func (e *End) Address() string { return e.conn.LocalAddr().String() }
@@ -118,24 +156,29 @@ func reason(code mqtt.ReasonCode, properties mqtt.Properties) string {
 
 // read returns a packet that is valid until the next call. It waits forever if patience is 0.
 func (e *End) read(patience time.Duration) (mqtt.Packet, error) {
-	var deadline time.Time
-	if patience > 0 {
-		deadline = time.Now().Add(patience)
-	}
-	if err := e.conn.SetReadDeadline(deadline); err != nil || !e.packets.Scan() {
-		return mqtt.Packet{}, cmp.Or(err, e.packets.Err(), io.EOF)
+	e.conn.patience = patience
+	if !e.packets.Scan() {
+		return mqtt.Packet{}, &lostError{cmp.Or(e.packets.Err(), io.EOF), e, mqtt.Success}
 	}
 	if e.packet.Type == mqtt.DISCONNECT {
 		d, _ := mqtt.ParseDisconnect(e.packet, e.version) // a malformed one ends the link too
-		return e.packet, fmt.Errorf("disconnected: %s", reason(d.Code, d.Properties))
+		return e.packet, &lostError{fmt.Errorf("disconnected: %s", reason(d.Code, d.Properties)), e, d.Code}
 	}
 	return e.packet, nil
 }
 
 func (e *End) write(packets []byte) error {
-	_ = e.conn.SetWriteDeadline(time.Now().Add(timeout)) // the write reports a closed connection
-	_, err := e.conn.Write(packets)
-	return err
+	if err := e.conn.writeAll(packets); err != nil {
+		return &lostError{err, e, mqtt.Success}
+	}
+	return nil
+}
+
+// request is write for packets that the broker might refuse by hanging up.
+func (e *End) request(packets []byte) error {
+	e.requests.Add(1)
+	defer e.requests.Add(1)
+	return e.write(packets)
 }
 
 func (e *End) ack(kind mqtt.Type, id uint16) error {
@@ -145,56 +188,24 @@ func (e *End) ack(kind mqtt.Type, id uint16) error {
 // The values of Retain Handling.
 const retainedAlways, retainedIfNew, retainedNever = 0, 1, 2
 
-func (e *End) subscription(id uint16, r spec.TopicRule, retained uint8) []byte {
+func (e *End) subscription(id uint16, r spec.TopicRule, retained uint8, properties mqtt.Properties) []byte {
 	f := mqtt.Filter{Name: []byte(r.Filter), Options: mqtt.Options{QoS: r.QoS}}
 	if e.version == mqtt.V5 {
 		f.NoLocal, f.RetainAsPublished, f.RetainHandling = true, true, retained
 	}
-	return mqtt.AppendSubscribe(nil, e.version, mqtt.SUBSCRIBE, &mqtt.Subscribe{ID: id, Filters: []mqtt.Filter{f}})
+	return mqtt.AppendSubscribe(nil, e.version, mqtt.SUBSCRIBE, &mqtt.Subscribe{ID: id, Properties: properties, Filters: []mqtt.Filter{f}})
 }
 
-// widest joins each filter with one that covers it, at the higher QoS, because some brokers send a copy for each filter. Filters that only
-// overlap are joined if one has QoS 2: the result also fetches unwanted topics, which only exactly-once delivery is worth.
-func widest(rules []spec.TopicRule) (kept []spec.TopicRule) {
-	for _, r := range rules {
-		for before := -1; before != len(kept); {
-			before = len(kept)
-			kept = slices.DeleteFunc(kept, func(other spec.TopicRule) bool { return absorb(&r, other) })
-		}
-		kept = append(kept, r)
-	}
-	return kept
+func (e *End) unsubscription(id uint16, filter string) []byte {
+	return mqtt.AppendSubscribe(nil, e.version, mqtt.UNSUBSCRIBE, &mqtt.Subscribe{ID: id, Filters: []mqtt.Filter{{Name: []byte(filter)}}})
 }
 
-func absorb(r *spec.TopicRule, other spec.TopicRule) bool {
-	if !topicfilter.Overlap(r.Filter, other.Filter) {
-		return false
-	}
-	joined, qos := topicfilter.Join(r.Filter, other.Filter), max(r.QoS, other.QoS)
-	if qos < 2 && joined != r.Filter && joined != other.Filter {
-		return false
-	}
-	r.Filter, r.QoS = joined, qos
-	return true
-}
-
-// Unsubscribe ends the subscriptions that only former rules need. It subscribes to the new filters first, so that there is no gap.
-func (e *End) Unsubscribe(former, rules []spec.TopicRule) error {
-	var packets []byte
-	request := mqtt.Subscribe{ID: 1}
-	rules = widest(rules)
-	for _, r := range rules {
-		packets = append(packets, e.subscription(1, r, retainedIfNew)...)
-	}
-	for _, r := range slices.Concat(former, widest(former)) {
-		if !slices.ContainsFunc(rules, func(other spec.TopicRule) bool { return other.Filter == r.Filter }) {
-			request.Filters = append(request.Filters, mqtt.Filter{Name: []byte(r.Filter)})
-		}
-	}
-	if request.Filters == nil {
+// Announce publishes the state "connected", if the end has a state topic. QoS 0 needs no packet identifier, which the other broker chooses.
+func (e *End) Announce() error {
+	if e.stateTopic == "" {
 		return nil
 	}
-	return e.write(mqtt.AppendSubscribe(packets, e.version, mqtt.UNSUBSCRIBE, &request))
+	return e.request(mqtt.AppendPublish(nil, e.version, &mqtt.Publish{Topic: []byte(e.stateTopic), Retain: e.retains, Payload: []byte("1")}))
 }
 
 // SubscribeAndClose leaves a session that collects messages. [Run] reports the filters that are refused.
@@ -202,7 +213,7 @@ func (e *End) SubscribeAndClose(rules []spec.TopicRule) (err error) {
 	defer e.conn.Close()
 	rules = widest(rules)
 	for i := 0; i < len(rules) && err == nil; i++ {
-		if err = e.write(e.subscription(1, rules[i], retainedNever)); err == nil {
+		if err = e.write(e.subscription(1, rules[i], retainedNever, nil)); err == nil {
 			err = e.await(mqtt.SUBACK)
 		}
 	}
@@ -211,10 +222,15 @@ func (e *End) SubscribeAndClose(rules []spec.TopicRule) (err error) {
 
 // Abandon leaves a session that keeps its messages, but collects no more.
 func (e *End) Abandon(rules []spec.TopicRule) error {
-	if err := e.Unsubscribe(rules, nil); err != nil || len(rules) == 0 {
-		return err
+	for _, filter := range Filters(rules) {
+		if e.checkFilter(filter) != nil {
+			continue
+		}
+		if err := cmp.Or(e.write(e.unsubscription(1, filter)), e.await(mqtt.UNSUBACK)); err != nil {
+			return err
+		}
 	}
-	return e.await(mqtt.UNSUBACK)
+	return nil
 }
 
 // await skips packets until one has the given type. The broker keeps the messages among them, which get no ack.

@@ -1,8 +1,10 @@
 package spec
 
 import (
+	"math"
 	"slices"
 	"strings"
+	"unicode"
 
 	"github.com/millrace-mq/millrace/server/internal/topicfilter"
 )
@@ -15,8 +17,18 @@ const mqttTopicsKey, maxMQTTTopics = "mqtt-topics", 1000
 // MQTT describes a shovel that joins the MQTT topics of its virtual host with those of another broker, its destination.
 type MQTT struct {
 	ClientID string // at the other broker
-	Legacy   bool   // do not try MQTT 5.0
 	In, Out  []TopicRule
+	// LocalStateTopic and RemoteStateTopic, unless empty, have a retained 1 while the bridge is connected, and otherwise 0.
+	LocalStateTopic, RemoteStateTopic string
+	MQTTPeer
+}
+
+// MQTTPeer says what the other broker accepts. Before MQTT 5.0 it cannot announce that.
+type MQTTPeer struct {
+	Legacy     bool // do not try MQTT 5.0
+	TryPrivate bool // offer Mosquitto's bridge flag with MQTT 3.1.1
+	NoRetain   bool
+	MaxPacket  int // in bytes; 0 is no limit
 }
 
 // TopicRule selects the topics that match Filter, and replaces their prefix From with To.
@@ -43,7 +55,7 @@ func (m *MQTT) MayEcho() bool {
 }
 
 func (f *fields) mqttShovel() Shovel {
-	m := &MQTT{ClientID: f.name("mqtt-client-id", ""), Legacy: choice(f, "mqtt-version", "5", "5", "3.1.1") != "5"}
+	m := &MQTT{ClientID: f.name("mqtt-client-id", "")}
 	s := Shovel{MQTT: m, ReconnectDelay: f.reconnectDelay(DefaultReconnectDelay)}
 	s.Destination.End = End{Protocol: MQTTProtocol, URIs: f.uris("uri", "")}
 	if m.ClientID == "" {
@@ -60,7 +72,30 @@ func (f *fields) mqttShovel() Shovel {
 			break
 		}
 	}
+	m.Legacy = choice(f, "mqtt-version", "5", "5", "3.1.1") != "5"
+	m.TryPrivate = f.flag(!m.Legacy || m.MayEcho(), "mqtt-try-private") // a broker that hangs up on MQTT 5.0 may do so on the flag too
+	m.NoRetain, m.MaxPacket = !f.flag(true, "mqtt-retain"), int(f.number(0, 0, math.MaxInt32, "mqtt-max-packet-size"))
+	f.mqttNotifications(m)
 	return s
+}
+
+func (f *fields) mqttNotifications(m *MQTT) {
+	topic := f.text("mqtt-notification-topic", "$SYS/broker/connection/"+m.ClientID+"/state")
+	where := choice(f, "mqtt-notifications", "none", "none", "local", "both")
+	if where == "none" {
+		return
+	}
+	if !topicfilter.Valid(topic) || strings.ContainsAny(topic, "+#") || strings.ContainsFunc(topic, unicode.IsControl) {
+		f.fault("mqtt-notification-topic must be a topic of 1 to %d bytes, without wildcards", topicfilter.MaxLength)
+	}
+	isState := strings.HasPrefix(topic, "$SYS/broker/connection/") && strings.HasSuffix(topic, "/state")
+	if strings.HasPrefix(topic, "$SYS/") && !isState {
+		f.fault("below $SYS, mqtt-notification-topic must be $SYS/broker/connection/NAME/state")
+	}
+	m.LocalStateTopic = topic
+	if where == "both" {
+		m.RemoteStateTopic = topic
+	}
 }
 
 // add reads the value of a topic line of mosquitto.conf.

@@ -69,6 +69,8 @@ type TLS struct {
 	ServerName string
 	// SkipName verifies the certificate's chain but not its name, and sends no name (server_name_indication=disable).
 	SkipName bool
+	// ALPN is the application protocol to ask for, if any.
+	ALPN string
 }
 
 // IsLocal reports whether the URI stands for this broker.
@@ -266,6 +268,11 @@ func (u *URI) setOption(tls *TLS, name, value string) (err error) {
 		} else if u.VHost, u.namesVHost = vhost, true; vhost == "" || len(vhost) > maxName {
 			return fmt.Errorf("option hostname must name a virtual host of 1 to %d bytes", maxName)
 		}
+	case "alpn":
+		if u.TLS == nil || value == "" || len(value) > maxName {
+			return fmt.Errorf("option alpn needs TLS, and a name of 1 to %d bytes", maxName)
+		}
+		tls.ALPN = value
 	case "cacertfile":
 		tls.CAFile = value
 	case "certfile":
@@ -287,7 +294,7 @@ func (u *URI) setOption(tls *TLS, name, value string) (err error) {
 	case "", "fail_if_no_peer_cert", "versions", "customize_hostname_check": // a bridge has no use for these
 	default:
 		return errors.New("it has an unknown option; bridges know heartbeat, connection_timeout, frame_max, channel_max, auth_mechanism, " +
-			"sasl, hostname, idle_time_out, cacertfile, certfile, keyfile, password, verify, server_name_indication and depth")
+			"sasl, hostname, idle_time_out, cacertfile, certfile, keyfile, password, verify, server_name_indication, alpn and depth")
 	}
 	return err
 }
