@@ -2,11 +2,13 @@ package server
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 
 	"github.com/millrace-mq/millrace/internal/restoring"
 	"github.com/millrace-mq/millrace/server/control"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/definitions"
 	"github.com/millrace-mq/millrace/server/internal/offsite/restorer"
 	"github.com/millrace-mq/millrace/server/internal/role/backup"
 )
@@ -54,6 +56,18 @@ func RestateIndex(data string, logger *slog.Logger) error {
 // stays unchanged. Errors are those of control.Operator.
 func BackupFolder(ctx context.Context, data, to, version string, logger *slog.Logger) (control.Backup, error) {
 	return backup.Folder(ctx, data, to, version, logger)
+}
+
+// CheckDefinitions reads the content of a definitions file. Its error joins one for each part that a broker would skip.
+func CheckDefinitions(data []byte) error {
+	d, err := definitions.Parse("definitions", data)
+	if err != nil {
+		return err
+	}
+	for _, line := range d.Skipped.Lines() {
+		err = errors.Join(err, errors.New(line))
+	}
+	return err
 }
 
 // OpenContinuousBackup opens what a broker has written to [BackupConfig.To], for tools.Offline.

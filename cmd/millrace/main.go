@@ -43,8 +43,8 @@ func main() {
 
 // rootCommand holds all commands.
 func rootCommand() *cobra.Command {
-	root := command.Root(version, append(operate.Commands(), clusterCommand(), serveCommand(), benchmarks.Command(), tools.LogCommand(offline()),
-		tools.BackupCommand(offline()), tools.RestoreCommandWith(offline()),
+	root := command.Root(version, append(operate.CommandsWith(checkFiles), clusterCommand(), serveCommand(), benchmarks.Command(),
+		tools.LogCommand(offline()), tools.BackupCommand(offline()), tools.RestoreCommandWith(offline()),
 		tools.ReplayCommand(), tools.MoveCommand(), tools.FileCommand(), tools.AuditCommand(), versionCommand())...)
 	root.PersistentPreRun = warnOfSelectors
 	return root

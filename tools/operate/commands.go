@@ -14,7 +14,10 @@ import (
 )
 
 // Commands returns the top-level commands for a running broker, except [ClusterCommand].
-func Commands() []*cobra.Command {
+func Commands() []*cobra.Command { return CommandsWith(nil) }
+
+// CommandsWith is [Commands] for a program that has the broker, and can therefore check converted files.
+func CommandsWith(check FileCheck) []*cobra.Command {
 	all := []*cobra.Command{
 		statusCommand(), topCommand(), attentionCommand(), healthCommand(), undoCommand(), rescueCommand(),
 		noun("queue", "manage queues and their messages", queueCommands()...),
@@ -33,7 +36,7 @@ func Commands() []*cobra.Command {
 		noun("bridge", "manage shovels and federation, which link brokers", bridgeCommands()...),
 		noun("limits", "manage the limits of virtual hosts and users", limitCommands()...),
 		noun("context", "save the URLs of remote brokers and switch between them", contextCommands()...),
-		noun("definitions", "export and import users, queues, exchanges and other definitions", definitionsCommands()...),
+		noun("definitions", "export and import users, queues, exchanges and other definitions", definitionsCommands(check)...),
 	}
 	for _, c := range all {
 		c.GroupID = command.GroupOperate

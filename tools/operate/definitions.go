@@ -16,7 +16,10 @@ import (
 	"github.com/millrace-mq/millrace/tools/wholefile"
 )
 
-func definitionsCommands() []*cobra.Command {
+// FileCheck returns what a broker would refuse or skip in a definitions file and a configuration file, which may be empty.
+type FileCheck func(definitions, settings []byte) []error
+
+func definitionsCommands(check FileCheck) []*cobra.Command {
 	export := &cobra.Command{
 		Use: "export [FILE]", Short: "export definitions to a file or to stdout", Args: command.Args("[FILE]"),
 		Long:    "Export users, virtual hosts, policies, exchanges, queues and bindings in RabbitMQ's format. Both brokers can import the file.",
@@ -44,7 +47,7 @@ func definitionsCommands() []*cobra.Command {
 		}
 		return a.do(ctx, http.MethodPost, pathIn("definitions", *into), data, nil)
 	})
-	return []*cobra.Command{export, load, mosquittoCommand()}
+	return []*cobra.Command{export, load, mosquittoCommand(check)}
 }
 
 // readDefinitions reads the file that the arguments name, or standard input.
@@ -68,7 +71,7 @@ func writeDefinitions(c *cobra.Command, args []string, data []byte, force bool) 
 }
 
 // mosquittoCommand needs no broker.
-func mosquittoCommand() *cobra.Command {
+func mosquittoCommand(check FileCheck) *cobra.Command {
 	c := &cobra.Command{
 		Use: "mosquitto [FILE]", Short: "convert Mosquitto's users, ACL and configuration", Args: command.Args("[FILE]"),
 		Long: "Convert Mosquitto's password and ACL files to a definitions file, and mosquitto.conf to a configuration file.\n" +
@@ -102,6 +105,7 @@ func mosquittoCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
+		result.Notes = append(result.Notes, check.notes(result)...)
 		if info, err := os.Stat(*settings); err == nil && info.Size() > 0 && !*force {
 			return fmt.Errorf("%s already exists; use --force to overwrite it", *settings)
 		}
@@ -119,6 +123,16 @@ func mosquittoCommand() *cobra.Command {
 		return err
 	}
 	return c
+}
+
+func (check FileCheck) notes(result mosquitto.Result) (notes []string) {
+	if check == nil {
+		return nil
+	}
+	for _, fault := range check(result.Definitions, result.Settings) {
+		notes = append(notes, "the broker will not accept this, so correct it: "+fault.Error())
+	}
+	return notes
 }
 
 // readMosquitto reads Mosquitto's files. Each path may be empty; the configuration then supplies the other two.

@@ -2,12 +2,14 @@ package mosquitto
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"net"
 	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 )
 
@@ -25,14 +27,41 @@ type parameter struct {
 	Value     map[string]any `json:"value"`
 }
 
+// convertedBridgeKeys keep their meaning, apart from the values that [bridge.difference] names.
 var convertedBridgeKeys = strings.Fields(`address addresses remote_clientid clientid remote_username username remote_password password keepalive_interval
-	bridge_cafile bridge_certfile bridge_keyfile bridge_insecure bridge_tls_use_os_certs bridge_protocol_version try_private restart_timeout local_clientid`)
+	bridge_cafile bridge_certfile bridge_keyfile bridge_insecure bridge_tls_use_os_certs bridge_alpn bridge_protocol_version try_private restart_timeout
+	start_type notifications notifications_local_only notification_topic bridge_outgoing_retain bridge_max_packet_size`)
 
 // bridgeAlike is [alike] for the options of a bridge.
 var bridgeAlike = map[string]string{
-	"cleansession": "false", "local_cleansession": "false", "notifications": "false", "round_robin": "false", "start_type": "automatic",
-	"bridge_attempt_unsubscribe": "false", "bridge_outgoing_retain": "true", "bridge_tls_version": "tlsv1.2",
+	"cleansession": "false", "local_cleansession": "false", "round_robin": "false", "bridge_require_ocsp": "false",
+	"bridge_attempt_unsubscribe": "false", "bridge_tls_version": "tlsv1.2",
 }
+
+// bridgeAdvice is [advice] for the options of a bridge.
+var bridgeAdvice = map[string]string{
+	"cleansession":               "both sessions are persistent, so messages wait while the bridge is down",
+	"local_cleansession":         "the local session is persistent, so messages wait while the bridge is down",
+	"local_username":             "the bridge has the permissions of the user who loads the definitions",
+	"local_clientid":             "the local session is named after the bridge",
+	"round_robin":                "each connection tries the addresses in their order",
+	"bridge_capath":              "join the certificates in one file, and name it in the URI's option cacertfile; without that, the system's are trusted",
+	"bridge_tls_version":         "the bridge uses TLS 1.2 or 1.3",
+	"bridge_attempt_unsubscribe": "the bridge ends only the subscriptions that it has made itself",
+}
+
+// uncommented returns the words before a comment, which cannot begin in the first few.
+func uncommented(line string, first int) []string {
+	words := strings.Fields(line)
+	for i := first; i < len(words); i++ {
+		if words[i][0] == '#' {
+			return words[:i]
+		}
+	}
+	return words
+}
+
+func topicLine(line string) string { return strings.Join(uncommented(line, 1), " ") }
 
 func (o options) first(keys ...string) (value string) {
 	for _, key := range keys {
@@ -45,31 +74,94 @@ func (o options) first(keys ...string) (value string) {
 func (c *conversion) bridges() (all []parameter) {
 	host, _ := os.Hostname() // Mosquitto's default client ID begins with it
 	for _, b := range c.Config.bridges {
+		if slices.ContainsFunc(all, func(p parameter) bool { return p.Name == b.name }) {
+			c.notef("the second bridge %.100q is not converted: give it another name", b.name)
+			continue
+		}
 		uris := b.uris()
 		if len(uris) == 0 || len(b.topics) == 0 || b.first("bridge_psk") != "" {
 			c.notef("bridge %.100q is not converted: it lacks an address or a topic, or has a pre-shared key", b.name)
 			continue
 		}
-		all = append(all, parameter{c.VHost, "shovel", b.name, map[string]any{
-			"uri": uris, "mqtt-topics": b.topics, "mqtt-client-id": cmp.Or(b.first("remote_clientid", "clientid"), host+"."+b.name),
-		}})
-		c.notef("bridge %.100q starts when you load the definitions, so stop Mosquitto's first; it does not publish its state under $SYS", b.name)
+		value := b.settings()
+		value["uri"], value["mqtt-topics"] = uris, b.topics
+		value["mqtt-client-id"] = cmp.Or(b.first("remote_clientid", "clientid"), host+"."+b.name)
+		all = append(all, parameter{c.VHost, "shovel", b.name, value})
+		c.notef("bridge %.100q starts when you load the definitions, so stop Mosquitto's first; no other site may use its client ID %.255q",
+			b.name, value["mqtt-client-id"])
 		for _, key := range slices.Sorted(maps.Keys(b.options)) {
-			if o := b.options[key]; !slices.Contains(convertedBridgeKeys, key) && bridgeAlike[key] != o.value {
-				c.notef("%s: %.100q is not converted: a bridge has no such setting", o.where, key)
+			if difference := b.difference(key); difference != "" {
+				c.notef("%s: %.100q is not converted: %s", b.options[key].where, key, difference)
 			}
+		}
+		if len(uris) > 1 && !b.isTrue("round_robin") {
+			c.notef("bridge %.100q returns to its first address only when a connection ends, unlike one with round_robin false", b.name)
 		}
 	}
 	return all
 }
 
+// difference says how the converted bridge departs from an option, or returns "".
+func (b *bridge) difference(key string) string {
+	switch word := b.options[key].word(); {
+	case key == "bridge_protocol_version" && word != "mqttv311" && word != "mqttv50":
+		return "the bridge uses MQTT 3.1.1"
+	case key == "start_type" && word != "automatic" && word != "once":
+		return "the bridge stays connected"
+	case key == "bridge_tls_use_os_certs" && b.isTrue(key) && b.first("bridge_cafile") != "":
+		return "only bridge_cafile is trusted"
+	case slices.Contains(convertedBridgeKeys, key), word != "" && bridgeAlike[key] == word:
+		return ""
+	}
+	return cmp.Or(bridgeAdvice[key], "a bridge has no such setting")
+}
+
+// settings returns the optional keys of the shovel. Mosquitto's defaults are MQTT 3.1.1, try_private and notifications.
+func (b *bridge) settings() map[string]any {
+	value := map[string]any{"mqtt-try-private": !b.isFalse("try_private")}
+	if b.options["bridge_protocol_version"].word() != "mqttv50" {
+		value["mqtt-version"] = "3.1.1"
+	}
+	if !b.isFalse("notifications") {
+		value["mqtt-notifications"] = map[bool]string{false: "both", true: "local"}[b.isTrue("notifications_local_only")]
+	}
+	if topic := b.first("notification_topic"); topic != "" {
+		value["mqtt-notification-topic"] = topic
+	}
+	if b.isFalse("bridge_outgoing_retain") {
+		value["mqtt-retain"] = false
+	}
+	if o, ok := b.options["bridge_max_packet_size"]; ok {
+		value["mqtt-max-packet-size"] = atLeast(0, o.word())
+	}
+	if delays := uncommented(b.first("restart_timeout"), 0); len(delays) > 0 { // a constant, or a base and a cap
+		value["reconnect-delay"] = atLeast(1, delays[len(delays)-1])
+	}
+	if b.options["start_type"].word() == "once" {
+		value["reconnect-delay"] = 0
+	}
+	return value
+}
+
+// atLeast raises a number as Mosquitto does. It returns any other word unchanged, for the broker's validation to name.
+func atLeast(least int, word string) any {
+	if n, err := strconv.Atoi(word); err == nil {
+		return max(n, least)
+	}
+	return word
+}
+
 func (b *bridge) uris() (all []string) {
-	u, query := url.URL{Scheme: "mqtt"}, url.Values{"heartbeat": {cmp.Or(b.first("keepalive_interval"), "60")}}
+	keepAlive := atLeast(5, cmp.Or(b.options["keepalive_interval"].word(), "60"))
+	u, query := url.URL{Scheme: "mqtt"}, url.Values{"heartbeat": {fmt.Sprint(keepAlive)}}
 	if user := b.first("remote_username", "username"); user != "" {
 		u.User = url.UserPassword(user, b.first("remote_password", "password"))
 	}
 	if b.first("bridge_cafile", "bridge_capath") != "" || b.isTrue("bridge_tls_use_os_certs") {
 		u.Scheme = "mqtts"
+		if protocol := b.first("bridge_alpn"); protocol != "" {
+			query.Set("alpn", protocol)
+		}
 	}
 	for key, name := range map[string]string{"bridge_cafile": "cacertfile", "bridge_certfile": "certfile", "bridge_keyfile": "keyfile"} {
 		if path, err := filepath.Abs(b.first(key)); err == nil && b.first(key) != "" {
@@ -80,7 +172,7 @@ func (b *bridge) uris() (all []string) {
 		query.Set("server_name_indication", "disable")
 	}
 	u.RawQuery = strings.ReplaceAll(query.Encode(), "+", "%20")
-	for address := range strings.FieldsSeq(b.first("address", "addresses")) {
+	for _, address := range uncommented(b.first("address", "addresses"), 0) {
 		host, port := address, "1883"
 		if at := strings.LastIndexByte(address, ':'); at >= 0 {
 			host, port = address[:at], address[at+1:]

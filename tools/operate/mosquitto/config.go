@@ -27,7 +27,16 @@ type option struct{ value, where string }
 
 type options map[string]option
 
-func (o options) isTrue(key string) bool { return o[key].value == "true" }
+func (o options) isTrue(key string) bool  { return o[key].isTrue() }
+func (o options) isFalse(key string) bool { return o[key].word() == "false" || o[key].word() == "0" }
+
+func (o option) isTrue() bool { return o.word() == "true" || o.word() == "1" }
+
+// word returns the first word, which is all that Mosquitto reads of a flag, a number or a choice.
+func (o option) word() string {
+	word, _, _ := strings.Cut(o.value, " ")
+	return word
+}
 
 // listener is a listener line with the options that follow it.
 type listener struct {
@@ -98,7 +107,7 @@ func (c *Config) set(key string, o option) {
 	case key[0] == '#', ofBridge && len(c.bridges) == 0:
 	case key == "topic":
 		b := c.bridges[len(c.bridges)-1]
-		b.topics = append(b.topics, o.value)
+		b.topics = append(b.topics, topicLine(o.value))
 	case ofBridge:
 		c.bridges[len(c.bridges)-1].options[key] = o
 	case key == "listener":
@@ -158,7 +167,7 @@ func (c *Config) securityFile(key string) (path string) {
 // anonymousListeners counts the listeners that admit clients without a user name.
 func (c *Config) anonymousListeners() (n int) {
 	for _, l := range c.active() {
-		if value := c.security(l, "allow_anonymous").value; value == "true" || value == "" && c.isLocalOnly() {
+		if o := c.security(l, "allow_anonymous"); o.isTrue() || o.value == "" && c.isLocalOnly() {
 			n++
 		}
 	}
@@ -170,7 +179,7 @@ func (c *Config) allowsAnonymous() bool { return c.anonymousListeners() == len(c
 
 // number returns the value of a numeric option.
 func (o option) number() (int64, error) {
-	n, err := strconv.ParseInt(o.value, 10, 64)
+	n, err := strconv.ParseInt(o.word(), 10, 64)
 	if err != nil {
 		return 0, fmt.Errorf("%s: %.50q is not a number", o.where, o.value)
 	}

@@ -33,6 +33,7 @@ var alike = map[string]string{
 	"allow_zero_length_clientid": "true", "auto_id_prefix": "auto-", "allow_duplicate_messages": "false", "retain_available": "true", "max_qos": "2",
 	"upgrade_outgoing_qos": "false", "use_username_as_clientid": "false", "check_retain_source": "false",
 	"max_queued_messages": "0", "max_queued_bytes": "0", "max_inflight_bytes": "0", "max_connections": "-1", "memory_limit": "0",
+	"socket_domain": "ipv4",
 }
 
 // limits are the numeric options that have a setting. A value is clamped to the range of the setting.
@@ -52,7 +53,7 @@ var limits = []struct {
 // convertedKeys are the options that are converted elsewhere, or that mean nothing to the broker.
 var convertedKeys = strings.Fields(`listener protocol certfile keyfile cafile capath require_certificate use_identity_as_username
 	use_subject_as_username psk_hint bind_interface allow_anonymous password_file acl_file per_listener_settings persistent_client_expiration
-	persistence persistence_file persistence_location autosave_interval autosave_on_changes pid_file user set_tcp_nodelay socket_domain
+	persistence persistence_file persistence_location autosave_interval autosave_on_changes pid_file user set_tcp_nodelay
 	connection_messages log_dest log_type log_facility log_timestamp log_timestamp_format websockets_log_level queue_qos0_messages tls_version`)
 
 // advice explains options that have no setting.
@@ -62,6 +63,7 @@ var advice = map[string]string{
 	"max_connections":     "mqtt-max-connections limits all MQTT ports together",
 	"memory_limit":        "memory-limit is similar, but Millrace needs at least 64 MiB",
 	"crlfile":             "revoked certificates are accepted; delete their users",
+	"socket_domain":       "give the listener an IPv6 address, such as ::",
 	"psk_file":            "TLS with pre-shared keys is not supported",
 }
 
@@ -208,6 +210,7 @@ func (s *settings) scopes() []options {
 }
 
 func (s *settings) addLimits() {
+	lowest := map[string]int64{} // by setting, because several options may lead to one
 	for _, limit := range limits {
 		for _, scope := range s.scopes() {
 			o, ok := scope[limit.key]
@@ -218,9 +221,14 @@ func (s *settings) addLimits() {
 			case err != nil:
 				s.faults = append(s.faults, err)
 			case n > 0:
+				if n < limit.least || n > limit.most {
+					s.notef("%s: %s is changed: %s ranges from %d to %d", o.where, limit.key, limit.setting, limit.least, limit.most)
+				}
 				if limit.key == "message_size_limit" { // the broker's limit includes the topic and the properties
 					n = min(n, limit.most) + 1<<10
 				}
+				n = min(n, cmp.Or(lowest[limit.setting], n))
+				lowest[limit.setting] = n
 				s.values[limit.setting] = fmt.Sprint(min(max(n, limit.least), limit.most), limit.unit)
 			case limit.zero != "":
 				s.values[limit.setting] = limit.zero
