@@ -352,6 +352,7 @@ func FuzzDecode(f *testing.F) {
 		access.ClearPermission{User: "ann", VHost: "/"},
 		access.DeleteUser{Name: "ann"},
 		access.DeleteVHost{Name: "/"},
+		access.PutShared{Shared: &access.Shared{Partitions: []access.Partition{{Stream: "s", Key: "0"}}, Layout: []access.Placement{{Shard: 1}}}},
 	} {
 		f.Add([]byte(access.Encode(c).Raw()))
 	}

@@ -5,6 +5,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
 // overtaken finds the streams whose retention has removed messages that a consumer had not read.
@@ -36,9 +38,6 @@ func overtaken(all []Queue, now int64) (found []Finding) {
 	return some(found)
 }
 
-// copyNotes begins the names under which the copy of a stream stores offsets of its source. They belong to no consumer.
-const copyNotes = "millrace move: "
-
 // missed returns the first offset that each overtaken consumer has missed, by name. That includes absent ones that have a stored offset.
 func (q *Queue) missed(now int64) map[string]uint64 {
 	logged, missed := q.StreamState(), make(map[string]uint64)
@@ -54,7 +53,7 @@ func (q *Queue) missed(now int64) map[string]uint64 {
 		add(tag, next)
 	}
 	for name, last := range logged.Stored {
-		if !strings.HasPrefix(name, copyNotes) {
+		if !strings.HasPrefix(name, queue.CopyNotes) {
 			add(name, last+1)
 		}
 	}

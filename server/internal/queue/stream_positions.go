@@ -3,7 +3,9 @@ package queue
 import (
 	"cmp"
 	"maps"
+	"math"
 	"slices"
+	"strings"
 )
 
 // Position is an offset that a stream keeps for a consumer: a stored offset of the stream protocol, or the place of an AMQP consumer tag.
@@ -20,6 +22,14 @@ func (p Position) Next() uint64 {
 		return p.Offset
 	}
 	return p.Offset + 1
+}
+
+// CopyNotes begins the names under which the copy of a stream stores offsets of its source. They belong to no consumer, so they are never behind.
+const CopyNotes = "millrace move: "
+
+// Expired reports whether retention has removed the consumer's next message, given the stream's first offset.
+func (p Position) Expired(first uint64) bool {
+	return p.Next() < first && !strings.HasPrefix(p.Name, CopyNotes)
 }
 
 // Positions returns the positions of both kinds, by name.
@@ -100,7 +110,9 @@ func (e PositionEditor) MakeRoom() {
 	const spare = MaxStoredOffsets / 200
 	s, all := e.Stream, make(map[string]uint64, MaxStoredOffsets)
 	for name := range s.State().Stored {
-		if offset, ok := s.Stored(name); ok {
+		if offset, ok := s.Stored(name); ok && strings.HasPrefix(name, CopyNotes) {
+			all[name] = math.MaxUint64
+		} else if ok {
 			all[name] = offset
 		}
 	}

@@ -139,7 +139,7 @@ func (g *growth) classifyLocked(s *access.Shared, bindings []router.Binding) (wa
 		taken = taken || slices.ContainsFunc(all, func(other Partition) bool { return other.Stream == p.Stream })
 		switch {
 		case slices.Contains(all, p):
-		case (taken || !ordered) && h.Topology.Router.HasBinding(b):
+		case (taken || !ordered || g.tooOld != nil) && h.Topology.Router.HasBinding(b): // a repeat is never refused
 		case taken:
 			return nil, nil, refusal.Errorf(refusal.Precondition, "stream '%s' is already a partition of a sharded super stream, and can have only one key", p.Stream)
 		case !exists || !q.Stream || own > 0, !ordered && slices.ContainsFunc(all, func(other Partition) bool { return other.Key == p.Key }):

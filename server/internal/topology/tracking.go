@@ -151,7 +151,7 @@ type OffsetSelection struct {
 }
 
 func (s *OffsetSelection) matches(p queue.Position, first uint64) bool {
-	return (p.Name == s.Name || s.IsPrefix && strings.HasPrefix(p.Name, s.Name)) && (p.IsTag && s.Tags || !p.IsTag && s.Stored) && (!s.Expired || p.Next() < first)
+	return (p.Name == s.Name || s.IsPrefix && strings.HasPrefix(p.Name, s.Name)) && (p.IsTag && s.Tags || !p.IsTag && s.Stored) && (!s.Expired || p.Expired(first))
 }
 
 // DeletedOffsets counts the positions that were deleted, that stay because their tags are subscribed, and that the dry run did not show.

@@ -110,11 +110,13 @@ func TestOperatorSetsAndDeletesOffsetsOfBothProtocols(t *testing.T) {
 		s.API(t, "PUT", offsetsPath, map[string]any{"name": "billing", "offset": 298, "protocol": protocol}, nil)
 		s.API(t, "PUT", offsetsPath, map[string]any{"name": "gone", "offset": 5, "protocol": protocol}, nil)
 	}
+	s.API(t, "PUT", offsetsPath, map[string]any{"name": queue.CopyNotes + "note", "offset": 5}, nil)
 	s.Server = s.Restart(t) // a snapshot now has them all
 	s.amqp().WantReady(events, 100)
 	for _, dryRun := range []string{"true", "false"} {
 		equal(t, "expired", s.deleteTracking(offsetsPath+"?prefix=&expired=true&dry_run="+dryRun).Deleted, 2)
 	}
+	equal(t, "notes of a copy", s.deleteTracking(offsetsPath+"?prefix=millrace").Deleted, 1)
 	s.inEveryLife(func() {
 		equal(t, "offsets", s.listOffsets(), []string{"billing amqp 298", "billing stream 298"})
 		equal(t, "stored offset", s.dial().Must(wire.QueryOffset, "billing", events).Uint64(), 298)
