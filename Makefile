@@ -163,7 +163,7 @@ matrix-cluster: ## the permission matrix through a follower, and on several raft
 	go test -count=1 -timeout 30m -run '^TestMatrix$$' ./server/internal/permtest -matrix.groups
 
 .PHONY: contract
-contract: plain-build ## check that every way to bring messages back keeps one promise, on a node and a cluster; ARGS are more flags of go test
+contract: plain-build ## check that all ways to send, carry or bring back messages keep the same promises; ARGS are more flags of go test
 	$(PREBUILT) go test -count=1 -timeout 10m -parallel 6 ./internal/e2e/contract $(ARGS)
 
 .PHONY: floods

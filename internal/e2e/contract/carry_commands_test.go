@@ -125,7 +125,19 @@ func openStreamCopy(c *crossing) carrier {
 		"move", "from", "--streams", "--from-url", c.uri(c.from.AMQP), "--to-url", c.uri(c.to.AMQP),
 		"--from-stream", c.reach(c.from, c.from.StreamAddress(c.t)), "--to-stream", c.reach(c.to, c.to.StreamAddress(c.t)),
 	}}
-	k.setAside = func() []string { return j.named(`offset (\d+) set aside`) }
+	source := c.from.Connect(c.t, c.vhost)
+	k.setAside = func() (bodies []string) { // RabbitMQ's offsets have gaps, so they are not the parcels' numbers
+		ch := source.NewChannel()
+		defer ch.Close()
+		ch.Prefetch(1)
+		for _, match := range regexp.MustCompile(`offset (\d+) set aside`).FindAllStringSubmatch(j.failure(), -1) {
+			offset, err := strconv.ParseInt(match[1], 10, 64)
+			ch.Must(err)
+			m := ch.NewConsumer("from", brokertest.ConsumerSpec{Args: amqp.Table{"x-stream-offset": offset}}).Next()
+			bodies = append(bodies, string(m.Body))
+		}
+		return bodies
+	}
 	return j.drive(k, "--declare")
 }
 
