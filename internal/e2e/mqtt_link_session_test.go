@@ -85,7 +85,7 @@ func TestFullQueueMakesNoMQTTBridgeRepeatAMessage(t *testing.T) {
 		app, device := dialPeer(t, from, "", "app", nil), dialPeer(t, to, "", "device", nil)
 		device.subscribe("#")
 		app.publish("gate/set", "toggle", false)
-		awaitBridge(t, owner, "attention", "set-aside.up")
+		awaitBridge(t, owner, "attention", "set-aside.mqtt.up")
 		app.publish("gate/end", "", false)
 		if got := device.receivedBefore("gate/end"); len(got) != 1 {
 			t.Errorf("%s: got %q", direction, got)

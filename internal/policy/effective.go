@@ -3,6 +3,7 @@ package policy
 import (
 	"cmp"
 
+	"github.com/millrace-mq/millrace/internal/message/aside"
 	"github.com/millrace-mq/millrace/server/amqp"
 )
 
@@ -23,6 +24,11 @@ func (s *Set) EffectiveQueue(name string, arguments Settings) (Settings, Applied
 		}
 	}
 	granted.grantDeduplication(applied.Definition)
+	if aside.IsQueue(name) && arguments.Overflow.Value == RejectPublish { // it has the only copies, which must wait for an operator
+		limits := Defaults(arguments.Type)
+		limits.MaxLength, limits.MaxLengthBytes, limits.HistoryTime = granted.MaxLength, granted.MaxLengthBytes, granted.HistoryTime
+		granted = limits
+	}
 	return resolve(merge(arguments, granted)), applied
 }
 

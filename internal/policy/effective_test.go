@@ -419,3 +419,15 @@ func TestInvalidStoredArgumentLeavesTheOthersInForce(t *testing.T) {
 		}
 	}
 }
+
+func TestPoliciesLimitASetAsideQueueButDropNothing(t *testing.T) {
+	s := set(t, policy.Policy{Name: "all", Definition: amqp.Table{"message-ttl": int64(1), "expires": int64(1), "max-length": int64(5), "overflow": "drop-head"}})
+	arguments := policy.Defaults(policy.Classic)
+	arguments.Overflow = policy.Optional[policy.Overflow]{Value: policy.RejectPublish, OK: true}
+	for name, expires := range map[string]bool{"set-aside.sales": false, "sales": true} {
+		got, _ := s.EffectiveQueue(name, arguments)
+		if got.MessageTTL.OK != expires || got.Expires.OK != expires || got.MaxLength != 5 || got.Overflow != arguments.Overflow {
+			t.Errorf("%s has %+v", name, got)
+		}
+	}
+}

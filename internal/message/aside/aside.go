@@ -10,7 +10,7 @@ import (
 	"github.com/millrace-mq/millrace/server/amqp"
 )
 
-const queuePrefix = "set-aside."
+const queuePrefix, mqttPrefix = "set-aside.", "mqtt."
 
 // Queue returns the name of a carrier's queue.
 func Queue(carrier string) string {
@@ -21,10 +21,16 @@ func Queue(carrier string) string {
 	return name
 }
 
+// MQTTQueue is Queue for an MQTT bridge. Like a session's queue, it is open only to users who may read all topics.
+func MQTTQueue(bridge string) string { return Queue(mqttPrefix + bridge) }
+
+// IsMQTTQueue reports whether a name is one that [MQTTQueue] returns.
+func IsMQTTQueue(name string) bool { return strings.HasPrefix(name, queuePrefix+mqttPrefix) }
+
 // IsQueue reports whether a name is one that [Queue] returns.
 func IsQueue(name string) bool { return strings.HasPrefix(name, queuePrefix) }
 
-// Arguments returns the arguments of the queue. With them, a policy's length limit drops no message.
+// Arguments returns the arguments of the queue. With them, no policy of Millrace drops a message.
 func Arguments() amqp.Table {
 	return amqp.Table{"x-queue-type": "classic", "x-overflow": "reject-publish"}
 }

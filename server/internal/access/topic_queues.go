@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/millrace-mq/millrace/internal/message/aside"
 	"github.com/millrace-mq/millrace/internal/refusal"
 )
 
@@ -26,10 +27,11 @@ func (c *Control) IsTopicQueue(name string) bool {
 // NoClientID is a client identifier that no topic can contain. With it, topic permissions apply to a subject as to an MQTT client.
 const NoClientID = "\x00"
 
-// checkTopicQueue refuses an operation on one of the [TopicQueues] that would bypass the subject's topic permissions.
+// checkTopicQueue refuses an operation on one of the [TopicQueues], or on an MQTT bridge's set-aside queue, that would bypass
+// the subject's topic permissions.
 func (c *Cache) checkTopicQueue(o Operation, r Resource) error {
 	t := &c.control.topicQueues
-	if c.all || c.who.ClientID != "" || r.Kind != KindQueue || !c.control.IsTopicQueue(r.Name) {
+	if c.all || c.who.ClientID != "" || r.Kind != KindQueue || !c.control.IsTopicQueue(r.Name) && !aside.IsMQTTQueue(r.Name) {
 		return nil
 	}
 	allowed := c.allowsAllTopics(Read, t.Exchange)

@@ -21,11 +21,14 @@ import (
 
 // asideQueue names the queue for the messages that a link cannot deliver. Each federation link has its own, so that permissions can tell
 // them apart.
-func (k Key) asideQueue() string {
-	if k.Kind == Shovel {
-		return aside.Queue(k.Name)
+func (p *Plan) asideQueue() string {
+	switch _, isMQTT := p.Link.(*mqttBridge); {
+	case isMQTT:
+		return aside.MQTTQueue(p.Name)
+	case p.Kind == Shovel:
+		return aside.Queue(p.Name)
 	}
-	return aside.Queue(k.Name + "." + k.Local)
+	return aside.Queue(p.Name + "." + p.Local)
 }
 
 // asideTarget is the virtual host in which a message is set aside.

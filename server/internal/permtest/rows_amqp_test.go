@@ -73,6 +73,10 @@ func amqpRows() []row {
 
 		method("basic.get", read, shows(secretBody), get("orders")),
 		method("basic.get: from an MQTT session", read|topics, shows(secretBody), get(deviceQueue)),
+		method("basic.get: set aside by an MQTT bridge", read|topics, shows(secretBody), get("set-aside.mqtt.cloud")).after(func(v *tenant) {
+			v.admin("PUT /api/queues/{vhost}/set-aside.mqtt.cloud", `{"durable": true}`)
+			v.send("", "set-aside.mqtt.cloud", secretBody)
+		}),
 		consume("basic.consume", "orders", nil),
 		consume("basic.consume: stream", "journal", amqp.Table{"x-stream-offset": "first"}),
 		consume("basic.consume: replay", "orders", amqp.Table{"x-replay-from": "1h"}),

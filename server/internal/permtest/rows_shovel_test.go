@@ -47,7 +47,7 @@ func (c *cell) shovel(from, to, destination string) bool {
 	arrives := func() (arrived bool) {
 		c.send("", from, laterSecret)
 		brokertest.Eventually(c.t, "the message, or the shovel's failure", func() bool {
-			failed := set.StatusCode >= 300 || c.shovelHasFailed()
+			failed := set.StatusCode >= 300 || c.shovelHasFailed() || bytes.Contains(c.admin("GET /api/queues/{vhost}?columns=name", nil), []byte("set-aside."))
 			c.owner.send(&amqp.QueuePurge{Queue: to})
 			purged, ok := c.owner.answer().(*amqp.QueuePurgeOk)
 			arrived = ok && purged.MessageCount > 0
