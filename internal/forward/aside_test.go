@@ -156,3 +156,18 @@ func TestAMessageThatCannotBeSetAsideStaysAndIsNamed(t *testing.T) {
 		}
 	})
 }
+
+func TestOrderHoldsWheneverAllBindingsAppear(t *testing.T) {
+	for after := 2 * time.Second; after < 20*time.Second; after += 730 * time.Millisecond {
+		inWorld(t, 20, func(_ *testing.T, w *world) {
+			kept := w.keepAside(nil)
+			w.options.Rewrite = spread
+			w.answer = func(*outlet, int) error { return ErrUnroutable }
+			w.start()
+			pass(after)
+			w.do(func() { w.answer = nil })
+			pass(time.Minute)
+			w.wantSplit(kept, func(int) bool { return false })
+		})
+	}
+}

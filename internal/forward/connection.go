@@ -126,10 +126,15 @@ func (c *connection) next() (step, *slot) {
 	case stopping && c.unsettled == 0:
 		return stepEnd, nil
 	case c.rewind && c.unsettled == 0:
-		if c.advanced {
+		detouring := len(p.mu.detour.closed) > 0
+		if c.advanced && !detouring {
 			c.pauses.reset()
 		}
 		c.rewind, c.advanced, c.cursor = false, false, 0
+		if detouring { // if all routes appeared during a pause, the next address would overtake the earlier ones
+			p.maySend.wake()
+			return stepWait, nil
+		}
 		return stepPause, nil
 	case mayGoOn && c.cursor >= p.mu.prepared && p.mu.prepared < last:
 		c.batch = c.batch[:0]
