@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
+	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
 func startMQTTSite(t *testing.T) (b *brokertest.Broker, address string) {
@@ -34,6 +36,43 @@ func TestMQTTBridgeEndsOldSubscriptionsAfterAKill(t *testing.T) {
 		bindings := cloud.Operate(t, "binding", "ls")
 		return strings.Contains(bindings, "third") && !strings.Contains(bindings, "first")
 	})
+}
+
+func TestBacklogOfARemovedMQTTTopicIsSetAside(t *testing.T) {
+	t.Parallel()
+	cloud, far := startMQTTSite(t)
+	home, near := startMQTTSite(t)
+	add := func(topic string) {
+		home.Operate(t, "bridge", "add", "mqtt", "up", "mqtt://"+far, topic+" both 1", "--replace")
+	}
+	add("old")
+	awaitBridge(t, cloud, "binding ls", "old")
+	elsewhere := brokertest.FreeAddress(t, "127.0.0.1")
+	cloud = cloud.Restart(t, "--mqtt", elsewhere)
+	for _, address := range []string{near, elsewhere} {
+		dialPeer(t, address, "", "app", nil).publish("old", "waiting", false)
+	}
+	add("new")
+	cloud.Restart(t, "--mqtt", far)
+	awaitBridge(t, home, "attention", "2 messages set aside")
+}
+
+func TestAbsentSubscriberLearnsThatABridgeIsConnected(t *testing.T) {
+	t.Parallel()
+	_, far := startMQTTSite(t)
+	home, _ := startMQTTSite(t)
+	watch := func() *mqtttest.Client {
+		c := mqtttest.DialClient(t, far, mqtt.V311, brokertest.Timeout)
+		c.Connect("watcher", mqtttest.Stored)
+		return c
+	}
+	absent := watch()
+	absent.Subscribe(mqtttest.Filter("state", 1))
+	absent.Disconnect()
+	home.Operate(t, "bridge", "add", "mqtt", "up", "mqtt://"+far, "a", "--set", "mqtt-notifications=both", "--set", "mqtt-notification-topic=state")
+	if m := watch().Message(); string(m.Payload) != "1" || m.QoS != 1 {
+		t.Errorf("got %q with QoS %d", m.Payload, m.QoS)
+	}
 }
 
 func TestSitesWithOneBridgeNameHaveTheirOwnSessions(t *testing.T) {

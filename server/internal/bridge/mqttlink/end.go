@@ -200,12 +200,18 @@ func (e *End) unsubscription(id uint16, filter string) []byte {
 	return mqtt.AppendSubscribe(nil, e.version, mqtt.UNSUBSCRIBE, &mqtt.Subscribe{ID: id, Filters: []mqtt.Filter{{Name: []byte(filter)}}})
 }
 
-// Announce publishes the state "connected", if the end has a state topic. QoS 0 needs no packet identifier, which the other broker chooses.
+// announcementID is the packet identifier of [End.Announce]. A message for which its source has chosen the same one waits for that ack.
+const announcementID = 1 << 15
+
+// Announce publishes the state "connected", if the end has a state topic. It must precede [Run], which takes the ack. It has the will's QoS,
+// so a subscriber that was away gets both.
 func (e *End) Announce() error {
 	if e.stateTopic == "" {
 		return nil
 	}
-	return e.request(mqtt.AppendPublish(nil, e.version, &mqtt.Publish{Topic: []byte(e.stateTopic), Retain: e.retains, Payload: []byte("1")}))
+	return e.request(mqtt.AppendPublish(nil, e.version, &mqtt.Publish{
+		Topic: []byte(e.stateTopic), QoS: min(e.maxQoS, 1), ID: announcementID, Retain: e.retains, Payload: []byte("1"),
+	}))
 }
 
 // SubscribeAndClose leaves a session that collects messages. [Run] reports the filters that are refused.

@@ -19,10 +19,11 @@ type lane struct {
 	subscriptions *subscriptions
 	wake          chan struct{} // has keepSending look for work
 
-	open      []*message // in the source's order
-	unacked   int        // the open messages that the destination has got
-	heldBytes int        // of the open messages with QoS 0
-	probe     probe
+	open       []*message // in the source's order
+	unacked    int        // the open messages that the destination has got
+	heldBytes  int        // of the open messages with QoS 0
+	probe      probe
+	announcing bool // the ack for End.Announce is due
 
 	sending sync.Mutex      // keeps the order of writes; it comes before the link's lock
 	used    [1 << 16]bool   // the identifiers with which QoS 2 has been sent; guarded by sending
@@ -32,6 +33,9 @@ type lane struct {
 func newLane(l *link, from, to *End, d Direction) *lane {
 	n := &lane{Direction: d, link: l, from: from, to: to, wake: make(chan struct{}, 1), freeing: map[uint16]bool{}}
 	n.subscriptions, n.probe = newSubscriptions(n), d.Suspects.newProbe()
+	if n.announcing = to.stateTopic != "" && to.maxQoS > 0; n.announcing {
+		n.unacked++
+	}
 	return n
 }
 
@@ -60,7 +64,7 @@ func (n *lane) read(back *lane) error {
 	}
 }
 
-var errForeign = errors.New("the bridge has not subscribed to the topic; does another bridge use its mqtt-client-id?")
+var errForeign = errors.New("the bridge does not carry the topic: it was removed from mqtt-topics, or another bridge uses this mqtt-client-id")
 
 func (n *lane) publish(p mqtt.Packet) error {
 	m, ids, err := parse(p, n.from.version)
@@ -77,8 +81,8 @@ func (n *lane) publish(p mqtt.Packet) error {
 	return n.flush()
 }
 
-// route maps a message's topic, and checks it against the destination's limits. It returns false for a message that only a joined filter or
-// a removed rule has fetched.
+// route maps a message's topic, and checks it against the destination's limits. It returns false for a message that only a joined filter
+// has fetched, and for one with QoS 0 and no rule.
 func (n *lane) route(m *message) bool {
 	for _, r := range n.Rules {
 		if topic, matches := r.Map(string(m.Topic)); matches {
@@ -88,7 +92,7 @@ func (n *lane) route(m *message) bool {
 		}
 	}
 	m.cause = errForeign
-	return m.QoS > 0 && !n.from.uri.IsLocal() && !n.subscriptions.fetches(m.Topic)
+	return m.QoS > 0 && !n.subscriptions.fetches(m.Topic)
 }
 
 func (n *lane) addLocked(m *message) {
@@ -176,7 +180,7 @@ func (n *lane) answered(p mqtt.Packet) error {
 	}
 	n.link.mu.Lock()
 	answer := n.settleLocked(a)
-	more := len(n.open) > n.unacked
+	more := len(n.open) > n.unacked || n.announcing
 	n.link.mu.Unlock()
 	if answer != 0 {
 		err = n.from.ack(answer, a.ID) // it promises what the other broker's ack does
@@ -191,6 +195,10 @@ func (n *lane) answered(p mqtt.Packet) error {
 func (n *lane) settleLocked(a mqtt.Ack) mqtt.Type {
 	m := n.findLocked(a.ID)
 	switch {
+	case a.Type == mqtt.PUBACK && a.ID == announcementID && n.announcing:
+		n.announcing = false
+		n.unacked--
+		return 0
 	case a.Type == mqtt.PUBCOMP && n.freeing[a.ID]:
 		delete(n.freeing, a.ID)
 		return 0

@@ -70,7 +70,7 @@ func (n *lane) nextLocked() (next *message, needsPing bool) {
 			if m.QoS == 0 {
 				return m, false
 			}
-		case n.probe.message != nil:
+		case n.probe.message != nil, n.announcing && m.ID == announcementID:
 			return nil, false
 		case n.suspectedLocked(m):
 			return n.startProbeLocked(m)

@@ -16,7 +16,8 @@ import (
 // subscriptions makes the session at a lane's source match its rules.
 type subscriptions struct {
 	lane        *lane
-	unsupported error // about a filter that is left out
+	joined      []spec.TopicRule // see widest
+	unsupported error            // about a filter that is left out
 	retry       *time.Timer
 	ids         map[uint32]bool // of the filters that overlap
 
@@ -46,6 +47,7 @@ func newSubscriptions(n *lane) *subscriptions {
 		}
 	}
 	rules = widest(rules)
+	s.joined = rules
 	for _, r := range rules {
 		s.add(r, rules)
 	}
@@ -154,9 +156,9 @@ func (s *subscriptions) unanswered() string {
 	return ""
 }
 
-// fetches reports whether the link has subscribed to a topic, now or under earlier rules.
+// fetches reports whether the link has subscribed to a topic. A joined filter fetches more than the rules want.
 func (s *subscriptions) fetches(topic []byte) bool {
-	return slices.ContainsFunc(s.lane.Stored, func(filter string) bool { return topicfilter.Matches(filter, topic) })
+	return slices.ContainsFunc(s.joined, func(r spec.TopicRule) bool { return topicfilter.Matches(r.Filter, topic) })
 }
 
 // isCopy reports whether another subscription has just delivered the same message. It would be simpler to take a topic from only one

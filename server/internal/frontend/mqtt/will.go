@@ -2,6 +2,7 @@ package mqtt
 
 import (
 	"errors"
+	"time"
 
 	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/server/internal/access"
@@ -37,7 +38,11 @@ func (s *Server) resumeOwner(one *session) (access.Login, error) {
 	if one.will.delay > 0 && one.will.owner.Expired(s.broker.Now()) {
 		return access.Login{}, broker.LoginExpired
 	}
-	login, err := s.broker.Control().Resume(one.will.owner, one.key.vhost.Name)
+	control, vhost := s.broker.Control(), one.key.vhost.Name
+	login, err := control.Resume(one.will.owner, vhost)
+	if err != nil && one.will.owner.Identity == (access.Identity{Name: access.OperatorName}) { // the client is one of the operator's bridges
+		login, err = control.OwnerLogin(access.SavedLogin{}, vhost, time.Now())
+	}
 	login.ClientID = one.key.name
 	return login, err
 }
