@@ -1,16 +1,13 @@
 package server
 
 import (
-	"errors"
-	"io"
 	"net"
 	"net/http"
 	"strings"
-	"sync"
-	"time"
 
 	"github.com/coder/websocket"
 
+	"github.com/millrace-mq/millrace/internal/readpipe"
 	"github.com/millrace-mq/millrace/internal/stompws"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/role"
@@ -67,27 +64,21 @@ func (s *Server) upgrade(l *listener, w http.ResponseWriter, r *http.Request, op
 	below.admit()           // the front end counts the connection from here on
 	r.Header = nil          // it may be large, and r lasts as long as the connection
 	socket.SetReadLimit(-1) // frames and packets have their own limits
-	in, out := net.Pipe()
-	c := webSocketConn{input: out, below: role.ConnOf(r), forwarded: forwarded}
+	c := webSocketConn{below: role.ConnOf(r), forwarded: forwarded}
 	if l.service == serviceSTOMP {
 		c.Conn = stompws.New(s.node.Context(), socket, c.below)
 	} else {
 		c.Conn = websocket.NetConn(s.node.Context(), socket, websocket.MessageBinary)
 	}
-	var reading sync.WaitGroup
-	defer reading.Wait()
-	reading.Go(func() {
-		_, _ = io.CopyBuffer(in, c.Conn, make([]byte, 4<<10))
-		in.Close()
-	})
+	piped := readpipe.New(c.Conn, 4<<10)
+	defer piped.Wait()
+	c.Conn = piped
 	s.node.Serve(s.endpoint(l), c)
 }
 
-// webSocketConn is a WebSocket as a byte stream. Reads go through a pipe because a read timeout would close the WebSocket, and the front
-// ends keep reading after a deadline has passed.
+// webSocketConn is a WebSocket as a byte stream.
 type webSocketConn struct {
 	net.Conn
-	input net.Conn // the read end of the pipe
 	below net.Conn // the TCP, PROXY or TLS connection
 
 	forwarded bool // opened by a reverse proxy, or by a browser for a foreign page
@@ -98,20 +89,6 @@ func (c webSocketConn) Forwarded() bool { return c.forwarded }
 
 // NetConn returns the connection that carries the WebSocket.
 func (c webSocketConn) NetConn() net.Conn { return c.below }
-
-// Read implements net.Conn.
-func (c webSocketConn) Read(p []byte) (int, error) { return c.input.Read(p) }
-
-// SetReadDeadline implements net.Conn.
-func (c webSocketConn) SetReadDeadline(t time.Time) error { return c.input.SetReadDeadline(t) }
-
-// SetDeadline implements net.Conn.
-func (c webSocketConn) SetDeadline(t time.Time) error {
-	return errors.Join(c.SetReadDeadline(t), c.SetWriteDeadline(t))
-}
-
-// Close implements net.Conn.
-func (c webSocketConn) Close() error { return errors.Join(c.input.Close(), c.Conn.Close()) }
 
 // RemoteAddr implements net.Conn.
 func (c webSocketConn) RemoteAddr() net.Addr { return c.below.RemoteAddr() }

@@ -13,6 +13,7 @@ import (
 	"github.com/coder/websocket"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/readpipe"
 	"github.com/millrace-mq/millrace/server/client"
 )
 
@@ -32,7 +33,7 @@ func (b *Broker) Connect(ctx context.Context, _ client.Address) (net.Conn, error
 	socket, response, err := websocket.Dial(ctx, b.url.JoinPath(api.AMQPPath).String(), options)
 	switch {
 	case err == nil:
-		return websocket.NetConn(context.WithoutCancel(ctx), socket, websocket.MessageBinary), nil
+		return readpipe.New(websocket.NetConn(context.WithoutCancel(ctx), socket, websocket.MessageBinary), 256<<10), nil
 	case response == nil:
 		return nil, b.unreachable(ctx, err)
 	case response.StatusCode == http.StatusOK:
