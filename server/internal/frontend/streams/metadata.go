@@ -20,8 +20,12 @@ func (c *conn) metadata(r *request) error {
 	if c.server.Members != nil {
 		members = max(c.server.Members(), 1)
 	}
+	refused := c.Client.Rights.MayStay() != nil
 	for _, name := range names {
 		nodes, code := c.nodesOf(name, members)
+		if refused {
+			code = wire.AccessRefused
+		}
 		if code != wire.OK {
 			streams = append(streams, name, code, noLeader, 0)
 			continue

@@ -68,6 +68,9 @@ func (c *conn) partitions(r *request) error {
 		key = r.Text()
 	}
 	all, err := c.Client.Host.Partitions(r.Text())
+	if c.Client.Rights.MayStay() != nil { // any user of the virtual host may ask, but the connection outlasts that permission
+		all, err = nil, wire.AccessRefused
+	}
 	var names []string
 	for _, p := range all {
 		if r.Key == wire.Partitions || p.Key == key {
