@@ -183,6 +183,10 @@ func (sp *sparePool) awaitLocked(size int64, reserve int) error {
 			return nil
 		case sp.err != nil:
 			return fmt.Errorf("%w: %w", ErrFull, sp.err)
+		case size > max(sp.wanted, sp.log.cfg.SegmentSize):
+			// A large spare is made only on request. A failure has dropped that request, and err was cleared before this goroutine saw it.
+			sp.wanted = size
+			wake(sp.log.wakePreallocator)
 		}
 		sp.room.Wait()
 	}
