@@ -25,6 +25,7 @@ var LogCommands = map[string][]string{
 	"search":  slices.Concat(LogFilters, []string{"limit", "partial", "publisher", "json", "progress"}),
 	"cat":     slices.Concat(LogFilters, logFormats, []string{"limit"}),
 	"tail":    slices.Concat(LogFilters, logFormats, []string{"limit", "lines", "follow"}),
+	"stat":    slices.Concat(LogFilters, []string{"limit", "by", "words", "bucket", "top", "json"}),
 	"export":  slices.Concat(LogFilters, []string{"limit", "held", "at"}),
 	"explain": {"message-id", "selector", "offset", "follow", "json"},
 	"audit":   {"since", "json"},

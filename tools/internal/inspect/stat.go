@@ -41,12 +41,12 @@ queues counts for both. For messages, bytes are body sizes; for records, they ar
 those of log cat.`,
 		Example: `
   millrace log stat --data /var/lib/millrace
-  millrace log stat --data /var/lib/millrace --since 1h --by key,time --words 2 --bucket 1m
+  millrace log stat --url http://ann:secret@broker:15672 --since 1h --by key,time --words 2 --bucket 1m
   millrace log stat --data /var/lib/millrace --json | jq 'select(.kind == "queue") | [.name, .messages]'`,
 	}
 	var f statFlags
 	c.Flags().IntVarP(&f.top, "top", "n", 10, "show at most this many rows per table, largest first; 0 shows all, as --json does")
-	data, selected := logscan.DataFlag(c), logscan.SelectionFlags(c)
+	data, selected := logscan.SourceFlags(c), logscan.SelectionFlags(c)
 	c.Flags().StringSliceVar(&f.by, "by", groupings, "count by these `groups`")
 	command.List(c, "by", groupings...)
 	c.Flags().IntVar(&f.words, "words", 1, "group routing keys by this many words")
