@@ -112,21 +112,28 @@ func (r *Renderer) humanPublish(e *Entry) error {
 
 // humanMessage prints a published or held message.
 func (r *Renderer) humanMessage(e *Entry, p *segment.Publish, flags segment.Flags, queues []segment.QueueID) error {
-	properties, err := decodeProperties(p.Header, flags)
+	header, err := amqp.ParseHeader(p.Header)
+	if err != nil {
+		return err
+	}
+	headers, err := decodeHeaders(header, flags)
 	if err != nil {
 		return err
 	}
 	r.route(e, p, flags, queues)
 	r.print("\n")
-	for _, property := range properties {
-		headers, ok := property.value.(amqp.Table)
-		if !ok {
-			r.field("    ", property.name, property.value)
-			continue
-		}
-		r.print("    headers:\n")
-		for _, key := range slices.Sorted(maps.Keys(headers)) {
-			r.field("      ", key, headers[key])
+	for _, property := range &properties {
+		switch {
+		case !header.Has(property.bit):
+		case property.bit != amqp.PropertyHeaders:
+			r.fieldName("    ", property.name)
+			r.buffer = append(appendProperty(r.buffer, &header, property.bit), '\n')
+		case headers != nil:
+			r.print("    headers:\n")
+			for _, key := range slices.Sorted(maps.Keys(headers)) {
+				r.fieldName("      ", key)
+				r.buffer = append(appendValue(r.buffer, headers[key]), '\n')
+			}
 		}
 	}
 	r.humanBody(p, flags)
@@ -168,12 +175,10 @@ func (r *Renderer) route(e *Entry, p *segment.Publish, flags segment.Flags, queu
 	}
 }
 
-func (r *Renderer) field(indent, name string, value any) {
+func (r *Renderer) fieldName(indent, name string) {
 	r.print(indent)
 	r.paint(terminal.Dim, safe(name)+":")
 	r.print(" ")
-	r.buffer = appendValue(r.buffer, value)
-	r.print("\n")
 }
 
 func (r *Renderer) humanBody(p *segment.Publish, flags segment.Flags) {
@@ -283,12 +288,12 @@ func (r *Renderer) change(change amqp.Table) {
 			number, ok := amqp.Int(value)
 			if ok && key == "queue" && op == schema.StartConsumer {
 				r.print(" queue=")
-				r.buffer = appendOctets(r.buffer, r.queueName(segment.QueueID(number)))
+				r.buffer = appendString(r.buffer, r.queueName(segment.QueueID(number)))
 				continue
 			}
 			if ok && key == "vhost" && number >= 0 && number < 1<<32 && op != schema.PutVHost {
 				r.print(" vhost=")
-				r.buffer = appendOctets(r.buffer, r.vhostName(uint32(number)))
+				r.buffer = appendString(r.buffer, r.vhostName(uint32(number)))
 				continue
 			}
 		case string:

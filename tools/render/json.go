@@ -18,7 +18,7 @@ import (
 	"github.com/millrace-mq/millrace/tools/history"
 )
 
-// TimeFormat is how times are shown: RFC 3339 with milliseconds, which is what the log has of them.
+// TimeFormat is how times are shown: RFC 3339 with milliseconds, the precision of the log.
 const TimeFormat = "2006-01-02T15:04:05.000Z07:00"
 
 // object appends a JSON object's fields in the order in which they are given.
@@ -31,12 +31,13 @@ func (o *object) open() { o.buffer, o.fields = append(o.buffer, '{'), 0 }
 
 func (o *object) close() { o.buffer = append(o.buffer, '}') }
 
+// key begins a field. The name must need no escapes.
 func (o *object) key(name string) {
 	if o.fields > 0 {
 		o.buffer = append(o.buffer, ',')
 	}
 	o.fields++
-	o.buffer = append(appendText(o.buffer, name), ':')
+	o.buffer = append(append(append(o.buffer, '"'), name...), '"', ':')
 }
 
 func (o *object) number(name string, n uint64) {
@@ -46,7 +47,12 @@ func (o *object) number(name string, n uint64) {
 
 func (o *object) text(name, value string) {
 	o.key(name)
-	o.buffer = appendOctets(o.buffer, value)
+	o.buffer = appendString(o.buffer, value)
+}
+
+func (o *object) bytes(name string, value []byte) {
+	o.key(name)
+	o.buffer = appendBytes(o.buffer, value)
 }
 
 func (o *object) flag(name string) {
@@ -59,65 +65,9 @@ func (o *object) time(name string, t time.Time) {
 	o.buffer = appendTime(o.buffer, t)
 }
 
-// nested appends an object as a field's value.
-func (o *object) nested(name string, fill func()) {
-	o.key(name)
-	outer := o.fields
-	o.open()
-	fill()
-	o.close()
-	o.fields = outer
-}
-
-// appendText appends a JSON string. Text that is no UTF-8 is written with replacement characters.
-func appendText(dst []byte, text string) []byte {
-	start := 0
+func appendBase64(dst, data []byte) []byte {
 	dst = append(dst, '"')
-	for i := 0; i < len(text); {
-		c := text[i]
-		if c >= 0x20 && c != '"' && c != '\\' && c < utf8.RuneSelf && c != 0x7f {
-			i++
-			continue
-		}
-		char, size := utf8.DecodeRuneInString(text[i:])
-		if c >= utf8.RuneSelf && (char != utf8.RuneError || size > 1) && char != '\u2028' && char != '\u2029' && !isC1(char) {
-			i += size
-			continue
-		}
-		dst = append(dst, text[start:i]...)
-		switch c {
-		case '"', '\\':
-			dst = append(dst, '\\', c)
-		case '\n':
-			dst = append(dst, '\\', 'n')
-		case '\r':
-			dst = append(dst, '\\', 'r')
-		case '\t':
-			dst = append(dst, '\\', 't')
-		default:
-			const digits = "0123456789abcdef"
-			dst = append(dst, '\\', 'u', digits[char>>12&15], digits[char>>8&15], digits[char>>4&15], digits[char&15])
-		}
-		i += size
-		start = i
-	}
-	return append(append(dst, text[start:]...), '"')
-}
-
-// isC1 reports whether a character is a control that some terminals obey.
-func isC1(char rune) bool { return char >= 0x80 && char < 0xa0 }
-
-// appendOctets appends text as a JSON string, and octets that are no text as an object with their base64.
-func appendOctets(dst []byte, text string) []byte {
-	if utf8.ValidString(text) {
-		return appendText(dst, text)
-	}
-	return append(appendBase64(append(dst, `{"base64":`...), []byte(text)), '}')
-}
-
-func appendBase64(dst, octets []byte) []byte {
-	dst = append(dst, '"')
-	dst = base64.StdEncoding.AppendEncode(dst, octets)
+	dst = base64.StdEncoding.AppendEncode(dst, data)
 	return append(dst, '"')
 }
 
@@ -143,7 +93,7 @@ func appendValue(dst []byte, value any) []byte {
 	case amqp.Timestamp:
 		return append(append(append(dst, '"'), timestampText(v)...), '"')
 	case string:
-		return appendOctets(dst, v)
+		return appendString(dst, v)
 	case []byte:
 		return append(appendBase64(append(dst, `{"base64":`...), v), '}')
 	case amqp.Table:
@@ -167,7 +117,7 @@ func appendTable(dst []byte, t amqp.Table) []byte {
 		if i > 0 {
 			dst = append(dst, ',')
 		}
-		dst = append(appendText(dst, key), ':')
+		dst = append(appendText(dst, []byte(key)), ':')
 		dst = appendValue(dst, t[key])
 	}
 	return append(dst, '}')
@@ -197,7 +147,7 @@ func appendDecimal(dst []byte, d amqp.Decimal) []byte {
 	return append(append(append(dst, digits[:point]...), '.'), digits[point:]...)
 }
 
-// timestampText is a time as all others are, or the number of seconds where that has no year.
+// timestampText returns t in TimeFormat, or in seconds if it is after the year 9999.
 func timestampText(t amqp.Timestamp) string {
 	if const9999 := amqp.Timestamp(253402300799); t > const9999 {
 		return strconv.FormatUint(uint64(t), 10)
@@ -210,7 +160,11 @@ func (r *Renderer) json(e *Entry) {
 	o.open()
 	record := e.Record
 	o.number("lsn", uint64(record.LSN()))
-	o.time("time", e.Time)
+	if len(r.timeText) == 0 || !e.Time.Equal(r.time) {
+		r.time, r.timeText = e.Time, appendTime(r.timeText[:0], e.Time)
+	}
+	o.key("time")
+	o.buffer = append(o.buffer, r.timeText...)
 	o.text("kind", e.kind(record.Kind().String()))
 	if id := record.VHost(); id != 0 {
 		o.text("vhost", r.vhostName(id))
@@ -229,7 +183,7 @@ func (r *Renderer) json(e *Entry) {
 	r.buffer = append(o.buffer, '\n')
 }
 
-// fields appends what a record says by its kind. An error comes before anything was appended.
+// fields appends the fields that depend on the record's kind. After an error it has appended nothing.
 func (r *Renderer) fields(o *object, e *Entry) error {
 	switch record := e.Record; record.Kind() {
 	case segment.KindPublish:
@@ -336,7 +290,7 @@ func (r *Renderer) queuesField(o *object, queues []segment.QueueID) {
 		if i > 0 {
 			o.buffer = append(o.buffer, ',')
 		}
-		o.buffer = appendOctets(o.buffer, r.queueName(id))
+		o.buffer = appendString(o.buffer, r.queueName(id))
 	}
 	o.buffer = append(o.buffer, ']')
 }
@@ -354,13 +308,13 @@ func (r *Renderer) publishFields(o *object, e *Entry) error {
 
 // messageFields appends a published or held message.
 func (r *Renderer) messageFields(o *object, p *segment.Publish, flags segment.Flags, queues []segment.QueueID) error {
-	properties, err := decodeProperties(p.Header, flags)
-	if err != nil {
+	var err error
+	if r.properties, err = appendProperties(r.properties[:0], p.Header, flags, false); err != nil {
 		return err
 	}
 	exchange, key := amqp.Keys(p.Keys).Split()
-	o.text("exchange", string(exchange))
-	o.text("routing_key", string(key))
+	o.bytes("exchange", exchange)
+	o.bytes("routing_key", key)
 	r.queuesField(o, queues)
 	if offset := OffsetOf(p); offset != nil {
 		o.number("offset", *offset)
@@ -380,12 +334,8 @@ func (r *Renderer) messageFields(o *object, p *segment.Publish, flags segment.Fl
 	if due := p.Due(); due != 0 {
 		o.time("due", time.UnixMilli(due))
 	}
-	o.nested("properties", func() {
-		for _, p := range properties {
-			o.key(p.name)
-			o.buffer = appendValue(o.buffer, p.value)
-		}
-	})
+	o.key("properties")
+	o.buffer = append(o.buffer, r.properties...)
 	o.number("size", uint64(len(p.Body)))
 	b := r.body(p, flags)
 	if b.section != "" {
@@ -399,7 +349,8 @@ func (r *Renderer) messageFields(o *object, p *segment.Publish, flags segment.Fl
 			o.buffer = append(o.buffer, withoutControls(line.Bytes())...)
 		}
 	case utf8.Valid(b.data):
-		o.text("body", string(b.data))
+		o.key("body")
+		o.buffer = appendText(o.buffer, b.data)
 	default:
 		o.key("body_base64")
 		o.buffer = appendBase64(o.buffer, b.data)
@@ -410,7 +361,7 @@ func (r *Renderer) messageFields(o *object, p *segment.Publish, flags segment.Fl
 	return nil
 }
 
-// decodeChange decodes a change of the topology, without what nobody should see.
+// decodeChange decodes a change of the topology, and hides its secrets.
 func decodeChange(payload []byte) (amqp.Table, error) {
 	change, err := amqp.RawTable(payload).Decode()
 	if err == nil {

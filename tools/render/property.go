@@ -1,6 +1,9 @@
 package render
 
 import (
+	"bytes"
+	"slices"
+
 	"github.com/millrace-mq/millrace/internal/amqp010"
 	"github.com/millrace-mq/millrace/internal/message/sections"
 	"github.com/millrace-mq/millrace/internal/message/xnative"
@@ -8,95 +11,157 @@ import (
 	"github.com/millrace-mq/millrace/server/amqp"
 )
 
-// property is one that a message has.
-type property struct {
-	name  string
-	value any // as in a field table
-}
-
-// decodeProperties returns the properties that are there, in the order of the protocol. Fields of other protocols are made readable.
-func decodeProperties(raw []byte, flags segment.Flags) ([]property, error) {
-	header, err := amqp.ParseHeader(raw)
-	if err != nil {
-		return nil, err
-	}
-	p, err := header.Properties()
-	if err != nil {
-		return nil, err
-	}
-	if flags&segment.FlagAMQP1 != 0 && p.Headers != nil {
-		if sections.Replace(p.Headers, &header); len(p.Headers) == 0 {
-			header.Flags &^= amqp.PropertyHeaders
-		}
-	}
-	found := make([]property, 0, 14)
-	for _, known := range [...]struct {
-		bit   amqp.Property
-		name  string
-		value any
-	}{
-		{amqp.PropertyContentType, "content_type", p.ContentType},
-		{amqp.PropertyContentEncoding, "content_encoding", p.ContentEncoding},
-		{amqp.PropertyHeaders, "headers", p.Headers},
-		{amqp.PropertyDeliveryMode, "delivery_mode", p.DeliveryMode},
-		{amqp.PropertyPriority, "priority", p.Priority},
-		{amqp.PropertyCorrelationID, "correlation_id", p.CorrelationID},
-		{amqp.PropertyReplyTo, "reply_to", p.ReplyTo},
-		{amqp.PropertyExpiration, "expiration", p.Expiration},
-		{amqp.PropertyMessageID, "message_id", p.MessageID},
-		{amqp.PropertyTimestamp, "timestamp", p.Timestamp},
-		{amqp.PropertyType, "type", p.Type},
-		{amqp.PropertyUserID, "user_id", p.UserID},
-		{amqp.PropertyAppID, "app_id", p.AppID},
-		{amqp.PropertyClusterID, "cluster_id", p.ClusterID},
-	} {
-		if header.Has(known.bit) {
-			found = append(found, property{known.name, known.value})
-		}
-	}
-	showNative(found, flags)
-	return found, nil
+// properties lists the properties in the order of the protocol.
+var properties = [...]struct {
+	bit  amqp.Property
+	name string
+}{
+	{amqp.PropertyContentType, "content_type"},
+	{amqp.PropertyContentEncoding, "content_encoding"},
+	{amqp.PropertyHeaders, "headers"},
+	{amqp.PropertyDeliveryMode, "delivery_mode"},
+	{amqp.PropertyPriority, "priority"},
+	{amqp.PropertyCorrelationID, "correlation_id"},
+	{amqp.PropertyReplyTo, "reply_to"},
+	{amqp.PropertyExpiration, "expiration"},
+	{amqp.PropertyMessageID, "message_id"},
+	{amqp.PropertyTimestamp, "timestamp"},
+	{amqp.PropertyType, "type"},
+	{amqp.PropertyUserID, "user_id"},
+	{amqp.PropertyAppID, "app_id"},
+	{amqp.PropertyClusterID, "cluster_id"},
 }
 
 // PropertiesJSON returns the properties of a publish record as the JSON format shows them. With asDelivered it omits the headers that
 // consumers do not get.
 func PropertiesJSON(p *segment.Publish, flags segment.Flags, asDelivered bool) ([]byte, error) {
-	properties, err := decodeProperties(p.Header, flags)
+	return appendProperties(nil, p.Header, flags, asDelivered)
+}
+
+func appendProperties(dst, raw []byte, flags segment.Flags, asDelivered bool) ([]byte, error) {
+	header, err := amqp.ParseHeader(raw)
 	if err != nil {
 		return nil, err
 	}
-	var o object
+	o := object{buffer: dst}
 	o.open()
-	for _, p := range properties {
-		if headers, ok := p.value.(amqp.Table); ok && asDelivered {
-			if flags&segment.FlagBlindCopies != 0 {
-				delete(headers, "BCC")
+	for _, p := range &properties {
+		switch {
+		case !header.Has(p.bit):
+		case p.bit == amqp.PropertyHeaders:
+			if err := o.headers(&header, flags, asDelivered); err != nil {
+				return nil, err
 			}
-			if flags&segment.FlagNative != 0 {
-				delete(headers, xnative.Name)
-			}
+		default:
+			o.key(p.name)
+			o.buffer = appendProperty(o.buffer, &header, p.bit)
 		}
-		o.key(p.name)
-		o.buffer = appendValue(o.buffer, p.value)
 	}
 	o.close()
 	return o.buffer, nil
 }
 
-// showNative replaces the packed header in which a message tells what only MQTT or AMQP 0-10 can say (docs/spec/format.md) by a table.
-func showNative(properties []property, flags segment.Flags) {
-	for _, p := range properties {
-		headers, _ := p.value.(amqp.Table)
-		packed, _ := headers[xnative.Name].(string)
-		_, data, _ := xnative.Split([]byte(packed))
-		switch {
-		case flags&segment.FlagNative == 0 || len(data) == 0:
-		case xnative.IsAMQP010(data):
-			headers[xnative.Name] = native010(data[1:])
-		default:
-			headers[xnative.Name] = nativeMQTT(data)
+// appendProperty appends the value of any property but the headers.
+func appendProperty(dst []byte, header *amqp.Header, p amqp.Property) []byte {
+	switch p {
+	case amqp.PropertyDeliveryMode:
+		return appendValue(dst, header.DeliveryMode)
+	case amqp.PropertyPriority:
+		return appendValue(dst, header.Priority)
+	case amqp.PropertyTimestamp:
+		t, _ := header.Timestamp()
+		return appendValue(dst, t)
+	}
+	return appendBytes(dst, header.Shortstr(p))
+}
+
+func (o *object) headers(header *amqp.Header, flags segment.Flags, asDelivered bool) (err error) {
+	if flags&(segment.FlagAMQP1|segment.FlagNative|segment.FlagBlindCopies) == 0 {
+		table, _ := header.Headers()
+		o.key("headers")
+		o.buffer, err = appendRawTable(o.buffer, table)
+		return err
+	}
+	headers, err := decodeHeaders(*header, flags)
+	if headers == nil {
+		return err
+	}
+	if asDelivered && flags&segment.FlagBlindCopies != 0 {
+		delete(headers, "BCC")
+	}
+	if asDelivered && flags&segment.FlagNative != 0 {
+		delete(headers, xnative.Name)
+	}
+	o.key("headers")
+	o.buffer = appendTable(o.buffer, headers)
+	return nil
+}
+
+// appendRawTable is like appendTable, but builds no map and copies no text.
+func appendRawTable(dst []byte, table amqp.RawTable) ([]byte, error) {
+	type field struct {
+		key, text []byte
+		isText    bool
+		value     any // unless it is text
+	}
+	fields := make([]field, 0, 8)
+	s := table.Scan()
+	for s.Next() {
+		f := field{key: s.Key()}
+		if f.text, f.isText = s.Value().Longstr(); !f.isText {
+			var err error
+			if f.value, err = s.Value().Decode(); err != nil {
+				return nil, err
+			}
+		}
+		fields = append(fields, f)
+	}
+	slices.SortStableFunc(fields, func(a, b field) int { return bytes.Compare(a.key, b.key) })
+	dst = append(dst, '{')
+	for i, f := range fields {
+		more := i+1 < len(fields)
+		if more && bytes.Equal(f.key, fields[i+1].key) { // the last one counts
+			continue
+		}
+		dst = append(appendText(dst, f.key), ':')
+		if f.isText {
+			dst = appendBytes(dst, f.text)
+		} else {
+			dst = appendValue(dst, f.value)
+		}
+		if more {
+			dst = append(dst, ',')
 		}
 	}
+	return append(dst, '}'), s.Err()
+}
+
+// decodeHeaders returns a message's headers, or nil if it has none to show. It turns the packed fields of other protocols
+// (docs/spec/format.md) into tables.
+func decodeHeaders(header amqp.Header, flags segment.Flags) (amqp.Table, error) {
+	table, ok := header.Headers()
+	if !ok {
+		return nil, nil
+	}
+	headers, err := table.Decode()
+	if err != nil {
+		return nil, err
+	}
+	if flags&segment.FlagAMQP1 != 0 {
+		sections.Replace(headers, &header)
+		if len(headers) == 0 {
+			return nil, nil
+		}
+	}
+	packed, _ := headers[xnative.Name].(string)
+	switch _, data, _ := xnative.Split([]byte(packed)); {
+	case flags&segment.FlagNative == 0 || len(data) == 0:
+	case xnative.IsAMQP010(data):
+		headers[xnative.Name] = native010(data[1:])
+	default:
+		headers[xnative.Name] = nativeMQTT(data)
+	}
+	return headers, nil
 }
 
 func nativeMQTT(data []byte) amqp.Table {

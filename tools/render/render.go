@@ -101,6 +101,10 @@ type Renderer struct {
 	out    terminal.Terminal // with colours as the configuration says
 	buffer []byte            // scratch of one record
 	bodies bodies
+
+	properties []byte    // scratch of one message
+	time       time.Time // of the last record; all records of a batch have the same
+	timeText   []byte    // that time in JSON
 }
 
 // New makes a Renderer. It writes once a record; who wants fewer writes gives it a buffered stream.
