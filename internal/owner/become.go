@@ -62,7 +62,7 @@ func (u User) reclaim(data string) (linked bool) {
 	if info, err := root.Stat("."); err == nil && info.Mode()&0o022 == 0 { // a shared volume stays root's
 		_ = give(".", nil, nil)
 	}
-	for _, name := range []string{"LOCK", "log", "index", "groups", "member", "synced", "extent", "inventory", "heads", "check-position"} {
+	for _, name := range []string{"LOCK", "log", "index", "groups", "member", "synced", "extent", "inventory", "heads", "check-position", "filters"} {
 		if info, err := root.Lstat(name); err == nil && info.Mode()&fs.ModeSymlink == 0 {
 			_ = fs.WalkDir(root.FS(), name, give)
 		}

@@ -41,6 +41,7 @@ type Topology struct {
 	deleted       []*Queue // by the last record
 	snapshotEnded bool     // the last record ended a snapshot, so unknown queues do not exist
 	missed        bool     // records are missing, so the next snapshot is applied
+	skipped       bool     // they are missing only because of Skipped
 	inSnapshot    bool     // a snapshot is being applied
 	untouched     bool     // all records so far were snapshots
 	unclaimed     map[*Queue]struct{}
@@ -88,7 +89,7 @@ func (t *Topology) Missed() {
 	if t.inSnapshot {
 		t.endSnapshot()
 	}
-	t.missed = true
+	t.missed, t.skipped = true, false
 }
 
 // applySnapshot applies the first topology snapshot, or one after missed records. All others repeat the current state.
@@ -100,7 +101,7 @@ func (t *Topology) applySnapshot(r segment.Record) error {
 		t.inSnapshot, t.snapshot = true, r.LSN()
 		t.unclaimed = make(map[*Queue]struct{})
 		for _, q := range t.queues {
-			if q.Exists() {
+			if q.Exists() && !t.skipped {
 				t.unclaimed[q] = struct{}{}
 			}
 		}
@@ -128,7 +129,7 @@ func (t *Topology) endSnapshot() {
 	if !t.inSnapshot {
 		return
 	}
-	t.inSnapshot, t.missed, t.snapshotEnded = false, false, true
+	t.inSnapshot, t.missed, t.skipped, t.snapshotEnded = false, false, false, !t.skipped
 	for q := range t.unclaimed {
 		t.retire(q)
 	}
