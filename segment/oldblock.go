@@ -134,10 +134,18 @@ func (d *OldDecoder) Close() { d.zstd.Close() }
 
 // Block decompresses a block of the file into memory of its own and checks it. The error matches ErrCorrupt.
 func (d *OldDecoder) Block(file []byte, b OldBlock) ([]byte, error) {
+	return d.blockInto(nil, file, b)
+}
+
+// blockInto is Block, and uses the memory of dst if that is large enough.
+func (d *OldDecoder) blockInto(dst, file []byte, b OldBlock) ([]byte, error) {
 	if !b.sound(int64(len(file))) {
 		return nil, corrupt(int(b.Offset), b.First, "block out of bounds")
 	}
-	raw, err := d.zstd.DecodeAll(file[b.Offset:b.Offset+int64(b.Compressed)], make([]byte, 0, b.Raw))
+	if cap(dst) < b.Raw+decodeSlack {
+		dst = make([]byte, 0, b.Raw+decodeSlack)
+	}
+	raw, err := d.zstd.DecodeAll(file[b.Offset:b.Offset+int64(b.Compressed)], dst[:0])
 	switch {
 	case err != nil:
 		return nil, corrupt(int(b.Offset), b.First, "block does not decompress: "+err.Error())

@@ -236,9 +236,12 @@ func (f *OldFooter) Record(i int) OldRecord {
 }
 
 // All yields the places of all records, in the order of their numbers.
-func (f *OldFooter) All() iter.Seq[OldRecord] {
+func (f *OldFooter) All() iter.Seq[OldRecord] { return f.InWindows(0, f.Blocks()) }
+
+// InWindows is All for the blocks from one to before another. Each of the two must begin a window, or be Blocks.
+func (f *OldFooter) InWindows(from, before int) iter.Seq[OldRecord] {
 	return func(yield func(OldRecord) bool) {
-		for block := range f.Blocks() {
+		for block := from; block < before; block++ {
 			for i, end, window := f.indexOf(block), f.indexOf(block+1), f.Window(block); i < end; i++ {
 				if !yield(f.recordOf(i, window)) {
 					return

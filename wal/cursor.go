@@ -28,6 +28,9 @@ type Cursor struct {
 	batch                batchPlace   // of the record that Time was called for last
 	damaged              segment.LSN  // end of the damaged range that was counted last
 	skim                 *skimmer     // nil unless Skim was called
+	sift                 *sifter      // nil unless Sift was called
+	slot                 *slot        // of the present record, if sift has read it
+	omit                 segment.Range
 	err                  error
 }
 
@@ -44,8 +47,18 @@ func (f *fileList) cursor(from segment.LSN, l *Log) *Cursor {
 
 // Next moves to the next record. It returns false if there is none yet, or after an error: see Err.
 func (c *Cursor) Next() bool {
-	c.record = nil
+	c.record, c.slot = nil, nil
+	if c.sift != nil {
+		c.sift.dropped = Dropped{}
+		if c.sift.serve(c) {
+			return true
+		}
+	}
 	for c.err == nil && c.next <= c.files.Last() {
+		if c.next <= c.omit.To && c.next >= c.omit.From {
+			c.next = c.omit.To + 1
+			continue
+		}
 		if s := c.view.current; s == nil || c.next > s.lastLSN() {
 			// One lease at a time: a cursor over the whole log must not keep all of its files from being recycled.
 			c.view.Release()
@@ -54,6 +67,9 @@ func (c *Cursor) Next() bool {
 		if next := c.nextKept(); next > c.next {
 			c.next = next
 			continue
+		}
+		if c.sift != nil && c.sift.take(c.view.current, c.next) {
+			return c.sift.serve(c) // a chunk keeps its first record
 		}
 		err := c.view.Read(c.next, func(r segment.Record) error { c.record = r; return nil })
 		switch {
@@ -72,6 +88,9 @@ func (c *Cursor) Next() bool {
 	}
 	return false
 }
+
+// Omit lets the cursor pass a range of whole files unread.
+func (c *Cursor) Omit(files segment.Range) { c.omit = files }
 
 // skipsUnreadable reports whether unreadable records are skipped, or end the cursor.
 func (c *Cursor) skipsUnreadable() bool { return c.view.log == nil || c.view.log.cfg.Repair }
@@ -182,6 +201,9 @@ func (c *Cursor) Use(fn func(segment.Record) error) error { return c.view.use(c.
 
 // Queues appends the queues that the present record, a publish, went to; interned sets are resolved.
 func (c *Cursor) Queues(dst []segment.QueueID) ([]segment.QueueID, error) {
+	if s := c.slot; s != nil && c.record.Kind() == segment.KindPublish {
+		return append(dst, c.sift.chunk.queues[s.queuesFrom:s.queuesTo]...), nil
+	}
 	publish, err := c.record.Publish()
 	if err != nil {
 		return dst, err
@@ -239,6 +261,10 @@ const maxIdleSetBytes = 32 << 10
 
 // Close gives the cursor's lease back.
 func (c *Cursor) Close() {
+	if c.sift != nil {
+		c.sift.close()
+		c.sift, c.slot = nil, nil
+	}
 	c.view.Release()
 	c.record = nil
 	if c.setBytes > maxIdleSetBytes {

@@ -16,6 +16,9 @@ type batchPlace struct {
 // Time is when the log took the present record in: its batch's time, which never decreases from record to record and
 // which Find goes by. If the batch's header is damaged, it returns the time of the batch before.
 func (c *Cursor) Time() time.Time {
+	if c.slot != nil {
+		return time.UnixMilli(c.slot.timeMs)
+	}
 	s := c.view.current
 	if s == nil || c.record == nil {
 		return time.Time{}

@@ -68,7 +68,9 @@
 // unsynced ones (see recent in file.go), which saves 7% of CPU time with small messages. Synced records at the end of a
 // file must be checked; without that, damaged ones were delivered.
 //
-// A Reader takes no lock, starts no goroutine and writes nothing. It shares its code for files, tables, views and cursors
+// A Reader takes no lock and writes nothing. Only [Cursor.Sift] starts goroutines, which read and test chunks of a file ahead.
+//
+// A Reader shares its code for files, tables, views and cursors
 // with Log, but must expect a writer to retire, compact or reuse any file at any time. These rules keep it from returning
 // a wrong record:
 //
