@@ -16,9 +16,10 @@ import (
 // another process does to the directory.
 type fileList struct {
 	// Immutable.
-	logger *slog.Logger
-	cache  *blockCache // of old-generation files
-	reader *Reader     // nil for a Log, which is the files' only writer
+	logger  *slog.Logger
+	cache   *blockCache  // of old-generation files
+	reader  *Reader      // nil for a Log, which is the files' only writer
+	fetched *sourceFiles // nil unless the files come from a Source
 
 	segments         atomic.Pointer[[]*segmentFile] // sorted by base, never changed; replaced by the owner, under its lock
 	last             atomic.Uint64                  // last record; moved by the owner
@@ -79,6 +80,10 @@ func (f *fileList) SegmentsFrom(lsn segment.LSN) iter.Seq[SegmentInfo] {
 // SegmentsBackward describes the last file that begins at or before a record, or else the oldest, and then all earlier files.
 func (f *fileList) SegmentsBackward(lsn segment.LSN) iter.Seq[SegmentInfo] {
 	return func(yield func(SegmentInfo) bool) {
+		if f.fetched != nil {
+			f.fetched.backward(lsn, yield)
+			return
+		}
 		list := f.list()
 		for _, s := range slices.Backward(list[:min(indexOf(list, lsn)+1, len(list))]) {
 			if !yield(s.info()) {

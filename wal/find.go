@@ -24,6 +24,9 @@ func (f *fileList) search(t time.Time, skipUnreadable bool) (segment.LSN, error)
 	if time.UnixMilli(ms).Before(t) {
 		ms++
 	}
+	if f.fetched != nil {
+		return f.fetched.findTime(ms), nil
+	}
 	last := f.Last()
 	list := f.list()
 	i := sort.Search(len(list), func(i int) bool { return list[i].maxTime.Load() >= ms })

@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -59,8 +60,11 @@ func headerEpoch(file *os.File) (epoch uint64, ok bool) {
 }
 
 // lease takes a lease on a file, and maps it if necessary. The error matches ErrGone if the file has left the list, where another may
-// have its records now. Any other error matches ErrUnreadable.
+// have its records now. Any other error is a Source's, or matches ErrUnreadable.
 func (f *fileList) lease(s *segmentFile) error {
+	if s.mapping == nil { // a placeholder
+		return cmp.Or(f.fetched.load(s.base), ErrGone)
+	}
 	err := s.mapping.Lease()
 	if err == nil {
 		return nil

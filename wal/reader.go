@@ -53,18 +53,25 @@ func OpenReader(dir string) (*Reader, error) { return (*Heads)(nil).OpenReader(d
 
 // OpenReader is like [OpenReader], but does not read the headers and footers that h knows.
 func (h *Heads) OpenReader(dir string) (*Reader, error) {
-	r := &Reader{dir: dir, heads: h}
+	r, err := newReader(dir, h)
+	if err != nil {
+		return nil, err
+	}
+	if err := r.Refresh(); err != nil {
+		_ = r.Close()
+		return nil, err
+	}
+	return r, nil
+}
+
+func newReader(dir string, heads *Heads) (_ *Reader, err error) {
+	r := &Reader{dir: dir, heads: heads}
 	r.reader, r.logger, r.retiring = r, slog.New(slog.DiscardHandler), make(longLock, 1)
-	var err error
 	if r.cache, err = newBlockCache(); err != nil {
 		return nil, fmt.Errorf("read log: %w", err)
 	}
 	r.segments.Store(&[]*segmentFile{})
 	r.mu.known = map[string]*readFile{}
-	if err := r.Refresh(); err != nil {
-		_ = r.Close()
-		return nil, err
-	}
 	return r, nil
 }
 
@@ -93,6 +100,9 @@ func (r *Reader) Close() error {
 	for path := range r.mu.known {
 		r.dropLocked(path)
 	}
+	if r.fetched != nil {
+		r.fetched.close()
+	}
 	r.mu.tail = nil
 	r.releaseDroppedLocked()
 	return nil
@@ -109,6 +119,9 @@ func (r *Reader) Refresh() error {
 func (r *Reader) refreshLocked() error {
 	if r.mu.closed {
 		return fmt.Errorf("read log %s: %w", r.dir, os.ErrClosed)
+	}
+	if r.fetched != nil {
+		return nil
 	}
 	info, err := os.Stat(r.dir)
 	if err != nil {

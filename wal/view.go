@@ -102,6 +102,11 @@ func (v *View) enter(lsn segment.LSN) (*segmentFile, error) {
 			return nil, fmt.Errorf("record %d: %w (first is %d)", lsn, ErrGone, v.files.First())
 		case lsn > s.lastLSN():
 			return nil, s.damaged(lsn, 0, "segment that held the record is missing")
+		case s.mapping == nil: // a placeholder
+			if err := v.files.fetched.load(lsn); err != nil {
+				return nil, err
+			}
+			continue
 		}
 		if err := v.files.lease(s); errors.Is(err, ErrGone) {
 			continue // the list has changed
