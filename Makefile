@@ -209,7 +209,7 @@ chaos-control: ## the same with a broker that confirms before a majority has syn
 .PHONY: backups
 backups: ## chaos for CHAOS with a backup folder that is emptied, swapped and unmounted, and again with outages of a real SeaweedFS; restores must agree
 	go run ./internal/dev/chaos -backup-folder -fault target -duration $(CHAOS) $(ARGS)
-	go test -count=1 -run SeaweedFS ./internal/bucket -seaweedfs
+	go test -count=1 -run SeaweedFS ./internal/bucket ./internal/e2e -seaweedfs
 	go run ./internal/dev/chaos -backup -duration $(CHAOS) $(ARGS)
 
 RELEASE     = 32308c4f

@@ -1,11 +1,14 @@
 package tools
 
 import (
+	"slices"
+
 	"github.com/spf13/cobra"
 
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/internal/inspect"
+	"github.com/millrace-mq/millrace/tools/internal/logscan"
 	"github.com/millrace-mq/millrace/tools/internal/maintain"
 	"github.com/millrace-mq/millrace/tools/internal/remote"
 	"github.com/millrace-mq/millrace/tools/internal/transfer"
@@ -20,7 +23,7 @@ type (
 	Rebuilt = maintain.Rebuilt
 )
 
-// LogCommand is 'millrace log'. offline serves the commands that change a data folder.
+// LogCommand is 'millrace log'. offline serves the commands that change a data folder or read a continuous backup.
 func LogCommand(offline Offline) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "log",
@@ -43,6 +46,9 @@ and verify --repair, which need a stopped broker.`,
 	c.AddCommand(acrossGroups(maintain.VerifyCommand(offline)), acrossGroups(maintain.CompactCommand(offline)), acrossGroups(maintain.RebuildCommand(offline)))
 	c.AddCommand(acrossGroups(transfer.ExportCommand()), transfer.ImportCommand(), acrossGroups(transfer.PlanCommand()))
 	for _, child := range c.Commands() {
+		if slices.Contains([]string{"search", "explain", "cat", "stat", "export"}, child.Name()) {
+			logscan.AcceptBackup(child, offline.OpenContinuous)
+		}
 		if api.LogCommands[child.Name()] != nil {
 			remote.Answer(child)
 		}
@@ -62,8 +68,15 @@ func RestoreCommand() *cobra.Command { return RestoreCommandWith(Offline{}) }
 // RestoreCommandWith is 'millrace restore'. offline reads continuous backups.
 func RestoreCommandWith(offline Offline) *cobra.Command { return maintain.RestoreCommand(offline) }
 
-// ReplayCommand is 'millrace replay'.
-func ReplayCommand() *cobra.Command { return acrossGroups(transfer.ReplayCommand()) }
+// ReplayCommand is 'millrace replay' for all sources but continuous backups.
+func ReplayCommand() *cobra.Command { return ReplayCommandWith(Offline{}) }
+
+// ReplayCommandWith is 'millrace replay'. offline reads continuous backups.
+func ReplayCommandWith(offline Offline) *cobra.Command {
+	c := acrossGroups(transfer.ReplayCommand())
+	logscan.AcceptBackup(c, offline.OpenContinuous)
+	return c
+}
 
 // MoveCommand is 'millrace move'.
 func MoveCommand() *cobra.Command { return transfer.MoveCommand() }

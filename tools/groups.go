@@ -41,7 +41,7 @@ func acrossGroups(c *cobra.Command) *cobra.Command {
 			if broker != nil {
 				return broker.Run(c, group, remote.NewCall(c, c.Name(), args))
 			}
-			_ = c.Flag("data").Value.Set(logs.Folder(group)) // it takes any text
+			logs.Select(group)
 			return run(c, args)
 		}
 		if !logs.Labelled {

@@ -45,7 +45,7 @@ func main() {
 func rootCommand() *cobra.Command {
 	root := command.Root(version, append(operate.CommandsWith(checkFiles), clusterCommand(), serveCommand(), benchmarks.Command(),
 		tools.LogCommand(offline()), tools.BackupCommand(offline()), tools.RestoreCommandWith(offline()),
-		tools.ReplayCommand(), tools.MoveCommand(), tools.FileCommand(), tools.AuditCommand(), versionCommand())...)
+		tools.ReplayCommandWith(offline()), tools.MoveCommand(), tools.FileCommand(), tools.AuditCommand(), versionCommand())...)
 	root.PersistentPreRun = warnOfSelectors
 	return root
 }

@@ -175,6 +175,23 @@ func TestReleasedBackupsRestoreWhole(t *testing.T) {
 	}
 }
 
+func TestReleasedContinuousBackupsAreReadInPlace(t *testing.T) {
+	t.Parallel()
+	binary := currentBinary(t)
+	nodes, _ := filepath.Glob(filepath.Join(releasedFolders, "*/backups/continuous.tar.gz"))
+	clusters, _ := filepath.Glob(filepath.Join(releasedFolders, "*/backups/cluster/continuous.tar.gz"))
+	all := append(nodes, clusters...)
+	for _, archive := range testsize.Pick(all[:1], all, all) {
+		unpacked, restored := t.TempDir(), filepath.Join(t.TempDir(), "data")
+		check(t, unpack(archive, unpacked))
+		restoreReleased(t, binary, archive, restored)
+		got := mustRun(t, binary, "log", "cat", "--json", "--backup", filepath.Join(unpacked, "backup"), "--key-file", writeKeyFile(t))
+		if want := mustRun(t, binary, "log", "cat", "--json", "--data", restored); got != want {
+			t.Errorf("%s:\n%s", archive, diff.Diff("restored", []byte(want), "in place", []byte(got)))
+		}
+	}
+}
+
 // changedByRewind matches the parts of a description that a restore or recovery changes on purpose: see package rewind.
 var changedByRewind = regexp.MustCompile(strings.Join([]string{
 	`redelivered (true|false)`,

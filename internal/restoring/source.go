@@ -35,6 +35,8 @@ type Source interface {
 	// Restore fills an empty folder, which the caller then syncs, or removes after an error. If dir is "", it is a dry run.
 	// A zero until means the newest record. Unless since is zero, the log keeps every record from then on.
 	Restore(ctx context.Context, dir string, since, until time.Time) (Result, error)
+	// History opens the line that Restore would choose for a time. Its downloads end with ctx.
+	History(ctx context.Context, at time.Time) (History, error)
 }
 
 // Line describes one unbroken history of a broker or cluster.

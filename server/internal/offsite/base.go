@@ -67,7 +67,7 @@ func (g *Group) Bases(ctx context.Context) ([]Base, error) {
 func (g *Group) readBases(ctx context.Context) (bases []Base, faults []error, err error) {
 	numbers, err := g.list(ctx, baseFolder)
 	for _, last := range numbers {
-		switch base, err := g.base(ctx, last); {
+		switch base, err := g.Base(ctx, last); {
 		case err == nil:
 			bases = append(bases, base)
 		case Unreadable(err):
@@ -79,7 +79,8 @@ func (g *Group) readBases(ctx context.Context) (bases []Base, faults []error, er
 	return bases, faults, err
 }
 
-func (g *Group) base(ctx context.Context, last segment.LSN) (Base, error) {
+// Base reads the list of the base that ends with record last.
+func (g *Group) Base(ctx context.Context, last segment.LSN) (Base, error) {
 	var base Base
 	name := g.name(baseFolder, last)
 	if err := g.catalog.getJSON(ctx, name, &base); err != nil {
@@ -113,7 +114,7 @@ func (g *Group) downloadFile(ctx context.Context, f File, path string, progress 
 	}
 	defer func() { err = errors.Join(err, file.Close()) }()
 	for _, part := range f.Parts {
-		content, err := g.catalog.get(ctx, g.partName(part))
+		content, err := g.Part(ctx, part)
 		if err != nil {
 			return err
 		}

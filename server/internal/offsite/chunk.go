@@ -100,6 +100,9 @@ type Chunk struct {
 	content []byte
 }
 
+// Bytes returns the size of the chunk in memory.
+func (c *Chunk) Bytes() int64 { return int64(len(c.content)) }
+
 // Entries yields the chunk's entries.
 func (c *Chunk) Entries() iter.Seq[wal.Entry] {
 	return func(yield func(wal.Entry) bool) {

@@ -17,7 +17,7 @@ func (g *Group) Clean(ctx context.Context, cutoff time.Time) error {
 	}
 	oldest, used, allRead := 0, map[string]bool{}, true
 	for i, last := range slices.Backward(bases) {
-		base, err := g.base(ctx, last)
+		base, err := g.Base(ctx, last)
 		if Unreadable(err) {
 			allRead = false
 			continue

@@ -72,7 +72,7 @@ func (g *Group) Survey(ctx context.Context) (s Survey, err error) {
 		return s, err
 	}
 	list := g.name(baseFolder, s.Newest)
-	base, err := g.base(ctx, s.Newest)
+	base, err := g.Base(ctx, s.Newest)
 	if Unreadable(err) {
 		s.Loss = fmt.Errorf("%w %w", ErrLost, err)
 		return s, nil

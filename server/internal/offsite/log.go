@@ -59,7 +59,8 @@ func (g *Group) Chunk(ctx context.Context, first segment.LSN) (*Chunk, error) {
 	return c, nil
 }
 
-func (g *Group) missing(first, last segment.LSN) error {
+// Missing returns the error for records that no chunk has. It matches ErrMissing.
+func (g *Group) Missing(first, last segment.LSN) error {
 	return fmt.Errorf("%s: records %d to %d are %w", g.name(chunkFolder, first), first, last, ErrMissing)
 }
 

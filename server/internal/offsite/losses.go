@@ -104,7 +104,7 @@ func (g *Group) End(ctx context.Context) (end End, err error) {
 		proven = 0 // Spans and Verify report that chunk
 	}
 	if end.Last = max(end.Last, slices.Max(append(gaps, 1))-1); end.Last < proven {
-		end.Loss = g.missing(end.Last+1, proven)
+		end.Loss = g.Missing(end.Last+1, proven)
 	}
 	return end, nil
 }

@@ -167,7 +167,7 @@ func (u *upload) findParts(ctx context.Context) (base Base, err error) {
 	newest, used := segment.LSN(0), map[string]bool{}
 	if len(bases) > 0 {
 		newest = bases[len(bases)-1]
-		if base, err = g.base(ctx, newest); err != nil && !Unreadable(err) {
+		if base, err = g.Base(ctx, newest); err != nil && !Unreadable(err) {
 			return base, err
 		}
 		base.addParts(used)

@@ -98,7 +98,7 @@ func (v *verifier) checkLog(ctx context.Context, next segment.LSN) error {
 	var t timeline
 	for _, first := range chunks {
 		if next != 0 && first > next && !slices.Contains(gaps, first) {
-			v.report.Faults = append(v.report.Faults, v.group.missing(next, first-1))
+			v.report.Faults = append(v.report.Faults, v.group.Missing(next, first-1))
 		}
 		v.addBases(&t, first-1)
 		c, err := v.group.Chunk(ctx, first)

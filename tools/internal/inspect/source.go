@@ -25,7 +25,7 @@ func groupOption(c *cobra.Command) string {
 	return " --group " + c.Flag("group").Value.String()
 }
 
-// placeOption returns the --url or --data that a suggested command needs to find the same logs as c.
+// placeOption returns the --url, --data or --backup that a suggested command needs to find the same logs as c.
 func placeOption(c *cobra.Command, logs *logscan.Logs) string {
 	switch {
 	case logs.Broker != nil && remote.IsURL(logs.Broker.String()):
@@ -33,14 +33,14 @@ func placeOption(c *cobra.Command, logs *logscan.Logs) string {
 	case remote.CallerOf(c) != nil:
 		return ""
 	}
-	return command.Given(c, "data")
+	return command.Given(c, "data", "backup", "key-file", "line")
 }
 
-// sourceOptions is groupOption, followed by --data or the --url of a remote caller.
+// sourceOptions is groupOption, followed by --data, --backup or the --url of a remote caller.
 func sourceOptions(c *cobra.Command) string {
 	switch caller := remote.CallerOf(c); {
 	case caller == nil:
-		return groupOption(c) + command.Given(c, "data")
+		return groupOption(c) + command.Given(c, "data", "backup", "key-file", "line")
 	case remote.IsURL(caller.URL):
 		return groupOption(c) + " --url " + command.Quote(caller.URL)
 	}

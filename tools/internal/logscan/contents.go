@@ -27,7 +27,7 @@ func (r *Reader) Contents(at Position, chosen QueueChooser) (contents *history.C
 	for _, info := range r.Log.Files() {
 		size += info.Size
 	}
-	if at == (Position{}) && size > smallLogBytes {
+	if at == (Position{}) && size > smallLogBytes && r.backup == nil {
 		contents, last, err = r.contentsFromIndex(chosen)
 		if err == nil || r.Interrupted() != nil {
 			return contents, last, false, err

@@ -4,6 +4,7 @@
 // long log it tries the index first: it locks a stopped broker's folder meanwhile, and asks a running broker for a copy. Damage does
 // not stop a read; End reports it. The flags that name the folder or broker, the groups and the records are here too.
 // A reader that the broker runs for a user who is not an administrator hides the records of other queues: see restriction.go.
+// With --backup, the same readers take their files from a continuous backup, and one that cannot be fetched ends the command: see backup.go.
 //
 //	reader, err := logscan.Open(c, data)
 //	defer reader.Close()

@@ -58,6 +58,9 @@ func (r *Reader) contentsFromIndex(chosen QueueChooser) (*history.Contents, hist
 
 // loadIndex adds the queues' indexed messages to contents, and returns the last record that the index covers.
 func (r *Reader) loadIndex(queues []*history.Queue, contents *history.Contents) (mark segment.LSN, err error) {
+	if r.backup != nil {
+		return 0, errors.ErrUnsupported
+	}
 	last := r.Log.Last()
 	store, release, err := openIndex(r.command, r.data)
 	if err != nil {

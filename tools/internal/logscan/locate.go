@@ -34,8 +34,11 @@ func SourceFlags(c *cobra.Command) *string {
 	return data
 }
 
-// Broker returns the broker through which a command reads the log, or nil if it reads a data folder.
+// Broker returns the broker through which a command reads the log, or nil if it reads a data folder or a backup.
 func Broker(c *cobra.Command) (*remote.Broker, error) {
+	if BackupOf(c) != nil {
+		return nil, nil
+	}
 	if c.Flags().Changed("url") && c.Flags().Changed("data") {
 		return nil, command.Usagef("use only one of --data and --url")
 	}
@@ -76,12 +79,13 @@ type Logs struct {
 
 	command *cobra.Command
 	data    string
+	backup  *Backup // read instead of data, unless it is nil
 }
 
 // Locate finds the logs for a command, at the result of [Broker].
 func Locate(c *cobra.Command, broker *remote.Broker, args []string) (_ *Logs, err error) {
-	l := &Logs{Broker: broker, Groups: []int{0}, command: c}
-	if broker == nil {
+	l := &Logs{Broker: broker, Groups: []int{0}, command: c, backup: BackupOf(c)}
+	if broker == nil && l.backup == nil {
 		folder, err := FindFolder(c)
 		if err != nil {
 			return nil, err
@@ -91,7 +95,10 @@ func Locate(c *cobra.Command, broker *remote.Broker, args []string) (_ *Logs, er
 	}
 	if c.Flags().Changed("group") {
 		chosen, err := c.Flags().GetInt("group")
-		if l.Groups[0] = chosen; broker == nil && chosen != 0 && !HasLog(l.Folder(chosen)) {
+		if l.backup != nil && (chosen < 0 || chosen >= l.backup.history.Groups()) {
+			return nil, fmt.Errorf("the backup has no group %d", chosen)
+		}
+		if l.Groups[0] = chosen; broker == nil && l.backup == nil && chosen != 0 && !HasLog(l.Folder(chosen)) {
 			return nil, fmt.Errorf("group %d is not in %s; see '%s'", chosen, l.data, clusterStatus(l.command))
 		}
 		return l, err
@@ -114,18 +121,40 @@ func Locate(c *cobra.Command, broker *remote.Broker, args []string) (_ *Logs, er
 	return l, nil
 }
 
-// Folder returns the data folder of a group.
-func (l *Logs) Folder(group int) string { return groupdir.Path(l.data, group) }
+// Folder returns the data folder of a group, for [Open].
+func (l *Logs) Folder(group int) string {
+	if l.backup != nil {
+		return l.backup.folder(group)
+	}
+	return groupdir.Path(l.data, group)
+}
+
+// Select makes [Open] read a group when it is given the value of --data.
+func (l *Logs) Select(group int) {
+	if l.backup != nil { // --data may name the destination of a replay
+		l.backup.group = group
+		return
+	}
+	_ = l.command.Flag("data").Value.Set(l.Folder(group)) // it takes any text
+}
 
 func (l *Logs) place() string {
 	if l.Broker != nil {
 		return "cluster"
+	}
+	if l.backup != nil {
+		return "backup"
 	}
 	return "folder"
 }
 
 // readGroups also sets Labelled.
 func (l *Logs) readGroups() (Groups, error) {
+	if l.backup != nil {
+		g := l.backup.groups()
+		l.Labelled = g.Several()
+		return g, nil
+	}
 	if l.Broker == nil {
 		g, err := ReadGroups(l.command, l.data)
 		l.Labelled = g.Several()
@@ -226,5 +255,10 @@ func (l *Logs) checkNames(group int, names *selection.Selection) error {
 		return nil
 	}
 	defer reader.Close()
-	return reader.CheckNames(names)
+	inRange := *names // a backup is searched for names only from there on
+	inRange.Since, inRange.From = flagText(l.command, "since"), flagText(l.command, "from")
+	if err := reader.CheckNames(&inRange); reader.Log.Err() == nil {
+		return err
+	}
+	return nil
 }

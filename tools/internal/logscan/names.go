@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
@@ -135,7 +136,14 @@ func (r *Reader) CheckNamesFromEnd(s *selection.Selection) error {
 	if k.Check(s) == nil {
 		return nil
 	}
-	for _, file := range r.Log.Files() {
+	files, first, place := r.Log.Files(), r.Log.First(), "the log"
+	if r.backup != nil { // a mistyped name must not fetch the whole bucket
+		files, place = nil, "this range of the backup"
+		if filter, err := s.Compile(time.Now(), r); err == nil {
+			first = filter.Start(r.Log.Find)
+		}
+	}
+	for _, file := range files {
 		t, cursor := history.NewTopology(), r.Log.Cursor(file.Base)
 		for cursor.Next() && cursor.Record().Kind() == segment.KindTopologySnapshot {
 			_ = t.Apply(cursor.Record(), cursor.Time()) // the command's own read reports faults
@@ -146,13 +154,12 @@ func (r *Reader) CheckNamesFromEnd(s *selection.Selection) error {
 	if k.Check(s) == nil {
 		return nil
 	}
-	first := r.Log.First()
 	r.Begin(first)
 	r.ShowProgress("finding names", first)
 	defer r.HideProgress()
 	for n := 1; r.Next(); n++ {
 		k.addRecord(r)
-		if n%(CheckEvery*CheckEvery) == 0 {
+		if n%(CheckEvery*CheckEvery) == 0 || r.backup != nil && r.Record().Kind() == segment.KindTopologySnapshot {
 			if k.addTopology(r.Topology); k.Check(s) == nil {
 				return nil
 			}
@@ -163,7 +170,7 @@ func (r *Reader) CheckNamesFromEnd(s *selection.Selection) error {
 		return err
 	}
 	if err := k.Check(s); err != nil {
-		return fmt.Errorf("the log has %w", err)
+		return fmt.Errorf("%s has %w", place, err)
 	}
 	return nil
 }

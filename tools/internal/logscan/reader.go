@@ -1,6 +1,7 @@
 package logscan
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"iter"
@@ -38,6 +39,7 @@ type Reader struct {
 
 	command  *cobra.Command // supplies the context, and takes progress and warnings
 	data     string
+	backup   *Backup // nil for a data folder
 	cursor   *wal.Cursor
 	progress *terminal.Progress
 	until    Position // later records are not read
@@ -70,11 +72,11 @@ func Open(c *cobra.Command, data string) (*Reader, error) {
 	if err != nil {
 		return nil, err
 	}
-	reader, err := wal.OpenReader(LogDir(data))
+	reader, err := openLog(c, data)
 	if err != nil {
 		return nil, err
 	}
-	return &Reader{Log: reader, Topology: history.NewTopology(), command: c, data: data, progress: new(terminal.Progress), only: only}, nil
+	return &Reader{Log: reader, Topology: history.NewTopology(), command: c, data: data, progress: new(terminal.Progress), only: only, backup: BackupOf(c)}, nil
 }
 
 // Close releases the log and erases the progress bar.
@@ -104,7 +106,7 @@ func (r *Reader) SnapshotBefore(at segment.LSN) segment.LSN {
 		first := r.Log.Cursor(file.Base)
 		found := first.Next() && first.Record().Kind() == segment.KindTopologySnapshot
 		first.Close()
-		if found || file.Base <= r.Log.First() {
+		if found || file.Base <= r.Log.First() || r.backup != nil && file.MessagesOnly { // such a file uses a later snapshot
 			return file.Base
 		}
 	}
@@ -220,8 +222,8 @@ func (r *Reader) LastRead() segment.LSN { return r.last }
 // CheckDue reports true once in [CheckEvery] records, and never in the middle of one.
 func (r *Reader) CheckDue() bool { return r.records%CheckEvery == 0 && r.bundle.following == 0 }
 
-// Interrupted returns the error of the command's context.
-func (r *Reader) Interrupted() error { return r.command.Context().Err() }
+// Interrupted returns the error of the command's context, or that of a backup that could not be read. Either ends the command.
+func (r *Reader) Interrupted() error { return cmp.Or(r.command.Context().Err(), r.Log.Err()) }
 
 // Err returns the read error that has stopped Next, if any.
 func (r *Reader) Err() error {
@@ -336,10 +338,14 @@ func (r *Reader) ShowProgress(what string, from segment.LSN) {
 		}
 	}
 	r.progress = terminal.NewProgress(r.command.ErrOrStderr(), what, total, terminal.Bytes)
+	r.backup.noteBar(true)
 }
 
 // HideProgress erases the progress bar, if there is one.
-func (r *Reader) HideProgress() { r.progress.Close() }
+func (r *Reader) HideProgress() {
+	r.progress.Close()
+	r.backup.noteBar(false)
+}
 
 // RecordBytes is about the size of a file's records, before compression.
 func RecordBytes(file wal.SegmentInfo) int64 {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -16,6 +15,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/restoring"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/internal/display"
+	"github.com/millrace-mq/millrace/tools/internal/logscan"
 	"github.com/millrace-mq/millrace/tools/selection/timeflag"
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
@@ -70,7 +70,7 @@ func (o *restoreOptions) run(from string, to destination) (handled bool, err err
 	}
 	flag := o.given("until", "since", "line", "key-file")
 	switch {
-	case !isOneOff(from) && (flag != "" || hasLines(from) || strings.Contains(from, ":/")):
+	case !isOneOff(from) && (flag != "" || logscan.HasLines(from) || strings.Contains(from, ":/")):
 		return true, o.continuous(from, to)
 	case flag != "":
 		return true, command.Usagef("--%s needs a continuous backup (see 'millrace serve --backup-to'); %s is a backup of one moment", flag, from)
@@ -92,15 +92,7 @@ func isOneOff(from string) bool {
 		_, err := os.Stat(filepath.Join(from, name))
 		return err == nil
 	}
-	return isArchive(from) || has(manifestName) || slices.ContainsFunc(backupEntries, has) && !hasLines(from)
-}
-
-// hasLines reports whether a folder has objects of a continuous backup.
-func hasLines(from string) bool {
-	return slices.ContainsFunc([]string{"*/line/*", "*/children/*", "*/0/*/0*"}, func(pattern string) bool {
-		found, _ := fs.Glob(os.DirFS(from), pattern) // the patterns are valid
-		return len(found) > 0
-	})
+	return isArchive(from) || has(manifestName) || slices.ContainsFunc(backupEntries, has) && !logscan.HasLines(from)
 }
 
 func (o *restoreOptions) openContinuous(from string) (restoring.Source, error) {

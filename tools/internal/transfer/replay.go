@@ -49,7 +49,7 @@ func ReplayCommand() *cobra.Command {
 can be running), the log of a remote broker (--url), an archive (--archive), or a queue on a running broker (--from-url
 and --from-queue). Messages go to their original exchanges, to another exchange (--to-exchange), or directly to a queue
 (--to-queue). Without --to-url, those of a log go back to its broker. Others go to the broker of --url, --data,
-MILLRACE_URL, MILLRACE_DATA, the current context, or this machine.
+MILLRACE_URL, MILLRACE_DATA, the current context, or this machine. So do those of a continuous backup (--backup).
 
 Messages stay in their virtual host unless --to-url names another; %2F names /. All are checked before the first is
 sent. At a terminal, the command then shows how many each queue will receive, and asks, unless you add --yes.
@@ -72,6 +72,7 @@ towards a quorum queue's delivery limit. That needs --force, even with --dry-run
 		Example: `
   millrace replay --since 1h --exchange orders --to-queue orders.again --declare --flat-out
   millrace replay --from 2026-01-02T15:00:00Z --to 2026-01-02T16:00:00Z --speed 10x --to-url amqp://test-broker/
+  millrace replay --backup s3://backups/prod --from 2026-01-02 --to 2026-01-02 --body 4711 --to-queue billing
   millrace replay --archive orders.archive --rate 500 --progress-file orders.progress
   millrace replay --from-url amqp://production/ --from-queue poison --to-queue poison.copy --declare
   millrace replay --url https://ann:secret@broker:15671 --since 1h --selector "body.total > 100" --dry-run`,
@@ -133,7 +134,7 @@ func (r *replay) check(c *cobra.Command) error {
 // name the destination.
 func (r *replay) findDestination(c *cobra.Command, trust client.TLS) error {
 	flags, d := c.Flags(), r.delivery
-	switch fromLog := countGiven(flags, "archive", "from-url", "from-queue") == 0; {
+	switch fromLog := countGiven(flags, "archive", "backup", "from-url", "from-queue") == 0; {
 	case !fromLog && countGiven(flags, "data", "url", "to-url") > 1:
 		return command.Usagef("use only one of --data, --url and --to-url with this source")
 	case flags.Changed("to-url"):

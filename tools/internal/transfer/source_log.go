@@ -76,8 +76,11 @@ func (s *logSource) asOf(now time.Time) (err error) {
 	return err
 }
 
-// String returns the data folder's path.
+// String returns the data folder's path, or the backup's.
 func (s *logSource) String() string {
+	if backup := logscan.BackupOf(s.command); backup != nil {
+		return backup.String()
+	}
 	path, err := filepath.Abs(s.data)
 	if err != nil {
 		return s.data
@@ -135,6 +138,9 @@ func (s *logSource) survey() (err error) {
 	}
 	r.GoToEnd()
 	s.current, s.former = r.Topology, logscan.AllFormerHosts(r.Topology, r.LastRead())
+	if err := s.lookPastRange(); err != nil {
+		return err
+	}
 	if !s.held {
 		r.FindRestores(s.filter.Start(r.Log.Find), r.LastRestore(names.Queues))
 	}
@@ -146,6 +152,22 @@ func (s *logSource) survey() (err error) {
 	}
 	s.restores = r.Restores
 	return cmp.Or(err, r.Interrupted())
+}
+
+// lookPastRange gives a replay the newest bindings and virtual hosts of a backup, whose reader ends with the range. A virtual host's name
+// may belong to another tenant by now.
+func (s *logSource) lookPastRange() error {
+	if s.command.Name() != "replay" {
+		return nil
+	}
+	newest, err := logscan.BackupOf(s.command).Newest()
+	switch {
+	case err != nil && !namesHost(s.command.Flag("to-url").Value.String()):
+		return fmt.Errorf("%w; a replay needs the end of the backup, unless --to-url names the virtual host", err)
+	case err == nil && newest != nil:
+		s.current, s.former = newest.Topology, logscan.AllFormerHosts(newest.Topology, newest.LastRead())
+	}
+	return nil
 }
 
 func (s *logSource) heldQueues() ([]archive.Declaration, error) {
@@ -183,7 +205,7 @@ func (s *logSource) each(ctx context.Context, fn func(*archive.Message) error) e
 			return err
 		}
 	}
-	return cmp.Or(s.filter.Err(), ctx.Err())
+	return cmp.Or(s.filter.Err(), ctx.Err(), s.reader.Log.Err())
 }
 
 // eachHeld is each for the contents of queues.
@@ -207,7 +229,7 @@ func (s *logSource) eachHeld(ctx context.Context, found *heldMessages, fn func(*
 			return err
 		}
 	}
-	return cmp.Or(s.filter.Err(), ctx.Err())
+	return cmp.Or(s.filter.Err(), ctx.Err(), s.reader.Log.Err())
 }
 
 // heldMessages are the contents of queues at a position, by queue and together.

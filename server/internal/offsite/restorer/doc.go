@@ -17,7 +17,14 @@
 // missed if it is absent: a part by its base, a chunk by the next chunk, base or mark, a group by the others' bases and marks and by
 // the directory, a description by the line's other objects, and a whole line by the note in its parent.
 //
+// # Reading in place
+//
+// For the log tools, a layout assigns each record to one chunk or file of a base, from listings alone. A [wal.Reader] then asks it for
+// whole segments, because a record needs the topology snapshot and route sets at the start of its own. A time is found by bisection.
+// Records that should exist and do not are part of the layout too, so they fail exactly the reads that need them.
+//
 // # Goroutines
 //
 // A few downloads run ahead of the follower. They and the follower's goroutines end before Restore returns.
+// Those that run ahead of a reader end before the history is closed.
 package restorer

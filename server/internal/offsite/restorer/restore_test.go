@@ -42,6 +42,7 @@ type history struct {
 	start         int // record n is written at second start+n
 	records       int // an even number; each chunk has two
 	bases         []int
+	body          int                   // further bytes of each message
 	whole         bool                  // as the bases say
 	changes       map[int]access.Change // in place of messages
 }
@@ -100,7 +101,7 @@ func (h history) write(t *testing.T) (data string) {
 			case h.changes[n] != nil:
 				w.Add(func(b *segment.Batch) { b.Append(segment.KindTopology, 0, 0, 0, access.Encode(h.changes[n]).Raw()) })
 			default:
-				w.Publish("", "q", "m", 2)
+				w.Publish("", "q", "m"+strings.Repeat(".", h.body), 2)
 			}
 		}
 	})

@@ -1,0 +1,11 @@
+package restorer
+
+import (
+	"github.com/millrace-mq/millrace/internal/restoring"
+	"github.com/millrace-mq/millrace/server/internal/offsite"
+)
+
+// OpenCatalog is Open for a bucket that a test watches.
+func OpenCatalog(cfg restoring.Config, c *offsite.Catalog) restoring.Source {
+	return &source{cfg, c, c}
+}

@@ -1,0 +1,140 @@
+package restorer_test
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/millrace-mq/millrace/internal/bucket"
+	"github.com/millrace-mq/millrace/internal/restoring"
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/offsite"
+	"github.com/millrace-mq/millrace/server/internal/offsite/restorer"
+	"github.com/millrace-mq/millrace/wal"
+)
+
+// largeBody puts about 14 records into a segment.
+const largeBody = 4000
+
+// readOnly is a bucket that counts downloads, and fails a test that writes.
+type readOnly struct {
+	bucket.Bucket
+	t              *testing.T
+	objects, bytes atomic.Int64
+}
+
+func (b *readOnly) Get(ctx context.Context, name string) ([]byte, error) {
+	data, err := b.Bucket.Get(ctx, name)
+	b.objects.Add(1)
+	b.bytes.Add(int64(len(data)))
+	return data, err
+}
+
+func (b *readOnly) Put(ctx context.Context, name string, _ []byte) error { return b.Delete(ctx, name) }
+
+func (b *readOnly) Delete(_ context.Context, name string) error {
+	b.t.Errorf("%s was changed", name)
+	return os.ErrPermission
+}
+
+// readInPlace reads the records of a range of seconds, with the least memory. It fails the test if they are incomplete without an error.
+func (f *fixture) readInPlace(from, to int) (*readOnly, error) {
+	f.Helper()
+	folder, err := bucket.Open(f.cfg.Location, bucket.Config{})
+	f.must(err)
+	b := &readOnly{Bucket: folder, t: f.T}
+	h, err := restorer.OpenCatalog(f.cfg, offsite.New(b, nil)).History(f.Context(), at(to))
+	if err != nil {
+		return b, err
+	}
+	defer h.Close()
+	source, err := h.Log(f.Context(), 0, restoring.Extent{Until: at(to)})
+	if err != nil {
+		return b, err
+	}
+	log, err := wal.OpenSource(source, 0)
+	f.must(err)
+	defer log.Close()
+	cursor, next := log.Cursor(log.Find(at(from))), from
+	defer cursor.Close()
+	for ; next <= to && cursor.Next(); next++ {
+		if cursor.LSN() != segment.LSN(next) || !cursor.Time().Equal(at(next)) {
+			f.Fatalf("record %d of %s, want record %d", cursor.LSN(), cursor.Time(), next)
+		}
+	}
+	if err = cmp.Or(cursor.Err(), log.Err()); err == nil && next <= to {
+		f.Fatalf("seconds %d to %d end before record %d, without an error", from, to, next)
+	}
+	return b, err
+}
+
+func (f *fixture) reads(from, to int) *readOnly {
+	f.Helper()
+	b, err := f.readInPlace(from, to)
+	f.must(err)
+	return b
+}
+
+func (f *fixture) removeChunks(first, last int) {
+	for n := first; n <= last; n += 2 {
+		f.must(os.Remove(f.object("log", n)))
+	}
+}
+
+func TestEveryRangeIsReadOnceFromChunksAndBases(t *testing.T) {
+	f := backUp(t, history{line: "a", records: 80, bases: []int{19, 50, 71}, body: largeBody})
+	for _, change := range []func(){
+		func() {},
+		func() { f.must(f.catalog.Group("a", 0).Clean(t.Context(), at(20))) },
+		func() { f.removeChunks(35, 47); f.must(f.catalog.Group("a", 0).MarkGap(t.Context(), 49)) },
+	} {
+		change()
+		for from := 1; from <= 80; from += 3 {
+			f.reads(from, from)
+			f.reads(from, min(from+35, 80))
+		}
+	}
+}
+
+func TestANarrowRangeFetchesLittle(t *testing.T) {
+	f := backUp(t, history{line: "a", records: 800, bases: []int{2}, body: largeBody})
+	all, few := f.reads(1, 800), f.reads(300, 304)
+	t.Logf("%d of %d objects, %d of %d bytes", few.objects.Load(), all.objects.Load(), few.bytes.Load(), all.bytes.Load())
+	if all.objects.Load() > 403 || few.objects.Load() > 32 || few.bytes.Load() > all.bytes.Load()/10 { // 400 are chunks
+		t.Error("too much was fetched")
+	}
+}
+
+func TestALostOrDamagedObjectNeverShortensARead(t *testing.T) {
+	f := backUp(t, history{line: "a", records: 60, bases: []int{20}, body: largeBody})
+	group := f.catalog.Group("a", 0)
+	_, err := group.NewMarker().Put(t.Context(), at(60), offsite.Mark{Last: 60})
+	f.must(err, group.Clean(t.Context(), at(20)))
+	objects, _ := filepath.Glob(f.cfg.Location + "/a/0/*/*")
+	descriptions, _ := filepath.Glob(f.cfg.Location + "/a/line/*")
+	for _, path := range append(objects, descriptions...) {
+		content, err := os.ReadFile(path)
+		f.must(err, os.Truncate(path, int64(len(content)-1)))
+		_, damaged := f.readInPlace(1, 60)
+		f.must(os.Remove(path))
+		_, lost := f.readInPlace(1, 60)
+		if mayBeUnused := strings.Contains(path, "/files/") || strings.Contains(path, "/alive/"); !mayBeUnused && (damaged == nil || lost == nil) {
+			t.Errorf("%s: %v if damaged, %v if lost", path, damaged, lost)
+		}
+		f.must(os.WriteFile(path, content, 0o600))
+	}
+}
+
+func TestALossOutsideTheRangeDoesNoHarm(t *testing.T) {
+	f := backUp(t, history{line: "a", records: 80, bases: []int{2}, body: largeBody})
+	f.must(os.Remove(f.object("log", 37)), os.Truncate(f.object("log", 41), 40), os.Truncate(f.object("log", 79), 40))
+	f.reads(1, 35)
+	f.reads(62, 75)
+	_, err := f.readInPlace(30, 40)
+	f.says(fmt.Sprint(err), "a/0/log/00000000000000000037", "records 37 to 38 are missing")
+}
