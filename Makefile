@@ -250,6 +250,10 @@ console-test: plain-build ## use the console in Chromium; PICTURES=docs/images a
 clients: ## stock clients of other languages against a broker; ARGS=--install installs those that are missing
 	internal/dev/clients/run $(ARGS)
 
+.PHONY: pipes
+pipes: ## the manual's examples with jq and DuckDB; both must be on the PATH
+	go test -count=1 -run '^TestPipesOfTheManual$$' ./internal/e2e -args -duckdb
+
 .PHONY: compat
 compat: ## the scenarios of the tests on Millrace and on RabbitMQ, and what differs
 	go test $(TESTFLAGS) -count=1 ./internal/e2e ./server/internal/frontend/amqp091

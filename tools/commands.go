@@ -28,9 +28,9 @@ func LogCommand(offline Offline) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "log",
 		Short: "search and inspect the log",
-		Long: `Search and inspect the log in a data folder. With --url, search, explain, cat, tail and export read the log of a remote
-broker instead. These commands are read-only and work while the broker is running, except for compact, rebuild-index
-and verify --repair, which need a stopped broker.`,
+		Long: `Search and inspect the log in a data folder. With --url, search, explain, cat, tail, stat and export read the log of a
+remote broker instead. These commands are read-only and work while the broker is running, except for compact,
+rebuild-index and verify --repair, which need a stopped broker.`,
 		GroupID: command.GroupHistory,
 	}
 	audit := inspect.AuditCommand() // the broker runs only subcommands of log

@@ -43,8 +43,8 @@ jobs:
         with:
           node-version: 20
       - run: npm install --global npm@11
-      - name: Install micromamba, for SeaweedFS, RabbitMQ and Docker Compose
-        if: matrix.lane == 'backups' || matrix.lane == 'peers' || matrix.lane == 'packaging'
+      - name: Install micromamba, for SeaweedFS, DuckDB, RabbitMQ and Docker Compose
+        if: matrix.lane == 'backups' || matrix.lane == 'clients' || matrix.lane == 'peers' || matrix.lane == 'packaging'
         uses: mamba-org/setup-micromamba@v2
         with:
           micromamba-binary-path: /usr/local/bin/micromamba

@@ -141,6 +141,10 @@ func TestAMQP010TypesSurviveDeadLettersMovesAndArchives(t *testing.T) {
 	run(t, "log", "export", "--data", from.Dir, "--held", "--queue", "archived", "-o", archive)
 	run(t, "log", "import", archive, "--url", to.URL)
 	there.expect("archived")
+	for _, file := range savedLines(t, from, "archived") {
+		run(t, "log", "import", file, "--url", to.URL)
+		there.expect("archived")
+	}
 	shown := []byte(run(t, "log", "cat", "--data", to.Dir, "--queue", "archived", "--json"))
 	if !bytes.Contains(shown, []byte("amqp-0-10")) || bytes.Contains(shown, []byte("mqtt")) {
 		t.Errorf("log cat shows %s", shown)

@@ -225,6 +225,7 @@ func TestOperatorsSeeOneShardedHost(t *testing.T) {
 	wantOutput(t, n, "queue ls --vhost events", " 2 on ", partitionCount/shardCount)
 	wantOutput(t, n, "queue show orders-5 --vhost events", "in group 3", 1)
 	wantOutput(t, n, "log search m7 --vhost events", "body: m7", partitionCount)
+	wantOutput(t, n, "log stat --vhost events --by queue --json", `"messages":10,`, partitionCount)
 	var hit struct{ LSN, Group int }
 	check(t, json.NewDecoder(strings.NewReader(wantOutput(t, n, "log search m7 --vhost events --queue orders-5 --json", `"lsn"`, 1))).Decode(&hit))
 	if out := n.Operate(t, "log", "explain", "--group", fmt.Sprint(hit.Group), "--offset", "7", fmt.Sprint(hit.LSN)); !strings.Contains(out, orders(5)) {

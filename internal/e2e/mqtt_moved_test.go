@@ -43,6 +43,15 @@ func TestMQTTMessageSurvivesReplaysArchivesAndMoves(t *testing.T) {
 	archive := filepath.Join(t.TempDir(), "archive")
 	run(t, "log", "export", "--data", from.Dir, "--queue", "q", "-o", archive)
 	arrives("log", "import", archive, "--url", to.URL)
+	for _, file := range savedLines(t, from, "q") {
+		arrives("log", "import", file, "--as-published", "--url", to.URL)
+	}
+	for _, file := range savedLines(t, from, "q", `"headers":{`, `"headers":{"state":"repaired",`) {
+		run(t, "log", "import", file, "--as-published", "--url", to.URL)
+		if m := subscriber.Message(); !bytes.HasPrefix(m.Properties, properties) || !bytes.Contains(m.Properties, []byte("repaired")) {
+			t.Errorf("%s: the edited message has the properties %q", file, m.Properties)
+		}
+	}
 
 	run(t, "move", "q", "--from-url", from.URL, "--to-url", to.URL)
 	arrives("queue", "move", "q", "--to-exchange", "amq.topic", "--data", to.Dir)

@@ -5,4 +5,5 @@
 // The package opens no files.
 //
 //	text := textfile.Decode(data)
+//	stream := textfile.NewReader(file)
 package textfile

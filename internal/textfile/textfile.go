@@ -29,22 +29,27 @@ const (
 // Decode returns the text of a file in UTF-8, without byte-order marks and what follows the text. A text that is UTF-8
 // already is not copied.
 func Decode(data []byte) []byte {
-	text := data
-	for _, e := range encodings {
-		if rest, marked := bytes.CutPrefix(data, []byte(e.mark)); marked {
-			if text = rest; bytes.IndexByte(rest, 0) >= 0 || !utf8.Valid(rest) { // else a tool has put a wrong mark before UTF-8
-				text = e.decode(rest)
-			}
-			break
-		} else if e.unmarked(data) {
-			text = e.decode(data)
-			break
+	e, start := detect(data)
+	text := data[start:]
+	if e != nil {
+		text = e.decode(text)
+	}
+	return trimEnd(trimMarks(text))
+}
+
+// detect returns the encoding of a text, or nil for UTF-8, and the length of a mark of UTF-16 or UTF-32.
+func detect(data []byte) (_ *encoding, mark int) {
+	for i, e := range encodings {
+		switch rest, marked := bytes.CutPrefix(data, []byte(e.mark)); {
+		case marked && bytes.IndexByte(rest, 0) < 0 && utf8.Valid(rest): // a tool has put a wrong mark before UTF-8
+			return nil, len(e.mark)
+		case marked:
+			return &encodings[i], len(e.mark)
+		case e.unmarked(data):
+			return &encodings[i], 0
 		}
 	}
-	for bytes.HasPrefix(text, []byte(utf8Mark)) { // an editor may put its own before another's
-		text = text[len(utf8Mark):]
-	}
-	return bytes.TrimRight(text, "\x00\x1a") // MS-DOS and its `copy` end a text with Ctrl-Z
+	return nil, 0
 }
 
 // unmarked reports whether a text without a mark is in the encoding: if it begins with two characters of ASCII, as JSON

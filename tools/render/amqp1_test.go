@@ -29,8 +29,8 @@ func TestSectionsOfAMQP1AreReadable(t *testing.T) {
 	}{
 		{render.Config{Decode: true}, text, "x-amqp-1.0: " + shown + "\n    message_id: \"id\"\n    type: \"amqp-1.0\"\n    hello\n"},
 		{render.Config{Format: render.JSON}, text, `"headers":{"color":"red","x-amqp-1.0":` + shown + "}"},
-		{render.Config{Format: render.JSON}, text, `"body_section":"amqp-value","body":"hello"}`},
-		{render.Config{Format: render.JSON}, append(list[:len(list):len(list)], list...), `"json":[1,{"k":"<v>"},1,{"k":"<v>"}]}`},
+		{render.Config{Format: render.JSON}, text, `"body_section":"amqp-value","body":"hello",`},
+		{render.Config{Format: render.JSON}, append(list[:len(list):len(list)], list...), `"json":[1,{"k":"<v>"},1,{"k":"<v>"}],`},
 		{render.Config{Format: render.Raw}, text, string(text)},
 	} {
 		var out strings.Builder

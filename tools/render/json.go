@@ -303,7 +303,11 @@ func (r *Renderer) publishFields(o *object, e *Entry) error {
 	if err != nil {
 		return err
 	}
-	return r.messageFields(o, &p, e.Record.Flags(), e.Queues)
+	if err := r.messageFields(o, &p, e.Record.Flags(), e.Queues); err != nil {
+		return err
+	}
+	o.importFields(e, &p)
+	return nil
 }
 
 // messageFields appends a published or held message.

@@ -82,6 +82,10 @@ type Entry struct {
 	Branch bool
 	// Bookkeeping is the result of [history.Topology.Bookkeeping]. If it is set, only Hex shows the record's content.
 	Bookkeeping string
+	// Originals are the records of which a message is a copy, the nearest first. Only JSON shows them.
+	Originals []segment.LSN
+	// HeldBy names the queue whose contents are listed. Only JSON shows it.
+	HeldBy string
 }
 
 // kind returns the name of the entry's kind, given the one that the record has by itself.

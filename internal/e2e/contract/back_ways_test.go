@@ -1,6 +1,7 @@
 package contract
 
 import (
+	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -29,6 +30,7 @@ const (
 	unbound                           // the queue has no binding while the messages are published
 	wasBound                          // with unbound: it has lost its binding, and the queue audit still gets the messages
 	toOrigin                          // dead letters go to the queue in which they died
+	inLogOrder                        // messages that were released early come back ready, but in the order of their records
 )
 
 func (w wayBack) is(t trait) bool { return w.traits&t != 0 }
@@ -79,6 +81,12 @@ var waysBack = []wayBack{
 	exportAndImport("import", 0, "--queue $queue", "$letters"),
 	exportAndImport("import of a part", 0, "", "--queue $queue --to-queue $queue"),
 	exportAndImport("import of contents", fromContents, "--queue $queue --at $end", ""),
+
+	printAndImport("import of lines", 0, "log cat --json --queue $queue", "$letters"),
+	printAndImport("import of lines to a queue", 0, "log cat --json --queue $queue", "--to-queue $queue"),
+	printAndImport("import of lines to the queues", 0, "log tail -n 1000 --json --queue $queue", "--to-queues"),
+	printAndImport("import of some lines", 0, "log cat --json", "--queue $queue --to-queue $queue"),
+	printAndImport("import of a download", fromContents|inLogOrder, "queue download $queue", ""),
 }
 
 // way returns a row whose dry run has the usual flag or field.
@@ -108,6 +116,19 @@ func apiReplay(name string, traits trait, fields string) wayBack {
 func exportAndImport(name string, traits trait, exportFlags, importFlags string) wayBack {
 	w := replay(name, traits|forStreams, "--archive $archive "+importFlags)
 	w.prepare, w.run = "log export -o $archive "+exportFlags, "log import $archive --json "+importFlags
+	return w
+}
+
+// printAndImport returns a row that saves the output of a command before the loss.
+func printAndImport(name string, traits trait, command, importFlags string) wayBack {
+	w := exportAndImport(name, traits, "", importFlags)
+	w.prepare, w.lose = "", func(c *incident) {
+		c.Must(os.WriteFile(c.variables["archive"], []byte(c.must(command)), 0o600))
+		consumed(c)
+		if c.history.released && w.is(inLogOrder) {
+			c.history.want = []string{"m1", "m0", "m2"}
+		}
+	}
 	return w
 }
 

@@ -91,6 +91,9 @@ func (s *queueScan) sendOne(f *fetch, m match) error {
 				return err
 			}
 		}
+		if err := s.addImportFields(o, record, f.truncate); err != nil {
+			return err
+		}
 		return cmp.Or(f.writeMessage(record, &queue.Delivery{}, o), f.out.WriteByte('\n'))
 	})
 }

@@ -63,6 +63,7 @@ func routeRows() []row {
 		route("GET /api/log-commands/{command=search}?vhost={vhost}&queue=orders&argument=secret", searchBodies, bodies),
 		route("GET /api/log-commands/{command=cat}?vhost={vhost}&queue=orders", searchBodies, bodies),
 		route("GET /api/log-commands/{command=tail}?vhost={vhost}&queue=orders&kind=publish", searchBodies, bodies),
+		route("GET /api/log-commands/{command=stat}?vhost={vhost}&queue=orders&json=true", searchBodies, shows(`"name":"orders"`)),
 		route("GET /api/log-commands/{command=export}?vhost={vhost}&queue=orders&held=true", searchBodies, bodies),
 		route("GET /api/log-commands/{command=export}?vhost={vhost}&queue=empty", searchBodies, bodies).
 			after(asRoot("POST /api/bindings/{vhost}/e/events/q/empty", `{"routing_key": "plant.lost", "arguments": {"x-rescue": true}}`)).after(sendUnroutable),

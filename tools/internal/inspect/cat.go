@@ -75,6 +75,7 @@ type recordPrinter struct {
 	first    display.FirstLine // below out
 	asJSON   bool
 	gap      *api.HistoryGap
+	lineage  *logscan.Lineage // nil unless asJSON
 
 	caller  *remote.Caller // nil for a local command
 	reached segment.LSN    // the last record that a remote tail has confirmed to its caller
@@ -92,6 +93,9 @@ func newRecordPrinter(c *cobra.Command, reader *logscan.Reader, selected *select
 	}
 	format, _ := o.parse() // the renderer has checked it
 	s.asJSON, s.gap = format == render.JSON, reader.Gap(s.filter, selected)
+	if s.asJSON {
+		s.lineage = logscan.NewLineage(reader.Log, s.filter.Start(reader.Log.Find))
+	}
 	if s.caller != nil && s.caller.After != 0 { // a queue may have been deleted since the tail began
 		s.reached = segment.LSN(s.caller.After)
 		return s, nil
@@ -125,7 +129,7 @@ func (s *recordPrinter) print(r segment.Record, when time.Time, queues []segment
 	host, _ := s.log.VHostName(r.VHost())
 	return s.renderer.Write(render.Entry{
 		Record: r, Time: when, Queues: queues, VHostDeleted: s.log.Former.Count(r, host), Branch: s.log.IsBranchRecord(r, queues),
-		Bookkeeping: s.log.Bookkeeping(r, queues),
+		Bookkeeping: s.log.Bookkeeping(r, queues), Originals: s.lineage.Originals(r),
 	})
 }
 

@@ -150,7 +150,7 @@ func showQueue(c *cobra.Command, data, name, host string, at logscan.Position, o
 		err = chart.print(out, terminal.Of(c.OutOrStdout()), format)
 	}
 	if err == nil {
-		err = showHeld(c, reader, renderer, out, held, limit, format)
+		err = showHeld(c, reader, renderer, out, q.Name, held, limit, format)
 	}
 	if err == nil {
 		err = out.Flush()
@@ -232,7 +232,7 @@ func (s *queueState) delivered() string {
 }
 
 // showHeld shows messages, the oldest first.
-func showHeld(c *cobra.Command, reader *logscan.Reader, renderer *render.Renderer, out io.Writer, held *history.Held, limit int, format render.Format) error {
+func showHeld(c *cobra.Command, reader *logscan.Reader, renderer *render.Renderer, out io.Writer, queue string, held *history.Held, limit int, format render.Format) error {
 	n, gone := 0, 0
 	var bundles message.Unbundler
 	show := func(cursor *wal.Cursor) error {
@@ -242,7 +242,7 @@ func showHeld(c *cobra.Command, reader *logscan.Reader, renderer *render.Rendere
 		}
 		unpacking := bundles.Each(cursor.Record(), func(r segment.Record) bool {
 			n++
-			err = renderer.Write(render.Entry{Record: r, Time: cursor.Time(), Queues: queues})
+			err = renderer.Write(render.Entry{Record: r, Time: cursor.Time(), Queues: queues, HeldBy: queue})
 			return err == nil && n != limit
 		})
 		return cmp.Or(err, unpacking)

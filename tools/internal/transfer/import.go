@@ -14,15 +14,17 @@ import (
 func ImportCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "import FILE",
-		Short: "publish the messages of an archive",
-		Long: `Publish the messages of an archive from 'millrace log export' to Millrace or RabbitMQ, at full speed and with
-confirms. They are sent unchanged and in order to their own virtual host, unless --url names another. Their TTL starts
-again. FILE can be - for standard input, or several archives joined with cat. All of it is checked before the first
-message is sent. Without --url or --data, the broker is that of MILLRACE_URL, MILLRACE_DATA, the current context, or
-this machine.
+		Short: "publish the messages of an archive, JSON lines or plain lines",
+		Long: `Publish messages to Millrace or RabbitMQ, at full speed and with confirms. FILE is an archive from 'millrace log
+export', or the JSON lines of 'log cat', 'log tail', 'log queue' or 'queue download', which jq may have edited. With
+--lines, each line of a text is the body of a message. FILE can be - for standard input, or several files joined with
+cat. All of it is checked before the first message is sent, and a wrong line is named by its number.
 
-An archive made with --held goes directly to the queues of the same names. Any other archive is published to the
-original exchanges with the original routing keys. The --to flags choose another target.
+Messages are sent unchanged and in order to their own virtual host, unless --url names another. Their TTL starts
+again. Without --url or --data, the broker is that of MILLRACE_URL, MILLRACE_DATA, the current context, or this machine.
+
+The contents of a queue (export --held, log queue, queue download) go directly to the queue of the same name. Other
+messages are published to the original exchanges with the original routing keys. The --to flags choose another target.
 
 The exchanges must exist. So must the queues, unless you use --declare. For an archive made with --held, --declare
 also restores queue arguments and bindings, and reports each binding whose exchange is missing.
@@ -31,7 +33,9 @@ The exit code is 1 if any message was unroutable.`,
 		Example: `
   millrace log import shipping.archive --url amqp://me:secret@test:5672/ --declare
   millrace log import orders.archive --to-queue orders.again --declare
-  millrace log import orders.archive --key 'order.*.eu' --to-exchange orders`,
+  millrace log import orders.archive --key 'order.*.eu' --to-exchange orders
+  millrace queue download dead | jq '.properties.headers.tenant = "north"' | millrace log import - --to-queue billing
+  millrace log import orders.txt --lines --to-queue orders`,
 		Args: command.Args("FILE"),
 	}
 	s := &archiveSource{command: c}
@@ -39,16 +43,25 @@ The exit code is 1 if any message was unroutable.`,
 	command.DataFlag(c, "send messages to the broker that runs in this data `folder`")
 	selected := logscan.FilterFlags(c)
 	c.Flags().BoolVar(&s.skipDamaged, "skip-damaged", false, "skip damaged parts of the archive")
+	c.Flags().BoolVar(&s.plain, "lines", false, "publish each line of a text as the body of a persistent message")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		s.path, s.selected, s.now = args[0], *selected, time.Now()
 		s.filtered = selectionText(c.Flags()) != ""
+		if s.plain && countGiven(c.Flags(), "to-queue", "to-exchange", "to-key") == 0 {
+			return command.Usagef("--lines needs --to-queue or --to-exchange")
+		}
 		if err := d.check(d.find); err != nil {
 			return err
 		}
 		if err := d.fromArchive(s); err != nil {
 			return err
 		}
-		if err := d.rehearse(c.Context(), func(*archive.Message) {}); err != nil {
+		err := d.rehearse(c.Context(), func(*archive.Message) {})
+		if s.lines != nil {
+			s.lines.warn()
+			err = s.lines.explain(err)
+		}
+		if err != nil {
 			return err
 		}
 		return d.run(c.Context(), "import")
@@ -61,6 +74,7 @@ func (d *delivery) fromArchive(s *archiveSource) error {
 	if _, err := s.selected.Compile(s.now, &s.names); err != nil {
 		return command.Usage(err)
 	}
+	s.delivery = d
 	if err := s.open(); err != nil {
 		return err
 	}

@@ -80,7 +80,7 @@ towards a quorum queue's delivery limit. That needs --force, even with --dry-run
 	r := &replay{}
 	f := c.Flags()
 	data := logscan.SourceFlags(c)
-	f.StringVar(&r.archive.path, "archive", "", "replay this archive `file` from 'millrace log export'; - is standard input")
+	f.StringVar(&r.archive.path, "archive", "", "replay this archive `file` from 'millrace log export', or JSON lines; - is standard input")
 	f.StringVar(&r.fromURL, "from-url", "", "copy messages from the running broker at this `URL`, with --from-queue")
 	f.StringVar(&r.broker.queue, "from-queue", "", "copy the messages of this `queue`, with --from-url")
 	r.delivery = deliveryFlags(c, "to-url")

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"path/filepath"
 	"time"
 
@@ -22,18 +21,24 @@ import (
 	"github.com/millrace-mq/millrace/tools/selection"
 )
 
-// archiveSource reads messages from an archive.
+// archiveMagic begins an archive of any version.
+const archiveMagic = "MRARCHV"
+
+// archiveSource reads messages from an archive, or from lines of text.
 type archiveSource struct {
 	command     *cobra.Command
+	delivery    *delivery
 	path        string // "-" is standard input
 	selected    selection.Selection
 	filtered    bool // a selection flag was given
 	skipDamaged bool // --skip-damaged
+	plain       bool // --lines
 	ordered     bool // record numbers must ascend, because a resume relies on them
 	now         time.Time
 
-	file    *os.File
-	reader  *archive.Reader
+	input   *input
+	reader  messageReader
+	lines   *lineReader  // the reader, unless the input is an archive
 	head    archive.Head // of the archive that the current message comes from
 	part    int          // its number in the file, from 1
 	log     int          // changes whenever the messages begin to come from another log
@@ -46,14 +51,35 @@ type archiveSource struct {
 	queues  []segment.QueueID
 }
 
-// open reads the archive's head.
+// messageReader is an [archive.Reader] or a [lineReader].
+type messageReader interface {
+	Next() (*archive.Message, error)
+	Head() archive.Head
+	Archives() int
+}
+
+// open tells an archive from lines, and reads its head.
 func (s *archiveSource) open() (err error) {
-	if s.file == nil {
-		if s.file, err = openSeekable(s.command, s.path); err != nil {
+	if s.input == nil {
+		if s.input, err = openInput(s.command, s.path); err != nil {
 			return err
 		}
 	}
-	if s.reader, err = archive.NewReader(fromStart(s.file)); err != nil {
+	in := s.input.fromStart()
+	begin, err := in.Peek(len(archiveMagic))
+	switch isArchive := string(begin) == archiveMagic; {
+	case err != nil && err != io.EOF:
+	case isArchive && s.plain:
+		return command.Usagef("%s is an archive, and not text; leave out --lines", s.path)
+	case isArchive:
+		s.reader, err = archive.NewReader(in)
+	case len(begin) == 0 && !s.plain: // the command before the pipe may have failed
+		err = errors.New("the input is empty")
+	default:
+		s.lines = newLineReader(s, in)
+		s.reader, err = s.lines, nil
+	}
+	if err != nil {
 		return fmt.Errorf("%s: %w", s.path, err)
 	}
 	s.head, s.part, s.atStart = s.reader.Head(), 1, true
@@ -78,6 +104,16 @@ func (s *archiveSource) each(ctx context.Context, fn func(*archive.Message) erro
 		}
 	}
 	s.atStart, s.faults = false, nil
+	switch {
+	case s.lines == nil:
+		return s.eachSelected(ctx, fn)
+	case s.ordered:
+		return fmt.Errorf("%s: --progress-file needs an archive, because lines may be in any order", s.path)
+	}
+	return s.eachSelected(ctx, func(*archive.Message) error { return s.lines.pass(fn) })
+}
+
+func (s *archiveSource) eachSelected(ctx context.Context, fn func(*archive.Message) error) error {
 	var err error
 	if s.filter, err = s.selected.Compile(s.now, &s.names); err != nil {
 		return command.Usage(err)
@@ -171,8 +207,8 @@ func (s *archiveSource) match(m *archive.Message) bool {
 
 // finish reports the damage that was skipped.
 func (s *archiveSource) finish() error {
-	if s.file != nil {
-		_ = s.file.Close() // it was only read
+	if s.input != nil {
+		s.input.close()
 	}
 	if s.filter != nil {
 		_ = logscan.ReportFilter(s.command, s.filter) // each has returned it

@@ -1,15 +1,12 @@
 package transfer
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"math"
 	"os"
-
-	"github.com/spf13/cobra"
 
 	"github.com/millrace-mq/millrace/tools/archive"
 )
@@ -26,35 +23,6 @@ func newSpool() (*os.File, error) {
 }
 
 func fromStart(file *os.File) io.Reader { return io.NewSectionReader(file, 0, math.MaxInt64) }
-
-// openSeekable opens an archive, or a copy if it is a pipe. The path "-" is standard input.
-func openSeekable(c *cobra.Command, path string) (*os.File, error) {
-	in := c.InOrStdin()
-	if path != "-" {
-		file, err := os.Open(path)
-		if err != nil {
-			return nil, err
-		}
-		if info, err := file.Stat(); err == nil && info.Mode().IsRegular() {
-			return file, nil
-		}
-		defer file.Close()
-		in = file
-	}
-	in = &cancelableReader{ctx: c.Context(), from: in}
-	var head bytes.Buffer
-	if _, err := archive.NewReader(io.TeeReader(in, &head)); err != nil { // other input may never end
-		return nil, fmt.Errorf("%s: %w", path, err)
-	}
-	spool, err := newSpool()
-	if err != nil {
-		return nil, err
-	}
-	if _, err := io.Copy(spool, io.MultiReader(&head, in)); err != nil {
-		return nil, errors.Join(err, spool.Close())
-	}
-	return spool, nil
-}
 
 // cancelableReader reads from a terminal or a pipe until its context ends. A blocked read cannot be stopped and is abandoned, so it uses a
 // buffer of its own.

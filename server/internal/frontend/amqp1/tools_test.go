@@ -2,6 +2,7 @@ package amqp1_test
 
 import (
 	"bytes"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -12,6 +13,7 @@ import (
 	"github.com/millrace-mq/millrace/server"
 	"github.com/millrace-mq/millrace/tools"
 	"github.com/millrace-mq/millrace/tools/command"
+	"github.com/millrace-mq/millrace/tools/operate"
 )
 
 func TestToolsShowAndKeepMessages(t *testing.T) { // A1-MSG-01
@@ -22,6 +24,7 @@ func TestToolsShowAndKeepMessages(t *testing.T) { // A1-MSG-01
 		t.Helper()
 		var out, errs strings.Builder
 		root := command.Root("test", tools.LogCommand(tools.Offline{}), tools.ReplayCommand(), tools.MoveCommand())
+		root.AddCommand(operate.Commands()...)
 		if code := command.Run(t.Context(), root, command.Streams{In: strings.NewReader(""), Out: &out, Err: &errs}, args); code != 0 {
 			t.Fatalf("%s: exit code %d: %s", args, code, &errs)
 		}
@@ -38,7 +41,7 @@ func TestToolsShowAndKeepMessages(t *testing.T) { // A1-MSG-01
 
 	for want, args := range map[string][]string{
 		`x-amqp-1.0: {"properties":{"subject":"invoice"}}`:   {"cat"},
-		`"body_section":"amqp-value","json":{"order":4711}}`: {"cat", "--json", "--where", `body contains "4711"`},
+		`"body_section":"amqp-value","json":{"order":4711},`: {"cat", "--json", "--where", `body contains "4711"`},
 		"x-amqp-1.0.properties.subject":                      {"search", "invoice"},
 	} {
 		if got := run(slices.Concat([]string{"log"}, args, []string{"--data", data})...); !strings.Contains(got, want) || strings.Contains(got, "x-amqp-1.0-") {
@@ -49,7 +52,24 @@ func TestToolsShowAndKeepMessages(t *testing.T) { // A1-MSG-01
 	receiver, channel := to.session.Receiver(q), to.channel()
 	archive := filepath.Join(t.TempDir(), "archive")
 	run("log", "export", "--data", data, "--queue", "q", "--held", "-o", archive)
+	save := func(text string) string {
+		path := filepath.Join(t.TempDir(), "lines")
+		from.must(os.WriteFile(path, []byte(text), 0o600))
+		return path
+	}
+	printed, downloaded := run("log", "cat", "--data", data, "--json"), run("queue", "download", "q", "--data", data)
+	for _, lines := range []string{printed, downloaded} {
+		run("log", "import", save(strings.Replace(lines, `"z":"s"`, `"z":"repaired"`, 1)), "--limit", "1", "--url", toURL)
+		d := receiver.Take()
+		d.Accept()
+		want := peer.Message{Properties: map[int]any{wire.MessageID: uint64(7)}, Application: peer.Strings("z", "repaired", "a", uint64(1)), Data: "x"}.Encode()
+		if !bytes.Equal(d.Bare(), want) {
+			t.Errorf("the edited message is %q, want %q", d.Bare(), want)
+		}
+	}
 	for _, args := range [][]string{
+		{"log", "import", save(printed), "--url", toURL},
+		{"log", "import", save(downloaded), "--url", toURL},
 		{"log", "import", archive, "--url", toURL},
 		{"replay", "--data", data, "--queue", "q", "--to-url", toURL, "--flat-out"},
 		{"replay", "--from-url", fromURL, "--from-queue", "q", "--to-url", toURL, "--to-queue", "q", "--flat-out"},

@@ -1,0 +1,62 @@
+package lines
+
+import (
+	"bufio"
+	"bytes"
+	"errors"
+	"io"
+
+	"github.com/millrace-mq/millrace/internal/textfile"
+	"github.com/millrace-mq/millrace/server/amqp"
+)
+
+// Plain reads a persistent message from each line that is not empty.
+type Plain struct {
+	lines   *bufio.Scanner
+	endsCR  bool // the first line has ended with CR alone, so all do
+	line    int
+	message Message
+	header  []byte
+}
+
+// NewPlain returns a reader of plain lines.
+func NewPlain(in io.Reader) *Plain {
+	p := &Plain{lines: bufio.NewScanner(textfile.NewReader(in))}
+	p.lines.Buffer(make([]byte, min(64<<10, maxLine)), maxLine)
+	p.lines.Split(p.split)
+	return p
+}
+
+// split takes CR for the end of a line only if the beginning of the text has no LF.
+func (p *Plain) split(data []byte, atEnd bool) (int, []byte, error) {
+	if p.line == 0 {
+		p.endsCR = bytes.IndexByte(data, '\n') < 0 && bytes.IndexByte(bytes.TrimRight(data, "\r"), '\r') >= 0
+	}
+	if p.endsCR {
+		if i := bytes.IndexAny(data, "\r\n"); i >= 0 {
+			return i + 1, data[:i], nil
+		}
+	}
+	return bufio.ScanLines(data, atEnd)
+}
+
+// Next implements [Reader].
+func (p *Plain) Next() (*Message, error) {
+	for p.lines.Scan() {
+		p.line++
+		body := bytes.TrimPrefix(bytes.TrimRight(p.lines.Bytes(), "\r"), []byte("\ufeff")) // each of several joined files may have a mark
+		if len(body) > 0 {
+			p.header = amqp.AppendHeader(p.header[:0], uint64(len(body)), &persistent)
+			p.message = Message{Line: p.line}
+			p.message.Header, p.message.Body = p.header, body
+			return &p.message, nil
+		}
+	}
+	switch err := p.lines.Err(); {
+	case errors.Is(err, bufio.ErrTooLong):
+		return nil, At(p.line+1, errTooLong())
+	case err != nil:
+		return nil, At(p.line+1, err)
+	}
+	return nil, io.EOF
+}

@@ -1,0 +1,166 @@
+package lines
+
+import (
+	"bytes"
+	"encoding/binary"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/millrace-mq/millrace/internal/message/lossless"
+	"github.com/millrace-mq/millrace/internal/message/sections"
+	"github.com/millrace-mq/millrace/internal/message/xnative"
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/tools/render"
+)
+
+// propertyNames are in the order of a content header, whose flags begin at the highest bit.
+var propertyNames = [...]string{
+	"content_type", "content_encoding", "headers", "delivery_mode", "priority", "correlation_id", "reply_to", "expiration", "message_id",
+	"timestamp", "type", "user_id", "app_id", "cluster_id",
+}
+
+// properties builds the content header of a line.
+type properties struct {
+	values [len(propertyNames)]node
+	before amqp.Header // of exact_properties
+	flags  segment.Flags
+	body   *body
+}
+
+func propertiesOf(object *node, b *body) (p properties, err error) {
+	p.body = b
+	if kept := object.member("exact_properties"); kept.isSet() {
+		data, err := kept.base64()
+		if err == nil {
+			p.before, p.flags, err = lossless.ParseProperties(data)
+		}
+		if err != nil {
+			return p, fmt.Errorf("exact_properties is damaged: %w", err)
+		}
+	}
+	given := object.member("properties")
+	if !given.isSet() {
+		*p.named("delivery_mode") = node{kind: '0', text: []byte("2")}
+	} else if given.kind != '{' && (given.kind != '[' || len(given.items) > 0) { // RabbitMQ prints [] for none
+		return p, fmt.Errorf("properties: %w", given.mustBe("an object"))
+	}
+	for _, value := range given.items {
+		place := p.named(string(value.name))
+		if place == nil {
+			return p, fmt.Errorf("unknown property %.40q; choose from %s", value.name, strings.Join(propertyNames[:], ", "))
+		}
+		*place = value
+	}
+	if kind := p.named("type"); b.section != "" {
+		if kind.isSet() && string(kind.text) != sections.EncodedBody {
+			return p, fmt.Errorf("properties.type must be %q for a body in a section of AMQP 1.0", sections.EncodedBody)
+		}
+		*kind = node{kind: '"', text: []byte(sections.EncodedBody)}
+	}
+	if headers := p.named("headers"); p.flags != 0 && !headers.isSet() { // it may have only hidden ones
+		*headers = node{kind: '{'}
+	}
+	return p, nil
+}
+
+func (p *properties) named(name string) *node {
+	if i := slices.Index(propertyNames[:], name); i >= 0 {
+		return &p.values[i]
+	}
+	return nil
+}
+
+// appendHeader appends the content header, with a body size of 0.
+func (p *properties) appendHeader(dst []byte) (_ []byte, err error) {
+	dst = amqp.AppendHeader(dst, 0, &amqp.Properties{})
+	flagsAt, present := len(dst)-2, amqp.Property(0)
+	for i := range p.values {
+		if value, bit := &p.values[i], amqp.PropertyContentType>>i; value.isSet() {
+			present |= bit
+			if dst, err = p.appendOne(dst, bit, value); err != nil {
+				return nil, fmt.Errorf("properties.%s: %w", propertyNames[i], err)
+			}
+		}
+	}
+	binary.BigEndian.PutUint16(dst[flagsAt:], uint16(present))
+	return dst, nil
+}
+
+func (p *properties) appendOne(dst []byte, which amqp.Property, value *node) ([]byte, error) {
+	switch which {
+	case amqp.PropertyHeaders:
+		return p.appendHeaders(dst, *value)
+	case amqp.PropertyDeliveryMode, amqp.PropertyPriority:
+		n, err := value.count(math.MaxUint8)
+		return append(dst, byte(n)), err
+	case amqp.PropertyTimestamp:
+		before, _ := p.before.Timestamp()
+		seconds, err := value.seconds(uint64(before))
+		return binary.BigEndian.AppendUint64(dst, seconds), err
+	}
+	text, err := value.shortBytes()
+	return append(append(dst, byte(len(text))), text...), err
+}
+
+func (p *properties) appendHeaders(dst []byte, headers node) ([]byte, error) {
+	if headers.kind != '{' {
+		return nil, headers.mustBe("an object")
+	}
+	before, _ := p.before.Headers()
+	if p.flags != 0 {
+		if err := p.restoreStoredForm(&headers, before); err != nil {
+			return nil, err
+		}
+	}
+	if len(before) == 0 && headers.member("x-death").isSet() {
+		before = deathTypes
+	}
+	return appendTable(dst, headers.items, before, 1)
+}
+
+// deathTypes types x-death in a line without exact_properties. Brokers and clients rely on these types.
+var deathTypes = amqp.Table{"x-death": []any{amqp.Table{"count": int64(0), "time": amqp.Timestamp(0)}}}.Raw()
+
+// restoreStoredForm replaces the readable summaries of another protocol's headers by those headers. If the user has deleted a summary, the
+// message becomes one of AMQP 0-9-1. The broker applies edits of the other headers to the stored form.
+func (p *properties) restoreStoredForm(headers *node, before amqp.RawTable) error {
+	name, hidden := xnative.Name, func(key []byte) bool { return string(key) == xnative.Name }
+	if p.flags&segment.FlagAMQP1 != 0 {
+		name, hidden = sections.ShownAs, sections.IsHeader
+	}
+	switch summary := headers.member(name); {
+	case !summary.isSet() && p.hadSummary():
+		p.flags = 0
+		return nil
+	case summary.isSet() && !p.isUnedited(summary):
+		return fmt.Errorf("%q cannot be edited; edit the other properties and headers, or delete it whole", name)
+	}
+	headers.items = slices.DeleteFunc(slices.Clone(headers.items), func(n node) bool { return string(n.name) == name || hidden(n.name) })
+	for fields := before.Scan(); fields.Next(); {
+		if key := fields.Key(); hidden(key) && (string(key) != sections.HeaderFraming || uint64(len(p.body.data)) == p.before.BodySize) {
+			headers.items = append(headers.items, node{name: key})
+		}
+	}
+	return nil
+}
+
+func (p *properties) hadSummary() bool {
+	if p.flags&segment.FlagAMQP1 != 0 {
+		return len(sections.Show(&p.before)) > 0
+	}
+	return p.body.field != "payload" // a download hides x-native
+}
+
+func (p *properties) isUnedited(summary *node) bool {
+	if p.flags&segment.FlagAMQP1 != 0 {
+		shown := amqp.Value{Type: 'F', Data: sections.Show(&p.before).Raw()}
+		now, err := appendValue(nil, summary, shown, 0)
+		return err == nil && bytes.Equal(now, lossless.AppendValue(nil, shown))
+	}
+	printed, _ := render.PropertiesJSON(&segment.Publish{Header: p.before.Raw}, p.flags, false) // after an error nothing matches
+	shown, _ := parseAll(printed)
+	return summary.same(shown.member("headers").member(xnative.Name))
+}

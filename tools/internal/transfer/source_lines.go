@@ -1,0 +1,187 @@
+package transfer
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/RoaringBitmap/roaring/v2/roaring64"
+
+	"github.com/millrace-mq/millrace/internal/units"
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/client"
+	"github.com/millrace-mq/millrace/tools/archive"
+	"github.com/millrace-mq/millrace/tools/history"
+	"github.com/millrace-mq/millrace/tools/internal/display"
+	"github.com/millrace-mq/millrace/tools/internal/lines"
+	"github.com/millrace-mq/millrace/tools/republish"
+)
+
+// lineReader presents JSON lines or plain lines as archives, so that they are selected, planned and sent like those. Another archive begins
+// where the group changes, and between a queue's contents and published messages.
+type lineReader struct {
+	from     lines.Reader
+	delivery *delivery
+	vhost    string // of lines that name none
+
+	current  *lines.Message
+	head     archive.Head
+	archives int
+	records  roaring64.Bitmap // of the lines so far that come from the current log
+	last     segment.LSN
+
+	messages, mayRepeat  uint64         // the latter have headers for deduplication
+	largest, largestLine int            // body
+	suspects             map[string]int // the first line with each user_id, by the words in which brokers refuse it
+}
+
+func newLineReader(s *archiveSource, in io.Reader) *lineReader {
+	r := &lineReader{delivery: s.delivery, vhost: "/", archives: 1, suspects: make(map[string]int)}
+	if s.plain {
+		r.from = lines.NewPlain(in)
+	} else {
+		r.from = lines.NewJSON(in)
+	}
+	if len(s.selected.VHosts) == 1 {
+		r.vhost = s.selected.VHosts[0]
+	}
+	return r
+}
+
+// Head implements messageReader.
+func (r *lineReader) Head() archive.Head { return r.head }
+
+// Archives implements messageReader.
+func (r *lineReader) Archives() int { return r.archives }
+
+// Next implements messageReader.
+func (r *lineReader) Next() (*archive.Message, error) {
+	m, err := r.from.Next()
+	if r.messages == 0 && errors.Is(err, lines.ErrNotJSON) {
+		err = fmt.Errorf("not a message archive or JSON lines: %w", err)
+	}
+	if err != nil {
+		return nil, err
+	}
+	r.current, m.VHost = m, cmp.Or(m.VHost, r.vhost)
+	r.messages++
+	head := archive.Head{Source: strconv.FormatUint(m.Group, 10)}
+	if m.Held {
+		head.Content = archive.Held
+	}
+	if head.Source != r.head.Source || head.Content != r.head.Content || m.LSN < r.last {
+		r.head, r.archives = head, r.archives+1
+		r.records.Clear()
+	}
+	r.link(m)
+	return &m.Message, nil
+}
+
+// link names a copy's nearest original among the lines. The records between the two may have been left out, by a filter or by jq.
+func (r *lineReader) link(m *lines.Message) {
+	switch i := slices.IndexFunc(m.Originals, func(lsn segment.LSN) bool { return r.records.Contains(uint64(lsn)) }); {
+	case i >= 0:
+		m.Original = m.Originals[i]
+	case len(m.Originals) > 0 && m.Flags&segment.FlagForwarded != 0 && m.LSN != r.last: // jq may have split one message into several
+		m.Original = m.Originals[0]
+	}
+	r.last = m.LSN
+	r.records.Add(uint64(m.LSN))
+}
+
+// pass gives the current message to fn, and names its line in an error.
+func (r *lineReader) pass(fn func(*archive.Message) error) error {
+	m := r.current
+	err := r.checkRoute(m)
+	if err == nil {
+		if !r.delivery.config.LeavesOut(&m.Message) {
+			r.inspect(m)
+		}
+		err = fn(&m.Message)
+	}
+	if err == nil || errors.As(err, new(*client.Closed)) || errors.As(err, new(*client.Refused)) { // the broker may mean an earlier message
+		return err
+	}
+	return lines.At(m.Line, err)
+}
+
+// checkRoute makes sure that the line or a flag says where a message goes. A line without a routing key gets the name of its queue.
+func (r *lineReader) checkRoute(m *lines.Message) error {
+	d := r.delivery
+	d.setDefaultRoute(&r.head)
+	route := &d.config.Route
+	switch {
+	case m.VHostDeleted && !namesHost(d.url):
+		return fmt.Errorf("virtual host %q was deleted, and another has its name now: name the destination's in the URL", m.VHost)
+	case route.Queues && (slices.Contains(m.Queues, "") || len(m.Queues) == 0 && !m.HasKey):
+		return errors.New("it names no queue")
+	case m.HasKey:
+	case route.Queues:
+		m.Key = m.Queues[0]
+	case route.Queue != "":
+		m.Key = route.Queue
+	case route.Exchange == nil && route.Key == nil && m.Exchange == "":
+		return errors.New("it has no exchange, routing_key or queue; use --to-queue or --to-exchange")
+	}
+	return nil
+}
+
+// explain names the line for whose size or user the broker has refused the rehearsal.
+func (r *lineReader) explain(err error) error {
+	closed, ok := errors.AsType[*client.Closed](err)
+	if !ok {
+		return err
+	}
+	for words, line := range r.suspects {
+		if strings.Contains(closed.Text, words) {
+			return lines.At(line, err)
+		}
+	}
+	if strings.Contains(closed.Text, fmt.Sprintf("message size %d ", r.largest)) {
+		return lines.At(r.largestLine, err)
+	}
+	return err
+}
+
+// inspect notes what explain and warn need to know of a message.
+func (r *lineReader) inspect(m *lines.Message) {
+	const maxSuspects = 1000
+	if len(m.Body) > r.largest {
+		r.largest, r.largestLine = len(m.Body), m.Line
+	}
+	header, _ := amqp.ParseHeader(m.Header) // it has just been encoded
+	if user := header.UserID(); len(user) > 0 && len(r.suspects) < maxSuspects {
+		words := "set to '" + string(user) + "'"
+		r.suspects[words] = cmp.Or(r.suspects[words], m.Line)
+	}
+	if r.delivery.config.Route == (republish.Route{}) && history.HasDeduplicationHeaders(&header) {
+		r.mayRepeat++
+	}
+}
+
+// warn reports what may surprise the user, after all lines have been read.
+func (r *lineReader) warn() {
+	const listedByDefault = 10
+	c := r.delivery.command
+	json, ok := r.from.(*lines.JSON)
+	if !ok {
+		return
+	}
+	for _, field := range json.Ignored {
+		display.Warn(c, "line %d: the unknown field %.80q is ignored", field.Line, field.Name)
+	}
+	if r.messages == 0 && json.Skipped > 0 {
+		display.Warn(c, "the input has no messages, only %s", units.Count(json.Skipped, "other record"))
+	}
+	if r.messages == listedByDefault && json.Listed > r.messages {
+		display.Warn(c, "the input has %d of the queue's %d messages; 'log queue --limit 0' prints all", r.messages, json.Listed)
+	}
+	if r.mayRepeat > 0 {
+		display.Warn(c, "queues may drop %s as already received; --to-queue and --to-queues bypass deduplication", units.Count(r.mayRepeat, "message"))
+	}
+}
