@@ -15,7 +15,7 @@ const (
 )
 
 // LogFilters are the flags that select records.
-var LogFilters = []string{"since", "from", "to", "kind", "vhost", "exchange", "queue", "key", "header", "body", "body-regexp", "selector", "where", "unroutable"}
+var LogFilters = []string{"since", "from", "to", "kind", "vhost", "exchange", "queue", "key", "header", "body", "body-regexp", "selector", "where", "unroutable", DecodeAsFlag, SchemaDataFlag}
 
 var logFormats = []string{"json", "output", "decode", "max-body", "separator"}
 
@@ -27,7 +27,7 @@ var LogCommands = map[string][]string{
 	"tail":    slices.Concat(LogFilters, logFormats, []string{"limit", "lines", "follow"}),
 	"stat":    slices.Concat(LogFilters, []string{"limit", "by", "words", "bucket", "top", "json"}),
 	"export":  slices.Concat(LogFilters, []string{"limit", "held", "at"}),
-	"explain": {"message-id", "selector", "offset", "follow", "json"},
+	"explain": {"message-id", "selector", "offset", "follow", "json", DecodeAsFlag, SchemaDataFlag},
 	"audit":   {"since", "json"},
 }
 

@@ -119,7 +119,8 @@ type LogLine struct {
 	Next     int64 `json:"next"`     // the record at which the search would continue; 0 if it is complete
 
 	// Kind end:
-	Gap *HistoryGap `json:"history_gap"`
+	Gap       *HistoryGap `json:"history_gap"`
+	Undecoded Undecoded   `json:"undecoded"`
 }
 
 // PlanLine is a JSON line of the command plan. Each message of a replay has a line of the kind send, in order, and the last line has the
@@ -133,6 +134,8 @@ type PlanLine struct {
 	Letters uint64      `json:"dead_letters_left_out,omitzero"`
 	Moved   uint64      `json:"moved_copies_left_out,omitzero"`
 	Gap     *HistoryGap `json:"history_gap,omitzero"`
+
+	Undecoded Undecoded `json:"undecoded,omitzero"`
 }
 
 // PlannedMessage is a message that a replay sends.
@@ -156,7 +159,7 @@ var LogViews = map[string]LogView{
 	"tail":     {Flags: append([]string{"lines"}, LogFilters...)},
 	"stat":     {Flags: append([]string{"by", "bucket", "words"}, LogFilters...)},
 	"explain":  {Flags: []string{"message-id", "offset", "follow"}, Argument: "record"},
-	"queue":    {Flags: []string{"vhost", "at", "limit", "counts", "depth"}, Argument: "name"},
+	"queue":    {Flags: []string{"vhost", "at", "limit", "counts", "depth", DecodeAsFlag}, Argument: "name"},
 	"ls":       {Flags: []string{"quick"}},
 	"bindings": {Flags: []string{"vhost", "exchange", "queue", "key", "at", "limit"}},
 }

@@ -30,6 +30,8 @@ type RetainedMessage struct {
 	QoS         *int    `json:"qos,omitzero"`
 	Payload     *string `json:"payload,omitzero"`          // the start, if the user may read the topic
 	Encoding    string  `json:"payload_encoding,omitzero"` // string or base64
+
+	Decoded *DecodedPayload `json:"payload_decoded,omitzero"`
 }
 
 // MQTTDeletion is the answer to DELETE /api/mqtt-sessions/{vhost} and /api/mqtt-retained/{vhost}.

@@ -24,7 +24,8 @@ type TriageLine struct {
 	UpTo    uint64 `json:"up_to"`         // as a filter, it leaves out the messages that have arrived since
 	Next    string `json:"next,omitzero"` // the value of from for the next page
 
-	Warnings []string `json:"warnings,omitzero"` // input that is ignored, or probably misread
+	Warnings  []string  `json:"warnings,omitzero"` // input that is ignored, or probably misread
+	Undecoded Undecoded `json:"undecoded,omitzero"`
 
 	Groups    []MessageGroup `json:"groups,omitzero"`    // largest first
 	Ungrouped int            `json:"ungrouped,omitzero"` // messages beyond the limit on groups

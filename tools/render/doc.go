@@ -16,6 +16,7 @@
 //	publish      exchange, routing_key, queues (names, or # and an id), properties, size (of the body, in bytes);
 //	             transient, dead_lettered and unroutable, if true; one of body (text), body_base64 (not UTF-8) or
 //	             json (a decoded body); body_note, if the body is undecodable, truncated or in an undeclared character set;
+//	             decoded_from, such as "gzip, protobuf", if decoding has changed the body;
 //	             for AMQP 1.0 protocol, and body_section if the body is an amqp-value or an amqp-sequence
 //	settle       queue, queue_id, reason, ranges (pairs of first and last LSN), span (LSNs in the ranges, including
 //	             those of other queues); cause, consumer and successor, if set

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/bodies"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/tools/history"
 	"github.com/millrace-mq/millrace/tools/terminal"
@@ -55,6 +56,8 @@ type Config struct {
 	Names  Names // nil: numbers are shown
 	// Decode undoes the content encoding of bodies, and shows JSON as such.
 	Decode bool
+	// Formats makes Decode show binary formats as JSON too. It may be nil.
+	Formats *bodies.Formats
 	// MaxDecoded is how many octets a decoded body may have; what is longer is cut. The default is 16 MiB.
 	MaxDecoded int
 	// MaxShown is how many octets of a body Human and Hex show, 0 all.
@@ -68,8 +71,6 @@ type Config struct {
 	// Zone is that of Human's times; nil is UTC.
 	Zone *time.Location
 }
-
-const defaultMaxDecoded = 16 << 20
 
 // Entry is a record to be shown. It is borrowed for the call.
 type Entry struct {
@@ -101,10 +102,10 @@ func (e *Entry) kind(own string) string {
 
 // Renderer writes records to a stream.
 type Renderer struct {
-	cfg    Config
-	out    terminal.Terminal // with colours as the configuration says
-	buffer []byte            // scratch of one record
-	bodies bodies
+	cfg     Config
+	out     terminal.Terminal // with colours as the configuration says
+	buffer  []byte            // scratch of one record
+	decoder bodies.Decoder
 
 	properties []byte    // scratch of one message
 	time       time.Time // of the last record; all records of a batch have the same
@@ -113,9 +114,8 @@ type Renderer struct {
 
 // New makes a Renderer. It writes once a record; who wants fewer writes gives it a buffered stream.
 func New(out io.Writer, cfg Config) *Renderer {
-	cfg.MaxDecoded = cmp.Or(cfg.MaxDecoded, defaultMaxDecoded)
 	cfg.Zone = cmp.Or(cfg.Zone, time.UTC)
-	return &Renderer{cfg: cfg, out: terminal.Of(out).Coloured(cfg.Color), bodies: bodies{limit: cfg.MaxDecoded}}
+	return &Renderer{cfg: cfg, out: terminal.Of(out).Coloured(cfg.Color), decoder: bodies.Decoder{Formats: cfg.Formats, Limit: cfg.MaxDecoded}}
 }
 
 // Write shows a record. What of the record is malformed is shown as that: the error is the stream's.

@@ -132,7 +132,7 @@ func (e *expression) message(f *Filter, r segment.Record, kind string, p *segmen
 	env.DeadLettered = r.Flags()&segment.FlagDeadLettered != 0
 	header, err := amqp.ParseHeader(p.Header)
 	if e.asks["body"] {
-		env.Body = bodyText(&header, p.Body)
+		env.Body = f.bodyText(&header, p.Body)
 	}
 	if err == nil {
 		err = e.properties(&env, &header, r.Flags())
@@ -145,7 +145,10 @@ func (e *expression) message(f *Filter, r segment.Record, kind string, p *segmen
 }
 
 // bodyText returns a body, or the text of a value of AMQP 1.0.
-func bodyText(h *amqp.Header, body []byte) string {
+func (f *Filter) bodyText(h *amqp.Header, body []byte) string {
+	if f.decoded != nil {
+		return string(f.decoded.bytes())
+	}
 	if value, ok := sections.BodyOf(h, body); ok {
 		return string(value.Data)
 	}

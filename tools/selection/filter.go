@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/bodies"
 	"github.com/millrace-mq/millrace/internal/selector"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -37,6 +38,7 @@ type Filter struct {
 	selector   *selector.Selector
 	where      *expression
 	unroutable bool
+	decoded    *decodedBody // nil if decoding is off
 
 	messages bool // a test that only a message can pass
 	limit    uint64
@@ -54,7 +56,13 @@ func (s *Selection) Compile(now time.Time, names Names) (*Filter, error) {
 	f := &Filter{names: names, vhosts: s.VHosts, exchange: s.Exchange, unroutable: s.Unroutable, limit: s.Limit, patience: patience}
 	f.log, _ = names.(logNames)
 	f.reader, _ = names.(readerNames)
-	var err error
+	formats, err := s.Decoding.Load()
+	if err != nil {
+		return nil, err
+	}
+	if formats != nil {
+		f.decoded = &decodedBody{decoder: bodies.Decoder{Formats: formats}}
+	}
 	if f.bounds, err = s.bounds(now); err != nil {
 		return nil, err
 	}
@@ -166,13 +174,16 @@ func (f *Filter) matchPublish(r segment.Record, when time.Time, queues []segment
 
 // matchMessage applies the tests that only a message can pass.
 func (f *Filter) matchMessage(lsn segment.LSN, p *segment.Publish, flags segment.Flags) bool {
+	if f.decoded != nil {
+		f.decoded.begin(lsn, p)
+	}
 	switch {
 	case len(f.exchange) > 0 && !f.matchExchange(p),
 		f.keys != nil && !f.keys.match(p, flags),
 		len(f.headers) > 0 && !f.matchHeaders(p.Header),
-		len(f.body) > 0 && !bytes.Contains(p.Body, f.body),
+		len(f.body) > 0 && !bytes.Contains(f.bodyOf(p), f.body),
 		f.selector != nil && !f.matchSelector(p, flags),
-		f.bodyLike != nil && !f.matchBody(lsn, p.Body):
+		f.bodyLike != nil && !f.matchBody(lsn, f.bodyOf(p)):
 		return false
 	}
 	return true

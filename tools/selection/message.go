@@ -79,6 +79,10 @@ func (f *Filter) matchSelector(p *segment.Publish, flags segment.Flags) bool {
 	if err != nil {
 		return false
 	}
+	if f.decoded != nil {
+		e := selector.Evaluator[decodedMessage]{Message: decodedMessage{msgfield.New(p.Keys, &header, flags, nil), f.decoded}}
+		return e.Matches(f.selector)
+	}
 	e := selector.Evaluator[msgfield.Message]{Message: msgfield.New(p.Keys, &header, flags, p.Body)}
 	return e.Matches(f.selector)
 }

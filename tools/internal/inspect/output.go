@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace-mq/millrace/internal/bodies"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/render"
 	"github.com/millrace-mq/millrace/tools/terminal"
@@ -28,7 +29,7 @@ func outputFlags(c *cobra.Command) *output {
 	f.StringVarP(&o.format, "output", "o", "human", "output `format`: human, json (one object per line), raw (bodies only) or hex")
 	command.Choices(c, "output", "human\treadable text", "json\tone object per line", "raw\tmessage bodies only", "hex\thex dump of bodies")
 	f.BoolVar(&o.asJSON, "json", false, "same as --output json")
-	f.BoolVar(&o.decode, "decode", false, "decompress bodies (gzip, zstd, deflate) and format JSON; always on for human, unless --decode=false")
+	f.BoolVar(&o.decode, "decode", false, "decompress bodies (gzip, zstd, deflate) and format JSON; always on for human, --decode-as and --schema, unless --decode=false")
 	f.IntVar(&o.maxBody, "max-body", 4096, "show at most this many `bytes` of a body (human and hex); 0 shows all")
 	f.StringVar(&o.separator, "separator", `\n`, "write this `text` after each body (raw), with escapes such as \\n")
 	return o
@@ -56,12 +57,16 @@ func (o *output) renderer(out io.Writer, names render.Names) (*render.Renderer, 
 	if err != nil {
 		return nil, command.Usagef(`--separator %q has an unknown escape; use escapes like \n or \x00`, o.separator)
 	}
+	formats, err := bodies.OptionsOf(o.command.Flags()).Load()
+	if err != nil {
+		return nil, command.Usage(err)
+	}
 	decode := o.decode
 	if !o.command.Flags().Changed("decode") {
-		decode = format == render.Human
+		decode = format == render.Human || formats != nil
 	}
 	return render.New(out, render.Config{
-		Format: format, Color: terminal.Of(o.command.OutOrStdout()).HasColours(), Names: names, Decode: decode, MaxShown: max(o.maxBody, 0),
+		Format: format, Color: terminal.Of(o.command.OutOrStdout()).HasColours(), Names: names, Decode: decode, Formats: formats, MaxShown: max(o.maxBody, 0),
 		Separator: separator, Width: terminal.Of(o.command.OutOrStdout()).Width(), Terminal: terminal.Of(o.command.OutOrStdout()).IsTerminal(),
 	}), nil
 }

@@ -83,13 +83,18 @@ func (f searchFlags) hasCondition(s *selection.Selection) bool {
 }
 
 func searchFolder(c *cobra.Command, data, text string, selected selection.Selection, f searchFlags, emit func(searchEvent) error) (err error) {
-	s := &searcher{limit: selected.Limit, term: new(search.Term), emit: emit}
+	s := &searcher{limit: selected.Limit, emit: emit}
 	if s.log, err = logscan.Open(c, data); err != nil {
 		return err
 	}
 	defer s.log.Close()
+	options := search.Options{Partial: f.partial, SkipBlindCopies: s.log.Restricted()}
+	if options.Formats, err = selected.Decoding.Load(); err != nil {
+		return command.Usage(err)
+	}
+	s.term = search.Any(options)
 	if text != "" || !f.hasCondition(&selected) {
-		if s.term, err = search.Compile(text, search.Options{Partial: f.partial, SkipBlindCopies: s.log.Restricted()}); err != nil {
+		if s.term, err = search.Compile(text, options); err != nil {
 			return command.Usage(err)
 		}
 	}
@@ -113,7 +118,7 @@ func searchFolder(c *cobra.Command, data, text string, selected selection.Select
 	if err := logscan.ReportFilter(c, s.filter); err != nil {
 		return err
 	}
-	end := &searchEnd{Kind: "end", Found: s.found, Searched: s.searched, Next: s.next, Gap: s.log.Gap(s.filter, &selected)}
+	end := &searchEnd{Kind: "end", Found: s.found, Searched: s.searched, Next: s.next, Gap: s.log.Gap(s.filter, &selected), Undecoded: s.filter.Undecoded()}
 	if err := emit(searchEvent{end: end}); err != nil {
 		return err
 	}

@@ -158,12 +158,13 @@ func readSearchEvent(lines *json.Decoder) (e searchEvent, err error) {
 		Found, Searched uint64
 		Next            segment.LSN
 		Gap             *api.HistoryGap `json:"history_gap,omitempty"`
+		Undecoded       api.Undecoded
 	}
 	switch err = lines.Decode(&line); line.Kind {
 	case "progress":
 		e.progress = &searchProgress{Kind: line.Kind, Percent: line.Percent, Searched: line.Searched, Next: line.Next, Time: line.Time}
 	case "end":
-		e.end = &searchEnd{Kind: line.Kind, Found: line.Found, Searched: line.Searched, Next: line.Next, Gap: line.Gap}
+		e.end = &searchEnd{Kind: line.Kind, Found: line.Found, Searched: line.Searched, Next: line.Next, Gap: line.Gap, Undecoded: line.Undecoded}
 	default:
 		e.message = &line.searchLine
 	}

@@ -60,6 +60,8 @@ type searchLine struct {
 	Body          *string           `json:"body,omitempty"`
 	BodyBase64    []byte            `json:"body_base64,omitempty"`
 	BodyTruncated bool              `json:"body_truncated,omitempty"`
+	DecodedFrom   string            `json:"decoded_from,omitempty"`
+	BodyNote      string            `json:"body_note,omitempty"`
 }
 
 type searchProgress struct {
@@ -78,7 +80,8 @@ type searchEnd struct {
 	Searched uint64      `json:"searched"`
 	Next     segment.LSN `json:"next,omitempty"` // for --to, if the limit has ended the search
 
-	Gap *api.HistoryGap `json:"history_gap,omitempty"`
+	Gap       *api.HistoryGap `json:"history_gap,omitempty"`
+	Undecoded api.Undecoded   `json:"undecoded,omitzero"`
 }
 
 // newSearchLine describes a message. With asDelivered it omits the headers that consumers do not get.
@@ -97,7 +100,9 @@ func newSearchLine(hit searchHit, r segment.Record, term *search.Term, asDeliver
 	if line.Properties, err = render.PropertiesJSON(&p, r.Flags(), asDelivered); err != nil {
 		line.Properties = json.RawMessage("{}") // a malformed header must not hide the message
 	}
-	body := term.Body(&p)
+	decoded := term.Body(&p)
+	body := decoded.Data
+	line.DecodedFrom, line.BodyNote = decoded.From, decoded.Note
 	if line.BodyTruncated = len(body) > hitBodyBytes; line.BodyTruncated {
 		end := hitBodyBytes
 		for end > hitBodyBytes-utf8.UTFMax && !utf8.RuneStart(body[end]) {
@@ -205,6 +210,9 @@ func (o *searchOutput) message(group int, m *searchLine) error {
 	}
 	if m.DeadLettered {
 		b.WriteString(", dead-lettered")
+	}
+	if m.BodyNote != "" {
+		fmt.Fprintf(&b, "\n    (%s)", terminal.Safe(m.BodyNote))
 	}
 	for _, match := range m.Matches {
 		fmt.Fprintf(&b, "\n    %s: %s%s%s", terminal.Safe(strings.TrimSpace(match.Field+" "+match.Name)),

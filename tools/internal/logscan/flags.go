@@ -7,12 +7,15 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/bodies"
 	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/history"
 	"github.com/millrace-mq/millrace/tools/internal/display"
 	"github.com/millrace-mq/millrace/tools/selection"
+	"github.com/millrace-mq/millrace/tools/terminal"
 )
 
 // DataFlag gives a command --data and returns where its value will be.
@@ -40,7 +43,15 @@ func FilterFlags(c *cobra.Command) *selection.Selection {
 		flags.Lookup("limit").Shorthand = "n"
 	}
 	c.Flags().AddFlagSet(flags)
+	command.Values(c, api.DecodeAsFlag, bodies.Choices)
 	return s
+}
+
+// DecodingFlags gives --decode-as and --schema to a command without [FilterFlags].
+func DecodingFlags(c *cobra.Command) *bodies.Options {
+	options := bodies.LogFlags(c.Flags())
+	command.Values(c, api.DecodeAsFlag, bodies.Choices)
+	return options
 }
 
 // SelectionFlags is [FilterFlags] with shell completion of the names in the log in --data.
@@ -53,11 +64,14 @@ func SelectionFlags(c *cobra.Command) *selection.Selection {
 	return s
 }
 
-// ReportFilter warns of records for which --where failed, and returns the error that ended the selection early, if any.
+// ReportFilter warns of records for which --where or decoding failed, and returns the error that ended the selection early, if any.
 func ReportFilter(c *cobra.Command, filter *selection.Filter) error {
 	if n, err := filter.Failed(); n > 0 {
 		first, _, _ := strings.Cut(err.Error(), "\n") // the other lines repeat the expression
 		display.Warn(c, "--where failed for %s (skipped); first error: %s", units.Count(n, "record"), first)
+	}
+	if u := filter.Undecoded(); u.Bodies > 0 {
+		display.Warn(c, "warning: %s", terminal.Safe(u.Warning()))
 	}
 	return filter.Err()
 }

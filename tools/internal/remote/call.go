@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/bodies"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/internal/display"
 	"github.com/millrace-mq/millrace/tools/selection"
@@ -24,12 +25,13 @@ type Call struct {
 	Flags   url.Values
 	Now     time.Time // from which relative times count
 
-	after uint64 // see api.LogCaller
+	after    uint64 // see api.LogCaller
+	decoding *bodies.Options
 }
 
 // NewCall returns a call of a command, with those flags of c that it accepts.
 func NewCall(c *cobra.Command, name string, args []string) Call {
-	call := Call{Command: name, Flags: url.Values{"argument": args}, Now: time.Now()}
+	call := Call{Command: name, Flags: url.Values{"argument": args}, Now: time.Now(), decoding: bodies.OptionsOf(c.Flags())}
 	for _, flag := range api.LogCommands[name] {
 		call.Flags[flag] = FlagValues(c, flag)
 	}
@@ -63,6 +65,14 @@ func (call Call) query(group int, caller api.LogCaller) (url.Values, error) {
 	}
 	if to, err := timeflag.Parse(query.Get("to"), call.Now); err == nil { // otherwise it is a record number, or the command refuses it
 		query.Set("to", to.Last.Format(time.RFC3339Nano))
+	}
+	as, schemas, err := call.decoding.Remote()
+	if err != nil {
+		return nil, command.Usage(err)
+	}
+	if as != "" { // an older broker refuses these
+		query.Set(api.DecodeAsFlag, as)
+		query.Set(api.SchemaDataFlag, schemas)
 	}
 	described, err := json.Marshal(caller)
 	query.Set("caller", string(described))

@@ -10,9 +10,9 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/millrace-mq/millrace/internal/bodies"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
-	"github.com/millrace-mq/millrace/tools/render"
 )
 
 const (
@@ -32,6 +32,8 @@ type Options struct {
 	Partial bool
 	// SkipBlindCopies ignores the BCC header, which consumers do not get.
 	SkipBlindCopies bool
+	// Formats lets a term match the JSON form of binary bodies. It may be nil.
+	Formats *bodies.Formats
 }
 
 // Term is a compiled search term. The zero Term matches every message.
@@ -40,7 +42,7 @@ type Term struct {
 	words   []word // longest first, because that is usually the rarest
 	inKeys  []word // the same with dots for slashes, as routing keys store MQTT topics
 
-	decoder render.BodyDecoder
+	decoder bodies.Decoder
 	lowered [2 * window]byte
 	path    []byte // of the current header
 	number  []byte // the current header's value as text
@@ -50,6 +52,7 @@ type Term struct {
 	inValue bool   // a word was seen outside of names
 	report  bool   // matches is wanted
 	matches []Match
+	failure string // why its body could not be decoded
 }
 
 // Match is a place where a message contains a word of the term.
@@ -62,6 +65,11 @@ type Match struct {
 	Before string `json:"before"`
 	Text   string `json:"text"`
 	After  string `json:"after"`
+}
+
+// Any returns a term that matches every message.
+func Any(options Options) *Term {
+	return &Term{options: options, decoder: bodies.Decoder{Formats: options.Formats}}
 }
 
 // Compile parses a term.
@@ -81,7 +89,7 @@ func Compile(text string, options Options) (*Term, error) {
 		return nil, fmt.Errorf("the search text has more than %d words; put it in double quotes to search for a phrase", maxWords)
 	}
 	slices.SortStableFunc(words, func(a, b string) int { return cmp.Compare(len(b), len(a)) })
-	t := &Term{options: options}
+	t := Any(options)
 	for _, w := range words {
 		t.words = append(t.words, newWord(w, options.Partial))
 		t.inKeys = append(t.inKeys, newWord(strings.ReplaceAll(w, "/", "."), options.Partial))
@@ -111,26 +119,33 @@ func (t *Term) summary(p *segment.Publish) []Match {
 	if header, err := amqp.ParseHeader(p.Header); err == nil {
 		id = header.Shortstr(amqp.PropertyMessageID)
 	}
-	start := newMatch("body", nil, t.Body(p), 0, 0, 2*margin)
+	start := newMatch("body", nil, t.Body(p).Data, 0, 0, 2*margin)
 	return slices.DeleteFunc([]Match{{Field: "message_id", After: oneLine(id)}, start}, func(m Match) bool { return m.After == "" })
 }
 
-// Body returns a message's body as it is searched: decompressed, and converted from UTF-16. It is valid until the next call of any method.
-func (t *Term) Body(p *segment.Publish) []byte {
+// Body returns a message's body as it is searched: see [bodies.Decoder.Searchable]. It is valid until the next call of any method.
+func (t *Term) Body(p *segment.Publish) bodies.Body {
 	header, err := amqp.ParseHeader(p.Header)
 	if err != nil {
-		return p.Body
+		return bodies.Body{Data: p.Body}
 	}
-	return t.decoder.Decode(&header, p.Body)
+	return t.decoder.Searchable(&header, p.Body)
 }
 
+// Failure says why the body of the last message could not be decoded. It is empty if it could, or if there are no [Options.Formats].
+func (t *Term) Failure() string { return t.failure }
+
 func (t *Term) search(p *segment.Publish, flags segment.Flags, report bool) bool {
+	t.failure = ""
 	header, err := amqp.ParseHeader(p.Header)
 	if err != nil {
 		return false
 	}
-	body := t.decoder.Decode(&header, p.Body)
-	if !t.mayMatch(p, &header, body) {
+	body := t.decoder.Searchable(&header, p.Body)
+	if body.Failed && t.options.Formats != nil {
+		t.failure = body.Note
+	}
+	if body.Binary == nil && !t.mayMatch(p, &header, body.Data) {
 		return false
 	}
 	t.seen, t.inValue, t.report, t.matches = 0, false, report, nil
@@ -143,7 +158,10 @@ func (t *Term) search(p *segment.Publish, flags segment.Flags, report bool) bool
 		inKey = t.words
 	}
 	t.value(inKey, "routing_key", nil, key)
-	t.value(t.words, "body", nil, body)
+	t.value(t.words, "body", nil, body.Data)
+	if !t.complete() { // text in a field of bytes is base64 in JSON
+		t.value(t.words, "body", nil, body.Binary)
+	}
 	return t.complete()
 }
 
