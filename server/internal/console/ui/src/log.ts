@@ -1,6 +1,8 @@
 // Runs the `millrace log` commands through the API.
+
 import { useEffect, useState } from 'preact/hooks';
 import { pieces, reason, request } from './api';
+import { decodeFlag, withDecoding } from './decoding';
 import { parseAnswer } from './exact';
 import { refreshEvent } from './live';
 import type { Message } from './types';
@@ -25,6 +27,9 @@ export interface LogRecord {
   size?: number;
   body?: string;
   body_base64?: string;
+  json?: unknown;
+  decoded_from?: string; // set if the body is not the stored one
+  body_note?: string;
   change?: Record<string, unknown>;
   group?: number; // in a search of several raft groups
 }
@@ -41,7 +46,9 @@ export async function* linesOf<T extends object>(response: Response): AsyncGener
   }
 }
 
-/** readLog runs a command and returns its lines. Empty values are left out. */
+const withBodies = ['cat', 'tail', 'stat', 'queue'];
+
+/** readLog runs a command and returns its lines. Empty values are left out. Bodies are decoded, unless the flag decode-as is empty. */
 export async function readLog<T extends object>(
   command: string,
   flags: Record<string, string>,
@@ -49,8 +56,9 @@ export async function readLog<T extends object>(
 ): Promise<T[]> {
   const query = new URLSearchParams(Object.entries(flags).filter(([, value]) => value !== ''));
   const all: T[] = [];
-  for await (const line of linesOf<T>(await request('GET', `/api/log/${command}?${query}`, signal ? { signal } : {})))
-    all.push(line);
+  const ask = (as?: string) => request('GET', `/api/log/${command}?${query}${decodeFlag(as)}`, signal ? { signal } : {});
+  const decodes = withBodies.includes(command) && flags['decode-as'] !== '';
+  for await (const line of linesOf<T>(await (decodes ? withDecoding(ask) : ask()))) all.push(line);
   return all;
 }
 
@@ -85,10 +93,12 @@ export function useLog<T extends object>(command: string, flags: Record<string, 
   return useAnswer(flags ? `${command} ${JSON.stringify(flags)}` : '', (signal) => readLog<T>(command, flags ?? {}, signal));
 }
 
-/** messageOf converts a publish record to the form in which the API returns a queue's messages. */
+/** messageOf converts a publish record to the form in which the API returns a queue's messages. A decoded record is only for display. */
 export function messageOf(record: LogRecord): Message {
+  const text = 'json' in record ? JSON.stringify(record.json) : record.body;
   return {
-    payload: record.body ?? record.body_base64 ?? '',
+    payload: text ?? record.body_base64 ?? '',
+    payload_decoded: { from: record.decoded_from, text: record.decoded_from && text, note: record.body_note },
     payload_encoding: record.body_base64 === undefined ? 'string' : 'base64',
     payload_bytes: record.size ?? 0,
     exchange: record.exchange ?? '',

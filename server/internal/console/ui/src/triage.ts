@@ -1,6 +1,8 @@
 // The routes that page through a queue's messages, group them, and act on them.
+
 import { useState } from 'preact/hooks';
 import { Failure, pieces, request } from './api';
+import { decodeAs, withDecoding } from './decoding';
 import { parseAnswer } from './exact';
 import { count } from './format';
 import { useAnswer } from './log';
@@ -66,7 +68,9 @@ export const cutShort = 'The broker stopped answering before it was done.';
 /** scan calls a route, and returns its last report with the messages. onReport gets every report, that of an error too. */
 export async function scan(to: string, asked: object, signal: AbortSignal, onReport: (report: Report) => void) {
   const messages: Queued[] = [];
-  for await (const text of pieces(await request('POST', to, { body: JSON.stringify(asked), signal }), '\n')) {
+  const ask = (decode_as?: string) => request('POST', to, { body: JSON.stringify({ ...asked, decode_as }), signal });
+  const acts = /(retry|discard)$/.test(to) && !('dry_run' in asked); // it must choose as its dry run did
+  for await (const text of pieces(await (acts ? ask(decodeAs()) : withDecoding(ask)), '\n')) {
     const line = parseAnswer(text) as Queued | Report;
     if (line.kind === 'message') {
       messages.push(line);
@@ -82,7 +86,7 @@ export async function scan(to: string, asked: object, signal: AbortSignal, onRep
 /** useScan calls a route whenever the request or the version changes, unless the request is undefined. */
 export function useScan(to: string, asked: object | undefined, version = 0) {
   const [report, setReport] = useState<Report>();
-  const answer = useAnswer(asked ? JSON.stringify([to, asked, version]) : '', (signal) =>
+  const answer = useAnswer(asked ? JSON.stringify([to, asked, version, decodeAs()]) : '', (signal) =>
     scan(to, asked ?? {}, signal, setReport),
   );
   const far = report?.kind === 'progress' ? ` ${count(report.scanned)} of ${count(report.total)} messages` : '';

@@ -1,4 +1,5 @@
 // The fields of the management API that the console reads.
+import type { Decoded } from './decoding';
 
 export interface Rate {
   rate: number;
@@ -266,6 +267,7 @@ export interface Message {
   payload: string;
   payload_encoding: 'string' | 'base64';
   payload_bytes: number;
+  payload_decoded?: Decoded;
   exchange: string;
   routing_key: string;
   redelivered: boolean;

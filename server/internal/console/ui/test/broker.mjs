@@ -13,7 +13,7 @@ import { promisify } from 'node:util';
 const pathPrefix = '/mq';
 
 /** startCluster starts three nodes, and returns one that does not lead. Its stop ends them all. */
-export async function startCluster(program) {
+export async function startCluster(program, flags = []) {
   const folder = mkdtempSync(join(tmpdir(), 'millrace-cluster-'));
   const secret = join(folder, 'secret');
   writeFileSync(secret, randomBytes(32).toString('hex'), { mode: 0o600 });
@@ -33,6 +33,7 @@ export async function startCluster(program) {
         secret,
         '--max-message-size',
         '128MiB',
+        ...flags,
       ]),
     ),
   );

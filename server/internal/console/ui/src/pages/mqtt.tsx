@@ -1,10 +1,12 @@
 import { useState } from 'preact/hooks';
 import { path, send } from '../api';
+import { type Decoded, decodeAs, decodeHint } from '../decoding';
 import { count, counted, dateTime, duration, size } from '../format';
 import { useAnswer } from '../log';
 import { type Column, vhostColumn } from '../parts/columns';
 import { DeleteDialog, Dialog, Field, HostField } from '../parts/dialog';
-import { Body, maxBodyBytes } from '../parts/messages';
+import { Input } from '../parts/input';
+import { Body, maxBodyBytes, previewOf } from '../parts/messages';
 import { Chip, Head } from '../parts/panel';
 import { Action } from '../parts/rows';
 import { Filter, LiveTable } from '../parts/table';
@@ -31,6 +33,7 @@ interface Row {
   published_at: number;
   payload?: string; // truncated; absent without read permission
   payload_encoding?: 'string' | 'base64';
+  payload_decoded?: Decoded;
 }
 
 const client: Column<Row> = { title: 'Client ID', sort: 'client_id', cell: (row) => <Name of={row.client_id} /> };
@@ -111,7 +114,7 @@ const lists: Record<string, { title: string; fields: string; columns: Column<Row
       ],
       warning: 'This cannot be undone. Subscribers are not notified.',
     },
-    fields: 'vhost,topic,bytes,record,payload,payload_encoding,qos,published_at',
+    fields: 'vhost,topic,bytes,record,payload,payload_encoding,payload_decoded,qos,published_at',
     columns: [
       { title: 'Topic', sort: 'topic', cell: (row) => <Name of={row.topic} mono /> },
       vhostColumn,
@@ -139,12 +142,11 @@ function SessionState({ of: { connected, connection } }: { of: Row }) {
 /** Payload previews a retained message, and opens it on a click. */
 function Payload({ of }: { of: Row }) {
   const [open, setOpen] = useState(false);
-  const { payload, payload_encoding: encoding } = of;
-  if (payload === undefined) return <span class="dim">no permission</span>;
+  if (of.payload === undefined) return <span class="dim">no permission</span>;
   return (
     <>
       <button type="button" class="link mono payload" onClick={() => setOpen(true)}>
-        {encoding === 'base64' ? '(binary)' : visible(payload.slice(0, 200))}
+        {previewOf(of)}
       </button>
       {open && <PayloadDialog of={of} onClose={() => setOpen(false)} />}
     </>
@@ -152,14 +154,25 @@ function Payload({ of }: { of: Row }) {
 }
 
 function PayloadDialog({ of: { vhost, topic }, onClose }: { of: Row; onClose: () => void }) {
-  const address = `/api/mqtt-retained${path(vhost)}?${new URLSearchParams({ topic, truncate: `${maxBodyBytes}` })}`;
+  const [decode_as, setFormat] = useState(decodeAs() ?? '');
+  const address = `/api/mqtt-retained${path(vhost)}?${new URLSearchParams({ topic, decode_as, truncate: `${maxBodyBytes}` })}`;
   const { body, fault } = useAnswer(address, () => send<Row[]>('GET', address));
   const [message] = body ?? [];
   return (
     <Dialog title={visible(topic)} onClose={onClose}>
       {fault && <p class="fault">{fault}</p>}
       {body && !message && <p>The message is no longer retained.</p>}
-      {message && <Body payload={message.payload ?? ''} isBase64={message.payload_encoding === 'base64'} bytes={message.bytes} />}
+      {message && (
+        <Body
+          payload={message.payload ?? ''}
+          isBase64={message.payload_encoding === 'base64'}
+          bytes={message.bytes}
+          decoded={message.payload_decoded}
+        />
+      )}
+      <div class="query">
+        <Input label="Decode as" placeholder={decodeHint} value="" onInput={(as) => setFormat(as.trim() || 'auto')} />
+      </div>
     </Dialog>
   );
 }
@@ -259,6 +272,7 @@ export function MQTTPage({ list }: { list: string }) {
             key={list}
             from={listOf(`mqtt-${list}`, scope)}
             fields={shown.fields}
+            parameters={{ decode_as: decodeAs() ?? '' }}
             expressionOf={list === 'retained' ? filterExpression : undefined}
             columns={deletion ? [...shown.columns, deleteColumn(deletion, ask)] : shown.columns}
             id={(row) => JSON.stringify([row.vhost, row.client_id, row.filter, row.topic])}

@@ -1,5 +1,6 @@
 import { useState } from 'preact/hooks';
 import { path } from '../api';
+import { decodeHint } from '../decoding';
 import { count, counted, size } from '../format';
 import { useLive } from '../live';
 import { timeOf } from '../log';
@@ -69,6 +70,7 @@ export function QueueMessages({ vhost, name }: { vhost: string; name: string }) 
           <Input label="Contains text" placeholder="Contains text" name="text" value={filter.text} />
           <Input label="Selector" placeholder="Selector: body.total > 100" name="selector" value={filter.selector} />
           <Input label="Group by header" placeholder="Group by header" name="header" value={filter.header} />
+          <Input label="Decode as" placeholder={decodeHint} name="decode" value={query.get('decode') ?? ''} />
           {bounds.map(([field, label]) => (
             <label key={`${field} ${query.get(field)}`}>
               {label} <input type="datetime-local" step="1" name={field} defaultValue={query.get(field) ?? ''} />

@@ -1,4 +1,5 @@
 import { useState } from 'preact/hooks';
+import { decodeHint } from '../decoding';
 import { Input } from '../parts/input';
 import { Head } from '../parts/panel';
 import { shortened, visible } from '../parts/text';
@@ -83,7 +84,7 @@ export function SearchPage() {
     go(searchFor(next));
     if (queryOf(planOf({ parts: [], query: new URLSearchParams(next) }, scope).asked) === queryOf(asked)) setRound(round + 1);
   };
-  const key = `${round} ${queryOf(asked)}`;
+  const key = `${round} ${values.decode ?? ''} ${queryOf(asked)}`;
   return (
     <>
       <Head title="Search" />
@@ -181,13 +182,17 @@ function Form({ plan, onSearch }: { plan: Plan; onSearch: (changes: Values) => v
           {readsLog && choice('kind', 'Kind', plan.kind, plan.mayList ? kinds : messageKinds)}
           {choice('since', 'Period', plan.since, spans)}
         </div>
-        <details class="more" open={['selector', 'exchange', 'key', 'body', 'where', 'partial'].some((name) => values[name])}>
+        <details
+          class="more"
+          open={['selector', 'exchange', 'key', 'body', 'where', 'decode', 'partial'].some((name) => values[name])}
+        >
           <summary>More filters</summary>
           <div class="query">
             {input('selector', 'Additional selector')}
             {readsLog && input('exchange', 'Exchange')}
             {readsLog && input('key', 'Routing key', 'Routing key: order.*.eu')}
             {readsLog && input('body', 'Body contains')}
+            {input('decode', 'Decode as', decodeHint)}
             {values.where && input('where', 'Expression')}
             <label class="option">
               <input

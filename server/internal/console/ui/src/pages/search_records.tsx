@@ -1,8 +1,9 @@
 import { useState } from 'preact/hooks';
+import { selectDecoded, type Undecoded } from '../decoding';
 import { count, counted, size } from '../format';
 import { type LogRecord, messageOf, timeOf, useLog } from '../log';
 import { Bars } from '../parts/bars';
-import { type Gap, GapWarning } from '../parts/gap';
+import { type Gap, GapWarning, UndecodedWarning } from '../parts/gap';
 import { Journey } from '../parts/journey';
 import { Content } from '../parts/messages';
 import { Chip, Empty, Panel } from '../parts/panel';
@@ -35,8 +36,12 @@ export function LogRecords({ asked: { group = '', ...flags }, chosen, offset: ch
   const { vhost = '' } = flags;
   const log: Record<string, string> = groups > 1 ? { group, vhost } : {};
   const { body: newest, fault } = useLog<LogRecord>('tail', { ...flags, group, lines: `${mostFound}` });
-  const stat = useLog<Bar & { records: number; history_gap?: Gap }>('stat', { ...flags, group, by: 'time' }).body;
-  const records = newest?.toReversed();
+  const stat = useLog<Bar & { records: number; history_gap?: Gap; undecoded?: Undecoded }>('stat', {
+    ...flags,
+    group,
+    by: 'time',
+  }).body;
+  const records = newest?.filter(({ kind }) => kind !== 'end').toReversed();
   const total = stat?.[0]?.records ?? records?.length ?? 0;
   const [doing, open] = useState<'publish' | 'replay' | 'rescue'>();
   const choose = (record: number, offset?: number) => setQuery({ record: `${record}`, offset: `${offset ?? ''}` });
@@ -72,6 +77,7 @@ export function LogRecords({ asked: { group = '', ...flags }, chosen, offset: ch
         >
           {fault && <p class="fault">{fault}</p>}
           <GapWarning of={stat?.[0]?.history_gap} />
+          <UndecodedWarning of={stat?.[0]?.undecoded} />
           {!records && !fault && <Empty>Reading the log…</Empty>}
           <Bars of={(stat ?? []).filter(({ kind }) => kind === 'time').map(barOf)} />
           {records?.length === 0 && (
@@ -107,13 +113,13 @@ export function LogRecords({ asked: { group = '', ...flags }, chosen, offset: ch
           </Panel>
         )}
       </div>
-      {doing === 'publish' && shown && <RepublishDialog of={shown} group={group} onClose={() => open(undefined)} />}
+      {doing === 'publish' && shown && <RepublishDialog of={shown} log={log} group={group} onClose={() => open(undefined)} />}
       {doing === 'rescue' && <RescueDialog vhost={records?.[0]?.vhost ?? '/'} onClose={() => open(undefined)} />}
       {doing === 'replay' && (
         <ReplayDialog
           vhost={vhost}
           group={group}
-          source={{ select: replayed(flags) }}
+          source={{ select: selectDecoded(replayed(flags)) }}
           way="to_queue"
           onClose={() => open(undefined)}
         />

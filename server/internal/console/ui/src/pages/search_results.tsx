@@ -1,8 +1,9 @@
 import { useEffect, useRef, useState } from 'preact/hooks';
 import { reason, request } from '../api';
+import { decodeFlag, selectDecoded, type Undecoded, withDecoding } from '../decoding';
 import { count, counted } from '../format';
 import { type LogRecord, linesOf, messageOf, timeOf } from '../log';
-import { type Gap, GapWarning } from '../parts/gap';
+import { type Gap, GapWarning, UndecodedWarning } from '../parts/gap';
 import { Journey } from '../parts/journey';
 import { Content } from '../parts/messages';
 import { Chip, Empty, Panel } from '../parts/panel';
@@ -30,7 +31,7 @@ interface Result extends LogRecord {
 }
 
 /** Line is a line of /api/search. Only administrators get `searched`, and `next` before the end. */
-type Line = { resume?: string; history_gap?: Gap } & (
+type Line = { resume?: string; history_gap?: Gap; undecoded?: Undecoded } & (
   | Result
   | { kind: 'progress'; percent: number; searched?: number; next?: number }
   | { kind: 'end'; searched?: number; next?: number }
@@ -45,6 +46,7 @@ interface State {
   cursor?: string | undefined; // takes the place of next in a search of several raft groups
   resumed?: boolean;
   gap?: Gap | undefined;
+  undecoded?: Undecoded | undefined;
   fault?: string;
 }
 
@@ -61,7 +63,12 @@ const fieldNames: Record<string, string> = {
 };
 
 function advance(earlier: State, line: Line): State {
-  const state = { ...earlier, cursor: line.resume, gap: line.history_gap ?? earlier.gap };
+  const state = {
+    ...earlier,
+    cursor: line.resume,
+    gap: line.history_gap ?? earlier.gap,
+    undecoded: line.undecoded ?? earlier.undecoded,
+  };
   const before = (record: number | undefined) => (record && state.next ? Math.min(record, state.next) : (record ?? state.next));
   switch (line.kind) {
     case 'publish':
@@ -90,12 +97,15 @@ function useSearch(query: string) {
       next: from.next,
       cursor: from.cursor,
       gap: from.gap,
+      undecoded: from.undecoded,
       resumed: (from.cursor ?? from.next) !== undefined,
     };
     setState(now);
     try {
       const rest = now.cursor ? `&resume=${now.cursor}` : now.next ? `&to=${now.next}` : '';
-      const response = await request('GET', `/api/search?${query}${rest}`, { signal: mine.signal });
+      const response = await withDecoding((as) =>
+        request('GET', `/api/search?${query}${rest}${decodeFlag(as)}`, { signal: mine.signal }),
+      );
       for await (const line of linesOf<Line>(response)) {
         now = advance(now, line);
         setState(now);
@@ -159,6 +169,7 @@ export function Results({ asked, chosen }: { asked: Record<string, string>; chos
       >
         {search.fault && <p class="fault">{search.fault}</p>}
         <GapWarning of={search.gap} />
+        <UndecodedWarning of={search.undecoded} />
         {status === 'complete' && results.length === 0 && (
           <Empty>No message matches. Consumed messages can be found only while the log retains them.</Empty>
         )}
@@ -166,7 +177,13 @@ export function Results({ asked, chosen }: { asked: Record<string, string>; chos
       </Panel>
       {shown && <Details of={shown} />}
       {replaying && (
-        <ReplayDialog vhost={vhost} group={group} source={{ select }} way="to_queue" onClose={() => setReplaying(false)} />
+        <ReplayDialog
+          vhost={vhost}
+          group={group}
+          source={{ select: selectDecoded(select) }}
+          way="to_queue"
+          onClose={() => setReplaying(false)}
+        />
       )}
     </div>
   );

@@ -1,4 +1,7 @@
+import type { Undecoded } from '../decoding';
+import { counted } from '../format';
 import { timeOf } from '../log';
+import { visible } from './text';
 
 /** Gap is the field history_gap of an answer whose range begins before the history does. */
 export interface Gap {
@@ -9,3 +12,11 @@ export const gapText = (gap: Gap) =>
   `The result may be incomplete: the history reaches back only to ${timeOf(gap.complete_since)}.`;
 
 export const GapWarning = ({ of }: { of: Gap | undefined }) => (of ? <p class="warning">{gapText(of)}</p> : null);
+
+export const UndecodedWarning = ({ of }: { of: Undecoded | undefined }) =>
+  of ? (
+    <p class="warning">
+      {counted(of.bodies, 'message')} could not be decoded, so the result may be incomplete. Record {of.record}:{' '}
+      {visible(of.reason)}.
+    </p>
+  ) : null;

@@ -1,5 +1,6 @@
 import { useState } from 'preact/hooks';
 import { path, reason, send } from '../api';
+import { type Decoded, decodeAs } from '../decoding';
 import { count, size } from '../format';
 import { refresh } from '../live';
 import { href } from '../route';
@@ -17,7 +18,7 @@ export function Messages({ vhost, name, ready }: { vhost: string; name: string; 
   const [found, setFound] = useState<Message[]>();
   const [fault, setFault] = useState('');
   const browse = async () => {
-    const asked = { count: atOnce, ackmode: 'browse', encoding: 'auto', truncate: maxBodyBytes };
+    const asked = { count: atOnce, ackmode: 'browse', encoding: 'auto', truncate: maxBodyBytes, decode_as: decodeAs() };
     try {
       setFound(await send<Message[]>('POST', `/api/queues${path(vhost, name)}/get`, asked));
       setFault('');
@@ -49,8 +50,8 @@ export function Messages({ vhost, name, ready }: { vhost: string; name: string; 
   );
 }
 
-export const previewOf = ({ payload, payload_encoding }: Message) =>
-  payload_encoding === 'string' ? visible(payload.slice(0, 200)) : '(binary)';
+export const previewOf = ({ payload = '', payload_encoding, payload_decoded }: Partial<Message>) =>
+  visible((payload_decoded?.text ?? (payload_encoding === 'string' ? payload : '(binary)')).slice(0, 200));
 
 export const MessageList = ({ of }: { of: Message[] }) => (
   <div class="messages">
@@ -89,17 +90,39 @@ export function Content({ of }: { of: Message }) {
           ]),
         ]}
       />
-      <Body payload={of.payload} isBase64={of.payload_encoding === 'base64'} bytes={of.payload_bytes} />
+      <Body
+        payload={of.payload}
+        isBase64={of.payload_encoding === 'base64'}
+        bytes={of.payload_bytes}
+        decoded={of.payload_decoded}
+      />
     </>
   );
 }
 
-/** Body shows a message body. bytes is its size before truncation. */
-export const Body = ({ payload, isBase64, bytes }: { payload: string; isBase64: boolean; bytes: number }) => (
-  <>
-    {/* biome-ignore lint/a11y/noNoninteractiveTabindex: a long body must scroll by keyboard */}
-    <pre tabIndex={0}>{visibleLines(isBase64 ? payload : indented(payload))}</pre>
-    {bytes > maxBodyBytes && <p class="hint">Truncated. The full body is {size(bytes)}.</p>}
-    {isBase64 && <p class="hint">Binary body, shown as base64.</p>}
-  </>
-);
+interface BodyProps {
+  payload: string;
+  isBase64: boolean;
+  bytes: number; // as stored, before truncation
+  decoded: Decoded | undefined;
+}
+
+/** Body shows a message body, decoded if the broker could decode it. */
+export function Body({ payload, isBase64, bytes, decoded: { from, text, truncated, note } = {} }: BodyProps) {
+  const isDecoded = text !== undefined;
+  return (
+    <>
+      {note && <p class="warning">{visible(note.replace(/^./, (first) => first.toUpperCase()))}.</p>}
+      {/* biome-ignore lint/a11y/noNoninteractiveTabindex: a long body must scroll by keyboard */}
+      <pre tabIndex={0}>{visibleLines(isBase64 && !isDecoded ? payload : indented(text ?? payload))}</pre>
+      {isDecoded && (
+        <p class="hint">
+          Decoded from {from?.replace('charset', 'another character set')}
+          {truncated && ', and truncated'}. The stored body is {size(bytes)}.
+        </p>
+      )}
+      {!isDecoded && bytes > maxBodyBytes && <p class="hint">Truncated. The full body is {size(bytes)}.</p>}
+      {!isDecoded && isBase64 && <p class="hint">Binary body, shown as base64.</p>}
+    </>
+  );
+}

@@ -1,12 +1,13 @@
 import { useState } from 'preact/hooks';
 import { path, request } from '../api';
+import type { Undecoded } from '../decoding';
 import { count, counted, size } from '../format';
 import { type LogRecord, linesOf, messageOf, timeOf, useAnswer } from '../log';
 import { useScope } from '../scope';
 import { MomentField } from './as_of';
 import { Destination, destinationOf, type Way } from './destination';
 import { Dialog, Field, HostField } from './dialog';
-import { type Gap, GapWarning, gapText } from './gap';
+import { type Gap, GapWarning, gapText, UndecodedWarning } from './gap';
 import { type Notice, run } from './notice';
 import { Name, visible } from './text';
 
@@ -22,6 +23,7 @@ interface Found {
   last: number;
   time?: string; // of the moment, if a queue was asked for
   history_gap?: Gap;
+  undecoded?: Undecoded;
   dead_letters_left_out?: number;
   moved_copies_left_out?: number;
 }
@@ -109,6 +111,7 @@ export function ReplayDialog({ vhost, group = '', source, way: first, onClose }:
       {look.fault && <p class="fault">{look.fault}</p>}
       {!found && !look.fault && <p class="dim">Reading the log…</p>}
       <GapWarning of={found?.history_gap} />
+      <UndecodedWarning of={found?.undecoded} />
       {found && (
         <div>
           <p>

@@ -1,4 +1,4 @@
-import { type LogRecord, messageOf } from '../log';
+import { type LogRecord, messageOf, useLog } from '../log';
 import type { Message } from '../types';
 import { Dialog, Field } from './dialog';
 import { maxBodyBytes } from './messages';
@@ -54,6 +54,7 @@ export function EditFields({ of, whole }: { of: Message; whole?: boolean }) {
       ) : (
         <p class="hint">The body is too large to edit here. The command 'millrace queue retry --body-file' can replace it.</p>
       )}
+      {of.payload_decoded?.from && <p class="hint">This is the stored body, not its decoded form. It is sent as you leave it.</p>}
       <Field label="Properties" name="properties" rows={3} mono value={escaped(properties)} />
       <Field
         label="Headers"
@@ -67,7 +68,25 @@ export function EditFields({ of, whole }: { of: Message; whole?: boolean }) {
   );
 }
 
-export function RepublishDialog({ of, group, onClose }: { of: LogRecord; group: string; onClose: () => void }) {
+interface Props {
+  of: LogRecord;
+  group: string;
+  onClose: () => void;
+}
+
+/** RepublishDialog reads the record again without decoding, so that an edit starts from the stored bytes. */
+export function RepublishDialog({ of, log, ...others }: Props & { log: Record<string, string> }) {
+  const { body, fault } = useLog<LogRecord>('cat', { ...log, from: `${of.lsn}`, to: `${of.lsn}`, 'decode-as': '' });
+  const stored = body?.find(({ offset }) => offset === of.offset);
+  if (stored) return <StoredDialog of={stored} {...others} />;
+  return body || fault ? (
+    <Dialog title="Publish again" onClose={others.onClose}>
+      <p class="fault">{fault || 'The message is no longer in the log.'}</p>
+    </Dialog>
+  ) : null;
+}
+
+function StoredDialog({ of, group, onClose }: Props) {
   const message = messageOf(of);
   const { exchange, routing_key } = message;
   const publish = async ({ key, ...fields }: Record<string, string>) => {

@@ -1,4 +1,5 @@
 import { reason, request } from '../api';
+import { decodeAs } from '../decoding';
 import { count, counted } from '../format';
 import { type Choice, cutShort, type Queued, type Report, scan, useScan } from '../triage';
 import { Dialog, Field } from './dialog';
@@ -37,7 +38,9 @@ export function TriageDialog({ address, queue, verb, choice, edits, onChanged, o
   const act = () => {
     const shown = { ...asked, up_to: plan?.up_to };
     return run((signal, tell) =>
-      changes ? change(to, shown, verb, signal, tell, onChanged) : download(to, shown, queue, signal, tell),
+      changes
+        ? change(to, shown, verb, signal, tell, onChanged)
+        : download(to, { ...shown, decode_as: decodeAs() }, queue, signal, tell),
     );
   };
   return (

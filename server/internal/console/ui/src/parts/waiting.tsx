@@ -1,6 +1,8 @@
 // The scheduled, retrying and parked messages of a queue.
+
 import { useState } from 'preact/hooks';
 import { send } from '../api';
+import { decodeAs } from '../decoding';
 import { count, counted, dateTime } from '../format';
 import { useAnswer } from '../log';
 import { usePolled } from '../poll';
@@ -38,6 +40,7 @@ export function Waiting({ address, queue }: { address: string; queue: Totals }) 
   const [shown, setShown] = useState<WaitingMessage>();
   const [asking, setAsking] = useState<Change>();
   const query = new URLSearchParams({ count: `${atOnce}`, truncate: `${maxBodyBytes}`, ...(state && { state }) });
+  query.set('decode_as', decodeAs() ?? '');
   if (id) query.set('message_id', id);
   // A search by id reads every waiting message, so it is not repeated.
   const { body: found, failure } = usePolled<WaitingMessage[]>(`${address}/waiting?${query}`, () => (id ? undefined : pollDelay));
