@@ -146,6 +146,8 @@ type Config struct {
 	NoHeartbeat bool
 	// LogTool runs a 'millrace log' command on Data for the web console and writes its JSON lines to out. It may be nil.
 	LogTool func(ctx context.Context, out io.Writer, args ...string) error
+	// Schemas are files and folders with Protobuf descriptor sets and Avro schemas. The API and the console decode bodies with them.
+	Schemas []string
 	// Version is shown to clients.
 	Version string
 	Logger  *slog.Logger

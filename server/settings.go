@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 
+	"github.com/millrace-mq/millrace/internal/bodies"
 	"github.com/millrace-mq/millrace/internal/policy"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/alarm"
@@ -20,6 +21,7 @@ func (c *Config) settings() *role.Settings {
 		Broker: c.broker(), Logins: c.Logins.steps, MemoryLimit: int64(min(c.MemoryLimit.InBytes(), math.MaxInt64)),
 		AMQP: c.amqp(), MQTT: c.mqtt(), Streams: c.streams(), STOMP: c.stomp(), StallTimeout: c.StallTimeout, BridgeHosts: hosts,
 		PathPrefix: string(c.pathPrefix()), MetricsPerObject: c.MetricsPerObject, LogTool: c.LogTool, Shared: c.sharedSettings,
+		Schemas: &bodies.Library{Paths: c.Schemas},
 	}
 }
 

@@ -19,6 +19,7 @@ import (
 
 	"github.com/millrace-mq/millrace/cmd/millrace/internal/image"
 	"github.com/millrace-mq/millrace/cmd/millrace/output"
+	"github.com/millrace-mq/millrace/internal/bodies"
 	"github.com/millrace-mq/millrace/internal/owner"
 	"github.com/millrace-mq/millrace/internal/trim"
 	"github.com/millrace-mq/millrace/internal/units"
@@ -101,6 +102,9 @@ func serve(ctx context.Context, r *reloader, out io.Writer, asJSON bool) error {
 	}
 	if err := owner.Become(cfg.Data); err != nil {
 		return err
+	}
+	if _, err := (&bodies.Library{Paths: cfg.Schemas}).Schemas(); err != nil { // no client depends on a schema, so the broker starts
+		cfg.Logger.Warn("schema file skipped", "error", err)
 	}
 	relaxTimers()
 	trim.Start()

@@ -89,6 +89,7 @@ func (f *serveFlags) listeners(flags *pflag.FlagSet) {
 	flags.IntVar(&f.cfg.HTTPMaxConnections, "http-max-connections", 0, "maximum connections to the HTTP management port; 0 means no limit")
 	flags.IntVar(&f.cfg.HTTPSMaxConnections, "https-max-connections", 0, "maximum connections to the HTTPS management port; 0 means no limit")
 	flags.StringVar(&f.cfg.MetricsListen, "metrics", "", "`address` of the Prometheus endpoint, usually port 15692; the management API also serves /metrics, with a login")
+	flags.StringSliceVar(&f.cfg.Schemas, "schema", nil, "Protobuf descriptor sets and Avro schemas, as `files` or folders, with which the console and the API decode bodies")
 	flags.BoolVar(&f.cfg.MetricsPerObject, "metrics-per-object", false, "make /metrics return series for every queue, exchange, channel and connection")
 	flags.BoolVar(&f.cfg.MetricsLogin, "metrics-login", false, "require a login on the Prometheus endpoint")
 	f.declareMQTT(flags)

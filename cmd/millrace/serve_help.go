@@ -12,7 +12,7 @@ var commonFlags = command.FlagGroup{
 var flagGroups = []command.FlagGroup{
 	{Title: "Startup", Flags: "config temporary print-config json help"},
 	{Title: "Connections", Flags: "listen tls-listen amqp-ws* heartbeat"},
-	{Title: "Management API and metrics", Flags: "http https http-* https-max-connections metrics*"},
+	{Title: "Management API and metrics", Flags: "http https http-* https-max-connections metrics* schema"},
 	{Title: "Certificates", Flags: "tls-* https-*"},
 	{Title: "Proxies", Flags: "*-proxy-protocol trusted-proxies"},
 	{Title: "Users and definitions", Flags: "default-* loopback-users auth-mechanisms definitions* bridge-hosts"},

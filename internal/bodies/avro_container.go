@@ -34,7 +34,11 @@ func (s *containerSchema) load(text []byte) error {
 	if len(text) > maxContainerSchema {
 		return limitError{"bytes in a container's schema", maxContainerSchema}
 	}
-	parsed, err := avro.Parse(string(text), avroNames())
+	plain, err := plainAvro(text)
+	if err != nil {
+		return err
+	}
+	parsed, err := avro.Parse(plain, avroNames())
 	if err != nil {
 		return err
 	}

@@ -72,7 +72,7 @@ func schemasOf(texts ...string) *Schemas {
 	for _, text := range texts {
 		files = append(files, must(newSchemaFile("test", []byte(text))))
 	}
-	return must(parseSchemas(files))
+	return must(parseSchemas(files, maxExpanded))
 }
 
 func allSchemas() *Schemas {
@@ -241,7 +241,7 @@ func TestSmallBodiesCannotTakeMuchMemory(t *testing.T) {
 	deep, doubling := "", `{"type":"record","name":"r0","fields":[]}`
 	for i := range 50 {
 		deep = nested(1, nested(1, deep))
-		doubling = fmt.Sprintf(`{"type":"record","name":"r%d","fields":[{"name":"a","type":%s},{"name":"b","type":"r%d"}]}`, i+1, doubling, i)
+		doubling = fmt.Sprintf(`{"type":"record","name":"r%d","fields":[{"name":"a","type":%s,"default":{}},{"name":"b","type":"r%d","default":{}}]}`, i+1, doubling, i)
 	}
 	schemas := allSchemas()
 	for i, e := range []example{
@@ -263,6 +263,7 @@ func TestSmallBodiesCannotTakeMuchMemory(t *testing.T) {
 		{as: "User", body: long(1 << 40), note: "ends in"},
 		{as: Auto, body: container(`{"type":"array","items":"null"}`, 1, long(1<<60)), note: "values"},
 		{as: Auto, body: container(`"null"`, 1<<60, ""), note: "values"},
+		{as: Auto, body: container(`{"type":"fixed","size":1,"name":"`+strings.Repeat("n", 1000)+`"}`, 1, "x"), note: "in a name"},
 		{as: Auto, body: container(doubling, 1, ""), note: "values"},
 	} {
 		d := Decoder{Formats: must(NewFormats(e.as, schemas)), Limit: limit}
@@ -302,7 +303,7 @@ func FuzzSchema(f *testing.F) {
 	}
 	h := labelled("", "", "")
 	f.Fuzz(func(t *testing.T, schema, body []byte) {
-		schemas, _ := parseSchemas([]schemaFile{{"fuzz", schema}})
+		schemas, _ := parseSchemas([]schemaFile{{"fuzz", schema}}, maxExpanded)
 		for _, types := range schemas.types {
 			d := Decoder{Formats: &Formats{schemas: schemas, types: types}, Limit: 64 << 10}
 			checkShown(t, d.Show(h, body))

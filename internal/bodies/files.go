@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -103,7 +104,7 @@ func UnpackSchemas(text string) (*Schemas, error) {
 	if err != nil || len(files) > maxPackedFiles {
 		return nil, errors.New("the schemas of the request are malformed or too large")
 	}
-	return parseSchemas(files)
+	return parseSchemas(files, maxExpanded)
 }
 
 // Library holds a broker's schemas, and reads them again when their files have changed. It is safe for concurrent use.
@@ -134,7 +135,7 @@ func (l *Library) Schemas() (*Schemas, error) {
 		return l.schemas, nil
 	}
 	files, unread := readFiles(l.Paths)
-	schemas, err := parseSchemas(files)
+	schemas, err := parseSchemas(files, math.MaxInt)
 	if err = cmp.Or(unread, err); err != nil {
 		schemas.fault = "; the broker cannot use one of its schema files" // users must not learn its paths
 	}

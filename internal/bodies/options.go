@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"math"
 	"strings"
 	"sync"
 
@@ -103,7 +104,7 @@ func (o *Options) load() (f *Formats, err error) {
 
 func (o *Options) readOwn() (own ownSchemas, err error) {
 	if own.files, err = readFiles(o.paths); err == nil {
-		own.parsed, err = parseSchemas(own.files)
+		own.parsed, err = parseSchemas(own.files, math.MaxInt)
 	}
 	if err == nil && len(own.files) == 0 {
 		err = fmt.Errorf("no file in %s ends in %s", o.paths[0], strings.Join(schemaExtensions, ", "))

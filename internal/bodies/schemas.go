@@ -84,8 +84,8 @@ func newSchemaFile(name string, data []byte) (schemaFile, error) {
 // maxRounds is the longest chain of Avro files that use each other's types.
 const maxRounds = 8
 
-// parseSchemas returns the types of the sound files, and the error of the first other one.
-func parseSchemas(files []schemaFile) (s *Schemas, first error) {
+// parseSchemas returns the types of the sound files, and the error of the first other one. room is as maxExpanded.
+func parseSchemas(files []schemaFile, room int) (s *Schemas, first error) {
 	s = &Schemas{types: map[string][]*messageType{}, roots: map[format][]*messageType{}, fingerprints: map[string]*avroType{}}
 	var earlier avro.SchemaCache
 	files = slices.Clone(files)
@@ -94,7 +94,7 @@ func parseSchemas(files []schemaFile) (s *Schemas, first error) {
 		files = slices.DeleteFunc(files, func(f schemaFile) bool {
 			var err error
 			if json.Valid(f.data) {
-				err = s.addAvro(string(f.data), &earlier)
+				err = s.addAvro(f.data, &earlier, &room)
 			} else {
 				err = s.addProtobuf(f.data)
 			}
@@ -107,13 +107,21 @@ func parseSchemas(files []schemaFile) (s *Schemas, first error) {
 	return s, first
 }
 
-func (s *Schemas) addAvro(text string, earlier *avro.SchemaCache) error {
+func (s *Schemas) addAvro(data []byte, earlier *avro.SchemaCache, room *int) error {
+	if *room < 0 {
+		return limitError{"bytes of schemas", maxExpanded}
+	}
+	text, err := plainAvro(data)
+	if err != nil {
+		return err
+	}
 	parsed, err := earlier.Parse(text, avroNames())
 	if err != nil {
 		if parsed, _ = avro.Parse(text, avroNames()); parsed == nil { // otherwise it is another version of an earlier type
 			return err
 		}
 	}
+	*room -= len(parsed.Canonical())
 	root, named, err := compileAvro(parsed)
 	if err != nil {
 		return err
@@ -134,6 +142,12 @@ func (s *Schemas) addProtobuf(data []byte) error {
 	var set descriptorpb.FileDescriptorSet
 	if err := proto.Unmarshal(data, &set); err != nil {
 		return err
+	}
+	for _, file := range set.File {
+		file.Service, file.SourceCodeInfo = nil, nil
+		if err := checkNames(len(file.GetPackage()), file.MessageType); err != nil {
+			return err
+		}
 	}
 	if err := completeImports(&set); err != nil {
 		return err

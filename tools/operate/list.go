@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/bodies"
 	"github.com/millrace-mq/millrace/tools/command"
 )
 
@@ -19,6 +20,7 @@ type list struct {
 	vhost, filter, sort string
 	reverse, asJSON     bool
 	limit               int
+	decoding            *bodies.Options // nil unless the list has payloads
 }
 
 func listFlags(c *cobra.Command) *list {
@@ -40,6 +42,9 @@ const maxPageSize = 500
 func (l list) get(ctx context.Context, a *client, kind string) ([]object, error) {
 	at := pathIn(kind, l.vhost)
 	query := url.Values{}
+	if err := askToDecode(l.decoding, query.Set); err != nil {
+		return nil, err
+	}
 	if l.filter != "" {
 		query.Set("name", l.filter)
 	}
@@ -70,6 +75,7 @@ func listerOf[T any](use, short string, fetch func(context.Context, *client, lis
 	l := listFlags(c)
 	command.OnlyLooks(c)
 	return run(c, func(ctx context.Context, c *cobra.Command, a *client, _ []string) error {
+		l.decoding = bodies.OptionsOf(c.Flags())
 		all, err := fetch(ctx, a, *l)
 		if err != nil {
 			return err

@@ -64,10 +64,12 @@ var retainedTable = []column[api.RetainedMessage]{
 }
 
 func mqttCommands() []*cobra.Command {
+	retained := lister("retained", "list retained messages with the start of their payload", "mqtt-retained", retainedTable...)
+	decodingFlags(retained)
 	all := []*cobra.Command{
 		lister("sessions", "list sessions, connected or offline", "mqtt-sessions", mqttSessionTable...),
 		lister("subscriptions", "list subscriptions", "mqtt-subscriptions", mqttSubscriptionTable...),
-		lister("retained", "list retained messages with the start of their payload", "mqtt-retained", retainedTable...),
+		retained,
 	}
 	for _, c := range all {
 		c.Example = "\n  millrace mqtt " + c.Use + " --filter plant"
@@ -77,6 +79,9 @@ func mqttCommands() []*cobra.Command {
 
 // retainedPayload decodes the part of a retained message's payload that the API has sent. ok is false if the user may not read it.
 func retainedPayload(m api.RetainedMessage) (payload []byte, isText, ok bool) {
+	if text := orZero(m.Decoded).Text; text != nil {
+		return []byte(*text), true, true
+	}
 	if m.Encoding != "base64" {
 		return []byte(orZero(m.Payload)), true, m.Payload != nil
 	}
@@ -104,10 +109,13 @@ func mqttGetRetained() *cobra.Command {
 		Long:    "Print the payload of a retained message, up to 1 MiB. The message stays retained.",
 		Example: "\n  millrace mqtt get-retained plant/7/state\n  millrace mqtt get-retained camera/1/snapshot > snapshot.jpg",
 	}
-	vhost := vhostFlag(c)
+	vhost, decoding := vhostFlag(c), decodingFlags(c)
 	command.OnlyLooks(c)
 	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
 		query := url.Values{"topic": {args[0]}, "truncate": {fmt.Sprint(most)}}
+		if err := askToDecode(decoding, query.Set); err != nil {
+			return err
+		}
 		var found []api.RetainedMessage
 		if err := a.do(ctx, http.MethodGet, path("mqtt-retained", *vhost)+"?"+query.Encode(), nil, &found); err != nil {
 			return err
@@ -119,7 +127,11 @@ func mqttGetRetained() *cobra.Command {
 		if !ok {
 			return fmt.Errorf("no permission to read topic %q", args[0])
 		}
-		if size := found[0].Bytes; len(payload) < size {
+		decoded := orZero(found[0].Decoded)
+		if decoded.Note != "" {
+			note(c, "warning: %s", decoded.Note)
+		}
+		if size := found[0].Bytes; decoded.Truncated || decoded.Text == nil && len(payload) < size {
 			return fmt.Errorf("the payload has %d bytes, more than this command can print; subscribe to the topic instead", size)
 		}
 		out := c.OutOrStdout()

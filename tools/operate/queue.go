@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/bodies"
 	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/terminal"
@@ -160,6 +161,7 @@ func queueGet() *cobra.Command {
 	}
 	vhost, asJSON := vhostFlag(c), jsonFlag(c)
 	limit := c.Flags().IntP("limit", "n", 1, "maximum number of messages")
+	decodingFlags(c)
 	remove := c.Flags().Bool("remove", false, "remove the messages from the queue")
 	reject := c.Flags().Bool("reject", false, "reject the messages, so that they are retried, dead-lettered or dropped")
 	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
@@ -184,6 +186,7 @@ func queueBrowse() *cobra.Command {
 	}
 	vhost, asJSON := vhostFlag(c), jsonFlag(c)
 	limit := c.Flags().IntP("limit", "n", 10, "maximum number of messages")
+	decodingFlags(c)
 	command.OnlyLooks(c)
 	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
 		return printMessages(ctx, c, a, path("queues", *vhost, args[0], "get"), "browse", *limit, *asJSON)
@@ -193,7 +196,11 @@ func queueBrowse() *cobra.Command {
 // printMessages fetches messages from a path and prints them.
 func printMessages(ctx context.Context, c *cobra.Command, a *client, at, ackMode string, limit int, asJSON bool) error {
 	var all []object
-	if err := a.send(ctx, ackMode != "browse", http.MethodPost, at, object{"count": limit, "ackmode": ackMode, "encoding": "auto"}, &all); err != nil {
+	ask := object{"count": limit, "ackmode": ackMode, "encoding": "auto"}
+	if err := askToDecode(bodies.OptionsOf(c.Flags()), ask.setText); err != nil {
+		return err
+	}
+	if err := a.send(ctx, ackMode != "browse", http.MethodPost, at, ask, &all); err != nil {
 		return err
 	}
 	if asJSON {
@@ -209,12 +216,16 @@ func printMessages(ctx context.Context, c *cobra.Command, a *client, at, ackMode
 }
 
 func printMessage(c *cobra.Command, m object) {
+	decoded, form := api.As[api.DecodedPayload](m["payload_decoded"]), onlyIf(m.text("payload_encoding") == "base64", ", shown as base64")
+	if decoded.Text != nil {
+		form = ", decoded from " + terminal.Safe(decoded.From)
+	}
 	fmt.Fprintf(c.OutOrStdout(), "exchange %q, routing key %q, %s%s\n", m.text("exchange"), m.text("routing_key"), units.Count(int(m.number("payload_bytes")), "byte"),
-		onlyIf(m.text("payload_encoding") == "base64", ", shown as base64")+onlyIf(m.flag("redelivered"), ", redelivered"))
+		form+onlyIf(m.flag("redelivered"), ", redelivered"))
 	if p := compact(m.at("properties")); p != "" {
 		fmt.Fprintf(c.OutOrStdout(), "  %s\n", terminal.Safe(p))
 	}
-	fmt.Fprintf(c.OutOrStdout(), "  %s\n", terminal.Safe(m.text("payload")))
+	printPayload(c, m.text("payload"), decoded)
 }
 
 func queuePublish() *cobra.Command {

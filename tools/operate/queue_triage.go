@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/bodies"
 	"github.com/millrace-mq/millrace/internal/selector"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/internal/remote"
@@ -24,10 +25,11 @@ import (
 
 // messageFilter has the flags that choose messages of a queue.
 type messageFilter struct {
-	c       *cobra.Command
-	vhost   *string
-	records *[]int64
-	upTo    *uint64
+	c        *cobra.Command
+	vhost    *string
+	records  *[]int64
+	upTo     *uint64
+	decoding *bodies.Options
 }
 
 // textFilters are the flags that go to the broker as they are, with their usage.
@@ -49,8 +51,9 @@ func filterFlags(c *cobra.Command) *messageFilter {
 	c.Flags().String("until", "", "only messages that entered the queue up to this `time`; that moment or day is included")
 	return &messageFilter{
 		c: c, vhost: vhostFlag(c),
-		records: c.Flags().Int64Slice("record", nil, "only the messages with these record `numbers`"),
-		upTo:    upToFlag(c),
+		records:  c.Flags().Int64Slice("record", nil, "only the messages with these record `numbers`"),
+		upTo:     upToFlag(c),
+		decoding: decodingFlags(c),
 	}
 }
 
@@ -107,7 +110,7 @@ func (f *messageFilter) warn(warnings []string) {
 
 // scan calls a route, and passes on the lines that are messages. It returns the last report, with an error too.
 func (f *messageFilter) scan(ctx context.Context, a *client, queue, route string, ask object, each func(json.RawMessage) error) (last api.TriageLine, err error) {
-	if err := f.addTimes(ask, time.Now()); err != nil {
+	if err := cmp.Or(f.addTimes(ask, time.Now()), askToDecode(f.decoding, ask.setText)); err != nil {
 		return last, err
 	}
 	at := path("queues", *f.vhost, queue, "messages", route)

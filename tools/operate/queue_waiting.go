@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/bodies"
 	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/tools/command"
 )
@@ -36,6 +37,7 @@ type waitingSelection struct {
 	vhost                *string
 	asJSON               *bool
 	states, ids, records []string
+	decoding             *bodies.Options // only of a list
 }
 
 func waitingFlags(c *cobra.Command) *waitingSelection {
@@ -72,8 +74,9 @@ type waitingRow struct {
 	api.WaitingMessage
 	Properties      exactValue
 	Payload         string
-	PayloadEncoding string  `json:"payload_encoding"`
-	PayloadBytes    float64 `json:"payload_bytes"`
+	PayloadEncoding string             `json:"payload_encoding"`
+	PayloadBytes    float64            `json:"payload_bytes"`
+	Decoded         api.DecodedPayload `json:"payload_decoded"`
 }
 
 func (m waitingRow) property(path string) string {
@@ -97,6 +100,8 @@ const previewBytes = 40
 
 func bodyPreview(m waitingRow) string {
 	switch {
+	case m.Decoded.Text != nil:
+		return *m.Decoded.Text + onlyIf(m.Decoded.Truncated, "…")
 	case m.PayloadEncoding != "string":
 		return "(" + units.RoundSize(m.PayloadBytes) + ")"
 	case m.PayloadBytes > previewBytes:
@@ -114,6 +119,7 @@ func queueWaiting() *cobra.Command {
 		Example: "\n  millrace queue waiting billing\n  millrace queue waiting billing --state parked --json",
 	}
 	s := waitingFlags(c)
+	s.decoding = decodingFlags(c)
 	limit := c.Flags().IntP("limit", "n", 100, "maximum number of messages; 0 lists all")
 	command.OnlyLooks(c)
 	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
@@ -131,6 +137,9 @@ func (s *waitingSelection) list(ctx context.Context, a *client, queue string, li
 	query := url.Values{"state": s.states, "message_id": s.ids, "record": s.records}
 	if !*s.asJSON {
 		query.Set("truncate", strconv.Itoa(previewBytes))
+	}
+	if err := askToDecode(s.decoding, query.Set); err != nil {
+		return false, err
 	}
 	for listed := 0; ; {
 		wanted := maxPageSize

@@ -4,6 +4,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/bodies"
 	"github.com/millrace-mq/millrace/internal/message/msgfield"
+	"github.com/millrace-mq/millrace/internal/selector"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 )
@@ -13,6 +14,7 @@ import (
 type decodedBody struct {
 	decoder   bodies.Decoder
 	undecoded api.Undecoded
+	evaluator selector.Evaluator[decodedMessage]
 
 	lsn          segment.LSN
 	header, data []byte

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/bodies"
+	"github.com/millrace-mq/millrace/internal/message/msgfield"
 	"github.com/millrace-mq/millrace/internal/selector"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -36,6 +37,7 @@ type Filter struct {
 	body       []byte
 	bodyLike   *regexp.Regexp
 	selector   *selector.Selector
+	evaluator  selector.Evaluator[msgfield.Message]
 	where      *expression
 	unroutable bool
 	decoded    *decodedBody // nil if decoding is off

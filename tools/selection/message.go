@@ -8,7 +8,6 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/message/msgfield"
 	"github.com/millrace-mq/millrace/internal/message/routingkey"
-	"github.com/millrace-mq/millrace/internal/selector"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -80,11 +79,11 @@ func (f *Filter) matchSelector(p *segment.Publish, flags segment.Flags) bool {
 		return false
 	}
 	if f.decoded != nil {
-		e := selector.Evaluator[decodedMessage]{Message: decodedMessage{msgfield.New(p.Keys, &header, flags, nil), f.decoded}}
-		return e.Matches(f.selector)
+		f.decoded.evaluator.Reset(decodedMessage{msgfield.New(p.Keys, &header, flags, nil), f.decoded})
+		return f.decoded.evaluator.Matches(f.selector)
 	}
-	e := selector.Evaluator[msgfield.Message]{Message: msgfield.New(p.Keys, &header, flags, p.Body)}
-	return e.Matches(f.selector)
+	f.evaluator.Reset(msgfield.New(p.Keys, &header, flags, p.Body))
+	return f.evaluator.Matches(f.selector)
 }
 
 // headerTest asks for a header.

@@ -15,6 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/bodies"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/bridge"
@@ -62,7 +63,8 @@ type Config struct {
 	PathPrefix string
 	// LogTool reads the log; nil disables the routes that need it.
 	LogTool LogTool
-	Backup  Backup // nil disables its route
+	Schemas *bodies.Library // for decoding bodies; may be nil
+	Backup  Backup          // nil disables its route
 	// CheckBackup briefly compares the continuous backup with its target. It is nil if there is none.
 	CheckBackup func(context.Context)
 	Version     string

@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"unicode/utf8"
 
+	"github.com/millrace-mq/millrace/internal/bodies"
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/internal/message/sections"
 	"github.com/millrace-mq/millrace/internal/schema"
@@ -53,9 +54,10 @@ const (
 type fetch struct {
 	ackMode
 	count    int
-	base64   bool  // for text too
-	truncate int64 // negative keeps whole payloads
-	inLines  bool  // the caller separates the messages
+	base64   bool            // for text too
+	truncate int64           // negative keeps whole payloads
+	inLines  bool            // the caller separates the messages
+	formats  *bodies.Formats // nil leaves out payload_decoded
 
 	r       *request
 	out     *bufio.Writer
@@ -84,7 +86,10 @@ func getMessages(r *request) (any, error) {
 	}
 	mode, known := ackModes[name]
 	encoding := b.text("encoding")
+	formats, err := r.formats(b.text)
 	switch {
+	case err != nil:
+		return nil, err
 	case b.fault != nil:
 		return nil, b.fault
 	case !known:
@@ -94,7 +99,7 @@ func getMessages(r *request) (any, error) {
 	case count < 0 || count > maxGot:
 		return nil, badRequest(fmt.Sprintf("count must be from 0 to %d, not %d", maxGot, count))
 	}
-	return &fetch{ackMode: mode, count: int(count), base64: encoding == "base64", truncate: truncate, r: r}, r.memory.reserve(streamCost)
+	return &fetch{ackMode: mode, count: int(count), base64: encoding == "base64", truncate: truncate, formats: formats, r: r}, r.memory.reserve(streamCost)
 }
 
 // write implements list. The answer ends only after the messages are settled.
@@ -265,6 +270,12 @@ func (f *fetch) writeMessage(record segment.Record, d *queue.Delivery, o object)
 	m, err := message.Stored(record)
 	if err != nil {
 		return err
+	}
+	if decoded := decodedPayload(f.formats, &m.Header, m.Body[0], f.truncate); decoded != nil {
+		o["payload_decoded"] = decoded
+		if decoded.Text != nil {
+			f.bytes += int64(len(*decoded.Text))
+		}
 	}
 	var value sections.Body // of a message from AMQP 1.0
 	if m.Flags&segment.FlagAMQP1 != 0 && !f.base64 {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/bodies"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 )
 
@@ -69,6 +70,11 @@ func (a *API) runLogToolNow(ctx context.Context, out io.Writer, q api.LogQuery) 
 		a.Broker.LogPublishers()
 	}
 	args := q.Argv()
+	if a.Schemas != nil && q.Flags.Has(api.DecodeAsFlag) {
+		for _, path := range slices.Backward(a.Schemas.Paths) {
+			args = slices.Insert(args, 1, "--"+bodies.LibraryFlag+"="+path)
+		}
+	}
 	if a.hasGroups() {
 		args = slices.Insert(args, 1, "--group="+strconv.Itoa(a.Group))
 	}

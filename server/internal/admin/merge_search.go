@@ -38,6 +38,8 @@ type mergedSearch struct {
 	found    int
 	gap      *api.HistoryGap
 
+	undecoded api.Undecoded
+
 	waiting map[int][]searchLine // each group's results and its last line
 	reached map[int]time.Time    // how far back each running group has searched; zero if it has not said
 }
@@ -153,6 +155,7 @@ func (s *mergedSearch) write(w http.ResponseWriter, r *request) error {
 			faults = append(faults, fmt.Sprintf("group %d: %v", group, known.Reason))
 		case known.Kind == "end":
 			ended[group], s.gap = true, s.gap.Later(known.Gap)
+			s.undecoded.Add(known.Undecoded)
 			s.percent[group], s.searched[group] = 100, known.Searched
 			s.waiting[group] = append(s.waiting[group], line)
 		case known.Kind == "progress":
@@ -257,6 +260,9 @@ func (s *mergedSearch) summary(kind string) object {
 		o["found"] = s.found
 	} else {
 		o["percent"] = percent
+	}
+	if s.undecoded.Bodies > 0 {
+		o["undecoded"] = s.undecoded
 	}
 	if s.gap != nil {
 		o["history_gap"] = s.gap

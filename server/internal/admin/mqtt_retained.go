@@ -8,9 +8,11 @@ import (
 	"unicode/utf8"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/bodies"
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/frontend/mqtt"
 )
@@ -24,12 +26,17 @@ const (
 // retainedList holds what the entries of one list share.
 type retainedList struct {
 	truncate int
+	formats  *bodies.Formats
 	permits  map[string]*access.Cache // by virtual host
 }
 
 func listMQTTRetained(r *request) (any, error) {
 	query := r.URL.Query()
-	l := &retainedList{truncate: retainedPreview, permits: make(map[string]*access.Cache)}
+	formats, err := r.formats(query.Get)
+	if err != nil {
+		return nil, err
+	}
+	l := &retainedList{formats: formats, truncate: retainedPreview, permits: make(map[string]*access.Cache)}
 	if query.Has("truncate") {
 		n, err := units.ParseSize(query.Get("truncate"))
 		if l.truncate = int(n); err != nil || l.truncate > maxRetainedPreview {
@@ -55,16 +62,19 @@ func (l *retainedList) columns() columns[mqtt.RetainedView] {
 		c[name] = func(r *request, m *mqtt.RetainedView) any {
 			row := api.RetainedMessage{VHost: m.VHost, Topic: m.Topic, Record: uint64(m.Record)}
 			if inLog && (!ofPayload || l.mayRead(r, m)) {
-				l.read(r, &row, ofPayload)
+				l.read(r, &row, name)
 			}
 			return field(r, &row)
 		}
+	}
+	if l.formats == nil {
+		delete(c, "payload_decoded")
 	}
 	return c
 }
 
 // read fills in a row from its record, unless the message has been replaced and has left the log.
-func (l *retainedList) read(r *request, row *api.RetainedMessage, withPayload bool) {
+func (l *retainedList) read(r *request, row *api.RetainedMessage, column string) {
 	view := r.api.Broker.NewView()
 	defer view.Release()
 	_ = view.Read(segment.LSN(row.Record), func(record segment.Record) error {
@@ -75,7 +85,14 @@ func (l *retainedList) read(r *request, row *api.RetainedMessage, withPayload bo
 		var terms message.MQTT
 		terms.Read(&p, record, 0, false)
 		row.Bytes, row.PublishedAt, row.QoS = len(p.Body), new(record.Time()), new(int(terms.QoS))
-		if !withPayload {
+		if column == "payload_decoded" {
+			header, err := amqp.ParseHeader(p.Header)
+			if err == nil {
+				row.Decoded = decodedPayload(l.formats, &header, p.Body, int64(l.truncate))
+			}
+			return err
+		}
+		if !strings.HasPrefix(column, "payload") {
 			return nil
 		}
 		if preview, isText := previewOf(p.Body, l.truncate); isText {

@@ -32,6 +32,8 @@ type replayFound struct {
 	Letters  uint64          `json:"dead_letters_left_out,omitzero"`
 	Moved    uint64          `json:"moved_copies_left_out,omitzero"`
 	Gap      *api.HistoryGap `json:"history_gap,omitzero"`
+
+	Undecoded api.Undecoded `json:"undecoded,omitzero"`
 }
 
 // read takes the command's next line.
@@ -50,7 +52,7 @@ func (p *replayPlan) read(text []byte) error {
 			p.steps, p.added[i] = binary.AppendVarint(p.steps, n-p.added[i]), n
 		}
 	case "end":
-		f.Time, f.Letters, f.Moved, f.Gap = line.Time, line.Letters, line.Moved, line.Gap
+		f.Time, f.Letters, f.Moved, f.Gap, f.Undecoded = line.Time, line.Letters, line.Moved, line.Gap, line.Undecoded
 	}
 	return nil
 }

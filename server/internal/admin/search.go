@@ -25,7 +25,7 @@ const (
 )
 
 // searchFlags are the query parameters that any user may pass on to 'millrace log search'. The other filters are for administrators.
-var searchFlags = []string{"since", "from", "to", "partial", "selector", "publisher"}
+var searchFlags = []string{"since", "from", "to", "partial", "selector", "publisher", api.DecodeAsFlag, api.SchemaDataFlag}
 
 // searchMessages answers with the lines of 'millrace log search'. An administrator searches the whole log.
 func searchMessages(r *request) (any, error) {
@@ -169,6 +169,9 @@ func (s *restrictedSearch) forward(text []byte) error {
 		}
 		if line.Gap != nil {
 			end["history_gap"] = line.Gap
+		}
+		if line.Undecoded.Bodies > 0 && s.readable.recheck() == nil { // the reason may quote a message
+			end["undecoded"] = line.Undecoded
 		}
 		return s.out.send(end)
 	}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/bodies"
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/internal/selector"
 	"github.com/millrace-mq/millrace/router"
@@ -31,12 +32,13 @@ const (
 )
 
 // filterFields are the fields of a body that choose messages.
-var filterFields = []string{"selector", "text", "cause", "source", "header", "value", "records", "offsets", "up_to", "since", "until"}
+var filterFields = []string{"selector", "text", "cause", "source", "header", "value", "records", "offsets", "up_to", "since", "until", "decode_as", "schema_data"}
 
 // queueScan is an answer that reads a queue's messages in log order, and reports in lines of [api.TriageLine]. It runs in the broker,
 // unlike a search of the log, because it reads only what the queue's index names, and an action must claim what it finds.
 type queueScan struct {
 	filter  triage.Filter
+	formats *bodies.Formats // nil if decoding is off
 	within  segment.Range
 	records []segment.LSN // ascending; nil is all
 	offsets []uint64      // of the messages in those records that are bundles; ascending; nil is all
@@ -75,6 +77,9 @@ func (r *request) newScan(more ...string) (*queueScan, *body, error) {
 		b.fail(badRequest(fmt.Sprintf("unknown field %.100q", name)))
 	}
 	s := &queueScan{r: r, filter: b.filter(), records: b.chosenRecords(), offsets: b.chosenOffsets()}
+	if s.formats, err = r.formats(b.text); err != nil {
+		return nil, nil, err
+	}
 	s.line.Warnings = selector.Doubts(b.text("selector"))
 	if slices.Contains(more, "dry_run") && s.filter.Header != "" && s.filter.Value == nil {
 		s.warn("without a value, the header only groups the messages, and leaves none out")
@@ -172,6 +177,9 @@ func (s *queueScan) write(w http.ResponseWriter, r *request) error {
 		return s.work()
 	})
 	s.line.Warnings = append(s.line.Warnings, s.filter.Doubts()...)
+	if s.line.Undecoded.Bodies > 0 {
+		s.line.Warnings = append(s.line.Warnings, s.line.Undecoded.Warning())
+	}
 	if s.line.Kind = "end"; err != nil {
 		if !out.begun && s.line.Done == 0 || ctx.Err() != nil {
 			return err
@@ -218,11 +226,12 @@ func (s *queueScan) appendMatches(found []match, lsns []segment.LSN) (_ []match,
 		}
 		err := view.Read(lsn, func(record segment.Record) error {
 			return s.bundles.Each(record, func(one segment.Record) bool {
-				if key, ok := s.filter.Match(one, now); ok && s.hasOffset(record, place) {
+				key, ok, work := s.match(one, now)
+				if ok && s.hasOffset(record, place) {
 					found = append(found, match{key, lsn, place, one.Time()})
 				}
-				size, place = size+len(one), place+1
-				return true
+				size, place = size+len(one)+work, place+1
+				return work == 0 || s.ctx.Err() == nil // a bundle may take long to decode
 			})
 		})
 		if s.line.Scanned += place; err != nil && !errors.Is(err, wal.ErrGone) {

@@ -78,14 +78,15 @@ func listWaiting(r *request) (any, error) {
 	after, badAfter := wholeNumber(given, "after", 0)
 	count, badCount := wholeNumber(given, "count", defaultWaiting)
 	truncate, badTruncate := truncation(given, -1)
-	if err := cmp.Or(err, badAfter, badCount, badTruncate); err != nil {
+	formats, badFormat := r.formats(given.Get)
+	if err := cmp.Or(err, badAfter, badCount, badTruncate, badFormat); err != nil {
 		return nil, err
 	}
 	if count < 1 || count > maxGot {
 		return nil, badRequest(fmt.Sprintf("count must be from 1 to %d, not %d", maxGot, count))
 	}
 	query.After = segment.LSN(after)
-	return &waitingList{fetch{count: int(count), truncate: truncate, r: r}, query}, r.memory.reserve(streamCost + count*entryCost)
+	return &waitingList{fetch{count: int(count), truncate: truncate, formats: formats, r: r}, query}, r.memory.reserve(streamCost + count*entryCost)
 }
 
 // wholeNumber reads a query parameter that must not be negative.

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/bodies"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/admin"
 	"github.com/millrace-mq/millrace/server/internal/bridge"
@@ -37,6 +38,7 @@ type Settings struct {
 	PathPrefix       string
 	MetricsPerObject bool
 	LogTool          admin.LogTool
+	Schemas          *bodies.Library
 	// Shared returns the settings that should be equal on all nodes of a cluster, by flag name.
 	Shared func() map[string]string
 }

@@ -11,7 +11,6 @@ import (
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/internal/selector"
 	"github.com/millrace-mq/millrace/internal/units"
-	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 )
 
@@ -30,7 +29,7 @@ type evidence struct {
 const isPresent = " IS NOT NULL"
 
 // noteNames is called with every message.
-func (e *evidence) noteNames(s *selector.Selector, record segment.Record, now int64) {
+func (e *evidence) noteNames(s *selector.Selector, holds func(*selector.Selector) bool) {
 	if e.seen++; e.seen == 1 {
 		for _, name := range selector.Names(s.String()) {
 			if test, err := selector.Parse(name + isPresent); err == nil {
@@ -38,10 +37,7 @@ func (e *evidence) noteNames(s *selector.Selector, record segment.Record, now in
 			}
 		}
 	}
-	e.absent = slices.DeleteFunc(e.absent, func(test *selector.Selector) bool {
-		present, _ := message.Evaluate(test, record, now, 0)
-		return present
-	})
+	e.absent = slices.DeleteFunc(e.absent, holds)
 }
 
 // noteMiss is called with a message that lacks the text.

@@ -33,6 +33,11 @@ type Filter struct {
 
 // Match reports whether the filter chooses a message, and returns its key. now is in ms.
 func (f *Filter) Match(record segment.Record, now int64) (Key, bool) {
+	return f.match(record, now, nil)
+}
+
+// match takes a nil decoded if decoding is off.
+func (f *Filter) match(record segment.Record, now int64, decoded *decodedMessage) (Key, bool) {
 	m, err := message.Stored(record)
 	if at := record.Time(); err != nil || at < f.Since || f.Before != 0 && at >= f.Before {
 		return Key{}, false
@@ -43,16 +48,31 @@ func (f *Filter) Match(record segment.Record, now int64) (Key, bool) {
 		value, found, _ := table.Lookup(f.Header)
 		key.Value, f.evidence.hasHeader = textOf(value), f.evidence.hasHeader || found
 	}
-	f.evidence.noteNames(f.Selector, record, now)
+	holds := func(s *selector.Selector) bool {
+		if decoded != nil {
+			return decoded.matches(s)
+		}
+		matches, _ := message.Evaluate(s, record, now, 0)
+		return matches
+	}
+	f.evidence.noteNames(f.Selector, holds)
+	if decoded != nil {
+		decoded.needed = false // the evidence chooses nothing
+	}
 	if differs(f.Cause, key.Cause) || differs(f.Source, key.Source) || differs(f.Value, key.Value) {
 		return key, false
 	}
-	if !bytes.Contains(m.Keys, f.Text) && !bytes.Contains(header.Raw, f.Text) && !bytes.Contains(m.Body[0], f.Text) {
-		f.evidence.noteMiss(&header)
+	if !bytes.Contains(m.Keys, f.Text) && !bytes.Contains(header.Raw, f.Text) && !bytes.Contains(m.Body[0], f.Text) && !decoded.contains(f.Text) {
+		if decoded == nil || bytes.Equal(decoded.body, m.Body[0]) {
+			f.evidence.noteMiss(&header)
+		}
 		return key, false
 	}
-	matches, _ := message.Evaluate(f.Selector, record, now, 0)
+	matches := holds(f.Selector)
 	if matches && len(f.Text) > 0 {
+		if decoded != nil && decoded.needed && decoded.contains(f.Text) {
+			m.Body = [][]byte{decoded.body}
+		}
 		f.evidence.noteText(f.Text, &m, &header)
 	}
 	return key, matches
