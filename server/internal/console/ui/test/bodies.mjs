@@ -17,7 +17,15 @@ const test = await openConsole(program, (path) => startCluster(path, ['--schema'
 const { broker, api, page, step, eventually, button, field, dialog, region, open, seen, accessible } = test;
 
 const run = promisify(execFile);
-const ids = { protobuf: '9007199254740993', avro: '4712', msgpack: '4713', cbor: '4714', container: '4715', packed: '4716', json: '4717' };
+const ids = {
+  protobuf: '9007199254740993',
+  avro: '4712',
+  msgpack: '4713',
+  cbor: '4714',
+  container: '4715',
+  packed: '4716',
+  json: '4717',
+};
 const get = (queue, ackmode) => api('POST', `/api/queues/%2F/${queue}/get`, { count: 20, ackmode, encoding: 'base64' });
 const search = (query) => open(`search?${new URLSearchParams({ queue: 'orders', ...query })}`);
 const summaries = page.locator('summary');
@@ -27,8 +35,13 @@ await step('Python publishes orders, and they are dead-lettered', async () => {
   await api('PUT', '/api/users/on-call', { password: 'guest', tags: 'management' });
   await api('PUT', '/api/permissions/%2F/on-call', { configure: '', write: '.*', read: '.*' });
   await api('PUT', '/api/queues/%2F/dead', { durable: true });
-  await api('PUT', '/api/queues/%2F/orders', { durable: true, arguments: { 'x-dead-letter-exchange': '', 'x-dead-letter-routing-key': 'dead' } });
-  sent = JSON.parse((await run('/usr/bin/python3', [fileURLToPath(new URL('bodies.py', import.meta.url)), schemas, broker.amqp])).stdout);
+  await api('PUT', '/api/queues/%2F/orders', {
+    durable: true,
+    arguments: { 'x-dead-letter-exchange': '', 'x-dead-letter-routing-key': 'dead' },
+  });
+  sent = JSON.parse(
+    (await run('/usr/bin/python3', [fileURLToPath(new URL('bodies.py', import.meta.url)), schemas, broker.amqp])).stdout,
+  );
   await get('orders', 'reject_requeue_false');
   await eventually(async () => (await get('dead', 'browse')).length === 9);
   await open('');
@@ -39,7 +52,18 @@ for (const [name, id] of Object.entries(ids))
   await step(`${name} is found by a field, and read`, async () => {
     const selector = `body.id = ${id} AND body.customer.name = 'Müller' AND body.total = ${name === 'packed' ? 0 : 1999.9}`;
     const url = broker.url.replace('//', '//on-call:guest@');
-    const { stdout } = await run(program, ['log', 'cat', '--url', url, '--schema', schemas, '--queue', 'orders', '--selector', selector]);
+    const { stdout } = await run(program, [
+      'log',
+      'cat',
+      '--url',
+      url,
+      '--schema',
+      schemas,
+      '--queue',
+      'orders',
+      '--selector',
+      selector,
+    ]);
     assert.deepEqual(stdout.match(/message_id: .*/g), [`message_id: "${name}"`]);
     await search({ q: selector });
     await seen(`"id": ${id}`, region('Message'));
@@ -81,7 +105,10 @@ await step('an edit and a retry keep the stored bytes', async () => {
   await button('Retry all…').click();
   await button('Retry 1 message', dialog).click();
   await eventually(async () => (await get('orders', 'browse')).length === 2);
-  assert.deepEqual((await get('orders', 'browse')).map(({ payload }) => payload), [sent.json, sent.avro]);
+  assert.deepEqual(
+    (await get('orders', 'browse')).map(({ payload }) => payload),
+    [sent.json, sent.avro],
+  );
 });
 
 await step("the log's records are decoded, and published again as stored", async () => {
@@ -97,7 +124,9 @@ await step("the log's records are decoded, and published again as stored", async
 
 await step('a leader that cannot decode still lists messages', async () => {
   await page.route('**/messages/*', (route) =>
-    route.request().postDataJSON().decode_as ? route.fulfill({ status: 400, json: { reason: 'unknown field "decode_as"' } }) : route.continue(),
+    route.request().postDataJSON().decode_as
+      ? route.fulfill({ status: 400, json: { reason: 'unknown field "decode_as"' } })
+      : route.continue(),
   );
   await open('queues/%2F/orders/messages');
   await seen('(binary)');
