@@ -241,6 +241,7 @@ console-test: plain-build ## use the console in Chromium; PICTURES=docs/images a
 	server/internal/console/ui/verify
 	node server/internal/console/ui/test/browser.mjs bin/millrace
 	node server/internal/console/ui/test/incident.mjs bin/millrace $(PICTURES)
+	node server/internal/console/ui/test/bodies.mjs bin/millrace
 	node server/internal/console/ui/test/flood.mjs bin/millrace
 	$(if $(PICTURES),node server/internal/console/ui/test/screenshots.mjs bin/millrace $(PICTURES))
 

@@ -13,9 +13,6 @@ const (
 	SchemaDataFlag = "schema-data"
 )
 
-// LogDecoding lists those flags.
-var LogDecoding = []string{DecodeAsFlag, SchemaDataFlag}
-
 // DecodedPayload is the field payload_decoded of a message. The field payload still has the stored bytes.
 type DecodedPayload struct {
 	From      string  `json:"from,omitzero"` // what was undone, such as "gzip, protobuf"

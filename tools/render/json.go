@@ -342,6 +342,9 @@ func (r *Renderer) messageFields(o *object, p *segment.Publish, flags segment.Fl
 	o.buffer = append(o.buffer, r.properties...)
 	o.number("size", uint64(len(p.Body)))
 	b := r.body(p, flags)
+	if b.from != "" {
+		o.text("decoded_from", b.from)
+	}
 	if b.section != "" {
 		o.text("body_section", b.section)
 	}

@@ -56,9 +56,14 @@ func (f *Filter) bodyOf(p *segment.Publish) []byte {
 	return f.decoded.bytes()
 }
 
+// CountUndecoded counts a body that the caller needed for a test of its own. Decoding must be on.
+func (f *Filter) CountUndecoded(lsn segment.LSN, reason string) {
+	f.decoded.undecoded.Count(uint64(lsn), reason)
+}
+
 // Undecoded counts the bodies that a test needed, but that could not be decoded. The test saw them raw.
 func (f *Filter) Undecoded() api.Undecoded {
-	if f.decoded == nil {
+	if f == nil || f.decoded == nil {
 		return api.Undecoded{}
 	}
 	return f.decoded.undecoded

@@ -58,6 +58,9 @@ func downloadMessages(r *request) (any, error) {
 // send writes up to count messages, one to a line.
 func (s *queueScan) send(from match, count int, truncate int64) error {
 	f := &fetch{r: s.r, truncate: truncate, inLines: true, out: bufio.NewWriterSize(s.out, 32<<10)}
+	if !s.quiet { // a download has only the stored bytes
+		f.formats = s.formats
+	}
 	return s.each(func(found []match) error {
 		for _, m := range found {
 			if m.lsn == from.lsn && m.place < from.place {

@@ -135,6 +135,9 @@ func (s *recordPrinter) print(r segment.Record, when time.Time, queues []segment
 
 // end flushes the output and reports the filter's failures. Unless that fails, it returns the result of finish.
 func (s *recordPrinter) end(c *cobra.Command, finish func() error) error {
+	if u := s.filter.Undecoded(); u.Bodies > 0 && s.asJSON {
+		_ = display.JSON(s.out, map[string]any{"kind": "end", "undecoded": u}) // Flush returns the error
+	}
 	if err := s.out.Flush(); err != nil {
 		return display.IgnoreClosedPipe(err)
 	}

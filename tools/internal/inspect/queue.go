@@ -48,6 +48,7 @@ and --retain-time of millrace serve decide how far back --at can go.`,
 		return logscan.QueueNames(c, c.Flag("vhost").Value.String()), cobra.ShellCompDirectiveNoFileComp
 	}
 	data, o := logscan.DataFlag(c), outputFlags(c)
+	logscan.DecodingFlags(c)
 	host := c.Flags().StringP("vhost", "p", "", "virtual host of the queue; needed only if the name exists in several")
 	command.Values(c, "vhost", func() []string { return logscan.VHostNames(c) })
 	at := c.Flags().String("at", "", "show the queue as of this `time` (15:04, 10m, 2026-01-02T15:04:05.123Z) or record number (default: now)")

@@ -108,7 +108,7 @@ func stat(c *cobra.Command, data string, selected *selection.Selection, f statFl
 		return err
 	}
 	t.buildRows(reader.Topology)
-	t.gap = reader.Gap(filter, selected)
+	t.gap, t.undecoded = reader.Gap(filter, selected), filter.Undecoded()
 	logscan.WarnGap(c, t.gap)
 	if err := t.print(c, f); err != nil {
 		return err
@@ -142,6 +142,7 @@ func counter[K comparable](counts map[K]*count, key K) *count {
 type totals struct {
 	flags     statFlags
 	gap       *api.HistoryGap
+	undecoded api.Undecoded
 	all       count
 	records   count             // of all kinds; the bytes are those of the records
 	kinds     map[string]*count // JSON has the log's names of kinds, people get theirs

@@ -30,7 +30,8 @@ type statTotal struct {
 	From        render.Time `json:"from"`
 	To          render.Time `json:"to"`
 
-	Gap *api.HistoryGap `json:"history_gap,omitempty"`
+	Gap       *api.HistoryGap `json:"history_gap,omitempty"`
+	Undecoded api.Undecoded   `json:"undecoded,omitzero"`
 }
 
 type statLine struct {
@@ -180,7 +181,7 @@ func writeTable(b *strings.Builder, out terminal.Terminal, table string) {
 func (t *totals) printJSON(out io.Writer, f statFlags) error {
 	lines := []any{statTotal{
 		Kind: "total", By: "total", Records: t.records.Messages, RecordBytes: t.records.Bytes, Messages: t.all.Messages, Bytes: t.all.Bytes,
-		First: t.first, Last: t.last, From: render.Time{Time: t.from}, To: render.Time{Time: t.to}, Gap: t.gap,
+		First: t.first, Last: t.last, From: render.Time{Time: t.from}, To: render.Time{Time: t.to}, Gap: t.gap, Undecoded: t.undecoded,
 	}}
 	for _, by := range f.by {
 		for _, l := range t.rows[by] {

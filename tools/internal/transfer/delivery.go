@@ -205,6 +205,7 @@ type sentMessages struct {
 	Complete  bool              `json:"complete"`
 	Unbound   []missingBinding  `json:"unbound,omitempty"` // bindings that the queues have lost
 	Gap       *api.HistoryGap   `json:"history_gap,omitempty"`
+	Undecoded api.Undecoded     `json:"undecoded,omitzero"`
 }
 
 func (d *delivery) printResult(out io.Writer, r *republish.Result, failed error) error {
@@ -212,7 +213,7 @@ func (d *delivery) printResult(out io.Writer, r *republish.Result, failed error)
 		return display.JSON(out, sentMessages{
 			"sent",
 			d.target(), r.Messages, r.Publishes, r.BodyBytes, uint64(r.Last), r.Unrouted, r.Nowhere, r.Letters, d.skipped.moved, failed == nil, missingBindings(r.Unbound),
-			gapOf(d.source),
+			gapOf(d.source), undecodedOf(d.source),
 		})
 	}
 	var text strings.Builder

@@ -103,7 +103,7 @@ func export(c *cobra.Command, s exportable, head archive.Head, path string, forc
 			return command.Usagef("an archive cannot be written to a terminal: use a file or a pipe")
 		}
 		totals, err := writeArchive(c.Context(), c.OutOrStdout(), head, s)
-		return errors.Join(err, s.finish(), printExported(err, c.ErrOrStderr(), "standard output", totals, gapOf(s), asJSON))
+		return errors.Join(err, s.finish(), printExported(err, c.ErrOrStderr(), "standard output", totals, s, asJSON))
 	}
 	out := c.OutOrStdout()
 	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() { // the path may be standard output
@@ -121,7 +121,7 @@ func export(c *cobra.Command, s exportable, head archive.Head, path string, forc
 	if errors.Is(err, fs.ErrExist) {
 		err = fmt.Errorf("%s already exists; use --force to overwrite it", path)
 	}
-	return errors.Join(err, s.finish(), printExported(err, out, path, totals, gapOf(s), asJSON))
+	return errors.Join(err, s.finish(), printExported(err, out, path, totals, s, asJSON))
 }
 
 func writeArchive(ctx context.Context, out io.Writer, head archive.Head, s exportable) (_ archive.Totals, err error) {
@@ -141,13 +141,13 @@ func writeArchive(ctx context.Context, out io.Writer, head archive.Head, s expor
 }
 
 // printExported prints an archive's totals, unless the export has failed.
-func printExported(failed error, out io.Writer, path string, t archive.Totals, gap *api.HistoryGap, asJSON bool) error {
+func printExported(failed error, out io.Writer, path string, t archive.Totals, s source, asJSON bool) error {
 	if failed != nil {
 		return nil
 	}
 	if asJSON {
 		line := newArchiveTotals(path, t)
-		line.Gap = gap
+		line.Gap, line.Undecoded = gapOf(s), undecodedOf(s)
 		return display.JSON(out, line)
 	}
 	return display.Printf(out, "%s: %s\n", path, totalsText(t))
@@ -164,7 +164,8 @@ type archiveTotals struct {
 	From      *render.Time `json:"from,omitempty"`
 	To        *render.Time `json:"to,omitempty"`
 
-	Gap *api.HistoryGap `json:"history_gap,omitempty"`
+	Gap       *api.HistoryGap `json:"history_gap,omitempty"`
+	Undecoded api.Undecoded   `json:"undecoded,omitzero"`
 }
 
 func newArchiveTotals(path string, t archive.Totals) archiveTotals {

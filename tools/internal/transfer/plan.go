@@ -67,7 +67,7 @@ func (l *planListing) print(c *cobra.Command) error {
 	if err := l.source.each(c.Context(), l.add); err != nil {
 		return err
 	}
-	end := api.PlanLine{Kind: "end", Letters: l.skipped.letters, Moved: l.skipped.moved, Gap: l.source.gap}
+	end := api.PlanLine{Kind: "end", Letters: l.skipped.letters, Moved: l.skipped.moved, Gap: l.source.gap, Undecoded: undecodedOf(&l.source)}
 	if held := l.source.found; held != nil {
 		end.Time = held.time.UTC().Format(render.TimeFormat)
 	}
@@ -115,7 +115,8 @@ func (l *planListing) showCurrent() error {
 	}
 	l.show--
 	r := l.source.reader
-	return render.New(l.out, render.Config{Format: render.JSON, Names: r}).Write(render.Entry{Record: r.Record(), Time: r.Time, Queues: r.Queues})
+	formats, _ := l.source.selected.Decoding.Load() // the source has checked it
+	return render.New(l.out, render.Config{Decode: formats != nil, Formats: formats, Format: render.JSON, Names: r}).Write(render.Entry{Record: r.Record(), Time: r.Time, Queues: r.Queues})
 }
 
 // findPresent returns the messages that the destination has now, as originals or as copies. first is the first selected record.

@@ -107,7 +107,7 @@ func (p *plan) print(out io.Writer, d *delivery) error {
 			}
 		}
 		total := plannedTotal{Kind: "total", Target: d.target(), Letters: letters, Moved: d.skipped.moved, archiveTotals: newArchiveTotals("", p.totals)}
-		total.Gap = gapOf(d.source)
+		total.Gap, total.Undecoded = gapOf(d.source), undecodedOf(d.source)
 		if seconds := takes.Seconds(); known {
 			total.Seconds = &seconds
 		}

@@ -21,6 +21,21 @@ func (s *logSource) noteGap() {
 	s.gap = s.gap.Later(gap)
 }
 
+// undecodedOf counts the bodies that a source's filter could not decode in its last pass.
+func undecodedOf(s source) api.Undecoded {
+	switch s := s.(type) {
+	case *logSource:
+		return s.filter.Undecoded()
+	case *archiveSource:
+		return s.filter.Undecoded()
+	case *remoteSource:
+		return s.undecoded
+	case *spooledSource:
+		return undecodedOf(s.source)
+	}
+	return api.Undecoded{}
+}
+
 // gapOf returns the gap of a source that has been read. Only a log can have one.
 func gapOf(s source) *api.HistoryGap {
 	switch s := s.(type) {

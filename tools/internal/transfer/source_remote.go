@@ -25,6 +25,7 @@ type exportFacts struct {
 	HeldAt     segment.LSN // the record as of which the queues held the messages; 0 without --held
 	FormerHost string      // why the messages must not go to the virtual host that now has their host's name
 	Gap        *api.HistoryGap
+	Undecoded  api.Undecoded `json:",omitzero"`
 }
 
 // answerExport is the export that a broker runs for a remote caller.
@@ -34,7 +35,7 @@ func answerExport(c *cobra.Command, caller *remote.Caller, s *logSource) error {
 		_ = s.finish() // err says more
 		return err
 	}
-	facts := exportFacts{Declared: s.declared, Unbound: s.unbound(), HeldAt: s.heldAt(), Gap: s.gap}
+	facts := exportFacts{Declared: s.declared, Unbound: s.unbound(), HeldAt: s.heldAt(), Gap: s.gap, Undecoded: undecodedOf(s)}
 	for name := range s.queues {
 		if d, ok := s.declaration(name); ok && !s.held {
 			facts.Declared = append(facts.Declared, d)
@@ -55,7 +56,9 @@ type remoteSource struct {
 	reader *archive.Reader
 	facts  exportFacts
 	gap    *api.HistoryGap // of all groups
-	faults error
+
+	undecoded api.Undecoded
+	faults    error
 }
 
 func newRemoteSource(flags *logSource, broker *remote.Broker) (*remoteSource, error) {
@@ -96,6 +99,7 @@ func (s *remoteSource) heldQueues() ([]archive.Declaration, error) {
 }
 
 func (s *remoteSource) each(_ context.Context, fn func(*archive.Message) error) error {
+	s.undecoded = api.Undecoded{}
 	left, found := s.flags.selected.Limit, false
 	for _, group := range s.logs.Groups {
 		if left == 0 && s.flags.selected.Limit > 0 {
@@ -137,6 +141,7 @@ func (s *remoteSource) read(fn func(*archive.Message) error) (messages uint64, _
 	var facts exportFacts
 	err := json.Unmarshal(s.stream.Result, &facts)
 	s.gap = s.gap.Later(facts.Gap)
+	s.undecoded.Add(facts.Undecoded)
 	if messages > 0 { // a replay takes its messages, and so its facts, from one virtual host
 		s.facts = facts
 	}
