@@ -23,6 +23,9 @@ func acrossGroups(c *cobra.Command) *cobra.Command {
 		if given("archive") || given("from-url") || given("from-queue") {
 			return run(c, args)
 		}
+		if given("correlation-id") || given("trace-id") { // a timeline merges the groups itself
+			return run(c, args)
+		}
 		broker, err := logscan.Broker(c)
 		if err != nil {
 			return err

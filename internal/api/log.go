@@ -27,7 +27,7 @@ var LogCommands = map[string][]string{
 	"tail":    slices.Concat(LogFilters, logFormats, []string{"limit", "lines", "follow"}),
 	"stat":    slices.Concat(LogFilters, []string{"limit", "by", "words", "bucket", "top", "json"}),
 	"export":  slices.Concat(LogFilters, []string{"limit", "held", "at"}),
-	"explain": {"message-id", "selector", "offset", "follow", "json", DecodeAsFlag, SchemaDataFlag},
+	"explain": {"message-id", "correlation-id", "trace-id", "since", "from", "to", "selector", "offset", "follow", "json", DecodeAsFlag, SchemaDataFlag},
 	"audit":   {"since", "json"},
 }
 

@@ -158,7 +158,7 @@ var LogViews = map[string]LogView{
 	"cat":      {Flags: append([]string{"limit"}, LogFilters...)},
 	"tail":     {Flags: append([]string{"lines"}, LogFilters...)},
 	"stat":     {Flags: append([]string{"by", "bucket", "words"}, LogFilters...)},
-	"explain":  {Flags: []string{"message-id", "offset", "follow"}, Argument: "record"},
+	"explain":  {Flags: []string{"message-id", "correlation-id", "trace-id", "since", "from", "to", "offset", "follow"}, Argument: "record"},
 	"queue":    {Flags: []string{"vhost", "at", "limit", "counts", "depth", DecodeAsFlag}, Argument: "name"},
 	"ls":       {Flags: []string{"quick"}},
 	"bindings": {Flags: []string{"vhost", "exchange", "queue", "key", "at", "limit"}},

@@ -57,7 +57,7 @@ func (v *vhost) change(op string, f *schema.Fields, lsn segment.LSN) (err error)
 		err = v.declareQueue(f, lsn)
 	case schema.DeleteQueue:
 		v.deleteQueue(f.Text("name"), segment.QueueID(f.Int("id")))
-		if q := v.topology.Queue(segment.QueueID(f.Int("id"))); q != nil {
+		if q := v.topology.Queue(segment.QueueID(f.Int("id"))); q != nil && lsn != 0 { // a snapshot repeats a deletion without its details
 			if q.DeletedBy = schema.Optional[string](f, "by"); q.DeletedBy == "" && f.Has("removed") { // a restart lists no messages
 				q.ExpiryPolicy = v.expiryPolicy(q)
 			}

@@ -60,6 +60,7 @@ func endpoints() []endpoint {
 		{get, "/api/charts/{vhost}", inside, ofShards(mergeCharts), "Show the history of a virtual host", hostChart},
 		{get, "/api/charts/{vhost}/{queue}", inside, ofHost, "Show the history of a queue's depth and rates: age in seconds", queueChart},
 		{get, "/api/search", management, scope{atLog, mergeSearch}, "Find messages by id, correlation id, header value or body text, newest first, as JSON lines with progress: text or selector; vhost, queue, since, from, to, partial, limit, group, resume", searchMessages},
+		{get, "/api/timeline", management, gathered(mergeTimelines), "Show what happened to the messages that have one id, oldest first: correlation_id or trace_id; since, from, to", showTimeline},
 		{get, "/api/audit", management, ofLog, "List the newest 100 changes of the audit trail; only the user's own, except for an administrator: by, vhost, name, since, before, group", showAudit},
 		{get, "/api/log/{command}", administrator, ofLog, "Run 'millrace log' with --json: cat, tail, stat, explain, queue or ls; its flags and group are the parameters", readLog},
 		{get, "/api/log-commands", management, ofAny, "List the raft groups whose logs the user can read", showLogGroups},

@@ -259,7 +259,7 @@ func Open(cfg Config) (*Broker, error) {
 	b.recovery.Duration = time.Since(start)
 	for _, run := range []func(stop <-chan struct{}){
 		b.journal.run, b.store.Checkpoints.Run, b.store.Compactor.Run, b.runLetters, b.events.Run,
-		b.store.TTLUpdater.Run, b.store.Scrubber.Run, b.store.Timeline.Run, b.clock.run, b.syncedDispatcher.run, b.streamReader.run,
+		b.store.TTLUpdater.Run, b.store.Scrubber.Run, b.store.Filters.Run, b.store.Timeline.Run, b.clock.run, b.syncedDispatcher.run, b.streamReader.run,
 		b.retention.run,
 	} {
 		b.workers.Go(func() { run(b.stop) })

@@ -58,6 +58,8 @@ func routeRows() []row {
 		route("GET /api/log/{command=queue}?vhost={vhost}&name=orders", administer, bodies),
 		route("GET /api/search?text=secret&vhost={vhost}&queue=orders", searchBodies, bodies),
 		route("GET /api/search?selector=TRUE&vhost={vhost}&queue=orders", searchBodies, bodies),
+		route("GET /api/timeline?correlation_id={vhost}", searchBodies, bodies),
+		route("GET /api/log-commands/{command=explain}?correlation-id={vhost}&json=true", searchBodies, bodies),
 		route("GET /api/audit", manage, answers),
 		route("GET /api/log-commands", manage, answers),
 		route("GET /api/log-commands/{command=search}?vhost={vhost}&queue=orders&argument=secret", searchBodies, bodies),

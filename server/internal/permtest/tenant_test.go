@@ -119,7 +119,7 @@ func (b *broker) newTenant(t *testing.T, vhost string) *tenant {
 	v.owner = v.dialAMQP(&transcript{}, "amqp", v.ownerName, password, amqp.Table{"connection_name": secretConnection})
 	v.owner.call(&amqp.BasicConsume{Queue: "watched", ConsumerTag: secretName})
 	v.owner.call(&amqp.ConfirmSelect{})
-	v.owner.publish("events", "plant.orders", secretBody, nil)
+	v.owner.publish("events", "plant.orders", secretBody, &amqp.Properties{MessageID: secretBody, CorrelationID: v.vhost})
 	v.owner.publish("events", "plant.orders", secretBody, nil)
 	v.owner.publish("", "scheduled", secretBody, &amqp.Properties{Headers: amqp.Table{"x-opt-delivery-delay": (24 * time.Hour).Milliseconds()}})
 	v.owner.publish("mine", "plant.orders", "nothing secret", nil)

@@ -115,6 +115,7 @@ func (r *Compactor) Run(stop <-chan struct{}) {
 		}
 		due = nil
 		wait, rest, err := r.compactAndCompress(ctx)
+		chans.Signal(r.store.Filters.changed) // a pass follows each checkpoint and each full segment
 		if ctx.Err() != nil || r.store.handingOver() {
 			continue
 		}

@@ -7,6 +7,7 @@
 //	go s.Compactor.Run(stop)
 //	go s.TTLUpdater.Run(stop)
 //	go s.Scrubber.Run(stop)
+//	go s.Filters.Run(stop)
 //
 // Those are its goroutines. The comments on [Checkpointer] and [Compactor] explain why a crash in either loses nothing.
 //

@@ -103,9 +103,9 @@ func restrictAccess(data string) error {
 }
 
 // ownedByBroker reports whether Millrace created an entry of the data folder: the log and the index (also set aside or unfinished), the
-// files kept by a repair, and the lock.
+// filters, the files kept by a repair, and the lock.
 func ownedByBroker(name string) bool {
-	prefixes := []string{"log", "index", "quarantine-", "LOCK"}
+	prefixes := []string{"log", "index", "filters", "quarantine-", "LOCK"}
 	return slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
 }
 

@@ -37,6 +37,7 @@ type Store struct {
 	Compactor   *Compactor
 	TTLUpdater  *TTLUpdater
 	Scrubber    *Scrubber
+	Filters     *FilterBuilder
 	Timeline    *timeline.Recorder
 
 	carriedOver   bool          // set by Close: the lock now belongs to the next store
@@ -119,6 +120,7 @@ func New(st *state.State, cfg Config) *Store {
 	s := &Store{State: st, cfg: cfg, backup: make(chan struct{}, 1)}
 	s.Checkpoints, s.Compactor, s.TTLUpdater = newCheckpointer(s), newCompactor(s), newTTLUpdater(s)
 	s.Scrubber = &Scrubber{store: s, grown: make(chan struct{}, 1), damaged: make(map[string]bool)}
+	s.Filters = &FilterBuilder{store: s, changed: make(chan struct{}, 1)}
 	s.Timeline = timeline.New(timeline.Config{State: st, Now: cfg.Now, Publishes: cfg.Publishes})
 	return s
 }

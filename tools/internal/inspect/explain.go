@@ -7,10 +7,13 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/lookup"
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
@@ -18,6 +21,7 @@ import (
 	"github.com/millrace-mq/millrace/tools/history"
 	"github.com/millrace-mq/millrace/tools/internal/display"
 	"github.com/millrace-mq/millrace/tools/internal/logscan"
+	"github.com/millrace-mq/millrace/tools/selection"
 )
 
 // ExplainCommand is 'millrace log explain'.
@@ -30,11 +34,13 @@ happened to it in each queue: which consumer acked, rejected or requeued it, why
 was dropped or was dead-lettered. For a message of a prepared transaction, also show the prepare and the outcome. Notes
 say where the log is incomplete.
 
-Give the message's record number, which log search and log cat print, its --message-id, or a --selector.`,
+Give the message's record number, which log search and log cat print, its --message-id, or a --selector. With
+--correlation-id or --trace-id, show the related messages and what happened to them on one timeline.`,
 		Example: `
   millrace log explain 4711 --data /var/lib/millrace
   millrace log explain 4711 --data /var/lib/millrace --follow
   millrace log explain --message-id order-17 --url http://ann:secret@broker:15672
+  millrace log explain --trace-id 4bf92f3577b34da6a3ce929d0e0e4736 --data /var/lib/millrace
   millrace log explain 4711 --data /var/lib/millrace --json | jq 'select(.kind == "event")'`,
 		Args:              command.Args("[LSN]"),
 		ValidArgsFunction: cobra.NoFileCompletions,
@@ -44,7 +50,18 @@ Give the message's record number, which log search and log cat print, its --mess
 	selector := c.Flags().String("selector", "", "explain the ten newest messages for which this SQL `condition` is true, as in log search")
 	offset := c.Flags().Uint64("offset", 0, "explain the message with this stream `offset`, if the record has several")
 	follow := c.Flags().Bool("follow", false, "also explain its dead letters")
+	c.Flags().String("correlation-id", "", fmt.Sprintf("show a timeline of the first %d messages with this correlation `id`", api.MaxTimelineMessages))
+	c.Flags().String("trace-id", "", "show a timeline of the messages with this trace `id` in their traceparent; a whole traceparent works too")
+	var within selection.Selection
+	c.Flags().StringVar(&within.Since, "since", "", "look for messages since this `time`: 10m or 2d (ago), 15:04 (today), or any form that --from takes")
+	c.Flags().StringVar(&within.From, "from", "", "look for messages from this record number or `time` on, as in log search")
+	c.Flags().StringVar(&within.To, "to", "", "look for messages up to this record number or `time`")
 	c.RunE = func(c *cobra.Command, args []string) error {
+		if related, given, err := relatedID(c, args); err != nil {
+			return err
+		} else if given {
+			return showTimeline(c, related, within, *asJSON)
+		}
 		var chosen *uint64
 		if c.Flags().Changed("offset") {
 			chosen = offset
@@ -53,32 +70,69 @@ Give the message's record number, which log search and log cat print, its --mess
 		if err != nil {
 			return err
 		}
-		return explain(c, *data, find, *follow, *asJSON)
+		return explain(c, *data, within, find, *follow, *asJSON)
 	}
 	return c
 }
 
-// maxExplained bounds how many messages are explained: each is a pass over the log.
+// maxExplained bounds how many messages are explained: without filters, each is a pass over the log.
 const (
 	maxExplained = 100
 	maxFound     = 10
 	maxRereads   = 3
 )
 
-// explain explains messages one after the other.
-func explain(c *cobra.Command, data string, find finder, follow, asJSON bool) error {
+// explainer finds and explains the messages of one log.
+type explainer struct {
+	log         *logscan.Reader
+	filters     *logscan.Filters
+	within      selection.Selection // has only a range
+	bounds      *selection.Filter   // compiled from it
+	lastRestore func() segment.LSN  // its first call moves the reader
+}
+
+// openExplainer opens a log, which the caller must close.
+func openExplainer(c *cobra.Command, data string, within selection.Selection) (*explainer, error) {
 	reader, err := logscan.Open(c, data)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	defer reader.Close()
-	todo, err := find(reader)
+	x := &explainer{log: reader, filters: logscan.NewFilters(reader), within: within}
+	if x.bounds, err = reader.Filter(&within, time.Now()); err != nil {
+		reader.Close()
+		return nil, err
+	}
+	x.lastRestore = sync.OnceValue(func() segment.LSN {
+		last := reader.Log.Last()
+		for trail := x.filters.Trail(last, last, func() lookup.Query { return lookup.Query{Keys: []lookup.Key{lookup.Topology}} }); trail.Next(); {
+		}
+		return reader.Topology.Restored()
+	})
+	return x, nil
+}
+
+// explain explains one of several messages. No id can be found afterwards.
+func (x *explainer) explain(ref messageRef, of int) (*explanation, error) {
+	x.filters.MakeMissing = of > 2
+	e, err := x.explainOne(ref)
+	for again := 0; again < maxRereads && err == nil && !e.story.Ended() && e.compacted != x.log.File(ref.lsn).Old; again++ {
+		// Its file was compacted during the read, so the record of its removal may be gone.
+		e, err = x.explainOne(ref)
+	}
+	return e, err
+}
+
+// explain explains messages one after the other.
+func explain(c *cobra.Command, data string, within selection.Selection, find finder, follow, asJSON bool) error {
+	x, err := openExplainer(c, data, within)
 	if err != nil {
 		return err
 	}
-	for reader.Begin(reader.Log.Last()); reader.Next(); { // the newest topology has the last restore
+	defer x.log.Close()
+	todo, err := find(x)
+	if err != nil {
+		return err
 	}
-	restored := reader.Topology.Restored()
 	var routes routeCounts
 	add := func(lsn segment.LSN) {
 		if lsn != 0 && !slices.ContainsFunc(todo, func(m messageRef) bool { return m.lsn == lsn }) {
@@ -86,11 +140,7 @@ func explain(c *cobra.Command, data string, find finder, follow, asJSON bool) er
 		}
 	}
 	for i := 0; i < len(todo) && i < maxExplained; i++ {
-		e, err := explainOne(reader, todo[i], restored)
-		for again := 0; again < maxRereads && err == nil && !e.story.Ended() && e.compacted != reader.File(todo[i].lsn).Old; again++ {
-			// Its file was compacted during the read, so the record of its removal may be gone.
-			e, err = explainOne(reader, todo[i], restored)
-		}
+		e, err := x.explain(todo[i], len(todo))
 		switch {
 		case i > 0 && errors.Is(err, errHidden): // a dead letter
 			display.Warn(c, "%v", err)
@@ -124,12 +174,12 @@ func explain(c *cobra.Command, data string, find finder, follow, asJSON bool) er
 	if len(todo) > maxExplained {
 		display.Warn(c, "only %d messages are shown; continue with 'millrace log explain %d --follow%s'", maxExplained, todo[maxExplained].lsn, sourceOptions(c))
 	}
-	return reader.End()
+	return x.log.End()
 }
 
 // explanation is the information that the log has about a message.
 type explanation struct {
-	log           *logscan.Reader
+	*explainer
 	record        segment.Record
 	publish       segment.Publish // of the record, or the message that it holds
 	when          time.Time
@@ -148,10 +198,12 @@ type explanation struct {
 	deaths        map[segment.LSN]string // why it died, by successor
 	last          segment.LSN            // how far the log was read
 	end           time.Time
+	gap           func() *api.HistoryGap // findGap, once
 
-	group   string // its x-group-id
-	retries groupRetries
-	holdUps []string // notes on retries that blocked its group
+	group       string // its x-group-id
+	retries     groupRetries
+	retryPlaces places
+	holdUps     []string // notes on retries that blocked its group
 
 	transaction     *transaction // nil if the record belongs to none
 	held            bool         // the record is a held message
@@ -164,20 +216,21 @@ type origin struct {
 	queue segment.QueueID
 }
 
-// explainOne reads the log from the message's file on, until nothing more can happen to it. restored is the last restore.
-func explainOne(reader *logscan.Reader, ref messageRef, restored segment.LSN) (*explanation, error) {
-	lsn := ref.lsn
+// explainOne reads the log from the message's file on, until nothing more can happen to it.
+func (x *explainer) explainOne(ref messageRef) (*explanation, error) {
+	reader, lsn, restored := x.log, ref.lsn, x.lastRestore()
 	if reader.Log.Last() == 0 {
 		return nil, logscan.ErrEmpty
 	}
 	if first, last := reader.Log.First(), reader.Log.Last(); lsn < first || lsn > last {
-		return nil, fmt.Errorf("record %d is not in the log, which has records %d to %d%s", lsn, first, last, reachOf(reader))
+		return nil, fmt.Errorf("record %d is not %w, which has records %d to %d%s", lsn, errRemoved, first, last, reachOf(reader))
 	}
-	reader.Begin(reader.SnapshotBefore(lsn) - 1) // a settlement may name a consumer of the file before its own
 	reader.ShowProgress("follow", lsn)
-	e := &explanation{log: reader, story: history.NewStory(lsn), deaths: make(map[segment.LSN]string), retries: make(groupRetries)}
+	e := &explanation{explainer: x, story: history.NewStory(lsn), deaths: make(map[segment.LSN]string), retries: make(groupRetries)}
+	e.gap = sync.OnceValue(e.findGap)
+	trail := e.trailOf(lsn)
 	var former []segment.QueueID
-	for (!e.story.Ended() || lsn < restored || e.duplicates.match != nil) && reader.Next() {
+	for (!e.story.Ended() || lsn < restored || e.duplicates.match != nil) && trail.Next() {
 		r := reader.Record()
 		e.noteGroupRetry(r)
 		if r.LSN() < lsn {
@@ -187,7 +240,7 @@ func explainOne(reader *logscan.Reader, ref messageRef, restored segment.LSN) (*
 			if reader.Hidden() {
 				return nil, fmt.Errorf("record %d %w", lsn, errHidden)
 			}
-			if _, isNote := reader.Topology.DuplicateOf(r, reader.Queues); !isNote && reader.Bookkeeping(r, reader.Queues) != "" {
+			if isBookkeeping(reader) {
 				return nil, errNoMessage(lsn, history.InternalKind)
 			}
 			if r.Kind() != segment.KindPublish {
@@ -209,6 +262,7 @@ func explainOne(reader *logscan.Reader, ref messageRef, restored segment.LSN) (*
 		if r.Kind() == segment.KindRestore && reader.Hidden() { // the story would go on in that queue
 			continue
 		}
+		e.fetchConsumer(r)
 		if err := e.story.Apply(r, reader.Time, reader.Queues, reader.Topology); err != nil {
 			reader.Fault(err)
 		}
@@ -224,11 +278,11 @@ func explainOne(reader *logscan.Reader, ref messageRef, restored segment.LSN) (*
 		if err := reader.End(); err != nil {
 			return nil, err
 		}
-		return nil, fmt.Errorf("record %d is no longer in the log: it had left its queues when its file was compacted%s", lsn, reachOf(reader))
+		return nil, fmt.Errorf("record %d is no longer %w: it had left its queues when its file was compacted%s", lsn, errRemoved, reachOf(reader))
 	}
 	e.story.EndIn(former, history.Moment{LSN: e.last, Time: e.end})
 	e.names = reader.Topology
-	p, in, edit := reader.PublisherOf(lsn)
+	p, in, edit := x.filters.PublisherOf(lsn)
 	if e.edit = edit; p != nil {
 		e.publisher = &explainPublisher{p.User, p.Connection, p.Peer, in}
 	}
@@ -241,6 +295,9 @@ func explainOne(reader *logscan.Reader, ref messageRef, restored segment.LSN) (*
 	}
 	return e, reader.Interrupted()
 }
+
+// errRemoved is a part of the errors for a record that is not, or no longer, in the log.
+var errRemoved = errors.New("in the log")
 
 var errOtherKind = errors.New("is not a message")
 

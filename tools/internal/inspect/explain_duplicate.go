@@ -8,8 +8,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/lookup"
 	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/tools/history"
 	"github.com/millrace-mq/millrace/tools/internal/display"
 	"github.com/millrace-mq/millrace/tools/internal/logscan"
@@ -21,6 +23,7 @@ import (
 type duplicates struct {
 	note  *history.Duplicate // set if the record is itself the note of a duplicate
 	match func(*history.Duplicate) bool
+	keys  []lookup.Key // of the notes that may match
 
 	missed []segment.QueueID // the queues for which the message was a duplicate
 	later  int               // how many duplicates of it were dropped
@@ -34,6 +37,8 @@ func (e *explanation) beginDuplicates(reader *logscan.Reader) {
 		e.duplicates.note = &d
 	} else if reader.Topology.Deduplicates(e.record.VHost()) {
 		e.duplicates.match = history.DuplicatesOf(e.record)
+		header, _ := amqp.ParseHeader(e.publish.Header) // the story reports the fault
+		e.duplicates.keys = lookup.Duplicates(&header)
 	}
 }
 

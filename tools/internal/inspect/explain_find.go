@@ -1,12 +1,15 @@
 package inspect
 
 import (
-	"bytes"
 	"fmt"
 	"slices"
 	"strconv"
 	"time"
 
+	"github.com/spf13/cobra"
+
+	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/lookup"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/tools/command"
@@ -25,14 +28,14 @@ type messageRef struct {
 }
 
 // finder returns the messages to explain.
-type finder func(*logscan.Reader) ([]messageRef, error)
+type finder func(*explainer) ([]messageRef, error)
 
 func newFinder(args []string, id, selector string, offset *uint64) (finder, error) {
 	switch {
 	case len(args) == 0 && id != "" && selector == "":
-		return func(r *logscan.Reader) ([]messageRef, error) { return findID(r, id) }, nil
+		return func(x *explainer) ([]messageRef, error) { return x.findMessageID(id) }, nil
 	case len(args) == 0 && id == "" && selector != "":
-		return func(r *logscan.Reader) ([]messageRef, error) { return findSelected(r, selector) }, nil
+		return func(x *explainer) ([]messageRef, error) { return x.findSelected(selector) }, nil
 	case len(args) == 0 || id != "" || selector != "":
 		return nil, command.Usagef("give either a record number or --message-id or --selector")
 	}
@@ -40,18 +43,20 @@ func newFinder(args []string, id, selector string, offset *uint64) (finder, erro
 	if err != nil || n == 0 {
 		return nil, command.Usagef("%q is not a record number", args[0])
 	}
-	return func(*logscan.Reader) ([]messageRef, error) { return []messageRef{{segment.LSN(n), offset}}, nil }, nil
+	return func(*explainer) ([]messageRef, error) { return []messageRef{{segment.LSN(n), offset}}, nil }, nil
 }
 
 // findSelected finds the newest messages that match a selector.
-func findSelected(reader *logscan.Reader, selector string) (found []messageRef, err error) {
+func (x *explainer) findSelected(selector string) (found []messageRef, err error) {
+	reader, selected := x.log, x.within
+	selected.Selector = selector
 	s := &searcher{log: reader, limit: maxFound, term: new(search.Term), emit: func(e searchEvent) error {
 		if e.message != nil && len(found) < maxFound {
 			found = append(found, messageRef{e.message.LSN, e.message.Offset})
 		}
 		return nil
 	}}
-	if s.filter, err = reader.Filter(&selection.Selection{Selector: selector}, time.Now()); err != nil {
+	if s.filter, err = reader.Filter(&selected, time.Now()); err != nil {
 		return nil, err
 	}
 	if err = s.run(); err == nil && len(found) == 0 {
@@ -62,45 +67,85 @@ func findSelected(reader *logscan.Reader, selector string) (found []messageRef, 
 
 // reachOf returns a remark for a message that was not found, or "" if the log is complete.
 func reachOf(reader *logscan.Reader) string {
-	if gap := reader.Gap(nil, new(selection.Selection)); gap != nil {
-		return fmt.Sprintf(" (the history reaches back only to %s)", gap.Since)
+	return gapRemark(reader.Gap(nil, new(selection.Selection)))
+}
+
+func gapRemark(gap *api.HistoryGap) string {
+	if gap == nil {
+		return ""
 	}
-	return ""
+	return fmt.Sprintf(" (the history reaches back only to %s)", gap.Since)
+}
+
+// relatedID returns the id for a timeline, if the command line asks for one.
+func relatedID(c *cobra.Command, args []string) (id lookup.ID, given bool, err error) {
+	field, other := lookup.CorrelationID, lookup.TraceID
+	if !c.Flags().Changed(field.String()) {
+		field, other = other, field
+	}
+	if !c.Flags().Changed(field.String()) {
+		return id, false, nil
+	}
+	if len(args) > 0 || slices.ContainsFunc([]string{other.String(), "message-id", "selector", "offset"}, c.Flags().Changed) {
+		return id, true, command.Usagef("--%s cannot be combined with a record number, --%s, --message-id, --selector or --offset", field, other)
+	}
+	id, err = lookup.ParseID(field, c.Flag(field.String()).Value.String())
+	return id, true, command.Usage(err)
+}
+
+func errNoID(id lookup.ID, gap *api.HistoryGap) error {
+	return fmt.Errorf("%s %w%s; unroutable messages may not be stored. 'millrace log search' also looks at other fields", id, remote.ErrNoSuchMessage, gapRemark(gap))
+}
+
+// findMessageID finds the first messages that have a message id, and at least one.
+func (x *explainer) findMessageID(text string) ([]messageRef, error) {
+	id, err := lookup.ParseID(lookup.MessageID, text)
+	if err != nil {
+		return nil, command.Usage(err)
+	}
+	found, err := x.findID(id, maxFound)
+	if err != nil || len(found) > 0 {
+		return found, err
+	}
+	_ = x.log.End() // it warns of damage, which may hide the message
+	return nil, errNoID(id, x.log.Gap(x.bounds, &x.within))
 }
 
 // findID finds the first messages that have an id.
-func findID(reader *logscan.Reader, id string) (found []messageRef, err error) {
-	first := reader.Log.First()
-	reader.Begin(first)
+func (x *explainer) findID(id lookup.ID, limit int) (found []messageRef, err error) {
+	reader, query := x.log, lookup.Query{Keys: id.Keys()}
+	first := max(reader.Log.First(), x.bounds.Start(reader.Log.Find))
+	trail := x.filters.Trail(first, 0, func() lookup.Query { return query })
 	reader.ShowProgress("search", first)
+	defer reader.HideProgress()
 	held := make(map[segment.LSN]bool)
-	for len(found) < maxFound && reader.NextMessage() {
+	for len(found) < limit && trail.NextMessage() && !x.bounds.Past(reader.LSN(), reader.Time) {
 		r := reader.Record()
-		if r.Kind() != segment.KindPublish || reader.Hidden() {
+		if r.Kind() != segment.KindPublish || r.LSN() < first || reader.Hidden() {
 			continue
 		}
-		publish, err := r.Publish()
-		if reader.IsBranchRecord(r, reader.Queues) {
+		publish, _ := r.Publish() // a malformed one has no header
+		isHeld := reader.IsBranchRecord(r, reader.Queues)
+		if isHeld {
 			b, _ := history.ReadBranchRecord(r) // a malformed one has no message
 			publish, _, _ = b.Message()
 		}
-		if err != nil || !bytes.Contains(publish.Header, []byte(id)) {
+		if header, err := amqp.ParseHeader(publish.Header); err != nil || !id.In(&header) || isBookkeeping(reader) {
 			continue
 		}
-		header, err := amqp.ParseHeader(publish.Header)
-		if err == nil && string(header.Shortstr(amqp.PropertyMessageID)) == id {
-			if link, _ := publish.Link(); held[link.Original] { // the copy's explanation includes its transaction
-				found = slices.DeleteFunc(found, func(m messageRef) bool { return m.lsn == link.Original })
-			}
-			found, held[r.LSN()] = append(found, messageRef{r.LSN(), render.OffsetOf(&publish)}), reader.IsBranchRecord(r, reader.Queues)
+		if link, _ := publish.Link(); held[link.Original] { // the copy's explanation includes its transaction
+			found = slices.DeleteFunc(found, func(m messageRef) bool { return m.lsn == link.Original })
 		}
+		found, held[r.LSN()] = append(found, messageRef{r.LSN(), render.OffsetOf(&publish)}), isHeld
 	}
-	reader.HideProgress()
-	if err := reader.Interrupted(); err != nil {
-		return nil, err
+	if reader.Err() != nil {
+		return nil, reader.End()
 	}
-	if len(found) == 0 {
-		return nil, fmt.Errorf("message-id %q %w%s; unroutable messages may not be stored. 'millrace log search' also looks at other fields", id, remote.ErrNoSuchMessage, reachOf(reader))
-	}
-	return found, nil
+	return found, reader.Interrupted()
+}
+
+// isBookkeeping reports whether the current record is the broker's own, and no note of a duplicate.
+func isBookkeeping(reader *logscan.Reader) bool {
+	_, isNote := reader.Topology.DuplicateOf(reader.Record(), reader.Queues)
+	return !isNote && reader.Bookkeeping(reader.Record(), reader.Queues) != ""
 }

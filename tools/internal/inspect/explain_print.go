@@ -134,11 +134,18 @@ func (e *explanation) print(c *cobra.Command, asJSON bool) error {
 }
 
 func (e *explanation) message() explainMessage {
+	m := e.identity()
+	m.Gap = e.gap()
+	return m
+}
+
+// identity is message without the gap, which takes a read of the newest file.
+func (e *explanation) identity() explainMessage {
 	p := &e.publish
 	exchange, key := amqp.Keys(p.Keys).Split()
 	m := explainMessage{
 		Kind: "message", What: "message", LSN: e.record.LSN(), Time: render.Time{Time: e.when}, Exchange: string(exchange), RoutingKey: string(key), Size: len(p.Body),
-		Queues: []string{}, FromLSN: e.origin.lsn, VHost: e.host, Group: e.group, Held: e.held, Publisher: e.publisher, Edit: e.edit, Gap: e.gap(),
+		Queues: []string{}, FromLSN: e.origin.lsn, VHost: e.host, Group: e.group, Held: e.held, Publisher: e.publisher, Edit: e.edit,
 	}
 	if header, err := amqp.ParseHeader(p.Header); err == nil {
 		m.MessageID = string(header.Shortstr(amqp.PropertyMessageID))
@@ -309,13 +316,7 @@ func (e *explanation) describeEvents(b *strings.Builder, out terminal.Terminal) 
 	for _, id := range shown {
 		fmt.Fprintf(b, "  %s\n", out.Paint(terminal.Cyan, display.Name(e.queueName(id))))
 		for _, run := range runs(e.story.Events(), id) {
-			event := run[0]
-			text := e.eventText(event, out)
-			if len(run) > 1 && event.What == history.Retrying {
-				text = retriesText(run, out)
-			} else if len(run) > 1 {
-				text = requeuesText(run, out)
-			}
+			event, text := run[0], e.runText(run, out)
 			fmt.Fprintf(b, "    %s  %s  %s\n", display.Time(event.Time), out.Paint(terminal.Dim, fmt.Sprintf("record %d", event.LSN)), text)
 		}
 		if slices.Contains(e.story.Holding(), id) {
@@ -325,6 +326,17 @@ func (e *explanation) describeEvents(b *strings.Builder, out terminal.Terminal) 
 			fmt.Fprintf(b, "  the same happened in %s\n", units.Count(n, "queue")+" more")
 		}
 	}
+}
+
+// runText describes a result of runs.
+func (e *explanation) runText(run []history.Event, out terminal.Terminal) string {
+	switch {
+	case len(run) == 1:
+		return e.eventText(run[0], out)
+	case run[0].What == history.Retrying:
+		return retriesText(run, out)
+	}
+	return requeuesText(run, out)
 }
 
 // eventText describes an event.
@@ -427,8 +439,8 @@ func consumerText(c *history.Consumer) string {
 	return fmt.Sprintf("%s (user %s%s, channel %d)", who, display.Name(c.User), from, c.Channel)
 }
 
-// gap is nil unless the message is older than the history of its queues.
-func (e *explanation) gap() *api.HistoryGap {
+// findGap returns nil unless the message is older than the history of its queues.
+func (e *explanation) findGap() *api.HistoryGap {
 	if !e.compacted {
 		return nil
 	}

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/lookup"
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/router"
@@ -113,7 +114,9 @@ func (e *explanation) findTransaction(reader *logscan.Reader) {
 func (e *explanation) followTransaction(reader *logscan.Reader, id schema.BranchID, start, held segment.LSN) *transaction {
 	host, t := e.record.VHost(), &transaction{id: id}
 	var holder *history.Queue
-	for reader.Begin(start); t.first == 0 && t.unknown == "" && reader.Next(); {
+	steps := lookup.Query{Keys: []lookup.Key{lookup.Transaction(id), lookup.HostDeletion(e.host)}, Records: lastRecord(reader)}
+	trail := e.filters.Trail(start, start, func() lookup.Query { return steps })
+	for t.first == 0 && t.unknown == "" && trail.Next() {
 		r := reader.Record()
 		switch {
 		case holder != nil && !holder.Exists():

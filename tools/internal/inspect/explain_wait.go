@@ -62,6 +62,28 @@ const (
 	maxHoldUps      = 5
 )
 
+// places counts the stretches of the log in which retries have blocked some group after the message was published. Each costs a read, so
+// without a bound a long wait in a queue with many retries would cost a scan.
+type places struct {
+	count int
+	last  segment.LSN
+}
+
+const (
+	maxRetryPlaces  = 1000
+	recordsPerPlace = 128
+)
+
+func (p *places) exceeded() bool { return p.count > maxRetryPlaces }
+
+// admit counts a record, and reports whether it is within the bound.
+func (p *places) admit(lsn segment.LSN) bool {
+	if !p.exceeded() && lsn-p.last >= recordsPerPlace {
+		p.count, p.last = p.count+1, lsn
+	}
+	return !p.exceeded()
+}
+
 // noteGroupRetry is called with each record until the message has left its queues, and with some before the message.
 func (e *explanation) noteGroupRetry(r segment.Record) {
 	published := e.record != nil
@@ -74,6 +96,9 @@ func (e *explanation) noteGroupRetry(r segment.Record) {
 	}
 	w := history.WaitOf(r, &s)
 	holds := w.What == history.Retrying && s.Wait.Kind() == segment.WaitRetryInGroup
+	if published && (!holds || !e.retryPlaces.admit(r.LSN())) {
+		return
+	}
 	for at := range s.Ranges() {
 		for lsn := at.From; lsn <= at.To && lsn-at.From < maxGroupRetries; lsn++ {
 			key := retried{s.Queue, lsn}
@@ -90,6 +115,9 @@ func (e *explanation) noteGroupRetry(r segment.Record) {
 func (e *explanation) findHoldUps(reader *logscan.Reader) {
 	if e.group == "" {
 		return
+	}
+	if e.retryPlaces.exceeded() {
+		e.holdUps = append(e.holdUps, fmt.Sprintf("its queue had many retries; those from record %d on may have blocked its group too.", e.retryPlaces.last))
 	}
 	var candidates []retried
 	for key, w := range e.retries {

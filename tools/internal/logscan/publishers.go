@@ -7,6 +7,7 @@ import (
 	"github.com/RoaringBitmap/roaring/v2/roaring64"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/lookup"
 	"github.com/millrace-mq/millrace/segment"
 )
 
@@ -23,9 +24,10 @@ func (r *Reader) SeesAllPublishers() bool { return !r.Restricted() || r.only.vie
 
 // PublisherOf returns who published a message or, if the broker has copied it, its original. in is the record that was published. The
 // publisher is nil if the log does not say, or the user may not see it. If that record is an edit, its publisher is the editor.
-func (r *Reader) PublisherOf(lsn segment.LSN) (_ *segment.Publisher, in segment.LSN, _ *Edit) {
+func (fs *Filters) PublisherOf(lsn segment.LSN) (_ *segment.Publisher, in segment.LSN, _ *Edit) {
+	r := fs.reader
 	for i := 0; i < maxCopies && lsn != 0; i++ {
-		p, original := r.ownPublisher(lsn)
+		p, original := fs.ownPublisher(lsn)
 		edit := r.notedEdit(lsn)
 		if p == nil && edit == nil {
 			lsn = original
@@ -43,8 +45,8 @@ func (r *Reader) PublisherOf(lsn segment.LSN) (_ *segment.Publisher, in segment.
 }
 
 // ownPublisher finds the publisher of one record. Of the copies, only a moved one can have a publisher: the user who has edited it.
-func (r *Reader) ownPublisher(lsn segment.LSN) (_ *segment.Publisher, original segment.LSN) {
-	cursor := r.Log.Cursor(lsn)
+func (fs *Filters) ownPublisher(lsn segment.LSN) (found *segment.Publisher, original segment.LSN) {
+	cursor := fs.reader.Log.Cursor(lsn)
 	defer cursor.Close()
 	if !cursor.Next() || cursor.LSN() != lsn {
 		return nil, 0
@@ -54,25 +56,24 @@ func (r *Reader) ownPublisher(lsn segment.LSN) (_ *segment.Publisher, original s
 		return nil, original
 	}
 	passed := false // a list has named a later message, so only the other lists of its batch remain
-	for cursor.Next() && r.Interrupted() == nil {
-		record := cursor.Record()
-		if kind := record.Kind(); kind == segment.KindStart || kind != segment.KindPublishers && passed {
-			break
-		} else if kind != segment.KindPublishers || record.VHost() != vhost {
-			continue
+	lists := lookup.Query{Keys: []lookup.Key{lookup.Publishers(vhost), lookup.Start}}
+	fs.records(&lists, lsn+1, func(record segment.Record) bool {
+		if kind := record.Kind(); kind != segment.KindPublishers || record.VHost() != vhost {
+			return kind == segment.KindPublishers || kind != segment.KindStart && !passed
 		}
 		all, _ := record.Publishers() // a malformed one names none
 		for i := range all {
 			for _, span := range all[i].Records {
 				if span.From <= lsn && lsn <= span.To {
-					return &all[i], 0
-				} else if span.From > lsn {
-					passed = true
+					found, original = &all[i], 0
+					return false
 				}
+				passed = passed || span.From > lsn
 			}
 		}
-	}
-	return nil, original
+		return true
+	})
+	return found, original
 }
 
 // originalOf returns the record that a message is a copy of, or 0.

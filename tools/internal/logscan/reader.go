@@ -103,6 +103,9 @@ func (r *Reader) BeginAt(lsn segment.LSN) {
 // SnapshotBefore returns the first record of the last file, up to that of at, that begins with a topology snapshot.
 func (r *Reader) SnapshotBefore(at segment.LSN) segment.LSN {
 	for file := range r.Log.SegmentsBackward(at) {
+		if file.MessagesOnly && r.backup == nil && file.Base > r.Log.First() { // it has no snapshot, and reading it would check all its tables
+			continue
+		}
 		first := r.Log.Cursor(file.Base)
 		found := first.Next() && first.Record().Kind() == segment.KindTopologySnapshot
 		first.Close()

@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace-mq/millrace/internal/lookup"
 	"github.com/millrace-mq/millrace/internal/owner"
 	"github.com/millrace-mq/millrace/internal/restoring"
 	"github.com/millrace-mq/millrace/internal/units"
@@ -75,6 +76,9 @@ Like a restart, it deletes queues that do not survive one. It is safe to stop wi
 			return err
 		}
 		choice.SayChangedFolder(c.ErrOrStderr(), *data)
+		if err := updateFilters(c, *data); err != nil {
+			return err
+		}
 		out := c.OutOrStdout()
 		if *asJSON {
 			return display.JSON(out, map[string]any{
@@ -95,7 +99,8 @@ func RebuildCommand(offline Offline) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "rebuild-index",
 		Short: "rebuild the index from the log; the broker must be stopped",
-		Long: `Rebuild the index from the log. The old index is kept as index.before-TIME; you can delete it.
+		Long: `Rebuild the index from the log. The old index is kept as index.before-TIME; you can delete it. Also build the missing
+filters, with which log explain finds a message without a scan.
 
 If the start of the log is gone, some messages may be marked as redelivered although they were never delivered. Like
 a restart, this deletes queues that do not survive one.`,
@@ -112,6 +117,9 @@ a restart, this deletes queues that do not survive one.`,
 			return err
 		}
 		choice.SayChangedFolder(c.ErrOrStderr(), *data)
+		if err := updateFilters(c, *data); err != nil {
+			return err
+		}
 		out := c.OutOrStdout()
 		if *asJSON {
 			return display.JSON(out, map[string]any{
@@ -126,4 +134,12 @@ a restart, this deletes queues that do not survive one.`,
 			units.Count(done.Queues, "queue"), units.Count(done.Messages, "message"), units.Count(done.Replayed, "record"))
 	}
 	return c
+}
+
+// updateFilters fails only if it is interrupted, because the folder works without filters.
+func updateFilters(c *cobra.Command, data string) error {
+	if err := lookup.Update(c.Context(), data); err != nil && c.Context().Err() == nil {
+		display.Warn(c, "look-ups will scan a part of the log: %v", err)
+	}
+	return c.Context().Err()
 }

@@ -1,0 +1,49 @@
+package e2e_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+)
+
+func TestTimelineMergesTheGroupsThroughAnyNode(t *testing.T) {
+	t.Parallel()
+	const groups = 2
+	cluster := brokertest.StartGroups(t, 3, groups, "--cluster-election-timeout", "2s")
+	addGroupHosts(t, cluster.Nodes[0], groups)
+	node := cluster.Others(cluster.Node(cluster.AwaitGroups(t, groups)[1].Leader))[0]
+	for i := range 3 {
+		m := brokertest.Persistent("")
+		m.MessageId, m.CorrelationId = fmt.Sprint(i), "order"
+		brokertest.EventuallyWithin(t, brokertest.ClusterTimeout, "a confirm", func() bool {
+			confirmation, err := enterHost(t, node, "guest", hostOfGroup(i%groups)).PublishWithDeferredConfirm("", "q", false, false, m)
+			return err == nil && confirmation.Wait()
+		})
+	}
+	var fromAPI, fromCommand api.Timeline
+	response, err := http.Get(strings.Replace(node.API, "//", "//guest:guest@", 1) + "/api/timeline?correlation_id=order")
+	check(t, err)
+	defer response.Body.Close()
+	check(t, json.NewDecoder(response.Body).Decode(&fromAPI))
+	for text := range strings.Lines(brokertest.Run(t, "log", "explain", "--correlation-id", "order", "--json", "--url", node.API).Stdout) {
+		var line api.TimelineLine
+		check(t, json.Unmarshal([]byte(text), &line))
+		fromCommand.AddLine(&line)
+	}
+	for _, timeline := range []api.Timeline{fromAPI, fromCommand} {
+		got := timeline.Incomplete
+		for _, e := range timeline.Entries {
+			if next := fmt.Sprintf("%s in %d;", e.MessageID, *e.Group); !strings.HasSuffix(got, next) { // a publish may have been repeated
+				got += next
+			}
+		}
+		if got != "0 in 0;1 in 1;2 in 0;" {
+			t.Errorf("timeline: %s", got)
+		}
+	}
+}

@@ -1,0 +1,218 @@
+package inspect
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/lookup"
+	"github.com/millrace-mq/millrace/internal/schema"
+	"github.com/millrace-mq/millrace/internal/units"
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/tools/command"
+	"github.com/millrace-mq/millrace/tools/history"
+	"github.com/millrace-mq/millrace/tools/internal/display"
+	"github.com/millrace-mq/millrace/tools/internal/logscan"
+	"github.com/millrace-mq/millrace/tools/internal/remote"
+	"github.com/millrace-mq/millrace/tools/render"
+	"github.com/millrace-mq/millrace/tools/selection"
+	"github.com/millrace-mq/millrace/tools/terminal"
+)
+
+// showTimeline prints the events of the messages that have an id, from all groups. A failure in one group does not hide the others.
+func showTimeline(c *cobra.Command, id lookup.ID, within selection.Selection, asJSON bool) error {
+	logs, err := locate(c)
+	if err != nil {
+		return err
+	}
+	var all api.Timeline
+	for _, group := range logs.Groups {
+		var one api.Timeline
+		if logs.Broker != nil {
+			err = timelineAtBroker(c, logs.Broker, group, &one)
+		} else {
+			err = timelineInFolder(c, logs.Folder(group), id, within, &one)
+		}
+		switch {
+		case err == nil, errors.Is(err, remote.ErrNoSuchMessage):
+		case err == command.ErrFaults:
+			one.Incomplete = "part of the log could not be read"
+		case !logs.Labelled, command.IsUsage(err), c.Context().Err() != nil:
+			return err
+		default:
+			one.Incomplete = command.Line(err)
+		}
+		if logs.Labelled {
+			all.AddGroup(group, &one)
+		} else {
+			all = one
+		}
+	}
+	switch err := printTimeline(c, logs, &all, asJSON); {
+	case err != nil:
+		return display.IgnoreClosedPipe(err)
+	case all.Incomplete != "":
+		if remote.CallerOf(c) == nil { // otherwise the caller warns
+			display.Warn(c, "the timeline is incomplete: %s", all.Incomplete)
+		}
+		return command.ErrFaults
+	case all.Messages == 0:
+		return errNoID(id, all.Gap)
+	}
+	return nil
+}
+
+func timelineAtBroker(c *cobra.Command, broker *remote.Broker, group int, t *api.Timeline) error {
+	call := remote.NewCall(c, "explain", nil)
+	call.Flags.Set("json", "true")
+	stream, err := broker.Open(c, group, call)
+	if err != nil {
+		return err
+	}
+	defer stream.Close()
+	for lines := json.NewDecoder(stream); err == nil && lines.More(); {
+		var line api.TimelineLine
+		err = lines.Decode(&line)
+		t.AddLine(&line)
+	}
+	return cmp.Or(stream.Err(), err)
+}
+
+func timelineInFolder(c *cobra.Command, data string, id lookup.ID, within selection.Selection, t *api.Timeline) error {
+	x, err := openExplainer(c, data, within)
+	if err != nil {
+		return err
+	}
+	defer x.log.Close()
+	found, err := x.findID(id, api.MaxTimelineMessages+1)
+	if err != nil {
+		return err
+	}
+	t.More, t.Gap = len(found) > api.MaxTimelineMessages, x.log.Gap(x.bounds, &within)
+	for _, ref := range found[:min(len(found), api.MaxTimelineMessages)] {
+		e, err := x.explain(ref, len(found))
+		if errors.Is(err, errRemoved) || errors.Is(err, errHidden) { // by a compaction since it was found
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		t.Entries, t.Messages = append(t.Entries, e.timelineEntries()...), t.Messages+1
+	}
+	// A dead letter is logged just before the removal of its original, but is its consequence.
+	place := func(e api.TimelineEntry) uint64 {
+		if e.Event == string(history.Transferred) && e.Successor != 0 {
+			return e.Successor
+		}
+		return e.At
+	}
+	slices.SortStableFunc(t.Entries, func(a, b api.TimelineEntry) int { return cmp.Compare(place(a), place(b)) })
+	return x.log.End()
+}
+
+// timelineEntries returns the message's events. Repeated ones and those of many queues are summarized, as in its explanation.
+func (e *explanation) timelineEntries() (entries []api.TimelineEntry) {
+	m, plain := e.identity(), terminal.Remote(nil, 0)
+	add := func(at history.Moment, event, text string) *api.TimelineEntry {
+		entries = append(entries, api.TimelineEntry{
+			Kind: "entry", Time: display.Time(at.Time), LSN: uint64(m.LSN), Offset: render.OffsetOf(&e.publish), At: uint64(at.LSN),
+			VHost: m.VHost, Exchange: m.Exchange, RoutingKey: m.RoutingKey, MessageID: m.MessageID, Event: event, Text: text,
+		})
+		return &entries[len(entries)-1]
+	}
+	for _, s := range e.transactionSteps() {
+		if s.kind != schema.BranchChecked && s.kind != schema.BranchPrepared {
+			add(history.Moment{LSN: s.At, Time: s.Time.Time}, s.Step, "transaction "+s.Transaction+" "+s.text(plain))
+		}
+	}
+	published := fmt.Sprintf("published to exchange %q with key %q", m.Exchange, m.RoutingKey)
+	if p := m.Publisher; p != nil && p.LSN == m.LSN {
+		published += " by user " + display.Name(p.User)
+	}
+	if len(e.queues) == 0 && !e.held {
+		add(history.Moment{LSN: m.LSN, Time: e.when}, "unroutable", published+", and routed to no queue")
+	}
+	shown, more := e.examples()
+	for _, id := range shown {
+		var last *api.TimelineEntry
+		for _, run := range runs(e.story.Events(), id) {
+			event, text := run[0], e.runText(run, plain)
+			switch event.What {
+			case history.HandedOut: // it says only that a delivery was possible
+				continue
+			case history.Published:
+				text = published
+			}
+			last = add(history.Moment{LSN: event.LSN, Time: event.Time}, string(event.What), text)
+			last.Queue, last.Successor = e.queueName(id), uint64(event.Successor)
+		}
+		if last != nil {
+			e.endEntries(last, id, more[id])
+		}
+	}
+	return entries
+}
+
+// endEntries completes the last entry of a queue, which stands for some others.
+func (e *explanation) endEntries(last *api.TimelineEntry, id segment.QueueID, others int) {
+	last.Holds = slices.Contains(e.story.Holding(), id)
+	switch q := e.names.Queue(id); {
+	case !last.Holds:
+	case q == nil || !q.Durable || q.Exclusive || e.story.Transient() && !e.names.KeepsTransient(id, e.record.LSN()):
+		last.Text += "; the log does not say whether it was consumed"
+	default:
+		last.Text += "; still in the queue"
+	}
+	if others > 0 {
+		last.Text += fmt.Sprintf("; the same happened in %s more", units.Count(others, "queue"))
+	}
+}
+
+func printTimeline(c *cobra.Command, logs *logscan.Logs, t *api.Timeline, asJSON bool) error {
+	out := c.OutOrStdout()
+	if asJSON {
+		end := struct {
+			Kind string `json:"kind"`
+			api.TimelineSummary
+		}{"end", t.TimelineSummary}
+		return cmp.Or(display.JSON(out, t.Entries...), display.JSON(out, end))
+	}
+	if len(t.Entries) == 0 {
+		return nil
+	}
+	var rows strings.Builder
+	rows.WriteString("time\tmessage\tvhost\tqueue\tevent\n")
+	for _, e := range t.Entries {
+		message, queue := fmt.Sprint(e.LSN), "-"
+		if e.Offset != nil {
+			message += fmt.Sprint(" offset ", *e.Offset)
+		}
+		if e.Group != nil {
+			message += fmt.Sprint(" in group ", *e.Group)
+		}
+		if e.Queue != "" {
+			queue = display.Name(e.Queue)
+		}
+		fmt.Fprintf(&rows, "%s\t%s\t%s\t%s\t%s\n", terminal.Safe(e.Time), message, display.Name(e.VHost), queue, terminal.Safe(e.Text))
+	}
+	first, options := t.Entries[0], groupOption(c)
+	if first.Group != nil {
+		options = fmt.Sprint(" --group ", *first.Group)
+	}
+	if first.Offset != nil {
+		options += fmt.Sprint(" --offset ", *first.Offset)
+	}
+	err := cmp.Or(display.Table(out, rows.String()),
+		display.Printf(out, "\n%s. For details, run 'millrace log explain %d%s'\n", units.Count(t.Messages, "message"), first.LSN, options+placeOption(c, logs)))
+	if t.More {
+		display.Warn(c, "only the first %d messages of a log are shown; use --from to see later ones", api.MaxTimelineMessages)
+	}
+	logscan.WarnGap(c, t.Gap)
+	return err
+}

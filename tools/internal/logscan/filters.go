@@ -1,0 +1,113 @@
+package logscan
+
+import (
+	"bytes"
+
+	"github.com/millrace-mq/millrace/internal/lookup"
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/wal"
+)
+
+// filterMemory bounds the bytes of the stored filters that a command keeps, and those of the filters that it makes.
+const filterMemory = 16 << 20
+
+// Filters finds the filters of a reader's files. One goroutine uses it.
+type Filters struct {
+	// MakeMissing makes filters in memory for the files that have none, which pays if several trails will pass them. Those filters
+	// know no ids.
+	MakeMissing bool
+
+	reader      *Reader
+	stored      map[lookup.Identity]*lookup.Filter // a nil value is a missing filter
+	made        map[segment.Range]*lookup.Filter
+	latest      lookup.Identity // of the stored filter that is in use, and so not counted in storedBytes
+	storedBytes int
+	madeBytes   int
+}
+
+// NewFilters returns the filters for a reader.
+func NewFilters(r *Reader) *Filters {
+	return &Filters{reader: r, stored: make(map[lookup.Identity]*lookup.Filter), made: make(map[segment.Range]*lookup.Filter)}
+}
+
+// next is [lookup.Filter.Next] for any file. All of a file without a filter is wanted.
+func (fs *Filters) next(file wal.SegmentInfo, q *lookup.Query, from segment.LSN) (segment.Range, bool) {
+	from = max(from, file.Base)
+	f := fs.open(file)
+	if f == nil && fs.MakeMissing {
+		f = fs.make(file)
+	}
+	if f == nil {
+		return segment.Range{From: from, To: file.Last}, true
+	}
+	return f.Next(q, from)
+}
+
+// open keeps the first filters instead of the latest, because every trail passes them in the same order.
+func (fs *Filters) open(file wal.SegmentInfo) *lookup.Filter {
+	id := lookup.IdentityOf(file)
+	f, known := fs.stored[id]
+	if id == fs.latest {
+		return f
+	}
+	if previous := fs.stored[fs.latest]; previous != nil && fs.storedBytes+previous.Memory() > filterMemory {
+		delete(fs.stored, fs.latest)
+	} else if previous != nil {
+		fs.storedBytes += previous.Memory()
+	}
+	if !known && fs.reader.backup == nil {
+		f = lookup.FolderOf(fs.reader.data).Open(file)
+	} else if f != nil {
+		fs.storedBytes -= f.Memory()
+	}
+	fs.stored[id], fs.latest = f, id
+	return f
+}
+
+// make returns nil unless it can read all of the file's records.
+func (fs *Filters) make(file wal.SegmentInfo) *lookup.Filter {
+	span := segment.Range{From: file.Base, To: file.Last}
+	if f, tried := fs.made[span]; tried || fs.madeBytes > filterMemory {
+		return f
+	}
+	fs.made[span] = nil
+	b, cursor := lookup.NewBuilder(file), fs.reader.Log.Cursor(file.Base)
+	defer cursor.Close()
+	b.WithoutIDs = true
+	for range recordsIn(file) {
+		if !cursor.Next() || cursor.LSN() > file.Last || fs.reader.Interrupted() != nil || b.Add(cursor.Record(), cursor.Time().UnixMilli()) != nil {
+			return nil
+		}
+	}
+	if data, err := b.Finish(); err == nil && cursor.Skipped() == 0 {
+		fs.made[span], fs.madeBytes = lookup.Open(bytes.NewReader(data), file), fs.madeBytes+2*len(data)
+	}
+	return fs.made[span]
+}
+
+func recordsIn(file wal.SegmentInfo) int {
+	if file.Old {
+		return file.Records
+	}
+	return int(file.Last + 1 - file.Base)
+}
+
+// records calls visit with the wanted records from one on, and with some others, until it returns false. The reader stays where it is.
+func (fs *Filters) records(q *lookup.Query, from segment.LSN, visit func(segment.Record) bool) {
+	for file := range fs.reader.Log.SegmentsFrom(from) {
+		for from <= file.Last {
+			part, ok := fs.next(file, q, from)
+			if !ok {
+				break
+			}
+			cursor := fs.reader.Log.Cursor(part.From)
+			for ok && cursor.LSN() < part.To && cursor.Next() && cursor.LSN() <= part.To {
+				ok = visit(cursor.Record()) && fs.reader.Interrupted() == nil
+			}
+			cursor.Close()
+			if from = part.To + 1; !ok {
+				return
+			}
+		}
+	}
+}
