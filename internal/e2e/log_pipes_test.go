@@ -30,7 +30,10 @@ func savedLines(t *testing.T, b *brokertest.Broker, queue string, edits ...strin
 
 func TestImportedLinesGiveTheSameDeadLetter(t *testing.T) {
 	t.Parallel()
-	from, to := brokertest.Start(t, t.TempDir()), brokertest.Shared(t)
+	to := brokertest.Shared(t)
+	from, err := brokertest.Launch(brokertest.Binary(t), t.TempDir()) // unlike Start, it also works if the shared broker is RabbitMQ
+	check(t, err)
+	t.Cleanup(func() { from.Finish(t) })
 	old, now := from.Connect(t), to.Connect(t)
 	old.Declare("dead", brokertest.QueueSpec{Durable: true})
 	old.Declare("work", brokertest.QueueSpec{Durable: true, Args: amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"}})
@@ -116,6 +119,20 @@ func TestImportedLinesFollowCopiesAndDeduplicationOnlyAsPublished(t *testing.T) 
 	}
 	c.WantReady("q", 3)
 	c.WantReady("audit", 1)
+}
+
+func TestImportedLinesWaitUntilTheyAreDue(t *testing.T) {
+	t.Parallel()
+	b := brokertest.Start(t, t.TempDir())
+	b.Operate(t, "log", "import", "--declare", writeTestFile(t, "new",
+		`{"queue":"q","body":"later","properties":{"delivery_mode":2,"headers":{"x-opt-delivery-delay":3600000}}} {"queue":"q","body":"now"}`))
+	for _, file := range savedLines(t, b, "q") {
+		b.Operate(t, "log", "import", file)
+	}
+	all := b.Operate(t, "queue", "download", "q")
+	if ready := b.Connect(t).Ready("q"); ready != 5 || strings.Count(all, "later") != 5 {
+		t.Errorf("%d messages are ready:\n%s", ready, all)
+	}
 }
 
 func TestRemoteStatCountsWhatTheUserMayRead(t *testing.T) {

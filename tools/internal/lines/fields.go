@@ -162,6 +162,9 @@ func isHoldingQueue(name string) bool {
 
 // schedule notes whether a message has stopped waiting, although its headers may say otherwise.
 func (m *Message) schedule(object *node) {
+	if m.Time.IsZero() && bytes.Contains(m.Header, []byte(message.HeaderDeliveryDelay)) { // the sender would take the delay for over
+		m.Time = time.Now()
+	}
 	switch {
 	case m.Ready.IsZero():
 		if m.Flags&(segment.FlagMoved|segment.FlagDeadLettered) != 0 && bytes.Contains(m.Header, []byte(message.HeaderDeliveryTime)) {

@@ -120,6 +120,8 @@ func TestAnEditedHeaderKeepsItsTypeIfItFits(t *testing.T) {
 		{1.5, "2", 2.0},
 		{amqp.Decimal{Scale: 2, Value: 150}, "2", amqp.Decimal{Value: 2}},
 		{amqp.Timestamp(1), `"2001-09-09T01:46:40Z"`, amqp.Timestamp(1e9)},
+		{amqp.Timestamp(1), `"2001-09-09 03:46:40.000+0200"`, amqp.Timestamp(1e9)},
+		{amqp.Timestamp(1), `"2001-09-09 01:46:40"`, amqp.Timestamp(1e9)},
 		{amqp.Timestamp(1), `"soon"`, "soon"},
 		{[]byte("a"), `"b"`, []byte("b")},
 		{"a", `{"base64":"Yg=="}`, []byte("b")},
@@ -227,7 +229,7 @@ func TestLayoutsGiveTheSameMessages(t *testing.T) {
 	} {
 		want(text, NewJSON(strings.NewReader(text)))
 	}
-	for _, text := range []string{"a\nb", "\ufeffa\r\n\r\n\ufeffb\r\n\x1a", "a\rb\r", "\xff\xfea\x00\r\x00\n\x00b\x00"} {
+	for _, text := range []string{"a\n \t\nb", "\ufeffa\r\n\r\n\ufeffb\r\n\x1a", "a\rb\r", "\xff\xfea\x00\r\x00\n\x00b\x00"} {
 		want(text, NewPlain(strings.NewReader(text)))
 	}
 }

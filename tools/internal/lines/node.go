@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/go-json-experiment/json/jsontext"
@@ -196,10 +197,12 @@ func (n *node) flag() (bool, error) {
 	return n.kind == 't', nil
 }
 
-// time also accepts the form in which SQL tools print our times again: in UTC, without the T and the zone.
+// time also accepts the forms in which other tools print our times again. One without a zone is in UTC, as ours are.
 func (n *node) time() (time.Time, error) {
-	for _, layout := range [...]string{time.RFC3339, time.DateTime} {
-		if t, err := time.Parse(layout, string(n.text)); err == nil {
+	const local = "2006-01-02T15:04:05"
+	text := strings.Replace(string(n.text), " ", "T", 1)
+	for _, layout := range [...]string{time.RFC3339, local + "Z0700", local + "Z07", local} {
+		if t, err := time.Parse(layout, text); err == nil {
 			return t, nil
 		}
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/millrace-mq/millrace/server/amqp"
 )
 
-// Plain reads a persistent message from each line that is not empty.
+// Plain reads a persistent message from each line that is not blank.
 type Plain struct {
 	lines   *bufio.Scanner
 	endsCR  bool // the first line has ended with CR alone, so all do
@@ -45,7 +45,7 @@ func (p *Plain) Next() (*Message, error) {
 	for p.lines.Scan() {
 		p.line++
 		body := bytes.TrimPrefix(bytes.TrimRight(p.lines.Bytes(), "\r"), []byte("\ufeff")) // each of several joined files may have a mark
-		if len(body) > 0 {
+		if len(bytes.TrimLeft(body, " \t")) > 0 {
 			p.header = amqp.AppendHeader(p.header[:0], uint64(len(body)), &persistent)
 			p.message = Message{Line: p.line}
 			p.message.Header, p.message.Body = p.header, body
