@@ -19,6 +19,7 @@ import queues from './steps/queues.mjs';
 import routing from './steps/routing.mjs';
 import scale from './steps/scale.mjs';
 import search from './steps/search.mjs';
+import timeline from './steps/timeline.mjs';
 import traffic from './steps/traffic.mjs';
 import transactions from './steps/transactions.mjs';
 import waiting from './steps/waiting.mjs';
@@ -48,6 +49,7 @@ try {
   await scale(test);
   await logout(test);
   await search(test, program);
+  await timeline(test, program);
 } finally {
   await test.close();
 }

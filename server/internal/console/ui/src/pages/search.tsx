@@ -8,6 +8,7 @@ import { go, queryOf, type Route, searchFor, useRoute } from '../route';
 import { mayReadLog, type Scope, useScope } from '../scope';
 import { LogRecords } from './search_records';
 import { Results } from './search_results';
+import { Timeline } from './search_timeline';
 import '../search.css';
 
 type Values = Record<string, string>;
@@ -47,7 +48,9 @@ function planOf(route: Route, scope: Scope) {
   const reading = possible.find((one) => one === values.as) ?? possible[0];
   const record = reading === 'record' ? recordIn(q) : undefined;
   const text = reading === 'words' ? q : '';
-  const condition = q && { selector: q, id: `message_id = '${q.replaceAll("'", "''")}'`, words: '', record: '' }[reading];
+  const condition =
+    q &&
+    { selector: q, id: `message_id = '${q.replaceAll("'", "''")}'`, words: '', record: '', correlation: '', trace: '' }[reading];
   const selector = condition && values.selector ? `(${condition}) AND (${values.selector})` : condition || values.selector || '';
 
   // Only the search takes words and publishers, and only the list has records other than messages.
@@ -59,8 +62,11 @@ function planOf(route: Route, scope: Scope) {
   // Each raft group has a log. A link names its group, or a virtual host in it.
   const group = scope.groups > 1 ? (record?.group ?? values.group ?? '') : '';
   const vhost = group ? '' : (scope.groups > 1 && values.vhost) || scope.vhost;
-  const asked: Values = { vhost, group };
-  if (record) {
+  const related = !!q && (reading === 'correlation' || reading === 'trace');
+  const asked: Values = related ? {} : { vhost, group };
+  if (related) {
+    asked[`${reading}_id`] = q;
+  } else if (record) {
     Object.assign(asked, { from: record.number, to: record.number, selector: lists ? '' : 'TRUE' }); // a search needs a term
   } else {
     Object.assign(asked, { selector, queue, exchange, key, body, where, since: since === 'all' ? '' : since });
@@ -68,7 +74,7 @@ function planOf(route: Route, scope: Scope) {
     if (!lists) Object.assign(asked, { text, publisher, partial });
     else if (kind !== 'all') asked.kind = asked.unroutable ? 'publish' : kind;
   }
-  return { values, possible, reading, record, mayList, lists, kind, since, asked };
+  return { values, possible, reading, record, related, mayList, lists, kind, since, asked };
 }
 
 type Plan = ReturnType<typeof planOf>;
@@ -89,7 +95,9 @@ export function SearchPage() {
     <>
       <Head title="Search" />
       <Form plan={plan} onSearch={search} />
-      {lists ? (
+      {plan.related ? (
+        <Timeline key={key} asked={asked} />
+      ) : lists ? (
         <LogRecords
           key={key}
           asked={asked}
@@ -142,7 +150,7 @@ function Form({ plan, onSearch }: { plan: Plan; onSearch: (changes: Values) => v
     >
       <div class="query">
         {input('q', 'Search for', 'Words, selector, message id or #record')}
-        {readsLog && scope.groups > 1 && choice('group', 'Group', asked.group || (groups[0]?.[0] ?? ''), groups)}
+        {readsLog && !plan.related && scope.groups > 1 && choice('group', 'Group', asked.group || (groups[0]?.[0] ?? ''), groups)}
         <button type="submit" class="btn primary">
           Search
         </button>
@@ -175,7 +183,7 @@ function Form({ plan, onSearch }: { plan: Plan; onSearch: (changes: Values) => v
           </span>
         )}
       </p>
-      <div hidden={!!record}>
+      <div hidden={!!record || plan.related}>
         <div class="query">
           {input('queue', 'Queue')}
           {input('publisher', 'Publisher', 'Publisher: user, connection name or address')}

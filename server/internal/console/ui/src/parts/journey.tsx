@@ -86,6 +86,9 @@ const steps: typeof happenings = {
   rollback: ['rolled back', 'bad'],
 };
 
+/** moodOf returns the style of an event or a step. */
+export const moodOf = (event: string) => (event === 'unroutable' ? 'bad' : ((happenings[event] ?? steps[event])?.[1] ?? ''));
+
 /** explain uses the route of remote commands, which is open to every user and shows only what that user may read. */
 async function explain(query: string, signal: AbortSignal): Promise<Line[]> {
   let output = '';
@@ -234,7 +237,7 @@ function stopOf(line: Line, i: number, onRecord?: (record: number) => void): Com
 const who = ({ tag, user, connection, peer }: Consumer) =>
   `${tag ? `consumer ${tag}` : 'basic.get'}, user ${user}${connection ? `, ${connection}` : ''}${peer ? `, ${peer}` : ''}`;
 
-function Stop({ time, mood = '', children }: { time?: string; mood?: string; children: ComponentChildren }) {
+export function Stop({ time, mood = '', children }: { time?: string; mood?: string; children: ComponentChildren }) {
   return (
     <li class={mood}>
       <time>{time === 'now' ? 'now' : time && timeOf(time)}</time>

@@ -6,6 +6,7 @@ import { refresh } from '../live';
 import { href } from '../route';
 import type { Message } from '../types';
 import { Empty, Facts, Panel } from './panel';
+import { Related } from './related';
 import { indented, Name, visible, visibleLines } from './text';
 
 /** atOnce is how many messages are shown together. */
@@ -90,6 +91,7 @@ export function Content({ of }: { of: Message }) {
           ]),
         ]}
       />
+      <Related of={of.properties} />
       <Body
         payload={of.payload}
         isBase64={of.payload_encoding === 'base64'}
