@@ -61,7 +61,7 @@ function planOf(route: Route, scope: Scope) {
 
   // Each raft group has a log. A link names its group, or a virtual host in it.
   const group = scope.groups > 1 ? (record?.group ?? values.group ?? '') : '';
-  const vhost = group ? '' : (scope.groups > 1 && values.vhost) || scope.vhost;
+  const vhost = group ? '' : ((scope.groups > 1 || !!record) && values.vhost) || scope.vhost;
   const related = !!q && (reading === 'correlation' || reading === 'trace');
   const asked: Values = related ? {} : { vhost, group };
   if (related) {
