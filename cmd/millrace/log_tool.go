@@ -24,6 +24,7 @@ func logTool(data string) func(ctx context.Context, out io.Writer, args ...strin
 		args = append([]string{"log", args[0], "--data=" + data, "--json"}, args[1:]...)
 		var told bytes.Buffer
 		c := exec.CommandContext(ctx, program, args...)
+		c.Env = append(c.Environ(), "GOMAXPROCS=1") // a scan would use all cores
 		c.Stdout, c.Stderr = out, &told
 		c.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // a priority belongs to one thread, unless it is set for a process group
 		if err := c.Start(); err != nil {

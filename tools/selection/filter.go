@@ -24,6 +24,7 @@ type Names interface {
 // Filter is a Selection ready for use.
 type Filter struct {
 	bounds
+	source Selection
 	names  Names
 	log    logNames    // nil unless names come from a log
 	reader readerNames // nil unless names follow the record that is being matched
@@ -43,6 +44,7 @@ type Filter struct {
 	decoded    *decodedBody // nil if decoding is off
 
 	messages bool // a test that only a message can pass
+	passed   bool // the current record has passed those tests: see MatchTested
 	limit    uint64
 	matched  uint64
 
@@ -56,6 +58,7 @@ type Filter struct {
 // are matched, and may become more meanwhile. An error names the flag and says what is wrong with it.
 func (s *Selection) Compile(now time.Time, names Names) (*Filter, error) {
 	f := &Filter{names: names, vhosts: s.VHosts, exchange: s.Exchange, unroutable: s.Unroutable, limit: s.Limit, patience: patience}
+	f.source = *s
 	f.log, _ = names.(logNames)
 	f.reader, _ = names.(readerNames)
 	formats, err := s.Decoding.Load()
@@ -167,11 +170,12 @@ func (f *Filter) Match(r segment.Record, when time.Time, queues []segment.QueueI
 }
 
 func (f *Filter) matchPublish(r segment.Record, when time.Time, queues []segment.QueueID) bool {
-	if !f.messages && f.where == nil {
+	if (!f.messages || f.passed) && f.where == nil {
 		return true
 	}
 	p, err := history.MaskBody(r).Publish()
-	return err == nil && f.matchMessage(r.LSN(), &p, r.Flags()) && (f.where == nil || f.where.message(f, r, r.Kind().String(), &p, when, queues))
+	return err == nil && (f.passed || f.matchMessage(r.LSN(), &p, r.Flags())) &&
+		(f.where == nil || f.where.message(f, r, r.Kind().String(), &p, when, queues))
 }
 
 // matchMessage applies the tests that only a message can pass.

@@ -115,8 +115,8 @@ func (w *Writer) Settle(queue segment.QueueID, reason segment.SettleReason, mess
 	})
 }
 
-// compact compacts the first one or two files, and keeps the records that keep accepts.
-func (w *Writer) compact(files int, keep func(segment.LSN) bool) {
+// Compact compacts the first one or two files, and keeps the records that keep accepts.
+func (w *Writer) Compact(files int, keep func(segment.LSN) bool) {
 	w.must(w.log.SyncTo(w.t.Context(), w.log.Last()))
 	for !w.log.Segments()[1].Sealed {
 		runtime.Gosched()
@@ -134,7 +134,7 @@ func Compressed(t testing.TB) string {
 		for i := 0; len(w.log.Segments()) < 3; i++ {
 			w.Publish("", "q", fmt.Sprintf(`{"order": %d, "what": %q}`, i, strings.Repeat("the same ", 50)), 7)
 		}
-		w.compact(2, func(segment.LSN) bool { return true })
+		w.Compact(2, func(segment.LSN) bool { return true })
 	})
 }
 
@@ -166,7 +166,7 @@ func Compacted(t testing.TB, later ...amqp.Table) (data string, kept segment.LSN
 				}
 			}
 		}
-		w.compact(1, func(lsn segment.LSN) bool { return lsn == kept })
+		w.Compact(1, func(lsn segment.LSN) bool { return lsn == kept })
 		if !w.log.Segments()[0].MessagesOnly {
 			t.Fatal("the compacted file has topology records")
 		}

@@ -137,8 +137,9 @@ func auditGroup(c *cobra.Command, logs *logscan.Logs, group int, since string, y
 		}
 	}
 	var pending auditEntry // the next record may add to it
-	for l.Begin(filter.Start(l.Log.Find)); l.Next(); {
-		if !filter.Match(l.Record(), l.Time, l.Queues) {
+	scan := logscan.Scan{Reader: l.Reader, Filter: filter}
+	for scan.Begin(filter.Start(l.Log.Find)); l.Next(); {
+		if !scan.Match() {
 			continue
 		}
 		e := l.entry()

@@ -69,3 +69,11 @@ func BenchmarkLogCatHeader(b *testing.B) { benchCommand(b, "cat", "--header", "t
 func BenchmarkLogCatWhere(b *testing.B) {
 	benchCommand(b, "cat", "--where", `headers["tenant"] == "tenant-1000"`)
 }
+
+func BenchmarkLogSearch(b *testing.B) {
+	for _, text := range []string{"3f2a19c4-95d5-65ef-66e7-dff9f98764da", "47114711", "value declined", "müller"} {
+		b.Run(text, func(b *testing.B) { benchCommand(b, "search", text) })
+	}
+}
+
+func BenchmarkLogCatJSON(b *testing.B) { benchCommand(b, "cat", "--json") }

@@ -2,6 +2,7 @@ package inspect
 
 import (
 	"bufio"
+	"cmp"
 	"strings"
 	"time"
 
@@ -54,14 +55,13 @@ func cat(c *cobra.Command, data string, selected *selection.Selection, o *output
 	s.warnGap(c)
 	from := s.filter.Start(reader.Log.Find)
 	reader.IncludeRestored(from, selected.Queues)
-	reader.Begin(from)
+	scan := &logscan.Scan{Reader: reader, Filter: s.filter, Known: reader.Topology}
+	scan.Begin(from)
 	if !terminal.Of(c.OutOrStdout()).IsTerminal() { // on a terminal, the records themselves show the progress
 		reader.ShowProgress("read", from)
 	}
-	for !s.filter.Done() && reader.NextMessage() && !s.filter.Past(reader.LSN(), reader.Time) {
-		if err := s.printIfSelected(); err != nil {
-			return display.IgnoreClosedPipe(err)
-		}
+	if err := s.printAll(scan, logscan.Workers(c.Context())); err != nil {
+		return display.IgnoreClosedPipe(err)
 	}
 	return s.end(c, reader.End)
 }
@@ -111,6 +111,30 @@ func (s *recordPrinter) warnGap(c *cobra.Command) {
 	}
 }
 
+// printAll prints the records that a scan selects.
+func (s *recordPrinter) printAll(scan *logscan.Scan, workers int) error {
+	write, drain := s.renderer.Write, func() error { return nil }
+	if workers > 1 {
+		parallel := newParallelRenderer(s, workers)
+		defer parallel.wait()
+		write, drain = parallel.Write, parallel.drain
+	}
+	for reader, flushed := s.log, time.Now(); scan.Next(); {
+		if scan.Match() {
+			if err := write(s.entry(reader.Record(), reader.Time, reader.Queues)); err != nil {
+				return err
+			}
+		}
+		if reader.CheckDue() && time.Since(flushed) >= progressEvery { // a rare match must not wait for the next ones
+			if err := cmp.Or(drain(), s.out.Flush()); err != nil {
+				return err
+			}
+			flushed = time.Now()
+		}
+	}
+	return drain()
+}
+
 // printIfSelected prints the current record if it matches the filter.
 func (s *recordPrinter) printIfSelected() error {
 	reader := s.log
@@ -126,11 +150,16 @@ func (s *recordPrinter) printIfSelected() error {
 }
 
 func (s *recordPrinter) print(r segment.Record, when time.Time, queues []segment.QueueID) error {
+	return s.renderer.Write(s.entry(r, when, queues))
+}
+
+// entry describes a selected record. Apart from r and queues, the result borrows nothing.
+func (s *recordPrinter) entry(r segment.Record, when time.Time, queues []segment.QueueID) render.Entry {
 	host, _ := s.log.VHostName(r.VHost())
-	return s.renderer.Write(render.Entry{
+	return render.Entry{
 		Record: r, Time: when, Queues: queues, VHostDeleted: s.log.Former.Count(r, host), Branch: s.log.IsBranchRecord(r, queues),
 		Bookkeeping: s.log.Bookkeeping(r, queues), Originals: s.lineage.Originals(r),
-	})
+	}
 }
 
 // end flushes the output and reports the filter's failures. Unless that fails, it returns the result of finish.

@@ -19,8 +19,8 @@ import (
 // searcher searches the files of a log from the newest to the oldest. It reads each file forwards, which suits the disk and the
 // compressed blocks of compacted files, in up to three passes:
 //
-//   - scan tests the term on every message. It ignores the topology, which is slow to decode if there are many queues.
-//   - choose reads a file with matches again, with the topology, to apply the filter and find names.
+//   - scan tests the term on every message, on all cores. It ignores the topology, which is slow to decode if there are many queues.
+//   - choose reads the candidates again, with their file's topology, to apply the filter and find names.
 //   - show reads the chosen messages, newest first. Until then only their record numbers and names are held in memory.
 type searcher struct {
 	log       *logscan.Reader
@@ -30,6 +30,11 @@ type searcher struct {
 	bundles   message.Unbundler
 	published *roaring64.Bitmap // the records of the wanted publisher; nil is any
 	emit      func(searchEvent) error
+
+	sieves    []wal.Sieve
+	termSieve wal.Sieve
+	end       segment.LSN       // of the filter's range
+	queues    []segment.QueueID // scratch
 
 	found, searched uint64
 	next            segment.LSN // all newer records are done; 0 if the search is complete
@@ -43,6 +48,11 @@ const progressBytes = 64 << 10
 
 func (s *searcher) run() error {
 	from := s.filter.Start(s.log.Log.Find)
+	scan := logscan.Scan{
+		Reader: s.log, Filter: s.filter, Known: s.log.Topology, Only: s.published,
+		NewTerm: func() func(*segment.Publish, segment.Flags) bool { return s.term.Clone().In },
+	}
+	s.sieves, s.termSieve, s.end = scan.Sieves(from), scan.TermSieve(), s.filter.End(s.log.Log.Find, s.log.Log.Last())
 	files := slices.DeleteFunc(s.log.Log.Files(), func(f wal.SegmentInfo) bool {
 		return f.Last < from || s.filter.Past(f.Base, f.MinTime)
 	})
@@ -52,12 +62,12 @@ func (s *searcher) run() error {
 	for i, file := range slices.Backward(files) {
 		s.next, s.reached = file.Last, file.MaxTime
 		doneAfter := s.done + logscan.RecordBytes(file)
-		candidates, err := s.scan(max(from, file.Base), file.Last, doneAfter)
+		found, err := s.scan(max(from, file.Base), file.Last, doneAfter)
 		if err != nil {
 			return err
 		}
 		s.done = doneAfter
-		hits, more, err := s.choose(file, candidates)
+		hits, more, err := s.choose(file, found)
 		if err != nil {
 			return err
 		}
@@ -89,59 +99,67 @@ func (s *searcher) report() error {
 	return s.emit(searchEvent{progress: &searchProgress{"progress", 100 * s.done / max(s.total, 1), s.searched, s.next, render.Time{Time: s.reached}, s.done, s.total}})
 }
 
-// scan returns the messages in a range that contain the term. Progress does not go beyond doneAfter.
-func (s *searcher) scan(from, to segment.LSN, doneAfter int64) (*roaring64.Bitmap, error) {
-	candidates := roaring64.New()
+// candidates are the records of a file that may match, in ascending order.
+type candidates struct {
+	lsns   []segment.LSN
+	passed []bool // for each: see [selection.Filter.MatchTested]
+}
+
+// scan returns the messages in a range that contain the term, and may pass the filter. Progress does not go beyond doneAfter.
+func (s *searcher) scan(from, to segment.LSN, doneAfter int64) (found candidates, err error) {
 	cursor := s.log.Log.Cursor(from)
 	defer cursor.Close()
-	var queues []segment.QueueID
-	unreported := int64(0)
-	test := func(r segment.Record) bool {
-		if p, err := r.Publish(); err == nil {
-			if s.searched++; s.term.In(&p, r.Flags()) {
-				candidates.Add(uint64(r.LSN()))
-			}
-		}
-		return true
-	}
-	if err := s.report(); err != nil {
-		return nil, err
-	}
-	for cursor.Next() && cursor.LSN() <= to && !(s.filter.Bounded() && s.filter.Past(cursor.LSN(), cursor.Time())) {
-		r := cursor.Record()
-		if unreported += int64(len(r)); unreported >= progressBytes {
-			s.done, unreported = min(s.done+unreported, doneAfter), 0
+	cursor.Sift(min(to, s.end), s.sieves...)
+	for unreported := int64(progressBytes); ; {
+		if unreported >= progressBytes {
 			if err := s.report(); err != nil {
-				return nil, err
+				return found, err
 			}
+			unreported = 0
 		}
-		if r.Kind() != segment.KindPublish || s.published != nil && !s.published.Contains(uint64(r.LSN())) {
-			continue
+		more := cursor.Next()
+		s.searched += cursor.Dropped().Messages
+		if !more || cursor.LSN() > to || s.filter.Bounded() && s.filter.Past(cursor.LSN(), cursor.Time()) {
+			break
 		}
-		if s.log.Restricted() { // before the term, so that the duration of a search reveals nothing about other messages' content
-			var err error
-			if queues, err = cursor.Queues(queues[:0]); err != nil || !slices.ContainsFunc(queues, s.log.MayRead) && !s.log.WasRestored(r.LSN()) {
-				continue
-			}
-		}
-		if err := s.bundles.Each(r, test); err != nil {
-			candidates.Add(uint64(r.LSN())) // choose reports the fault
+		read := cursor.Dropped().Bytes + int64(len(cursor.Record()))
+		s.done, unreported = min(s.done+read, doneAfter), unreported+read
+		v := s.verdict(cursor)
+		s.searched += uint64(v.Messages)
+		if !v.Drop {
+			found.lsns, found.passed = append(found.lsns, cursor.LSN()), append(found.passed, v.Matches)
 		}
 	}
-	return candidates, cursor.Err()
+	return found, cmp.Or(s.log.Interrupted(), cursor.Err())
+}
+
+// verdict tests a cursor's record, unless a worker has.
+func (s *searcher) verdict(cursor *wal.Cursor) wal.Verdict {
+	if v := cursor.Verdict(); v.Tested {
+		return v
+	}
+	if cursor.Record().Kind() != segment.KindPublish {
+		return wal.Verdict{Drop: true}
+	}
+	var err error
+	if s.queues, err = cursor.Queues(s.queues[:0]); err != nil && s.log.Restricted() {
+		return wal.Verdict{Drop: true}
+	}
+	return s.termSieve.Test(cursor.Record(), s.queues)
 }
 
 // choose returns the newest candidates that pass the filter, oldest first, and whether the limit has cut off others.
-func (s *searcher) choose(file wal.SegmentInfo, candidates *roaring64.Bitmap) (hits []searchHit, more bool, err error) {
-	if candidates.IsEmpty() {
+func (s *searcher) choose(file wal.SegmentInfo, found candidates) (hits []searchHit, more bool, err error) {
+	if len(found.lsns) == 0 {
 		return nil, false, nil
 	}
-	reader, last := s.log, segment.LSN(candidates.Maximum())
+	reader, last := s.log, found.lsns[len(found.lsns)-1]
 	if file.MessagesOnly { // its names come from a later file
 		reader.BeginAt(file.Base)
 	} else {
 		reader.Begin(file.Base)
 	}
+	logscan.SkimTo(reader, file, found.lsns)
 	var offsets []uint64
 	oldest := 0 // once hits is full, it is a ring
 	for !s.filter.Done() && reader.Next() && reader.LSN() <= last {
@@ -150,10 +168,11 @@ func (s *searcher) choose(file wal.SegmentInfo, candidates *roaring64.Bitmap) (h
 				return nil, false, err
 			}
 		}
-		if !candidates.Contains(uint64(reader.LSN())) || reader.IsInternal() {
+		i, isCandidate := slices.BinarySearch(found.lsns, reader.LSN())
+		if !isCandidate || reader.IsInternal() {
 			continue
 		}
-		if offsets = s.appendMatches(offsets[:0]); len(offsets) == 0 {
+		if offsets = s.appendMatches(offsets[:0], found.passed[i]); len(offsets) == 0 {
 			continue
 		}
 		if s.limit == 0 || uint64(len(hits)) < s.limit-s.found {
@@ -171,11 +190,11 @@ func (s *searcher) choose(file wal.SegmentInfo, candidates *roaring64.Bitmap) (h
 }
 
 // appendMatches appends an offset for each message of the current candidate that has the term and passes the filter.
-func (s *searcher) appendMatches(offsets []uint64) []uint64 {
+func (s *searcher) appendMatches(offsets []uint64, passed bool) []uint64 {
 	reader := s.log
 	single := !reader.Record().IsBundle() // then scan has found the term in it
 	if err := s.bundles.Each(reader.Record(), func(r segment.Record) bool {
-		if p, _ := r.Publish(); (single || s.term.In(&p, r.Flags())) && s.filter.Match(r, reader.Time, reader.Queues) {
+		if p, _ := r.Publish(); (single || s.term.In(&p, r.Flags())) && s.filter.MatchTested(r, reader.Time, reader.Queues, passed) {
 			_, offset := p.StreamOffsets().First()
 			offsets = append(offsets, offset)
 		}

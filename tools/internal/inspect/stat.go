@@ -90,11 +90,12 @@ func stat(c *cobra.Command, data string, selected *selection.Selection, f statFl
 		return err
 	}
 	from := filter.Start(reader.Log.Find)
-	reader.Begin(from)
+	scan := logscan.Scan{Reader: reader, Filter: filter, Known: reader.Topology}
+	scan.Begin(from)
 	reader.ShowProgress("count", from)
 	t := newTotals(f)
-	for !filter.Done() && reader.NextMessage() && !filter.Past(reader.LSN(), reader.Time) {
-		if filter.Match(reader.Record(), reader.Time, reader.Queues) {
+	for scan.Next() {
+		if scan.Match() {
 			host, _ := reader.VHostName(reader.Record().VHost()) // now, because older versions reused ids
 			reader.Former.Count(reader.Record(), host)
 			t.add(reader, host)

@@ -155,11 +155,13 @@ func (r *Reader) CheckNamesFromEnd(s *selection.Selection) error {
 		return nil
 	}
 	r.Begin(first)
+	r.cursor.Sift(r.Log.Last(), newSieves(r, newExchanges)...)
 	r.ShowProgress("finding names", first)
 	defer r.HideProgress()
-	for n := 1; r.Next(); n++ {
+	for checked := first; r.Next(); {
 		k.addRecord(r)
-		if n%(CheckEvery*CheckEvery) == 0 || r.backup != nil && r.Record().Kind() == segment.KindTopologySnapshot {
+		if r.LSN()-checked >= CheckEvery*CheckEvery || r.backup != nil && r.Record().Kind() == segment.KindTopologySnapshot {
+			checked = r.LSN()
 			if k.addTopology(r.Topology); k.Check(s) == nil {
 				return nil
 			}

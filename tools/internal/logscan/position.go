@@ -65,7 +65,9 @@ func (r *Reader) checkReached(last history.Moment) error {
 // GoToEnd reads the newest topology. It ignores faults, which the caller meets again if it reads those records.
 func (r *Reader) GoToEnd() {
 	faults := r.faults
-	for r.Begin(r.Log.Last()); r.Next(); {
+	r.Begin(r.Log.Last())
+	r.cursor.Sift(max(r.Log.Last(), 1)-1, newSieves(r, noMessages)...) // LastRead must be the last record
+	for r.Next() {
 	}
 	r.faults = faults
 }

@@ -49,7 +49,7 @@ type Reader struct {
 
 	last             segment.LSN // the record read last
 	unreported       int64       // bytes of records since the last progress update
-	records          int         // read so far
+	records          int         // about how many were read; for CheckDue
 	lost             uint64      // records that the cursor has skipped
 	messageOnlyFiles int         // files without topology records that the cursor has entered
 	reusedIDs        bool        // the current file has no topology records, and its writer reused virtual host ids
@@ -131,8 +131,9 @@ func (r *Reader) Next() bool {
 		return false
 	}
 	record := r.cursor.Record()
-	r.records++
-	r.unreported += int64(len(record))
+	dropped := r.cursor.Dropped()
+	r.records += min(1+dropped.Records, CheckEvery-r.records%CheckEvery) // no check is passed over
+	r.unreported += int64(len(record)) + dropped.Bytes
 	r.Time = r.cursor.Time()
 	if r.until.before(r.LSN(), r.Time) { // the record must not change the topology
 		return false
@@ -141,7 +142,7 @@ func (r *Reader) Next() bool {
 		r.lost = lost
 		r.Topology.Missed()
 	}
-	if r.last != 0 && record.LSN() != r.last+1 { // compacted away, or removed by a repair
+	if r.last != 0 && record.LSN() != r.last+1+segment.LSN(dropped.Records) { // compacted away, or removed by a repair
 		r.Topology.Missed()
 	}
 	r.last = record.LSN()

@@ -58,14 +58,14 @@ func (s *Restores) appendQueues(dst []*Restored, lsn segment.LSN) []*Restored {
 	return dst
 }
 
+// hasAny reports whether a message of a range was restored. s may be nil.
+func (s *Restores) hasAny(from, to segment.LSN) bool {
+	return s != nil && (s.all.Contains(uint64(from)) || from < to && s.all.Rank(uint64(to)) > s.all.Rank(uint64(from)))
+}
+
 // RestoredTo lets a filter ask whether the current message was restored to one of the named queues.
 func (r *Reader) RestoredTo(names map[string]bool) bool {
 	return slices.ContainsFunc(r.Restored, func(q *Restored) bool { return names[q.Name] })
-}
-
-// WasRestored reports whether a message was restored to a queue that the user may read.
-func (r *Reader) WasRestored(lsn segment.LSN) bool {
-	return r.Restores != nil && r.Restores.all.Contains(uint64(lsn))
 }
 
 // IncludeRestored makes restored messages count as their queues' own, for the selected queues and for a restricted user. It looks only at
@@ -107,6 +107,9 @@ func (r *Reader) FindRestores(from, to segment.LSN) {
 	names := make(map[segment.QueueID]string) // the topology may have forgotten a deleted queue
 	cursor := r.Log.Cursor(from)
 	defer cursor.Close()
+	if Workers(r.command.Context()) > 0 {
+		cursor.Skim(segment.Range{To: max(to, r.File(to).Last)}, nil)
+	}
 	for n := 0; cursor.Next() && (n%CheckEvery != 0 || r.Interrupted() == nil); n++ {
 		switch record := cursor.Record(); record.Kind() {
 		case segment.KindTopology:

@@ -14,6 +14,9 @@ import (
 	"github.com/millrace-mq/millrace/tools/selection"
 )
 
+// privateFlags mark the messages that have headers which consumers do not get.
+const privateFlags = segment.FlagBlindCopies | segment.FlagNative
+
 // restriction limits a reader to the records of some queues. Next still stops at all records, because they change the topology and the
 // contents of queues, but filters match none of the hidden ones.
 type restriction struct {
@@ -66,7 +69,7 @@ func (r *Reader) restrict(record segment.Record) {
 
 // clean removes the parts of a message that no consumer can get, so that neither the output nor a filter reveals them.
 func (x *restriction) clean(r segment.Record, queues []segment.QueueID) error {
-	private := r.Flags() & (segment.FlagBlindCopies | segment.FlagNative)
+	private := r.Flags() & privateFlags
 	p, err := r.Publish()
 	if err != nil || private == 0 {
 		return err

@@ -42,6 +42,7 @@ type Term struct {
 	words   []word // longest first, because that is usually the rarest
 	inKeys  []word // the same with dots for slashes, as routing keys store MQTT topics
 
+	recent
 	decoder bodies.Decoder
 	lowered [2 * window]byte
 	path    []byte // of the current header
@@ -145,7 +146,7 @@ func (t *Term) search(p *segment.Publish, flags segment.Flags, report bool) bool
 	if body.Failed && t.options.Formats != nil {
 		t.failure = body.Note
 	}
-	if body.Binary == nil && !t.mayMatch(p, &header, body.Data) {
+	if body.Binary == nil && !t.mayMatch(p, flags, &header, body.Data) {
 		return false
 	}
 	t.seen, t.inValue, t.report, t.matches = 0, false, report, nil
@@ -163,21 +164,6 @@ func (t *Term) search(p *segment.Publish, flags segment.Flags, report bool) bool
 		t.value(t.words, "body", nil, body.Binary)
 	}
 	return t.complete()
-}
-
-// mayMatch is the quick test on raw bytes. It never rejects a message that matches.
-func (t *Term) mayMatch(p *segment.Publish, header *amqp.Header, body []byte) bool {
-	for i := range t.words {
-		w := &t.words[i]
-		switch {
-		case w.scalar && header.Has(amqp.PropertyHeaders):
-		case t.contains(w, p.Header), t.contains(&t.inKeys[i], p.Keys), t.contains(w, p.Keys), t.contains(w, body):
-		case w.binary != nil && bytes.Contains(p.Header, w.binary):
-		default:
-			return false
-		}
-	}
-	return true
 }
 
 func (t *Term) contains(w *word, text []byte) bool {

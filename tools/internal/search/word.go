@@ -19,6 +19,10 @@ type word struct {
 	letters   bool     // a spelling has ASCII letters, so the text must be lower-cased
 	scalar    bool     // it may be part of a number or bool, which headers do not store as text
 
+	probes      []probe // for the spellings
+	binaryProbe probe
+	slashes     bool // a routing key may spell it with dots
+
 	// The word starts or ends with a number, which must not continue in the text.
 	startsWhole, endsWhole bool
 }
@@ -42,8 +46,9 @@ func newWord(text string, partial bool) word {
 			w.add(spelling)
 		}
 	}
+	w.probes, w.slashes = probesFor(w.spellings), strings.Contains(text, "/")
 	if raw, err := hex.DecodeString(strings.ReplaceAll(text, "-", "")); err == nil && 2*len(raw) >= minHexDigits {
-		w.binary = raw
+		w.binary, w.binaryProbe = raw, newProbe(raw)
 	}
 	if !partial {
 		// Digits next to a letter may be part of a hash or UUID, of which people type only the beginning.
@@ -85,6 +90,16 @@ func latin1(text string) string {
 		out = append(out, byte(c))
 	}
 	return string(out)
+}
+
+// mayBeIn reports false only if text has no spelling of the word.
+func (w *word) mayBeIn(text []byte) bool {
+	for i := range w.probes {
+		if w.probes[i].mayBeIn(text) {
+			return true
+		}
+	}
+	return false
 }
 
 // find returns the position of the word in text; end is 0 if it is not there. With anywhere it may be part of a longer number.

@@ -189,15 +189,16 @@ func (s *logSource) each(ctx context.Context, fn func(*archive.Message) error) e
 	if s.progressLabel != "" {
 		s.reader.ShowProgress(s.progressLabel, from)
 	}
-	s.reader.Begin(from)
+	scan := logscan.Scan{Reader: s.reader, Filter: s.filter, Known: s.current, Copies: true}
+	scan.Begin(from)
 	var copies ancestry
-	for !s.filter.Done() && s.reader.NextMessage() && !s.filter.Past(s.reader.LSN(), s.reader.Time) {
+	for scan.Next() {
 		r := s.reader.Record()
 		if r.Kind() != segment.KindPublish {
 			continue
 		}
 		original := copies.follow(r.LSN(), originalOf(r), r.Flags())
-		if s.reader.IsInternal() || !s.filter.Match(r, s.reader.Time, s.reader.Queues) {
+		if s.reader.IsInternal() || !scan.Match() {
 			continue
 		}
 		copies.selected.Add(uint64(r.LSN()))
