@@ -59,6 +59,9 @@ func planChunk(s *segmentFile, from, last segment.LSN) *chunk {
 		k.sound = k.bytes > 0 && k.bytes <= maxChunkBytes
 		return nil
 	})
+	if int64(cap(k.records)+cap(k.slots)*segment.RecordHeaderSize) > 3*max(k.bytes, chunkBytes) { // or all chunks would grow to the largest
+		k.records, k.slots = nil, nil
+	}
 	return k
 }
 
@@ -195,6 +198,11 @@ func (w *chunkReader) test(k *chunk, i int, r segment.Record) bool {
 			return next.size == 0 // otherwise it was read with an earlier block, and may have been dropped
 		}
 		return true
+	}
+	if !s.kept {
+		if s.Verdict = w.sieve.TestBytes(r); s.Drop {
+			return true
+		}
 	}
 	from := len(k.queues)
 	if !w.appendQueues(k, r) || w.stopped.Load() {

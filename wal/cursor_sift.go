@@ -22,7 +22,9 @@ type Verdict struct {
 
 // Sieve tests publishes for [Cursor.Sift], in no particular order. One goroutine uses it at a time. It must not change or keep its arguments.
 type Sieve interface {
-	// Test judges a publish whose checksum is right.
+	// TestBytes judges a publish whose checksum is right, before its route is decoded. Only a dropping verdict counts.
+	TestBytes(r segment.Record) Verdict
+	// Test judges the other publishes.
 	Test(r segment.Record, queues []segment.QueueID) Verdict
 	// SamplesBlocks reports whether TestBlock may drop anything.
 	SamplesBlocks() bool

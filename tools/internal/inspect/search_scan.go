@@ -50,7 +50,7 @@ func (s *searcher) run() error {
 	from := s.filter.Start(s.log.Log.Find)
 	scan := logscan.Scan{
 		Reader: s.log, Filter: s.filter, Known: s.log.Topology, Only: s.published,
-		NewTerm: func() func(*segment.Publish, segment.Flags) bool { return s.term.Clone().In },
+		NewTerm: func() logscan.Term { return s.term.Clone() },
 	}
 	s.sieves, s.termSieve, s.end = scan.Sieves(from), scan.TermSieve(), s.filter.End(s.log.Log.Find, s.log.Log.Last())
 	files := slices.DeleteFunc(s.log.Log.Files(), func(f wal.SegmentInfo) bool {

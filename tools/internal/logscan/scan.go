@@ -35,6 +35,13 @@ func Workers(ctx context.Context) int {
 	return min(runtime.GOMAXPROCS(0), maxWorkers)
 }
 
+// Term is a search text.
+type Term interface {
+	// Excludes is a quick test of a record's bytes. If it reports true, the record is one message, which does not match.
+	Excludes(segment.Record) bool
+	In(*segment.Publish, segment.Flags) bool
+}
+
 // Scan reads the selected records quickly. Workers read ahead of the Reader, and drop the messages that cannot match. They do not know the
 // topology of a record's time, so they pass on every doubtful case, and the Filter has the last word.
 type Scan struct {
@@ -47,7 +54,7 @@ type Scan struct {
 	Copies bool
 
 	// NewTerm is set for a search, and returns one worker's test for the search text. The verdicts then count the searched messages.
-	NewTerm func() func(*segment.Publish, segment.Flags) bool
+	NewTerm func() Term
 	// Only limits a search to some records, unless it is nil.
 	Only *roaring64.Bitmap
 }
@@ -136,7 +143,7 @@ func (s *Scan) filesBeforeQueues(start, to segment.LSN) (none segment.Range) {
 			first = file
 		}
 	}
-	if first.Base == 0 || first.Last >= to {
+	if first.Base == 0 || first.Last >= to || r.SnapshotBefore(first.Base) != first.Base {
 		return none
 	}
 	// The first file is read all the same, because it may have late records of a queue that was deleted just before.

@@ -30,9 +30,15 @@ type sieve struct {
 	copies      bool
 
 	content *selection.ContentTest // may be nil
-	term    func(*segment.Publish, segment.Flags) bool
+	term    Term                   // nil except in a search
 	bundles message.Unbundler
 	publish segment.Publish // a local one would be allocated
+}
+
+// TestBytes implements [wal.Sieve].
+func (s *sieve) TestBytes(r segment.Record) wal.Verdict {
+	drop := s.term != nil && s.readable == nil && s.only == nil && s.term.Excludes(r)
+	return wal.Verdict{Tested: true, Drop: drop, Messages: 1}
 }
 
 // Test implements [wal.Sieve].
@@ -42,7 +48,10 @@ func (s *sieve) Test(r segment.Record, queues []segment.QueueID) wal.Verdict {
 		return wal.Verdict{}
 	}
 	hidden, unselected := s.excludes(queues, lsn, lsn)
-	unselected = unselected && !mayBeBranchRecord(r)
+	if unselected {
+		p, _ := r.Publish() // a malformed one has no keys
+		unselected = !mayBeBranchRecord(p.Keys)
+	}
 	// No hidden message is tested, so that the duration of a command reveals nothing about its content.
 	if hidden || lsn < s.from || s.only != nil && !s.only.Contains(uint64(lsn)) || unselected && s.term == nil {
 		return v
@@ -68,11 +77,11 @@ func (s *sieve) testMessage(r segment.Record, onlyCount bool, v *wal.Verdict) {
 		return
 	}
 	v.Messages++
-	if onlyCount || s.term != nil && !s.term(&s.publish, r.Flags()) {
+	if onlyCount || s.term != nil && !s.term.In(&s.publish, r.Flags()) {
 		return
 	}
 	// The Filter gets a cleaned copy of a message with private headers, and the held message of a transaction.
-	if s.content == nil || s.readable != nil && r.Flags()&privateFlags != 0 || mayBeBranchRecord(r) {
+	if s.content == nil || s.readable != nil && r.Flags()&privateFlags != 0 || mayBeBranchRecord(s.publish.Keys) {
 		v.Drop = false
 		return
 	}
@@ -105,20 +114,19 @@ func (s *sieve) TestBlock(first segment.Record, last segment.LSN, queues []segme
 	}
 	p, _ := first.Publish() // it has queues, or is kept
 	stream, _ := p.StreamOffsets().First()
-	if len(queues) == 0 || mayBeBranchRecord(first) || stream != 0 && s.term != nil { // a search must count the messages of bundles
+	if len(queues) == 0 || mayBeBranchRecord(p.Keys) || stream != 0 && s.term != nil { // a search must count the messages of bundles
 		return wal.Verdict{}
 	}
 	return wal.Verdict{Tested: true, Drop: unselected || s.rejectsAll(), Messages: 1}
 }
 
 // mayBeBranchRecord reports whether a publish has the exchange and key of a step of a prepared transaction.
-func mayBeBranchRecord(r segment.Record) bool {
-	p, _ := r.Publish() // a malformed one has no keys
-	if len(p.Keys) < 2 || p.Keys[0] != 0 {
+func mayBeBranchRecord(keys []byte) bool {
+	if len(keys) < 2 || keys[0] != 0 {
 		return false
 	}
 	for kind := range schema.BranchForgotten + 1 {
-		if string(p.Keys[2:]) == kind.String() {
+		if string(keys[2:]) == kind.String() {
 			return true
 		}
 	}
@@ -128,10 +136,11 @@ func mayBeBranchRecord(r segment.Record) bool {
 // keepIf is a sieve that needs only the record.
 type keepIf func(segment.Record) bool
 
+// TestBytes implements [wal.Sieve].
+func (keep keepIf) TestBytes(r segment.Record) wal.Verdict { return wal.Verdict{Drop: !keep(r)} }
+
 // Test implements [wal.Sieve].
-func (keep keepIf) Test(r segment.Record, _ []segment.QueueID) wal.Verdict {
-	return wal.Verdict{Drop: !keep(r)}
-}
+func (keepIf) Test(segment.Record, []segment.QueueID) wal.Verdict { return wal.Verdict{} }
 
 // SamplesBlocks implements [wal.Sieve].
 func (keepIf) SamplesBlocks() bool { return false }
@@ -151,7 +160,10 @@ func newExchanges() wal.Sieve {
 		exchange []byte
 	)
 	return keepIf(func(r segment.Record) bool {
-		p, _ := r.Publish() // the cursor has decoded it
+		p, err := r.Publish()
+		if err != nil {
+			return true
+		}
 		name := amqp.Keys(p.Keys).Exchange()
 		repeats := r.LSN() == last+1 && r.VHost() == vhost && bytes.Equal(name, exchange)
 		last, vhost, exchange = r.LSN(), r.VHost(), append(exchange[:0], name...)

@@ -2,15 +2,72 @@ package search
 
 import (
 	"bytes"
+	"encoding/binary"
 
+	"github.com/millrace-mq/millrace/internal/message/sections"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 )
 
+// recent is what a Term remembers of earlier messages, because the next one is probably alike.
+type recent struct {
+	missing    int    // the word that the last rejected message lacked
+	plainLabel []byte // the property flags, content type and encoding of the last body that needed no decoding
+}
+
 // Clone returns a Term for another goroutine. t must not have been used yet.
 func (t *Term) Clone() *Term { return new(*t) }
 
-// mayMatch is the quick test on raw bytes. It never rejects a message that matches.
+// Excludes reports true if the bytes of a publish prove that it is one message, which does not match. It looks only for the word that
+// [Term.In] has missed last.
+func (t *Term) Excludes(r segment.Record) bool {
+	p, err := r.Publish()
+	if err != nil || len(t.words) == 0 || r.IsBundle() || !t.searchesStoredBody(p.Header) {
+		return false
+	}
+	w := &t.words[t.missing]
+	if w.mayBeIn(r.Payload()) || w.slashes && t.inKeys[t.missing].mayBeIn(p.Keys) || w.binary != nil && w.binaryProbe.mayBeIn(p.Header) {
+		return false
+	}
+	if !w.scalar {
+		return true
+	}
+	header, err := amqp.ParseHeader(p.Header)
+	return err != nil || !t.mayBeInScalars(w, &header, r.Flags())
+}
+
+// searchesStoredBody reports true only if a message's content header asks for no decoding. It does not parse all properties.
+func (t *Term) searchesStoredBody(header []byte) bool {
+	const flagsAt, listAt = 12, 14
+	if len(header) < listAt {
+		return false
+	}
+	flags, end := amqp.Property(binary.BigEndian.Uint16(header[flagsAt:])), listAt
+	if flags&amqp.PropertyType != 0 && bytes.Contains(header, []byte(sections.EncodedBody)) {
+		return false
+	}
+	if len(t.plainLabel) > 0 && bytes.HasPrefix(header[flagsAt:], t.plainLabel) {
+		return true
+	}
+	next := func(p amqp.Property) (value []byte) {
+		if start := end + 1; flags&p != 0 && end < len(header) {
+			end = min(start+int(header[end]), len(header))
+			value = header[start:end]
+		}
+		return value
+	}
+	contentType, encoding := next(amqp.PropertyContentType), next(amqp.PropertyContentEncoding)
+	if end == len(header) && flags&(amqp.PropertyContentType|amqp.PropertyContentEncoding) != 0 { // it may be cut off
+		return false
+	}
+	if bytes.Contains(contentType, []byte("-16")) || len(encoding) > 0 && !bytes.EqualFold(encoding, []byte("utf-8")) {
+		return false
+	}
+	t.plainLabel = append(t.plainLabel[:0], header[flagsAt:end]...)
+	return true
+}
+
+// mayMatch is the quick test of a message with its decoded body. It never rejects a message that matches.
 func (t *Term) mayMatch(p *segment.Publish, flags segment.Flags, header *amqp.Header, body []byte) bool {
 	for range t.words {
 		switch w, inKey := &t.words[t.missing], &t.inKeys[t.missing]; {
