@@ -25,9 +25,36 @@ func extend(crc uint32, p []byte) uint32 {
 		return ^fold512(^crc, p)
 	case canFold:
 		return ^fold256(^crc, p)
+	case len(p) < thirdsBelow && cpu.X86.HasSSE42 && cpu.X86.HasPCLMULQDQ:
+		return extendInThirds(crc, p)
 	}
 	return crc32.Update(crc, castagnoli, p)
 }
+
+// thirdsBelow is the length from which the standard library is as fast as extendInThirds. Its three streams have fixed lengths, so it
+// sums up to 500 bytes of each record in one.
+const thirdsBelow = 4032
+
+// wordShifts[n] moves a sum forward over n words, in sumThirds: it is the remainder of x^(64n-33). Constant after start.
+var wordShifts = func() (shifts [2 * thirdsBelow / 24]uint32) {
+	var word [8]byte
+	shifts[1] = 1
+	for n := 2; n < len(shifts); n++ {
+		shifts[n] = ^crc32.Update(^shifts[n-1], castagnoli, word[:])
+	}
+	return shifts
+}()
+
+// extendInThirds is extend for at least 24 bytes, on a processor that cannot fold.
+func extendInThirds(crc uint32, p []byte) uint32 {
+	words := len(p) / 24
+	return ^sumWords(sumThirds(^crc, &p[0], words, wordShifts[words], wordShifts[2*words]), p[24*words:])
+}
+
+// sumThirds runs the CRC instruction over three adjacent runs of words at once.
+//
+//go:noescape
+func sumThirds(state uint32, p *byte, words int, shiftOne, shiftTwo uint32) uint32
 
 // hasVPCLMULQDQ asks the processor, which must have AVX2. Package cpu reports the instruction only together with AVX-512.
 func hasVPCLMULQDQ() bool

@@ -232,3 +232,40 @@ TEXT ·hasVPCLMULQDQ(SB), NOSPLIT, $0-1
 	BTL   $10, CX
 	SETCS ret+0(FP)
 	RET
+
+// func sumThirds(state uint32, p *byte, words int, shiftOne, shiftTwo uint32) uint32
+TEXT ·sumThirds(SB), NOSPLIT, $0-36
+	MOVL state+0(FP), AX
+	MOVQ p+8(FP), SI
+	MOVQ words+16(FP), CX
+	LEAQ (SI)(CX*8), DI
+	SHLQ $3, CX
+	XORL BX, BX
+	XORL DX, DX
+
+	PCALIGN $64
+
+word:
+	CRC32Q (SI), AX
+	CRC32Q (SI)(CX*1), BX
+	CRC32Q (SI)(CX*2), DX
+	ADDQ   $8, SI
+	CMPQ   SI, DI
+	JB     word
+
+	// Move the first two sums to the end, and add all three.
+	MOVL      shiftTwo+28(FP), SI
+	MOVL      shiftOne+24(FP), DI
+	MOVQ      AX, X0
+	MOVQ      SI, X1
+	MOVQ      BX, X2
+	MOVQ      DI, X3
+	PCLMULQDQ $0, X1, X0
+	PCLMULQDQ $0, X3, X2
+	PXOR      X2, X0
+	MOVQ      X0, BX
+	XORL      AX, AX
+	CRC32Q    BX, AX
+	XORL      DX, AX
+	MOVL      AX, ret+32(FP)
+	RET
