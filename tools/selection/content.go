@@ -23,6 +23,7 @@ func (f *Filter) ContentTest() *ContentTest {
 	if err != nil {
 		return nil
 	}
+	own.stop = f.stop
 	return &ContentTest{filter: own, otherKinds: len(f.kinds) > 0 && !slices.ContainsFunc(f.kinds, func(k history.Kind) bool {
 		return k.Name == history.InternalKind || k.Name == segment.KindPublish.String()
 	})}
@@ -38,14 +39,16 @@ func (t *ContentTest) Test(r segment.Record, p *segment.Publish) (passes, certai
 		return false, true
 	case !f.messages:
 		return true, true
-	case history.IsSecret(p), f.bodyLike != nil && len(p.Body) > quick: // Match masks the one, and limits the time for the other
+	case history.IsSecret(p), f.over: // Match masks a secret, and reports a test that takes too long
 		return false, false
 	default:
-		return f.matchMessage(r.LSN(), p, r.Flags()), true
+		undecoded := f.Undecoded().Bodies
+		passes = f.matchMessage(r.LSN(), p, r.Flags())
+		return passes, !f.over && f.Undecoded().Bodies == undecoded // Match must count such a body
 	}
 }
 
-// MatchTested is Match, but does not repeat the [ContentTest] if the record is known to have passed it.
+// MatchTested is Match, but need not repeat the [ContentTest] if the record is known to have passed it.
 func (f *Filter) MatchTested(r segment.Record, when time.Time, queues []segment.QueueID, passed bool) bool {
 	f.passed = passed
 	matches := f.Match(r, when, queues)

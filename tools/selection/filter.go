@@ -174,8 +174,7 @@ func (f *Filter) matchPublish(r segment.Record, when time.Time, queues []segment
 		return true
 	}
 	p, err := history.MaskBody(r).Publish()
-	return err == nil && (f.passed || f.matchMessage(r.LSN(), &p, r.Flags())) &&
-		(f.where == nil || f.where.message(f, r, r.Kind().String(), &p, when, queues))
+	return err == nil && f.matchMessage(r.LSN(), &p, r.Flags()) && (f.where == nil || f.where.message(f, r, r.Kind().String(), &p, when, queues))
 }
 
 // matchMessage applies the tests that only a message can pass.

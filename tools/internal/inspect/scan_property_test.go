@@ -82,7 +82,9 @@ func (l *randomLog) content() (header, body []byte, flags segment.Flags) {
 		p.ContentType, body = "text/plain; charset=utf-16le", []byte("4\x007\x001\x001\x00")
 	case 2:
 		p.Headers = amqp.Table{"tenant": "north", "order": int32(4711)}
-	case 3:
+	case 3: // the second is cut off
+		p.ContentType, body = "application/msgpack", []byte(oneOf(l.Rand, "\x81\xa5total\xcd\x12\x67", "\x81\xa5total\xcd"))
+	case 4:
 		p.Headers["BCC"], flags = []any{"plant.7"}, segment.FlagBlindCopies
 	}
 	return amqp.AppendHeader(nil, uint64(len(body)), &p), body, flags
@@ -187,7 +189,7 @@ func filesOf(t *testing.T, data string) []wal.SegmentInfo {
 
 // command returns a random command. Without skipping it reads every block, and so finds all damage.
 func (l *randomLog) command(skipping bool) []string {
-	args := oneOf(l.Rand, []string{"cat", "--json"}, []string{"cat"}, []string{"stat", "--json"}, []string{"export", "-o", "-"},
+	args := oneOf(l.Rand, []string{"cat", "--json"}, []string{"cat"}, []string{"stat", "--json"},
 		[]string{"search", "--json", "--limit=0", oneOf(l.Rand, searchedWords...)}, []string{"search", "--json", oneOf(l.Rand, searchedWords...)})
 	when := func() string {
 		return oneOf(l.Rand, l.files...).MaxTime.Add(-time.Millisecond).Format(time.RFC3339Nano)
@@ -195,6 +197,10 @@ func (l *randomLog) command(skipping bool) []string {
 	choices := [][]string{
 		{"--selector=body.total > 900", "--selector=tenant = 'north'", "--header=BCC", "--key=plant.*", "--body=4711", "--body-regexp=ll.r", "--exchange=shop", "--unroutable"},
 		{fmt.Sprint("--from=", oneOf(l.Rand, l.messages...)), fmt.Sprint("--to=", oneOf(l.Rand, l.messages...)), "--from=" + when(), "--to=" + when(), "--limit=70", "--where=size > 2000"},
+		{"--decode-as=auto", "--vhost=/"},
+	}
+	if skipping && l.IntN(6) == 0 { // it skims the log for restores
+		args = []string{"export", "-o", "-"}
 	}
 	if skipping {
 		choices = append(choices, []string{
@@ -257,7 +263,7 @@ func (l *randomLog) compare(t *testing.T, args []string) (code int) {
 }
 
 func TestFastScansEqualAPlainScan(t *testing.T) {
-	const commands = 30
+	commands := testsize.Pick(15, 30, 30)
 	for seed := range testsize.Pick(2, 8, 200) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			l, failed := writeRandomLog(t, seed), 0
@@ -274,6 +280,18 @@ func TestFastScansEqualAPlainScan(t *testing.T) {
 				l.compare(t, l.command(false))
 			}
 		})
+	}
+}
+
+func TestSearchCountsTheBodiesThatItCannotDecode(t *testing.T) {
+	data := logtest.Write(t, func(w *logtest.Writer) {
+		selected, other := w.Queue("selected"), w.Queue("other")
+		for _, queue := range []segment.QueueID{selected, other, selected} {
+			w.Publish("", "k", "\x81\xa5total\xcd", queue)
+		}
+	})
+	if _, printed := scanWith(t, 2, data, "search", "4711", "--json", "--decode-as=msgpack", "--queue=selected"); !strings.Contains(printed, `"bodies":2`) {
+		t.Error(printed)
 	}
 }
 

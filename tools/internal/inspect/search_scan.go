@@ -192,9 +192,15 @@ func (s *searcher) choose(file wal.SegmentInfo, found candidates) (hits []search
 // appendMatches appends an offset for each message of the current candidate that has the term and passes the filter.
 func (s *searcher) appendMatches(offsets []uint64, passed bool) []uint64 {
 	reader := s.log
-	single := !reader.Record().IsBundle() // then scan has found the term in it
+	single := !reader.Record().IsBundle()
 	if err := s.bundles.Each(reader.Record(), func(r segment.Record) bool {
-		if p, _ := r.Publish(); (single || s.term.In(&p, r.Flags())) && s.filter.MatchTested(r, reader.Time, reader.Queues, passed) {
+		p, _ := r.Publish()
+		hasTerm := passed || s.term.In(&p, r.Flags())
+		switch {
+		case !hasTerm && s.term.Failure() != "":
+			s.countUndecoded(r)
+		case !hasTerm && !single: // in a single message, scan may have found it in a part that was cleaned since
+		case s.filter.MatchTested(r, reader.Time, reader.Queues, passed):
 			_, offset := p.StreamOffsets().First()
 			offsets = append(offsets, offset)
 		}
@@ -203,6 +209,14 @@ func (s *searcher) appendMatches(offsets []uint64, passed bool) []uint64 {
 		reader.Fault(err)
 	}
 	return offsets
+}
+
+// countUndecoded counts a selected message whose body the term could not decode, unless the filter does.
+func (s *searcher) countUndecoded(r segment.Record) {
+	before := s.filter.Undecoded().Bodies
+	if s.filter.Match(r, s.log.Time, s.log.Queues) && s.filter.Undecoded().Bodies == before {
+		s.filter.CountUndecoded(r.LSN(), s.term.Failure())
+	}
 }
 
 // describe notes the position and names of the current record.

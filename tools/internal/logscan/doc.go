@@ -6,6 +6,8 @@
 // A reader that the broker runs for a user who is not an administrator hides the records of other queues: see restriction.go.
 // With --backup, the same readers take their files from a continuous backup, and one that cannot be fetched ends the command: see backup.go.
 //
+// A [Scan] reads a selection faster. It has a goroutine for each core, until the Reader begins again or is closed.
+//
 //	reader, err := logscan.Open(c, data)
 //	defer reader.Close()
 //	for reader.Begin(from); reader.Next(); {

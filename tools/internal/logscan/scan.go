@@ -40,6 +40,8 @@ type Term interface {
 	// Excludes is a quick test of a record's bytes. If it reports true, the record is one message, which does not match.
 	Excludes(segment.Record) bool
 	In(*segment.Publish, segment.Flags) bool
+	// Failure says why In could not decode the last body, if so.
+	Failure() string
 }
 
 // Scan reads the selected records quickly. Workers read ahead of the Reader, and drop the messages that cannot match. They do not know the
@@ -129,7 +131,7 @@ func (s *Scan) filesBeforeQueues(start, to segment.LSN) (none segment.Range) {
 		}
 		names = append(names, append(binary.BigEndian.AppendUint32(nil, uint32(len(name))), name...))
 	}
-	if len(names) == 0 {
+	if len(names) == 0 || r.backup != nil { // looking into a backup's files would fetch them
 		return none
 	}
 	if r.Restores != nil && !r.Restores.all.IsEmpty() {
@@ -143,7 +145,7 @@ func (s *Scan) filesBeforeQueues(start, to segment.LSN) (none segment.Range) {
 			first = file
 		}
 	}
-	if first.Base == 0 || first.Last >= to || r.SnapshotBefore(first.Base) != first.Base {
+	if first.Base == 0 || first.Last >= to {
 		return none
 	}
 	// The first file is read all the same, because it may have late records of a queue that was deleted just before.

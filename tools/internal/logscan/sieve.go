@@ -15,10 +15,7 @@ import (
 	"github.com/millrace-mq/millrace/wal"
 )
 
-// copyFlags mark the messages that the broker has made from others.
-const copyFlags = segment.FlagMoved | segment.FlagForwarded | segment.FlagDeadLettered
-
-// sieve is one worker of a [Scan]. Its verdict Matches says that a record has passed the [selection.ContentTest].
+// sieve is one worker of a [Scan]. Its verdict Matches says that a record has the term, and has passed the [selection.ContentTest].
 type sieve struct {
 	// Shared, and only read.
 	ctx         context.Context
@@ -44,7 +41,7 @@ func (s *sieve) TestBytes(r segment.Record) wal.Verdict {
 // Test implements [wal.Sieve].
 func (s *sieve) Test(r segment.Record, queues []segment.QueueID) wal.Verdict {
 	lsn, v := r.LSN(), wal.Verdict{Tested: true, Drop: true}
-	if s.copies && r.Flags()&copyFlags != 0 || s.ctx.Err() != nil {
+	if s.copies && OriginalOf(r) != 0 || s.ctx.Err() != nil {
 		return wal.Verdict{}
 	}
 	hidden, unselected := s.excludes(queues, lsn, lsn)
@@ -77,7 +74,11 @@ func (s *sieve) testMessage(r segment.Record, onlyCount bool, v *wal.Verdict) {
 		return
 	}
 	v.Messages++
-	if onlyCount || s.term != nil && !s.term.In(&s.publish, r.Flags()) {
+	if onlyCount {
+		return
+	}
+	if s.term != nil && !s.term.In(&s.publish, r.Flags()) {
+		v.Drop = s.term.Failure() == "" // a search counts the bodies that it could not decode
 		return
 	}
 	// The Filter gets a cleaned copy of a message with private headers, and the held message of a transaction.

@@ -39,7 +39,7 @@ func (t *Term) Excludes(r segment.Record) bool {
 // searchesStoredBody reports true only if a message's content header asks for no decoding. It does not parse all properties.
 func (t *Term) searchesStoredBody(header []byte) bool {
 	const flagsAt, listAt = 12, 14
-	if len(header) < listAt {
+	if len(header) < listAt || t.options.Formats != nil { // formats are also recognized by the body itself
 		return false
 	}
 	flags, end := amqp.Property(binary.BigEndian.Uint16(header[flagsAt:])), listAt

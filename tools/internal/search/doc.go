@@ -9,8 +9,9 @@
 // properties, header values, routing key or body. Header names and the exchange count too, but never on their own: "tenant north" finds
 // the header tenant=north, and "tenant" does not find every message with that header.
 //
-// Most messages do not match, so [Term.In] first looks for each word in the raw bytes and decodes headers only if all may be there. It
-// does not allocate, except to decompress a body. There is no index, because publishers would pay for it.
+// Most messages do not match, so [Term.Excludes] and [Term.In] first look for the words in the raw bytes: see probe.go. In decodes headers
+// only if all may be there. It does not allocate, except to decompress a body.
+// There is no index of the text, because publishers would pay for it.
 //
 // A Term is not safe for concurrent use. The package does no I/O and starts no goroutines.
 package search

@@ -20,7 +20,49 @@ TEXT ·indexAVX2(SB), NOSPLIT, $0-40
 	VMOVQ        AX, X4
 	VPBROADCASTB X4, Y4
 
+	// Two steps at once, while nothing fits. Each byte has its own pointer, since an indexed operand costs a second operation.
+	LEAQ (SI)(R8*1), BX
+	LEAQ (SI)(R9*1), DX
+	LEAQ (SI)(R10*1), DI
+	LEAQ (SI)(R11*1), R12
+	LEAQ -64(CX)(R8*1), R13
+	CMPQ BX, R13
+	JA   step
+
 	PCALIGN $32
+
+twoSteps:
+	VPXOR     (BX), Y0, Y5
+	VPXOR     (DX), Y1, Y6
+	VPXOR     (DI), Y2, Y7
+	VPXOR     (R12), Y3, Y8
+	VPXOR     32(BX), Y0, Y9
+	VPXOR     32(DX), Y1, Y10
+	VPXOR     32(DI), Y2, Y11
+	VPXOR     32(R12), Y3, Y12
+	VPOR      Y5, Y6, Y5
+	VPOR      Y7, Y8, Y7
+	VPOR      Y9, Y10, Y9
+	VPOR      Y11, Y12, Y11
+	VPOR      Y4, Y5, Y5
+	VPOR      Y4, Y9, Y9
+	VPOR      Y5, Y7, Y5
+	VPOR      Y9, Y11, Y9
+	VPMINUB   Y5, Y9, Y5
+	VPCMPEQB  Y4, Y5, Y5
+	VPMOVMSKB Y5, AX
+	TESTL     AX, AX
+	JNZ       rest
+	ADDQ      $64, BX
+	ADDQ      $64, DX
+	ADDQ      $64, DI
+	ADDQ      $64, R12
+	CMPQ      BX, R13
+	JBE       twoSteps
+
+rest:
+	MOVQ BX, SI
+	SUBQ R8, SI
 
 step:
 	// A place fits if its four differences have no bit but caseBit.

@@ -9,7 +9,7 @@ import (
 func TestProbeFindsAPatternAtEveryPlace(t *testing.T) {
 	for _, pattern := range []string{"7", "ab", "4711", "m\xfcller", "3f2a19c4-95d5-65ef-66e7-dff9f98764da"} {
 		p := newProbe([]byte(pattern))
-		for starts := 1; starts < 100; starts++ {
+		for starts := 1; starts < 240; starts++ {
 			for at := range starts {
 				text := bytes.Repeat([]byte{'.'}, starts+len(pattern)-1)
 				copy(text[at:], pattern)
