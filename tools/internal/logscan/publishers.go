@@ -9,6 +9,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/lookup"
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/wal"
 )
 
 // maxCopies limits how far a chain of dead letters and retries is followed back.
@@ -95,9 +96,11 @@ func (r *Reader) PublishedBy(name string, from segment.LSN, progress func() erro
 	const recordsPerCall = 4096
 	found, cursor := roaring64.New(), r.Log.Cursor(from)
 	defer cursor.Close()
+	cursor.Sift(r.Log.Last(), newSieves(r, func() wal.Sieve { return keepIf(func(m segment.Record) bool { return originalOf(m) != 0 }) })...)
 	var copies [][2]segment.LSN // with their originals, whose publishers may be named later
-	for n := 0; cursor.Next(); n++ {
-		if n%recordsPerCall == 0 {
+	for n := recordsPerCall; cursor.Next(); n += 1 + cursor.Dropped().Records {
+		if n >= recordsPerCall {
+			n = 0
 			if err := progress(); err != nil {
 				return nil, err
 			}
