@@ -20,6 +20,7 @@ import (
 // The secrets that are planted in a tenant.
 const (
 	secretBody       = "secret-body"       // in its messages
+	secretID         = "secret-id"         // the id of its first message
 	secretName       = "secret-name"       // in the names, keys and arguments of its objects
 	secretConnection = "secret-connection" // the name that the owner gives its connection
 	secretUser       = "secret-user"       // begins the name of a user who never logs in
@@ -38,8 +39,8 @@ var secretHash = func() string {
 // secrets maps each secret to the rights that a user needs to see it, in any answer to any row.
 var secrets = map[string]rights{
 	secretBody: seeBodies, secretName: seeNames, secretConnection: seeConnections, secretUser: administer, secretHash: administer,
-	secretBridge: administer,
-	`"os_pid"`:   monitor, `"millrace_groups"`: monitor, // the figures and replicas of nodes
+	secretBridge: administer, secretID: seeBodies,
+	`"os_pid"`: monitor, `"millrace_groups"`: monitor, // the figures and replicas of nodes
 }
 
 // The tenant's MQTT client is away, and a message waits in its session. The same message is retained.
@@ -119,7 +120,7 @@ func (b *broker) newTenant(t *testing.T, vhost string) *tenant {
 	v.owner = v.dialAMQP(&transcript{}, "amqp", v.ownerName, password, amqp.Table{"connection_name": secretConnection})
 	v.owner.call(&amqp.BasicConsume{Queue: "watched", ConsumerTag: secretName})
 	v.owner.call(&amqp.ConfirmSelect{})
-	v.owner.publish("events", "plant.orders", secretBody, &amqp.Properties{MessageID: secretBody, CorrelationID: v.vhost})
+	v.owner.publish("events", "plant.orders", secretBody, &amqp.Properties{MessageID: secretID, CorrelationID: v.vhost})
 	v.owner.publish("events", "plant.orders", secretBody, nil)
 	v.owner.publish("", "scheduled", secretBody, &amqp.Properties{Headers: amqp.Table{"x-opt-delivery-delay": (24 * time.Hour).Milliseconds()}})
 	v.owner.publish("mine", "plant.orders", "nothing secret", nil)
