@@ -114,7 +114,7 @@ func TestCommandsReadABackupLikeTheDataFolder(t *testing.T) {
 	for _, line := range []string{
 		"log cat --to " + to, "log cat --json" + between, "log cat --from 30 --to 90", "log cat --queue shipping", "log stat --json" + between,
 		"log search order --limit 0 --json", "log search order -n 0 --json" + between, "log search --publisher guest -n 0 --json" + between,
-		"log explain --message-id o-7", "log explain --message-id o-70 --json",
+		"log explain --message-id o-7", "log explain --message-id o-70 --json --from " + from,
 		"log export -f -o " + archive + between, "log export -f --held --queue kept -o " + archive, "replay --dry-run --queue kept" + between,
 	} {
 		if strings.HasPrefix(line, "replay") {
@@ -127,6 +127,8 @@ func TestCommandsReadABackupLikeTheDataFolder(t *testing.T) {
 	if got := b.run("log search o-7"); !strings.Contains(got.Stdout+got.Stderr, " --backup "+b.bucket+" --key-file "+b.keys) {
 		t.Errorf("the suggested command does not name the backup: %+v", got)
 	}
+
+	b.run("log explain --message-id o-7"+between).WantRefusal(t, 1, "o-7")
 
 	t.Log("bad input")
 	brokertest.Run(t, "log", "cat", "--backup", b.bucket).WantRefusal(t, 1, "no key file")
@@ -195,6 +197,49 @@ func TestABackupReachesIntoItsBasesAndNamesItsGaps(t *testing.T) {
 			t.Errorf("%s lacks %s: %+v", line, want, got)
 		}
 	}
+}
+
+func TestOnlyARangeAcrossAGapOfTheBackupWarns(t *testing.T) {
+	t.Parallel()
+	b := newBackedUp(t)
+	b.start(t.TempDir())
+	sendOrders(t, b.Broker, "billing", 0, 20)
+	before := time.Now().Format(time.RFC3339Nano)
+	b.awaitUploads()
+	b.Stop()
+	b.start(b.Dir) // it uploads a later record
+	b.Stop()
+	unprotected := brokertest.Start(t, b.Dir, "--segment-size", "32KiB")
+	sendOrders(t, unprotected, "billing", 20, 80)
+	unprotected.Stop()
+	b.compact(b.Dir)
+	b.start(b.Dir)
+	after := time.Now().Add(-time.Millisecond).Format(time.RFC3339Nano)
+	sendOrders(t, b.Broker, "billing", 80, 90)
+	b.awaitUploads()
+	if got := b.wantOrders("log cat", 0, 20, 80, 90); !strings.Contains(got.Stderr, "may be incomplete") {
+		t.Errorf("no gap is named: %s", got.Stderr)
+	}
+	if warned := b.wantOrders("log cat --to "+before, 0, 20).Stderr + b.wantOrders("log cat --from "+after, 80, 90).Stderr; warned != "" {
+		t.Error(warned)
+	}
+}
+
+func TestAReplayFromABackupRefusesAVirtualHostThatWasMadeAgainLater(t *testing.T) {
+	t.Parallel()
+	b := newBackedUp(t)
+	b.start(t.TempDir())
+	sendOrders(t, b.Broker, "billing", 0, 5)
+	to := time.Now().Format(time.RFC3339Nano)
+	b.Stop()
+	b.start(b.Dir)
+	b.Operate(t, "vhost", "delete", "/", "--yes")
+	b.Operate(t, "vhost", "add", "/")
+	b.awaitUploads()
+	target := brokertest.Start(t, t.TempDir())
+	sendOrders(t, target, "billing", 0, 0)
+	b.run("replay --flat-out --to "+to+" --data "+target.Dir).WantRefusal(t, 1, "deleted virtual host")
+	wantExactly(target.Connect(t), "billing")
 }
 
 func TestABackupIncludesWhatARestoredBrokerHasInherited(t *testing.T) {

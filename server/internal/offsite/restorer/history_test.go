@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -99,6 +100,38 @@ func TestEveryRangeIsReadOnceFromChunksAndBases(t *testing.T) {
 			f.reads(from, min(from+35, 80))
 		}
 	}
+}
+
+func TestRecordsThatNoObjectHasCountAsCompacted(t *testing.T) {
+	f := backUp(t, history{line: "a", records: 80, bases: []int{2, 70}, body: largeBody})
+	group := f.catalog.Group("a", 0)
+	base, err := group.Base(t.Context(), 70)
+	kept := segment.LSN(70)
+	base.Files = slices.DeleteFunc(base.Files, func(file offsite.File) bool { // as if the broker had retired them
+		first, _ := wal.FileRange(filepath.Base(file.Path))
+		if first >= 40 {
+			kept = min(kept, first)
+		}
+		return first < 40
+	})
+	f.removeChunks(21, 67)
+	f.must(err, os.Remove(f.object("bases", 70)), group.PutBase(t.Context(), base), group.MarkGap(t.Context(), 69))
+	h, err := f.source().History(t.Context(), at(0))
+	f.must(err)
+	defer h.Close()
+	source, err := h.Log(t.Context(), 0, restoring.Extent{})
+	f.must(err)
+	log, err := wal.OpenSource(source, 0)
+	f.must(err)
+	defer log.Close()
+	cursor := log.Cursor(21)
+	defer cursor.Close()
+	isGap := func(file wal.SegmentInfo) bool { return file.Old && file.Base == 21 && file.Last == kept-1 }
+	if !cursor.Next() || cursor.LSN() != kept || log.Find(at(30)) != kept || log.HasAny(segment.Range{From: 21, To: kept - 1}) || !slices.ContainsFunc(log.Files(), isGap) {
+		t.Errorf("record %d follows the gap, want %d: %v, %+v", cursor.LSN(), kept, cursor.Err(), log.Files())
+	}
+	f.reads(1, 20)
+	f.reads(int(kept), 80)
 }
 
 func TestANarrowRangeFetchesLittle(t *testing.T) {
