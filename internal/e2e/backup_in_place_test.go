@@ -87,7 +87,9 @@ func sendOrders(t *testing.T, b *brokertest.Broker, queue string, first, end int
 	_, err := c.QueueDeclare(queue, true, false, false, false, nil)
 	c.Must(err)
 	for n := first; n < end; n++ {
-		c.SendConfirmed("", queue, amqp.Publishing{DeliveryMode: 2, MessageId: fmt.Sprint("o-", n), Body: fmt.Appendf(nil, "order %-2000d", n)})
+		c.SendConfirmed("", queue, amqp.Publishing{
+			DeliveryMode: 2, MessageId: fmt.Sprint("o-", n), CorrelationId: fmt.Sprint(n / 10), Body: fmt.Appendf(nil, "order %-2000d", n),
+		})
 		if queue != "kept" {
 			c.Must(c.Fetch(queue).Ack(false))
 		}
@@ -105,6 +107,8 @@ func TestCommandsReadABackupLikeTheDataFolder(t *testing.T) {
 	b.useKeys("2", "1")
 	b.start(b.Dir)
 	sendOrders(t, b.Broker, "shipping", 60, 80)
+	b.Operate(t, "queue", "move", "kept", "shipping")
+	b.Operate(t, "queue", "move", "shipping", "kept")
 	to := time.Now().Format(time.RFC3339Nano)
 	sendOrders(t, b.Broker, "billing", 80, 100)
 	b.Operate(t, "queue", "delete", "shipping", "--yes")
@@ -190,6 +194,7 @@ func TestABackupReachesIntoItsBasesAndNamesItsGaps(t *testing.T) {
 	b.wantOrders("log cat --queue kept --from "+to, 90, 110, 190, 200)
 	for line, want := range map[string]string{
 		"log search order --limit 0 --json":                 `"found":120`,
+		"log explain --json --correlation-id 0":             `"message_id":"o-9"`,
 		"log explain --message-id o-105":                    "kept",
 		"log export --held --queue kept -o " + dir + "/out": "40 messages",
 	} {
@@ -233,7 +238,7 @@ func TestAReplayFromABackupRefusesAVirtualHostThatWasMadeAgainLater(t *testing.T
 	to := time.Now().Format(time.RFC3339Nano)
 	b.Stop()
 	b.start(b.Dir)
-	b.Operate(t, "vhost", "delete", "/", "--yes")
+	b.Operate(t, "vhost", "delete", "/")
 	b.Operate(t, "vhost", "add", "/")
 	b.awaitUploads()
 	target := brokertest.Start(t, t.TempDir())

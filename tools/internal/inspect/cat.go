@@ -94,7 +94,7 @@ func newRecordPrinter(c *cobra.Command, reader *logscan.Reader, selected *select
 	format, _ := o.parse() // the renderer has checked it
 	s.asJSON, s.gap = format == render.JSON, reader.Gap(s.filter, selected)
 	if s.asJSON {
-		s.lineage = logscan.NewLineage(reader.Log, s.filter.Start(reader.Log.Find))
+		s.lineage = logscan.NewLineage(reader, s.filter.Start(reader.Log.Find))
 	}
 	if s.caller != nil && s.caller.After != 0 { // a queue may have been deleted since the tail began
 		s.reached = segment.LSN(s.caller.After)

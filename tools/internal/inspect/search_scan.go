@@ -60,7 +60,7 @@ func (s *searcher) run() error {
 		s.total += logscan.RecordBytes(file)
 	}
 	for i, file := range slices.Backward(files) {
-		s.next, s.reached = file.Last, file.MaxTime
+		s.next, s.reached = file.Last, cmp.Or(s.log.File(file.Last).MaxTime, file.MaxTime) // a backup learns its times as it is read
 		doneAfter := s.done + logscan.RecordBytes(file)
 		found, err := s.scan(max(from, file.Base), file.Last, doneAfter)
 		if err != nil {

@@ -66,6 +66,9 @@ func (fs *Filters) open(file wal.SegmentInfo) *lookup.Filter {
 
 // make returns nil unless it can read all of the file's records.
 func (fs *Filters) make(file wal.SegmentInfo) *lookup.Filter {
+	if file.Old && fs.reader.backup != nil { // its number of records is not known
+		return nil
+	}
 	span := segment.Range{From: file.Base, To: file.Last}
 	if f, tried := fs.made[span]; tried || fs.madeBytes > filterMemory {
 		return f

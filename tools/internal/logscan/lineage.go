@@ -3,6 +3,8 @@ package logscan
 import (
 	"sync"
 
+	"github.com/RoaringBitmap/roaring/v2/roaring64"
+
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/wal"
 )
@@ -22,11 +24,17 @@ type Lineage struct {
 
 	mu   sync.Mutex
 	runs map[segment.LSN]*[runLength]segment.LSN // the original of each record, or 0
+	// files has the records of the files that were read whole; runs omits those without a copy. It is nil unless the log is a backup.
+	files *roaring64.Bitmap
 }
 
 // NewLineage returns a Lineage that reads no record before from.
-func NewLineage(log *wal.Reader, from segment.LSN) *Lineage {
-	return &Lineage{log: log, from: from, runs: make(map[segment.LSN]*[runLength]segment.LSN)}
+func NewLineage(r *Reader, from segment.LSN) *Lineage {
+	l := &Lineage{log: r.Log, from: from, runs: make(map[segment.LSN]*[runLength]segment.LSN)}
+	if r.backup != nil {
+		l.files = roaring64.New()
+	}
+	return l
 }
 
 // Originals returns the originals of a record, the nearest first. A nil Lineage finds none.
@@ -46,9 +54,14 @@ func (l *Lineage) originalAt(lsn segment.LSN) segment.LSN {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if l.files != nil && !l.files.Contains(uint64(lsn)) {
+		l.readFile(lsn)
+	}
 	first := lsn - lsn%runLength
 	if run := l.runs[first]; run != nil {
 		return run[lsn-first]
+	} else if l.files != nil {
+		return 0
 	}
 	run, cursor := new([runLength]segment.LSN), l.log.Cursor(max(first, l.from))
 	defer cursor.Close()
@@ -63,6 +76,30 @@ func (l *Lineage) originalAt(lsn segment.LSN) segment.LSN {
 		run[cursor.LSN()-first] = OriginalOf(cursor.Record())
 	}
 	return run[lsn-first]
+}
+
+// readFile reads all links in the file of a record. A backup might otherwise fetch that file again for each run.
+func (l *Lineage) readFile(lsn segment.LSN) {
+	if len(l.runs) >= maxRuns {
+		clear(l.runs)
+		l.files.Clear()
+	}
+	var file wal.SegmentInfo
+	for file = range l.log.SegmentsBackward(lsn) {
+		break
+	}
+	l.files.AddRange(uint64(file.Base), uint64(file.Last)+1)
+	cursor := l.log.Cursor(file.Base)
+	defer cursor.Close()
+	for cursor.LSN() < file.Last && cursor.Next() {
+		if original, at := OriginalOf(cursor.Record()), cursor.LSN()%runLength; original != 0 {
+			first := cursor.LSN() - at
+			if l.runs[first] == nil {
+				l.runs[first] = new([runLength]segment.LSN)
+			}
+			l.runs[first][at] = original
+		}
+	}
 }
 
 // OriginalOf returns the record that a publish is a direct copy of, or 0.
