@@ -132,7 +132,7 @@ func (l *planListing) findPresent(first segment.LSN) (*copies.Set, error) {
 		s.reader.Begin(min(first, segment.LSN(held.Minimum())))
 		for s.reader.Next() {
 			if r := s.reader.Record(); r.Kind() == segment.KindPublish {
-				links.Add(r.LSN(), originalOf(r))
+				links.Add(r.LSN(), logscan.OriginalOf(r))
 			}
 		}
 		present.AddAll(held)

@@ -29,13 +29,3 @@ func (a *ancestry) follow(lsn, original segment.LSN, flags segment.Flags) segmen
 	}
 	return nearest
 }
-
-// originalOf returns the record that a publish is a direct copy of, or 0.
-func originalOf(r segment.Record) segment.LSN {
-	if r.Flags()&(segment.FlagMoved|segment.FlagForwarded|segment.FlagDeadLettered) == 0 {
-		return 0
-	}
-	publish, _ := r.Publish() // a malformed one has no link
-	link, _ := publish.Link()
-	return link.Original
-}

@@ -197,7 +197,7 @@ func (s *logSource) each(ctx context.Context, fn func(*archive.Message) error) e
 		if r.Kind() != segment.KindPublish {
 			continue
 		}
-		original := copies.follow(r.LSN(), originalOf(r), r.Flags())
+		original := copies.follow(r.LSN(), logscan.OriginalOf(r), r.Flags())
 		if s.reader.IsInternal() || !scan.Match() {
 			continue
 		}
