@@ -32,6 +32,16 @@ type ownSchemas struct {
 	parsed *Schemas
 }
 
+// impliedFormat stands in for --decode-as. A user who gives only Protobuf schemas expects them to apply to unlabelled messages too.
+func (own ownSchemas) impliedFormat() string {
+	for only := range own.parsed.roots {
+		if len(own.parsed.roots) == 1 {
+			return string(only)
+		}
+	}
+	return Auto
+}
+
 // Flags registers --decode-as and --schema.
 func Flags(flags *pflag.FlagSet) *Options {
 	o := new(Options)
@@ -96,7 +106,7 @@ func (o *Options) load() (f *Formats, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if f, err = NewFormats(cmp.Or(o.as, Auto), own.parsed); err != nil {
+	if f, err = NewFormats(cmp.Or(o.as, own.impliedFormat()), own.parsed); err != nil {
 		return nil, fmt.Errorf("--%s %w", api.DecodeAsFlag, err)
 	}
 	return f, nil
@@ -121,12 +131,13 @@ func (o *Options) Remote() (as, schemas string, err error) {
 	if !o.isOn() {
 		return "", "", nil
 	}
-	if len(o.paths) > 0 {
-		if _, err := o.Load(); err != nil {
-			return "", "", err
-		}
-		own, _ := o.own() // Load has checked it
-		schemas, err = pack(own.files)
+	if len(o.paths) == 0 {
+		return o.as, o.packed, nil
 	}
-	return cmp.Or(o.as, Auto), schemas, err
+	if _, err := o.Load(); err != nil {
+		return "", "", err
+	}
+	own, _ := o.own() // Load has checked it
+	schemas, err = pack(own.files)
+	return cmp.Or(o.as, own.impliedFormat()), schemas, err
 }

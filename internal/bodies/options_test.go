@@ -24,11 +24,12 @@ func TestAWrongSchemaIsNamed(t *testing.T) {
 	for path, want := range map[string]string{
 		t.TempDir():                   "no file in",
 		filepath.Join(folder, "none"): "no such file",
-		writeFile(folder, "a.proto", `syntax = "proto3";`):                                     "protoc --include_imports",
-		writeFile(folder, "empty.desc", ""):                                                    "neither",
-		writeFile(folder, "cut.avsc", userSchema[:20]):                                         "not valid JSON",
-		writeFile(folder, "team.avsc", teamSchema):                                             "User",
-		writeFile(folder, "b.desc", descriptorSet(`file { name: "b" dependency: "c.proto" }`)): `lacks "c.proto"`,
+		writeFile(folder, "a.proto", `syntax = "proto3";`):                                                             "protoc --include_imports",
+		writeFile(folder, "empty.desc", ""):                                                                            "neither",
+		writeFile(folder, "cut.avsc", userSchema[:20]):                                                                 "not valid JSON",
+		writeFile(folder, "team.avsc", teamSchema):                                                                     "User",
+		writeFile(folder, "b.desc", descriptorSet(`file { name: "b" dependency: "c.proto" }`)):                         `lacks "c.proto"`,
+		writeFile(folder, "c.desc", descriptorSet(`file { name: "cmd/protoc-gen-go/testdata/c" syntax: "editions" }`)): "reserved",
 	} {
 		if _, err := optionsFor("--schema", path).Load(); err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), path) {
 			t.Errorf("%s: got %v, want %q", path, err, want)
@@ -41,7 +42,7 @@ func TestARemoteCallerSendsContentAndNoPath(t *testing.T) {
 	if _, err := optionsFor("--schema-data", path).Load(); err == nil {
 		t.Error("a path was taken for schemas")
 	}
-	as, packed, err := optionsFor("--schema", path, "--decode-as", "User").Remote()
+	as, packed, err := optionsFor("--schema", path).Remote()
 	must(must(0, err), os.Remove(path))
 	d := Decoder{Formats: must(optionsFor("--decode-as", as, "--schema-data", packed).Load())}
 	if got := d.Show(labelled("", "", ""), []byte("\x02A\x00")); string(got.Data) != `{"name":"A","age":null}` {

@@ -116,7 +116,7 @@ func (w protobufWriter) field(f protoreflect.FieldDescriptor, v protoreflect.Val
 		w.raw("[")
 		for i := 0; i < v.List().Len() && err == nil; i++ {
 			w.next()
-			err = w.value(f, v.List().Get(i), depth)
+			err = cmp.Or(w.value(f, v.List().Get(i), depth), w.check())
 		}
 		w.raw("]")
 	case f.IsMap():
@@ -128,7 +128,7 @@ func (w protobufWriter) field(f protoreflect.FieldDescriptor, v protoreflect.Val
 		w.raw("{")
 		for i := 0; i < len(keys) && err == nil; i++ {
 			w.key(strings.ToValidUTF8(keys[i].String(), "\uFFFD"))
-			err = w.value(f.MapValue(), v.Map().Get(keys[i]), depth)
+			err = cmp.Or(w.value(f.MapValue(), v.Map().Get(keys[i]), depth), w.check())
 		}
 		w.raw("}")
 	default:

@@ -145,6 +145,9 @@ func (s *Schemas) addProtobuf(data []byte) error {
 	}
 	for _, file := range set.File {
 		file.Service, file.SourceCodeInfo = nil, nil
+		if strings.HasPrefix(file.GetName(), "cmd/protoc-gen-go/") { // the library trusts its own test files, and exits on a wrong edition
+			return fmt.Errorf("the file name %.100q is reserved", file.GetName())
+		}
 		if err := checkNames(len(file.GetPackage()), file.MessageType); err != nil {
 			return err
 		}

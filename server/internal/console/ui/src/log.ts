@@ -3,7 +3,7 @@
 import { useEffect, useState } from 'preact/hooks';
 import { pieces, reason, request } from './api';
 import { decodeFlag, withDecoding } from './decoding';
-import { parseAnswer } from './exact';
+import { parseAnswer, withBodyAsText } from './exact';
 import { refreshEvent } from './live';
 import type { Message } from './types';
 
@@ -27,7 +27,6 @@ export interface LogRecord {
   size?: number;
   body?: string;
   body_base64?: string;
-  json?: unknown;
   decoded_from?: string; // set if the body is not the stored one
   body_note?: string;
   change?: Record<string, unknown>;
@@ -37,7 +36,7 @@ export interface LogRecord {
 /** linesOf yields the objects of a JSON lines response. It throws if the last line reports an error. */
 export async function* linesOf<T extends object>(response: Response): AsyncGenerator<T> {
   for await (const line of pieces(response, '\n')) {
-    const object = parseAnswer(line) as T | { kind: 'error'; reason: string };
+    const object = parseAnswer(withBodyAsText(line)) as T | { kind: 'error'; reason: string };
     if ('kind' in object && object.kind === 'error') throw new Error((object as { reason: string }).reason);
     // A key that is not UTF-8 comes as an object.
     if ('routing_key' in object && typeof object.routing_key === 'object')
@@ -95,10 +94,9 @@ export function useLog<T extends object>(command: string, flags: Record<string, 
 
 /** messageOf converts a publish record to the form in which the API returns a queue's messages. A decoded record is only for display. */
 export function messageOf(record: LogRecord): Message {
-  const text = 'json' in record ? JSON.stringify(record.json) : record.body;
   return {
-    payload: text ?? record.body_base64 ?? '',
-    payload_decoded: { from: record.decoded_from, text: record.decoded_from && text, note: record.body_note },
+    payload: record.body ?? record.body_base64 ?? '',
+    payload_decoded: { from: record.decoded_from, text: record.decoded_from && record.body, note: record.body_note },
     payload_encoding: record.body_base64 === undefined ? 'string' : 'base64',
     payload_bytes: record.size ?? 0,
     exchange: record.exchange ?? '',

@@ -8,6 +8,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { startCluster } from './broker.mjs';
+import { mqttClient } from './clients.mjs';
 import { openConsole } from './page.mjs';
 
 const [program, screenshot] = process.argv.slice(2);
@@ -92,7 +93,7 @@ await step('the dead-letter page decodes bodies, and says why it cannot', async 
 });
 
 await step('an edit and a retry keep the stored bytes', async () => {
-  await open(`queues/%2F/dead/messages?selector=${encodeURIComponent('body.id IN (4712, 4717)')}`);
+  await open(`queues/%2F/dead/messages?selector=${encodeURIComponent('body.id = 4712 OR body.id = 4717')}`);
   await seen('1 message could not be decoded');
   await eventually(async () => (await summaries.count()) === 2);
   await summaries.last().click();
@@ -120,6 +121,21 @@ await step("the log's records are decoded, and published again as stored", async
   await button('Publish again…').click();
   assert.equal(await field('Body (base64)', dialog).inputValue(), sent.protobuf);
   await page.keyboard.press('Escape');
+});
+
+await step('a retained MQTT message is decoded', async () => {
+  const device = await mqttClient(await broker.mqttPort(), 'meter', 60);
+  for (const name of ['json', 'cbor']) device.retain(`plant/${name}`, Buffer.from(sent[name], 'base64'));
+  await open('mqtt/retained');
+  await seen('"id": 4717');
+  await button('(binary)').click();
+  await field('Decode as', dialog).fill('cbor');
+  await seen('"id": 4714', dialog);
+  await page.keyboard.press('Escape');
+  const url = broker.url.replace('//', '//guest:guest@');
+  const { stdout } = await run(program, ['mqtt', 'get-retained', 'plant/cbor', '--url', url, '--decode-as', 'cbor']);
+  assert.equal(JSON.parse(stdout).at, '2026-01-02T15:04:05.000Z');
+  device.close();
 });
 
 await step('a leader that cannot decode still lists messages', async () => {
