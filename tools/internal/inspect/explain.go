@@ -52,7 +52,7 @@ Give the message's record number, which log search and log cat print, its --mess
 	follow := c.Flags().Bool("follow", false, "also explain its dead letters")
 	c.Flags().String("correlation-id", "", fmt.Sprintf("show a timeline of the first %d messages with this correlation `id`", api.MaxTimelineMessages))
 	c.Flags().String("trace-id", "", "show a timeline of the messages with this trace `id` in their traceparent; a whole traceparent works too")
-	var within selection.Selection
+	within := selection.Selection{Decoding: logscan.DecodingFlags(c)}
 	c.Flags().StringVar(&within.Since, "since", "", "look for messages since this `time`: 10m or 2d (ago), 15:04 (today), or any form that --from takes")
 	c.Flags().StringVar(&within.From, "from", "", "look for messages from this record number or `time` on, as in log search")
 	c.Flags().StringVar(&within.To, "to", "", "look for messages up to this record number or `time`")
@@ -66,7 +66,7 @@ Give the message's record number, which log search and log cat print, its --mess
 		if c.Flags().Changed("offset") {
 			chosen = offset
 		}
-		find, err := newFinder(args, *id, *selector, chosen)
+		find, err := newFinder(c, args, *id, *selector, chosen)
 		if err != nil {
 			return err
 		}
@@ -86,7 +86,7 @@ const (
 type explainer struct {
 	log         *logscan.Reader
 	filters     *logscan.Filters
-	within      selection.Selection // has only a range
+	within      selection.Selection // has only a range, and the decoding
 	bounds      *selection.Filter   // compiled from it
 	lastRestore func() segment.LSN  // its first call moves the reader
 }

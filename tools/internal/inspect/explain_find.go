@@ -1,6 +1,7 @@
 package inspect
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -30,12 +31,12 @@ type messageRef struct {
 // finder returns the messages to explain.
 type finder func(*explainer) ([]messageRef, error)
 
-func newFinder(args []string, id, selector string, offset *uint64) (finder, error) {
+func newFinder(c *cobra.Command, args []string, id, selector string, offset *uint64) (finder, error) {
 	switch {
 	case len(args) == 0 && id != "" && selector == "":
 		return func(x *explainer) ([]messageRef, error) { return x.findMessageID(id) }, nil
 	case len(args) == 0 && id == "" && selector != "":
-		return func(x *explainer) ([]messageRef, error) { return x.findSelected(selector) }, nil
+		return func(x *explainer) ([]messageRef, error) { return x.findSelected(c, selector) }, nil
 	case len(args) == 0 || id != "" || selector != "":
 		return nil, command.Usagef("give either a record number or --message-id or --selector")
 	}
@@ -47,7 +48,7 @@ func newFinder(args []string, id, selector string, offset *uint64) (finder, erro
 }
 
 // findSelected finds the newest messages that match a selector.
-func (x *explainer) findSelected(selector string) (found []messageRef, err error) {
+func (x *explainer) findSelected(c *cobra.Command, selector string) (found []messageRef, err error) {
 	reader, selected := x.log, x.within
 	selected.Selector = selector
 	s := &searcher{log: reader, limit: maxFound, term: new(search.Term), emit: func(e searchEvent) error {
@@ -59,7 +60,7 @@ func (x *explainer) findSelected(selector string) (found []messageRef, err error
 	if s.filter, err = reader.Filter(&selected, time.Now()); err != nil {
 		return nil, err
 	}
-	if err = s.run(); err == nil && len(found) == 0 {
+	if err = cmp.Or(s.run(), logscan.ReportFilter(c, s.filter)); err == nil && len(found) == 0 {
 		err = fmt.Errorf("a matching message was %w%s", remote.ErrNoSuchMessage, reachOf(reader))
 	}
 	return found, err

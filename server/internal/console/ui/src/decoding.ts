@@ -16,7 +16,7 @@ export interface Undecoded {
   reason: string;
 }
 
-export const decodeHint = 'Decode as: cbor, msgpack, shop.Order';
+export const decodeHint = 'Decode as: cbor, shop.Order';
 
 // During an upgrade, the leader may be older than the node that serves the console.
 let isRefused = false;
