@@ -155,6 +155,9 @@ func checkSettings(flags *pflag.FlagSet) error {
 
 // checkValue checks the strings that a command parses only when it runs: selections, times and choices.
 func checkValue(c *cobra.Command, f *pflag.Flag, value string) (err error) {
+	if f.Name == "schema" { // it names the reader's own file
+		return nil
+	}
 	selecting := pflag.NewFlagSet("", pflag.ContinueOnError)
 	s := selection.Flags(selecting)
 	choices, hasChoices := c.GetFlagCompletionFunc(f.Name)

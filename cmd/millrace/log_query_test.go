@@ -145,6 +145,9 @@ func TestLogCommandsAnswerTheQueriesOfTheAPI(t *testing.T) {
 	c.Must(streamwire.DeclarePublisher, uint8(0), "", "events")
 	c.Publish(streamtest.Numbered(70, 73)...)
 	ask("guest", "/api/search?text=m7&limit=1", "", `"m70"`) // a page ends only with its record
+	// As Protobuf, each message of that bundle is cut off.
+	ask("guest", "/api/search?queue=events&selector=body.a=1&decode-as=protobuf", "", `"undecoded":{"bodies":3,`)
+	ask("guest", "/api/queues/%2F/events/messages/list", `{"selector":"body.a=1","decode_as":"protobuf"}`, `"undecoded":{"bodies":3,`)
 	runAll(t, "queue declare flood"+at)
 	brokertest.Eventually(t, "the history to move on", func() bool {
 		runAll(t, "queue publish flood "+strings.Repeat("x", 100_000)+at)

@@ -116,7 +116,7 @@ export default async function ({
   });
 
   await step('searches by a publisher alone', async () => {
-    await Promise.all([page.waitForRequest(/api\/search\?publisher=shop$/), open('search?publisher=shop')]);
+    await Promise.all([page.waitForRequest(/api\/search\?publisher=shop&decode-as=auto$/), open('search?publisher=shop')]);
     await eventually(async () => (await field('Publisher').inputValue()) === 'shop');
   });
 
