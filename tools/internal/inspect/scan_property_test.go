@@ -212,6 +212,9 @@ func (l *randomLog) command(skipping bool) []string {
 			args = append(args, oneOf(l.Rand, flags...))
 		}
 	}
+	if !skipping && args[0] == "search" { // it reads before its range only for the topology of candidates, and a plain scan has more of those
+		args = append(args, "--from=1", "--limit=0")
+	}
 	return args
 }
 
@@ -233,7 +236,7 @@ func scanWith(t *testing.T, workers int, data string, args ...string) (code int,
 	root := command.Root("test", tools.LogCommand(tools.Offline{}))
 	code = command.Run(logscan.WithWorkers(t.Context(), workers), root, command.Streams{Out: &out, Err: &errOut}, slices.Concat([]string{"log"}, args, []string{"--data", data}))
 	if args[0] != "export" {
-		return code, out.String() + errOut.String()
+		return code, out.String() + strings.Join(slices.Sorted(strings.Lines(errOut.String())), "") // faults are listed as they are met
 	}
 	var messages strings.Builder
 	reader, err := archive.NewReader(strings.NewReader(out.String()))
