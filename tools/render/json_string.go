@@ -46,10 +46,12 @@ var escapedWidths = func() (widths [256]uint8) {
 func appendPrintable(dst, text []byte) ([]byte, int) {
 	n := len(dst)
 	dst = slices.Grow(dst, 2*len(text))[:n+2*len(text)]
-	for i, c := range text {
+	written, read := escapeWords(dst[n:], text)
+	n += written
+	for i, c := range text[read:] {
 		width := int(escapedWidths[c])
 		if width == 0 {
-			return dst[:n], i
+			return dst[:n], read + i
 		}
 		dst[n] = '\\'
 		n += width
