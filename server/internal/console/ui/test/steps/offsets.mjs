@@ -2,18 +2,18 @@
 import assert from 'node:assert/strict';
 
 export default async function ({ step, api, dialog, button, field, region, open, seen, accessible, eventually }) {
-  const stored = async () => (await api('GET', '/api/stream/%2F/prices/tracking')).offsets;
+  const stored = async () => (await api('GET', '/api/stream/%2F/quotes/tracking')).offsets;
 
   await step('adds, sets and deletes a stored offset', async () => {
-    await api('PUT', '/api/queues/%2F/prices', { arguments: { 'x-queue-type': 'stream' } });
+    await api('PUT', '/api/queues/%2F/quotes', { arguments: { 'x-queue-type': 'stream' } });
     for (const payload of ['one', 'two'])
       await api('POST', '/api/exchanges/%2F/amq.default/publish', {
         properties: {},
-        routing_key: 'prices',
+        routing_key: 'quotes',
         payload,
         payload_encoding: 'string',
       });
-    await open('queues/%2F/prices');
+    await open('queues/%2F/quotes');
     await button('Add offset…').click();
     await field('Consumer', dialog).fill('a/b&c');
     await field('Offset', dialog).fill('0');
@@ -29,6 +29,6 @@ export default async function ({ step, api, dialog, button, field, region, open,
     await seen('No stored offsets.');
     assert.deepEqual(await stored(), {});
     await open('queues');
-    await api('DELETE', '/api/queues/%2F/prices');
+    await api('DELETE', '/api/queues/%2F/quotes');
   });
 }
