@@ -13,6 +13,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/lookup"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/cluster/follower"
 	"github.com/millrace-mq/millrace/server/internal/coretest"
 	"github.com/millrace-mq/millrace/server/internal/past"
 	"github.com/millrace-mq/millrace/server/internal/queue"
@@ -158,5 +159,24 @@ func TestExplainFindsALateFateWithoutReadingTheFilesBetween(t *testing.T) {
 		if got := explain(t, f, "--message-id stuck"); !strings.Contains(got, ".seg") {
 			t.Errorf("a scan has not met the damage:\n%s", got)
 		}
+	})
+}
+
+func TestFollowerBuildsItsOwnFilters(t *testing.T) {
+	inFakeTime(t, wholeHistory, func(t *testing.T, f *coretest.Fixture) {
+		data := t.TempDir()
+		replica, err := follower.Open(follower.Config{Data: data, SegmentSize: wholeHistory.SegmentSize})
+		f.Succeeds(err)
+		defer replica.Close()
+		feed, err := follower.NewFeed(replica, f.Config.Data)
+		f.Succeeds(err)
+		defer feed.Close()
+		f.Traffic(200)
+		coretest.Elapse(time.Minute)
+		f.Succeeds(feed.CatchUp())
+		coretest.Elapse(2 * time.Minute)
+		filters, err := os.ReadDir(string(lookup.FolderOf(data)))
+		f.Succeeds(err)
+		coretest.Want(f, "filters", len(filters), len(f.Broker.Log().Segments())-1)
 	})
 }

@@ -103,12 +103,12 @@ func (r *Reader) BeginAt(lsn segment.LSN) {
 // SnapshotBefore returns the first record of the last file, up to that of at, that begins with a topology snapshot.
 func (r *Reader) SnapshotBefore(at segment.LSN) segment.LSN {
 	for file := range r.Log.SegmentsBackward(at) {
-		if file.MessagesOnly && r.backup == nil && file.Base > r.Log.First() { // it has no snapshot, and reading it would check all its tables
-			continue
+		found := false
+		if !file.MessagesOnly { // otherwise it has no snapshot, and a read would check all its tables
+			first := r.Log.Cursor(file.Base)
+			found = first.Next() && first.Record().Kind() == segment.KindTopologySnapshot
+			first.Close()
 		}
-		first := r.Log.Cursor(file.Base)
-		found := first.Next() && first.Record().Kind() == segment.KindTopologySnapshot
-		first.Close()
 		if found || file.Base <= r.Log.First() || r.backup != nil && file.MessagesOnly { // such a file uses a later snapshot
 			return file.Base
 		}

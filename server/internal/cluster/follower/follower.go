@@ -45,7 +45,9 @@ type Config struct {
 	Replicated bool
 	// SkipsDamage opens a log with damaged records, for a restore that has no sound copy of them.
 	SkipsDamage bool
-	Logger      *slog.Logger
+	// SkipsFilters builds no look-up filters, which would only slow a restore down.
+	SkipsFilters bool
+	Logger       *slog.Logger
 	// Disk and IndexFS replace the operating system's, for tests.
 	Disk    wal.Disk
 	IndexFS vfs.FS
@@ -113,8 +115,11 @@ func Open(cfg Config) (*Follower, error) {
 	}
 	last := f.store.Log.Last()
 	f.taking.replayer, f.taking.cursor = f.store.Follow(last), f.store.Log.Cursor(last+1)
-	for _, run := range []func(stop <-chan struct{}){f.store.Checkpoints.Run, f.store.Compactor.Run, f.store.TTLUpdater.Run, f.store.Scrubber.Run, f.store.Filters.Run} {
+	for _, run := range []func(stop <-chan struct{}){f.store.Checkpoints.Run, f.store.Compactor.Run, f.store.TTLUpdater.Run, f.store.Scrubber.Run} {
 		f.workers.Go(func() { run(f.stop) })
+	}
+	if !cfg.SkipsFilters {
+		f.workers.Go(func() { f.store.Filters.Run(f.stop) })
 	}
 	return f, nil
 }

@@ -130,7 +130,7 @@ func (j *job) open(first wal.Entry) (err error) {
 	}
 	j.follower, err = follower.Open(follower.Config{
 		Data: j.dir, SegmentSize: min(max(first.FileSize&^(least-1), least), most), Replicated: first.Batch != nil && offsite.Header(first).Term != 0,
-		SkipsDamage: j.skipsDamage,
+		SkipsDamage: j.skipsDamage, SkipsFilters: true,
 	})
 	if err == nil && !j.since.After(j.done.Time) { // the base has some of the wanted history
 		j.follower.KeepAll()
