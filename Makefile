@@ -345,6 +345,11 @@ bench-backup: build ## compression of cold backlogs; a continuous backup's secon
 bench-aged: build ## pass 100 GB through a 10 GB disk that is 70% live, then the streams alone beside RabbitMQ 4; needs root; ARGS="-only aged -aged-passes 4"
 	$(FIGURES) -only aged,aged-streams $(ARGS)
 
+.PHONY: bench-log-tools
+bench-log-tools: build ## scans beside rg, duckdb and an earlier commit, then look-ups in a cold log; needs 25 GB; ARGS="-only scans"
+	$(MAKE) RELEASE=2372097e $(dir $(RELEASE_DIR))2372097e/millrace
+	$(FIGURES) -only scans,lookups -before $(dir $(RELEASE_DIR))2372097e/millrace $(ARGS)
+
 .PHONY: bench-groups
 bench-groups: build ## CPU time and disk bytes per node for the same load on 3, 5 and 7 nodes with 22 groups: 8 minutes; ARGS="-groups-rounds 1"
 	$(FIGURES) -only groups $(ARGS)

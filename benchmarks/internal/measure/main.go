@@ -60,6 +60,8 @@ var parts = []struct {
 	{"backup", (*bench).backup},
 	{"aged", (*bench).aged},
 	{"aged-streams", (*bench).agedStreams},
+	{"scans", measureScans},
+	{"lookups", measureLookups},
 	{"micro", (*bench).micro},
 	{"console", fromBrowser("figures.mjs", "result")},
 }
@@ -69,7 +71,7 @@ type bench struct {
 	launcher
 	sheet
 
-	commit, match, testFlags, to                               string
+	commit, match, testFlags, to, before                       string
 	store, render, withRabbitMQ                                bool
 	scale                                                      float64
 	rounds, messages, backlog, open, failovers, queued, behind int
@@ -118,12 +120,13 @@ func (b *bench) flags() *flag.FlagSet {
 	flags.SetOutput(b.progress)
 	flags.StringVar(&b.millrace, "millrace", "bin/millrace", "executable to measure")
 	flags.StringVar(&b.commit, "commit", "", "commit that the executable was built from; -store needs it")
+	flags.StringVar(&b.before, "before", "", "scans: executable of commit 2372097e, with which log cat is compared")
 	flags.BoolVar(&b.store, "store", false, "store the results in docs/results, and render the pages")
 	flags.BoolVar(&b.render, "render", false, "measure nothing, and render the pages from the stored results")
 	flags.StringVar(&b.data, "data", os.TempDir(), "folder for the brokers' temporary data")
 	flags.StringVar(&b.match, "match", "", "suites: only these workloads, such as W3,W9; cpu, memory, due, micro: only the rows that contain this text")
-	flags.Float64Var(&b.scale, "scale", 1, "suites, limit: multiply the usual size; below 1, the scale tests run at their smallest")
-	flags.IntVar(&b.rounds, "rounds", 3, "suites, stomp, cpu, transactions, throughput, backup: number of rounds; some suites have their own default")
+	flags.Float64Var(&b.scale, "scale", 1, "suites, limit, scans, lookups: multiply the usual size; below 1, the scale tests run at their smallest")
+	flags.IntVar(&b.rounds, "rounds", 3, "suites, stomp, cpu, transactions, throughput, backup, scans: number of rounds; some suites have their own default")
 	flags.DurationVar(&b.runTime, "run-time", 5*time.Second, "throughput, serial: duration of each run; suites: its limit, 3s by default")
 	flags.BoolVar(&b.withRabbitMQ, "rabbitmq", true, "suites, stomp, throughput, rolling, aged-streams: also measure the RabbitMQ whose rabbitmq-server is on the PATH")
 	flags.StringVar(&b.serve, "serve", "", "clusters, aged: more flags of millrace serve, separated by spaces")
@@ -179,7 +182,7 @@ func (b *bench) checkFlags(flags *flag.FlagSet) (err error) {
 		b.origin.BuildFlags = append(b.origin.BuildFlags, s.Key+"="+s.Value)
 	}
 	flags.Visit(func(f *flag.Flag) {
-		if b.given[f.Name] = true; !slices.Contains([]string{"millrace", "commit", "store", "data", "only"}, f.Name) {
+		if b.given[f.Name] = true; !slices.Contains([]string{"millrace", "before", "commit", "store", "data", "only"}, f.Name) {
 			b.origin.Flags = append(b.origin.Flags, "-"+f.Name+"="+f.Value.String())
 		}
 	})

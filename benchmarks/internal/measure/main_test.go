@@ -30,6 +30,17 @@ func TestPartsRunAtASmallSize(t *testing.T) {
 	}
 }
 
+// The parts check the answer of each command. This size seals one file.
+func TestLogToolsAreMeasuredAtASmallSize(t *testing.T) {
+	brokertest.NeedsProcess(t)
+	var out, errOut strings.Builder
+	binary := brokertest.Binary(t)
+	args := []string{"-millrace", binary, "-before", binary, "-data", t.TempDir(), "-rounds", "1", "-scale", "0.004", "-only", "scans,lookups"}
+	if code := run(t.Context(), args, &out, &errOut); code == lab.ExitFailed || !strings.Contains(out.String(), "\nmet: filters take") {
+		t.Fatalf("exit code %d\n%s%s", code, &out, &errOut)
+	}
+}
+
 func TestBadFlagsAreRefusedBeforeAnythingStarts(t *testing.T) {
 	for args, want := range map[string]string{
 		"-only cpu,speed":            `unknown part "speed"`,
