@@ -7,6 +7,7 @@ import (
 
 	wire "github.com/millrace-mq/millrace/internal/amqp1"
 	"github.com/millrace-mq/millrace/internal/message/sections"
+	"github.com/millrace-mq/millrace/internal/message/xnative"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 )
@@ -33,7 +34,7 @@ func AppendProperties(dst []byte, h *amqp.Header, flags segment.Flags) []byte {
 	}
 	var kept []byte
 	for fields := table.Scan(); fields.Next(); {
-		if key := fields.Key(); string(key) == "x-death" || !isPlainText(key) || !isPlain(fields.Value(), 0) {
+		if key := fields.Key(); string(key) == "x-death" || IsSummaryName(key) || !isPlainText(key) || !isPlain(fields.Value(), 0) {
 			kept = AppendValue(amqp.AppendShortstr(kept, string(key)), fields.Value())
 		}
 	}
@@ -42,6 +43,11 @@ func AppendProperties(dst []byte, h *amqp.Header, flags segment.Flags) []byte {
 	}
 	dst, _ = amqp.AppendWithFields(append(dst, 0), emptyHeader, kept) // that header is well-formed
 	return dst
+}
+
+// IsSummaryName reports whether a line may show the fields of another protocol under this header name.
+func IsSummaryName(key []byte) bool {
+	return string(key) == xnative.Name || string(key) == sections.ShownAs
 }
 
 // ParseProperties reads the result of [AppendProperties]. The header borrows from data.

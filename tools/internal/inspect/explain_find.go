@@ -42,7 +42,7 @@ func newFinder(c *cobra.Command, args []string, id, selector string, offset *uin
 	}
 	n, err := strconv.ParseUint(args[0], 10, 64)
 	if err != nil || n == 0 {
-		return nil, command.Usagef("%q is not a record number", args[0])
+		return nil, command.Usagef("%q is not a record number; for an id, use --message-id, --correlation-id or --trace-id", args[0])
 	}
 	return func(*explainer) ([]messageRef, error) { return []messageRef{{segment.LSN(n), offset}}, nil }, nil
 }

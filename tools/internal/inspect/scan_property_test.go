@@ -298,6 +298,15 @@ func TestSearchCountsTheBodiesThatItCannotDecode(t *testing.T) {
 	}
 }
 
+func TestSearchWithoutAMatchSuggestsDecoding(t *testing.T) {
+	data := logtest.Write(t, func(w *logtest.Writer) { w.Publish("", "k", "\x10\x07", w.Queue("q")) })
+	for flag, want := range map[string]string{"--partial": "add --decode-as auto", "--decode-as=protobuf": "without --schema"} {
+		if _, printed := scanWith(t, 1, data, "search", "--selector=body.total = 7", flag); !strings.Contains(printed, want) {
+			t.Errorf("%s: %s", flag, printed)
+		}
+	}
+}
+
 // Damage shows what is read.
 func TestScanSkipsTheFilesBeforeAQueueExisted(t *testing.T) {
 	l := writeRandomLog(t, 0)

@@ -243,6 +243,7 @@ func (o *searchOutput) end(searches []*groupSearch) error {
 	case o.flags.asJSON || len(searches) == 0:
 		return nil
 	case o.found == 0:
+		defer suggestDecoding(o.command)
 		return display.Printf(o.command.OutOrStdout(), "No match in %s.\n", units.Count(searched, "message"))
 	}
 	more, options := "", groupOption(o.command)
@@ -263,4 +264,15 @@ func (o *searchOutput) end(searches []*groupSearch) error {
 	_, err := fmt.Fprintf(o.command.OutOrStdout(), "\nFound %s.%s To follow the newest, run 'millrace log explain %d --follow%s'.\n",
 		units.Count(o.found, "message"), more, o.newest, options+placeOption(o.command, o.logs))
 	return err
+}
+
+// suggestDecoding follows a search without a match, whose selector may have been unable to read the bodies.
+func suggestDecoding(c *cobra.Command) {
+	switch given := c.Flags().Changed; {
+	case given("schema") || !strings.Contains(c.Flag("selector").Value.String(), "body."):
+	case given(api.DecodeAsFlag):
+		display.Warn(c, `without --schema, Protobuf fields may have only numbers, such as body."2"`)
+	default:
+		display.Warn(c, "if the bodies are compressed or binary, add --decode-as auto or --schema")
+	}
 }

@@ -157,7 +157,7 @@ func (s *searcher) choose(file wal.SegmentInfo, found candidates) (hits []search
 	if file.MessagesOnly { // its names come from a later file
 		reader.BeginAt(file.Base)
 	} else {
-		reader.Begin(file.Base)
+		reader.Begin(found.lsns[0]) // in a backup, file may span several
 	}
 	logscan.SkimTo(reader, file, found.lsns)
 	var offsets []uint64

@@ -114,11 +114,18 @@ func (p *properties) appendHeaders(dst []byte, headers node) ([]byte, error) {
 		if err := p.restoreStoredForm(&headers, before); err != nil {
 			return nil, err
 		}
+	} else if i := slices.IndexFunc(headers.items, isSummary); i >= 0 && len(before) == 0 {
+		return nil, fmt.Errorf("%q needs exact_properties; keep that field, or delete this header too", headers.items[i].name)
 	}
 	if len(before) == 0 && headers.member("x-death").isSet() {
 		before = deathTypes
 	}
 	return appendTable(dst, headers.items, before, 1)
+}
+
+// isSummary reports whether a header only shows the fields of another protocol.
+func isSummary(header node) bool {
+	return header.kind == '{' && lossless.IsSummaryName(header.name)
 }
 
 // deathTypes types x-death in a line without exact_properties. Brokers and clients rely on these types.
