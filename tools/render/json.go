@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strconv"
 	"time"
-	"unicode/utf8"
 
 	"github.com/millrace-mq/millrace/internal/pins"
 	"github.com/millrace-mq/millrace/internal/schema"
@@ -348,24 +347,32 @@ func (r *Renderer) messageFields(o *object, p *segment.Publish, flags segment.Fl
 	if b.section != "" {
 		o.text("body_section", b.section)
 	}
-	switch {
-	case b.json:
+	if b.json {
 		o.key("json")
 		var line bytes.Buffer
 		if json.Compact(&line, b.data) == nil { // it is valid
 			o.buffer = append(o.buffer, withoutControls(line.Bytes())...)
 		}
-	case utf8.Valid(b.data):
-		o.key("body")
-		o.buffer = appendText(o.buffer, b.data)
-	default:
-		o.key("body_base64")
-		o.buffer = appendBase64(o.buffer, b.data)
+	} else {
+		o.body(b.data)
 	}
 	if b.note != "" {
 		o.text("body_note", b.note)
 	}
 	return nil
+}
+
+// body appends data as text if it is UTF-8, and otherwise as base64.
+func (o *object) body(data []byte) {
+	before := *o
+	o.key("body")
+	if text, ok := appendQuoted(o.buffer, data, true); ok {
+		o.buffer = text
+		return
+	}
+	*o = before
+	o.key("body_base64")
+	o.buffer = appendBase64(o.buffer, data)
 }
 
 // decodeChange decodes a change of the topology, and hides its secrets.

@@ -10,26 +10,36 @@ func appendString(dst []byte, text string) []byte { return appendBytes(dst, []by
 
 // appendBytes appends UTF-8 as a JSON string, and other data as an object with its base64.
 func appendBytes(dst, data []byte) []byte {
-	if utf8.Valid(data) {
-		return appendText(dst, data)
+	if text, ok := appendQuoted(dst, data, true); ok {
+		return text
 	}
 	return append(appendBase64(append(dst, `{"base64":`...), data), '}')
 }
 
 // appendText appends a JSON string. Bytes that are not UTF-8 become replacement characters.
 func appendText(dst, text []byte) []byte {
+	dst, _ = appendQuoted(dst, text, false)
+	return dst
+}
+
+// appendQuoted is appendText. With validate it fails unless text is UTF-8, which costs nothing for printable ASCII.
+func appendQuoted(dst, text []byte, validate bool) ([]byte, bool) {
 	const chunk = 1024 // bounds the space that is reserved for escapes
 	dst = append(dst, '"')
 	for len(text) > 0 {
 		var read int
-		if escapedWidths[text[0]] > 0 {
+		switch {
+		case escapedWidths[text[0]] > 0:
 			dst, read = appendPrintable(dst, text[:min(len(text), chunk)])
-		} else {
+		case validate && !utf8.Valid(text):
+			return nil, false
+		default:
 			dst, read = appendCharacter(dst, text)
+			validate = false
 		}
 		text = text[read:]
 	}
-	return append(dst, '"')
+	return append(dst, '"'), true
 }
 
 // escapedWidths has the length of each printable ASCII character in a JSON string, and 0 for other bytes.
