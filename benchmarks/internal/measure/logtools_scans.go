@@ -72,6 +72,7 @@ func scanContests(log *orderLog, bodies, before string) []scanContest {
 			name: "`log cat --json`", peer: "commit 2372097e", goal: 1.0 / 3,
 			ours: toolRun{args: cat}, theirs: toolRun{args: append([]string{before}, cat[1:]...)},
 		},
+		{name: "only read and check the files", ours: toolRun{args: log.command("cat", "--unroutable")}},
 		{name: "`log explain --message-id`", ours: toolRun{args: log.command("explain", "--message-id", id), want: id}},
 	}
 }
