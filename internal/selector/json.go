@@ -2,7 +2,10 @@ package selector
 
 import (
 	"bytes"
+	"encoding/binary"
 	"encoding/json"
+	"math/bits"
+	"slices"
 	"strconv"
 )
 
@@ -37,6 +40,7 @@ type jsonReader struct {
 	data  []byte
 	pos   int
 	extra int // steps besides one for each byte
+	tried int // how far skipFlat has looked; it looks at no byte twice
 }
 
 // peek skips white space and returns the next byte, or 0 at the end.
@@ -86,7 +90,8 @@ func (r *jsonReader) findIndex(index int) bool {
 func (r *jsonReader) skipValue() bool {
 	switch r.peek() {
 	case '"':
-		return r.skipString()
+		ok, _ := r.skipString()
+		return ok
 	case '{', '[':
 	default:
 		return len(r.word()) > 0
@@ -97,7 +102,9 @@ func (r *jsonReader) skipValue() bool {
 			r.skipString()
 			continue
 		case '{', '[':
-			depth++
+			if r.pos < r.tried || !r.skipFlat() {
+				depth++
+			}
 		case '}', ']':
 			depth--
 		}
@@ -108,28 +115,67 @@ func (r *jsonReader) skipValue() bool {
 	return false
 }
 
-func (r *jsonReader) skipString() bool {
-	for i := r.pos + 1; i < len(r.data); i++ {
-		switch r.data[i] {
+// skipFlat moves from an opening bracket to its closing one, if no escape and no bracket of that kind lies between them. That holds for
+// a usual list of objects. Six passes of package bytes are much faster than one loop over the bytes, unless the value is short.
+func (r *jsonReader) skipFlat() bool {
+	const shortest = 48
+	own, other := "[]", []byte("{}")
+	if r.data[r.pos] == '{' {
+		own, other = "{}", []byte("[]")
+	}
+	inner := r.data[r.pos+1:]
+	end := bytes.IndexByte(inner, own[1])
+	if end < 0 {
+		r.tried = len(r.data)
+		return false
+	}
+	inner, r.tried = inner[:end], r.pos+1+end
+	if end < shortest || bytes.IndexByte(inner, own[0]) >= 0 || bytes.IndexByte(inner, '\\') >= 0 ||
+		bytes.Count(inner, []byte{'"'})%2 != 0 || bytes.Count(inner, other[:1]) != bytes.Count(inner, other[1:]) {
+		return false
+	}
+	r.pos = r.tried
+	return true
+}
+
+// skipString reports whether the string ends, and whether it has escapes.
+func (r *jsonReader) skipString() (ok, escapes bool) {
+	data := r.data
+	for i := r.pos + 1; i < len(data); i++ {
+		for ; i+8 < len(data); i += 8 {
+			if n := plainBytes(binary.LittleEndian.Uint64(data[i:])); n < 8 {
+				i += n
+				break
+			}
+		}
+		switch data[i] {
 		case '\\':
-			i++
+			i, escapes = i+1, true
 		case '"':
 			r.pos = i + 1
-			return true
+			return true, escapes
 		}
 	}
-	r.pos = len(r.data)
-	return false
+	r.pos = len(data)
+	return false, escapes
+}
+
+// plainBytes returns how many of a word's bytes precede its first quote or backslash.
+func plainBytes(word uint64) int {
+	const ones, high = 0x0101010101010101, 0x8080808080808080
+	quotes, backslashes := word^'"'*ones, word^'\\'*ones // each such byte is now zero
+	return bits.TrailingZeros64(((quotes-ones)&^quotes|(backslashes-ones)&^backslashes)&high) / 8
 }
 
 // string reads a string. The result borrows from the body unless the string has escapes.
 func (r *jsonReader) string() ([]byte, bool) {
 	from := r.pos
-	if !r.skipString() {
+	ok, escapes := r.skipString()
+	if !ok {
 		return nil, false
 	}
 	quoted := r.data[from:r.pos]
-	if bytes.IndexByte(quoted, '\\') < 0 {
+	if !escapes {
 		return quoted[1 : len(quoted)-1], true
 	}
 	if r.extra += unescapeCost + 4*len(quoted); r.pos+r.extra > MaxWork {
@@ -165,9 +211,9 @@ func (r *jsonReader) value() Value {
 	switch {
 	case string(word) == "true" || string(word) == "false":
 		return Bool(word[0] == 't')
-	case len(word) > longestNumber || len(bytes.Trim(word, "0123456789+-.eE")) > 0:
+	case len(word) > longestNumber || slices.ContainsFunc(word, func(c byte) bool { return !inInteger(c) && c != '.' && c != 'e' && c != 'E' }):
 		return Value{}
-	case !bytes.ContainsAny(word, ".eE"):
+	case !slices.ContainsFunc(word, func(c byte) bool { return !inInteger(c) }):
 		if n, err := strconv.ParseInt(string(word), 10, 64); err == nil {
 			return Int(n)
 		}
@@ -177,3 +223,5 @@ func (r *jsonReader) value() Value {
 	}
 	return Value{}
 }
+
+func inInteger(c byte) bool { return '0' <= c && c <= '9' || c == '+' || c == '-' }
