@@ -11,11 +11,13 @@ import (
 // encoding nor copying, only a new stamp in each body. Its slots are used in turn; their number is a
 // multiple of the number of routes, so that the slots and the routes of the messages keep in step.
 type magazine struct {
-	buf     []byte
-	slots   []slot
-	next    int // the slot of the next message
-	stamped bool
-	label   *Label // nil for none
+	buf      []byte
+	slots    []slot
+	next     int // the slot of the next message
+	stamped  bool
+	inHeader bool   // the stamp is in a header
+	batch    int    // the most messages in one write; 0 is all
+	label    *Label // nil for none
 	// frame, unless nil, returns the frames for some slots. In the stream protocol they share a frame.
 	frame func(buf []byte, slots []slot) []byte
 
@@ -51,16 +53,32 @@ func newMagazine(w *Workload, routes []route, first uint64, encode encoder) *mag
 	most := min(max(allMagazines/w.Producers, leastMagazine), magazineSize)
 	count := len(routes)
 	const around = 80 // what method, header and frames take
-	for typical := w.Size.Mean() + around; count*typical < most || count < len(w.Bodies) || !w.Size.fixed() && count < sizedSlots; {
+	typical := w.Size.Mean() + around
+	for count*typical < most || count < len(w.Bodies) || !w.Size.fixed() && count < sizedSlots {
 		count += len(routes)
 	}
-	m := &magazine{stamped: w.stamped(), label: w.Label, slots: make([]slot, 0, count), next: int(first % uint64(count))}
+	// All bodies are to be sent equally often, unless that takes much more memory.
+	for w.wholeBodies && count%len(w.Bodies) != 0 && count*typical < 4*most {
+		count += len(routes)
+	}
+	m := &magazine{stamped: w.stamped(), inHeader: w.stampInHeader(), label: w.Label, slots: make([]slot, 0, count), next: int(first % uint64(count))}
+	if w.wholeBodies {
+		m.batch = most/typical + 1
+		m.buf = make([]byte, 0, count*(typical+around))
+	}
 	content := newBody(w.Size.most())
 	for i, size := range w.Size.sample(count) {
-		if len(w.Bodies) > 0 {
+		var buf []byte
+		var s slot
+		switch r := routes[i%len(routes)]; {
+		case w.wholeBodies:
+			buf, s = w.encodeWhole(encode, m.buf, r, w.Bodies[i%len(w.Bodies)])
+		case len(w.Bodies) > 0:
 			copy(content, w.Bodies[i%len(w.Bodies)])
+			fallthrough
+		default:
+			buf, s = encode(m.buf, r, content[:size])
 		}
-		buf, s := encode(m.buf, routes[i%len(routes)], content[:size])
 		s.start, s.end = len(m.buf), len(buf)
 		m.buf, m.mostFrames = buf, max(m.mostFrames, s.frames)
 		m.slots = append(m.slots, s)
@@ -79,7 +97,7 @@ func newBody(size int) []byte {
 
 // properties returns the properties of the messages that take a route.
 func (w *Workload) properties(r route) amqp.Properties {
-	p := amqp.Properties{Headers: amqp.Table{}}
+	p := amqp.Properties{Headers: amqp.Table{}, ContentType: w.contentType}
 	maps.Copy(p.Headers, r.headers)
 	maps.Copy(p.Headers, w.Headers)
 	if w.Persistent {
@@ -95,12 +113,19 @@ func (w *Workload) properties(r route) amqp.Properties {
 }
 
 // take returns the next messages as they go to the wire, and how many they are: at most limit, and as
-// many as lie together. stamps tells what each one's body is to say. The frames are valid until the
+// many as lie together. stamps returns the stamp of each. The frames are valid until the
 // next call.
 func (m *magazine) take(limit int, stamps func(i int) stamp) (frames []byte, n int) {
 	n = min(limit, len(m.slots)-m.next)
+	if m.batch > 0 {
+		n = min(n, m.batch)
+	}
 	first := m.next
-	if m.stamped {
+	if m.inHeader {
+		for i := range n {
+			stamps(i).putDigits(m.buf[m.slots[first+i].body:])
+		}
+	} else if m.stamped {
 		for i := range n {
 			stamps(i).put(m.buf[m.slots[first+i].body:])
 		}

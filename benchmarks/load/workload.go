@@ -40,7 +40,9 @@ type Workload struct {
 	Headers    amqp.Table // the same in every message
 	Label      *Label     // nil for none
 	// Bodies are sent in turn instead of one fixed pattern, and then Size must be their size. The stamp replaces their first bytes.
-	Bodies [][]byte
+	Bodies      [][]byte
+	wholeBodies bool // see UseBodies
+	contentType string
 	// Window is how many publishes of a producer may be unconfirmed; 0 asks for no confirms.
 	Window int
 	// Batches has a producer wait for all confirms each time that it has sent a window.
@@ -85,6 +87,8 @@ type Workload struct {
 	// ConsumerRate is how many deliveries are taken in a second, by all consumers together; 0 is as fast as they come.
 	// With a prefetch limit the broker keeps the rest, without one it fills the sockets.
 	ConsumerRate int
+	// ConsumerTime is how long a consumer works on each message before it acks it and takes the next.
+	ConsumerTime time.Duration
 	// StopReading has consumers take nothing from their sockets once they have begun, as clients that hang.
 	StopReading bool
 	// Prefill is how many messages are in the queues before the measurement begins. While it lasts, consumers
@@ -178,13 +182,15 @@ func (w *Workload) contradictions() (faults []error) {
 	}{
 		{w.Messages > 0 && w.Duration > 0, "--messages and --duration cannot be used together"},
 		{w.Batches && w.Window == 0, "--batches requires --window, which sets the batch size"},
-		{w.Duration < 0 || w.WarmUp < 0, "durations must not be negative"},
+		{w.Duration < 0 || w.WarmUp < 0 || w.ConsumerTime < 0, "durations must not be negative"},
 		{w.Mode == ModeBacklog && w.Rate > 0, "--backlog cannot be used with --rate"},
 		{w.Mode == ModeBacklog && w.Prefill > 0, "--backlog cannot be used with --prefill"},
 		{w.Mode != ModeFlow && w.Mode != ModePublish && w.WarmUp > 0, "--warm-up cannot be used with --backlog or --consume-only"},
 		{w.Mode == ModeConsume && w.Prefill > 0, "--consume-only cannot be used with --prefill"},
-		{w.produces() && w.latency() && w.Size.least() < stampSize, fmt.Sprintf("latency needs bodies of %d bytes or more", stampSize)},
+		{w.produces() && w.latency() && !w.stamped(), fmt.Sprintf("latency needs bodies of %d bytes or more", stampSize)},
 		{(w.ConsumerRate > 0 || w.StopReading) && w.Connections > 0, "--consumer-rate and --stop-reading cannot be used with shared connections"},
+		{w.ConsumerTime > 0 && (w.Connections > 0 || w.StopReading || !w.consumes()), "--consumer-time needs consumers that read, each on its own connection"},
+		{w.contentType != "" && !w.AMQP091(), "--body-content-type requires AMQP 0-9-1"},
 		{w.StopReading && (w.Mode != ModeFlow || w.Prefill > 0), "--stop-reading requires concurrent publishing, and cannot be used with --prefill"},
 		{w.Stream && (w.Exchange != ExchangeDefault || w.Connections+w.Prefill+len(w.ConsumerArguments) > 0), "--exchange, --connections, --prefill and --consumer-arg cannot be used with the stream protocol"},
 		{w.Stream && w.Window == 0, "the stream protocol confirms every message, so --window must not be 0"},
@@ -226,8 +232,10 @@ func (w *Workload) routesByHeader() bool {
 	return w.Exchange == ExchangeHeaders || w.Exchange == ExchangeSelector
 }
 
-// stamped says whether bodies have room for who sent them.
-func (w *Workload) stamped() bool { return w.Mode != ModeConsume && w.Size.least() >= stampSize }
+// stamped reports whether messages carry a producer and a sequence number.
+func (w *Workload) stamped() bool {
+	return w.Mode != ModeConsume && (w.wholeBodies || w.stampInHeader() || w.Size.least() >= stampSize)
+}
 
 // Unchecked says what of the checks a workload does not allow, and why; nothing of it means that all is checked.
 func (w *Workload) Unchecked() []string {

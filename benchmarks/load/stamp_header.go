@@ -1,0 +1,50 @@
+package load
+
+import (
+	"bytes"
+	"encoding/hex"
+	"maps"
+
+	"github.com/millrace-mq/millrace/server/amqp"
+)
+
+// A body that must arrive intact has its stamp in a header, as a mark and 32 hexadecimal digits. The mark finds the stamp in the
+// encoding of any protocol, without decoding the other headers.
+const (
+	stampHeader = "millrace-bench"
+	stampMark   = "~stamp~"
+	blankStamp  = stampMark + "00000000000000000000000000000000"
+)
+
+// withStampHeader returns a copy of the headers that has room for a stamp.
+func withStampHeader(headers amqp.Table) amqp.Table {
+	all := amqp.Table{}
+	maps.Copy(all, headers)
+	all[stampHeader] = blankStamp
+	return all
+}
+
+// stampOffset returns the place of the digits in an encoded message that has a blank stamp.
+func stampOffset(encoded []byte) int {
+	return bytes.Index(encoded, []byte(blankStamp)) + len(stampMark)
+}
+
+func (s stamp) putDigits(dst []byte) {
+	var raw [stampSize]byte
+	s.put(raw[:])
+	hex.Encode(dst, raw[:])
+}
+
+// findStamp decodes the stamp in encoded headers into room. If there is none, it returns one that every ledger counts as foreign.
+func findStamp(room *[stampSize]byte, encoded []byte) []byte {
+	for {
+		_, encoded, _ = bytes.Cut(encoded, []byte(stampMark))
+		if len(encoded) < 2*stampSize {
+			stamp{sequence: 1<<sequenceBits - 1}.put(room[:])
+			return room[:]
+		}
+		if _, err := hex.Decode(room[:], encoded[:2*stampSize]); err == nil {
+			return room[:]
+		}
+	}
+}
