@@ -60,7 +60,7 @@ const measureExample = `
 func declareOptions(flags *pflag.FlagSet) (resolve func() (options, error), data *string) {
 	var o options
 	names := flags.StringSlice("workload", nil, "predefined workloads to run: names, W numbers or all")
-	url := flags.String("url", "", "broker URL: amqp://user:password@host:port/vhost, amqps://, mqtt:// or mqtts://; by default, each workload starts its own broker")
+	url := flags.String("url", "", "broker URL: amqp://user:password@host:port/vhost, amqps://, mqtt:// or mqtts://, or several with commas for a cluster; by default, each workload starts its own broker")
 	o.protocol.declare(flags)
 	var trust client.TLS
 	flags.StringVar(&trust.CA, "tls-ca", "", "CA certificate file for TLS connections")
@@ -101,8 +101,8 @@ func (o *options) locate(url, pids string, trust client.TLS) (err error) {
 		return err
 	}
 	ids, pidErr := contender.ParsePIDs(pids)
-	address, err := o.protocol.parseURL(url, trust)
-	o.broker = contender.At(address, ids)
+	nodes, err := contender.ParseURLs(url, trust, o.protocol.parseURL)
+	o.broker = contender.AtNodes(nodes, ids)
 	return errors.Join(err, pidErr)
 }
 
@@ -124,6 +124,8 @@ func (o *options) validate(url string) error {
 	}
 	return errors.Join(append(faults, contender.CheckSync(o.settings.Sync))...)
 }
+
+const reconnectUsage = "reconnect after a failure, for as long as --patience, and report each outage"
 
 // loadFlags change workloads.
 type loadFlags struct {
@@ -163,6 +165,7 @@ func newLoadFlags(flags *pflag.FlagSet) *loadFlags {
 	flags.IntVar(&c.AckEvery, "ack-every", 0, "send one ack per this many deliveries")
 	flags.IntVar(&c.ConsumerRate, "consumer-rate", 0, "total consume rate in messages per second; 0 is unlimited")
 	flags.BoolVar(&c.StopReading, "stop-reading", false, "simulate hung consumers that stop reading from their sockets")
+	flags.BoolVar(&c.Reconnect, "reconnect", false, reconnectUsage)
 	flags.BoolVar(&c.AutoAck, "auto-ack", false, "consume without acknowledgements")
 	flags.IntVar(&c.Prefill, "prefill", 0, "publish this many messages first, and maintain that backlog during the run")
 	flags.BoolVar(&f.only.backlog, "backlog", false, "publish everything, then consume it")
@@ -258,6 +261,7 @@ func (f *loadFlags) apply(w *load.Workload) {
 		"latency":       func() { w.Latency = c.Latency },
 		"prefetch":      func() { w.Prefetch = c.Prefetch },
 		"ack-every":     func() { w.AckEvery = c.AckEvery },
+		"reconnect":     func() { w.Reconnect = c.Reconnect },
 		"auto-ack":      func() { w.AutoAck = c.AutoAck },
 		"prefill":       func() { w.Prefill = c.Prefill },
 	} {

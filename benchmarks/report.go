@@ -66,6 +66,9 @@ func (r *report) add(result load.Result) {
 }
 
 func (r *report) details(result *load.Result) {
+	for _, line := range result.Account() {
+		fmt.Fprintf(r.out, "  %s\n", line)
+	}
 	if result.Declared > 0 {
 		fmt.Fprintf(r.out, "  %s queues declared in %v, %s per second\n", rate(float64(result.Declared)), short(result.Elapsed), rate(result.DeclareRate()))
 	}

@@ -140,7 +140,7 @@ func measureOne(ctx context.Context, o *options, w load.Workload, ticks func(loa
 		m := load.MQTT{Workload: w, QoS: o.protocol.qos, Address: broker.Address, Meter: meter, Patience: o.patience, Ticks: ticks}
 		return m.Run(ctx)
 	}
-	m := load.Measurement{Workload: w, Address: broker.Address, Meter: meter, Patience: o.patience, Ticks: ticks}
+	m := load.Measurement{Workload: w, Address: broker.Address, Others: broker.Others, Meter: meter, Patience: o.patience, Ticks: ticks}
 	m.StreamHost = cmp.Or(o.protocol.streamHost, broker.StreamHost)
 	return m.Run(ctx)
 }

@@ -22,12 +22,13 @@ import (
 type Contender struct {
 	Name string
 
-	address    client.Address // of one that runs already
-	tlsAddress client.Address // its TLS port; TLS is nil if none is known
-	streamHost string         // HOST:PORT of its stream protocol, unless that has the standard port
-	pids       []int          // its processes, if they are known
-	executable string         // of one that is started here; "" otherwise
-	sync       string         // its --sync, if it has one of its own
+	address    client.Address   // of one that runs already
+	others     []client.Address // more nodes of its cluster
+	tlsAddress client.Address   // its TLS port; TLS is nil if none is known
+	streamHost string           // HOST:PORT of its stream protocol, unless that has the standard port
+	pids       []int            // its processes, if they are known
+	executable string           // of one that is started here; "" otherwise
+	sync       string           // its --sync, if it has one of its own
 }
 
 // Settings are for brokers that are started here.
@@ -49,6 +50,7 @@ const Itself = "millrace"
 
 var (
 	namePrefix    = regexp.MustCompile(`^([A-Za-z0-9][A-Za-z0-9 ._-]*)=`)
+	nextURL       = regexp.MustCompile(`, *([a-z]+://)`)
 	optionsSuffix = regexp.MustCompile(`(?:,(?:pid|sync|tls|stream)=[^,=]*)+$`)
 )
 
@@ -86,11 +88,11 @@ func (c *Contender) locate(where string, trust client.TLS) error {
 		}
 		name, c.executable = Itself, path
 	case strings.Contains(where, "://"):
-		a, err := client.ParseURL(where, trust)
+		nodes, err := ParseURLs(where, trust, client.ParseURL)
 		if err != nil {
 			return err
 		}
-		name, c.address = a.Host, a
+		name, c.address, c.others = nodes[0].Host, nodes[0], nodes[1:]
 	case strings.Contains(where, "/"):
 		path, err := filepath.Abs(where)
 		if err != nil {
@@ -177,14 +179,39 @@ func At(a client.Address, pids []int) Contender {
 	return Contender{Name: a.Host, address: a, pids: pids}
 }
 
+// AtNodes is [At] for the nodes of a cluster.
+func AtNodes(nodes []client.Address, pids []int) Contender {
+	c := At(nodes[0], pids)
+	c.others = nodes[1:]
+	return c
+}
+
+// ParseURLs reads one or more URLs with commas between them. A comma counts only before a scheme, since a password may have one.
+func ParseURLs(text string, trust client.TLS, parse func(string, client.TLS) (client.Address, error)) (nodes []client.Address, err error) {
+	for url := range strings.SplitSeq(nextURL.ReplaceAllString(text, "\x00$1"), "\x00") {
+		a, fault := parse(url, trust)
+		nodes = append(nodes, a)
+		switch {
+		case fault != nil:
+		case strings.Contains(a.Host, ","):
+			fault = errors.New("give each node a whole URL, as in amqp://one,amqp://two")
+		case a.VHost != nodes[0].VHost || (a.TLS == nil) != (nodes[0].TLS == nil):
+			fault = errors.New("the URLs of a cluster must have the same scheme and virtual host")
+		}
+		err = cmp.Or(err, fault)
+	}
+	return nodes, err
+}
+
 // Started says whether the broker is started here, on a folder of its own for each measurement.
 func (c *Contender) Started() bool { return c.executable != "" }
 
 // Running is a broker that can be connected to.
 type Running struct {
 	Address client.Address
-	Meter   *Meter // nil if its processes are unknown, or the system has no /proc
-	Version string // of one that was started; "": ask it
+	Others  []client.Address // more nodes of its cluster
+	Meter   *Meter           // nil if its processes are unknown, or the system has no /proc
+	Version string           // of one that was started; "": ask it
 	// StreamHost is HOST:PORT of the stream protocol.
 	StreamHost string
 
@@ -197,9 +224,9 @@ func (c *Contender) Start(ctx context.Context, s Settings) (*Running, error) {
 		return nil, ErrNoTLS
 	}
 	if !c.Started() {
-		r := &Running{Address: c.address}
+		r := &Running{Address: c.address, Others: c.others}
 		if s.TLS && c.tlsAddress.TLS != nil {
-			r.Address = c.tlsAddress
+			r.Address, r.Others = c.tlsAddress, nil
 		}
 		r.StreamHost = cmp.Or(c.streamHost, streamclient.StandardAddress(r.Address.Host, r.Address.TLS != nil))
 		if len(c.pids) > 0 && !platform.Portable {

@@ -30,7 +30,7 @@ type appConn struct {
 
 // dialApp connects with heartbeats and a small read buffer, as stock clients do.
 func (m *Measurement) dialApp(ctx context.Context) (*appConn, error) {
-	conn, err := client.Dial(ctx, m.Address, client.Config{Product: Product, ReadSize: 4 << 10, Heartbeat: time.Minute})
+	conn, err := client.Dial(ctx, m.nodes[m.node], client.Config{Product: Product, ReadSize: 4 << 10, Heartbeat: time.Minute})
 	if err != nil {
 		return nil, err
 	}

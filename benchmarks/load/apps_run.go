@@ -52,9 +52,12 @@ func (m *Measurement) runApp(ctx context.Context) ([]Result, error) {
 	}
 	result.Faults, result.Unchecked = a.faults, w.Unchecked()
 	if err != nil {
-		return []Result{result}, err // if deliveries are missing, the error says how many
+		if counts := m.counters(); w.Consumers > 0 {
+			result.Unknown = excess(counts.sent, counts.delivered)
+		}
+		return []Result{result}, err
 	}
-	left, err := undeclare(ctx, m.Address, w)
+	left, err := undeclare(ctx, m.nodes[m.node], w)
 	if err == nil {
 		result.Faults.Lost, result.Left = kept-min(kept, left), left-min(kept, left)
 	}

@@ -30,33 +30,41 @@ type consumer struct {
 	published func() uint64
 	pace      pacer // of what it takes; interval 0: as it comes
 
-	ledger    *ledger
-	tag       uint64 // of the last delivery
-	complete  uint64 // the tag of the last message that has arrived completely and was not rejected
-	rejecting bool   // the message that is arriving has been rejected
-	firsts    int    // deliveries without the redelivered flag, if some are rejected
-	unacked   int    // deliveries since the last acknowledgement staged
-	missing   uint64 // octets of a body that are still to come
-	head      []byte // the stamp's octets that have come
-	headRoom  [stampSize]byte
-	fresh     int64 // deliveries of this read that count as progress
+	ledger      *ledger
+	tag         uint64 // of the last delivery
+	complete    uint64 // the tag of the last message that has arrived completely and was not rejected
+	redelivered bool   // the flag of the last delivery
+	rejecting   bool   // the message that is arriving has been rejected
+	firsts      int    // deliveries without the redelivered flag, if some are rejected
+	unacked     int    // deliveries since the last acknowledgement staged
+	missing     uint64 // bytes of a body that are still to come
+	head        []byte // the stamp's bytes so far
+	headRoom    [stampSize]byte
+	fresh       int64 // deliveries of this read that count as progress
 }
 
 // newConsumer makes a consumer that begins with subscribe.
 func newConsumer(l *link, w *Workload, queue int, progress *progress, tally *tally) (*consumer, error) {
 	c := &consumer{
-		link: l, channel: l.nextChannel(), queue: w.queueName(queue), autoAck: w.AutoAck, arguments: w.ConsumerArguments, ackEvery: w.AckEvery,
+		queue: w.queueName(queue), autoAck: w.AutoAck, arguments: w.ConsumerArguments, ackEvery: w.AckEvery,
 		ackAfterRead: w.AckAfterRead, rejectEvery: w.RejectEvery,
 		timed: w.latency() && l.recorder != nil, progress: progress, ledger: newLedger(w),
 		number: queue, tally: tally, got: tally.consumer(queue),
 		pace: pacer{start: l.clock.now(), interval: w.consumerInterval()},
 	}
+	return c, c.attach(l, w)
+}
+
+// attach opens the consumer's channel on a link.
+func (c *consumer) attach(l *link, w *Workload) error {
+	c.link, c.channel = l, l.nextChannel()
+	c.unacked, c.missing, c.rejecting = 0, 0, false
 	if err := l.protocol.openConsumer(c, w); err != nil {
-		return nil, err
+		return err
 	}
 	l.ends = append(l.ends, c)
 	l.consuming++
-	return c, nil
+	return nil
 }
 
 // message records a message that has arrived completely.
@@ -66,10 +74,15 @@ func (c *consumer) message() {
 	}
 	c.complete = c.tag
 	c.ledger.messages++
+	if c.redelivered {
+		if c.ledger.flagged++; c.ledger.flagged == 1 {
+			c.progress.repeats.Store(true)
+		}
+	}
 	fresh := true
 	if c.ledger.stamped {
 		var s stamp
-		s, fresh = c.ledger.note(c.head)
+		s, fresh = c.ledger.enter(c.head, c.redelivered)
 		if c.timed && fresh {
 			c.link.recorder.deliveryLocked(time.Duration(s.due), c.link.now)
 		}
@@ -106,6 +119,11 @@ func (c *consumer) count() {
 }
 
 func (c *consumer) turn() {
+	if c.link.watchdog != nil && c.ledger.messages > c.got.Load() {
+		c.progress.turns.Add(1)
+		c.progress.working.Add(1)
+		defer c.progress.working.Add(-1)
+	}
 	c.count()
 	c.progress.add(c.fresh)
 	c.fresh = 0
@@ -138,6 +156,10 @@ const stepTime = 200 * time.Microsecond
 
 func (c *consumer) lost() {}
 
+func (c *consumer) writeOff() { c.ledger.cut = true }
+
+func (c *consumer) finished() bool { return false }
+
 // progress counts the deliveries of all consumers of a run.
 type progress struct {
 	count    atomic.Int64
@@ -145,18 +167,16 @@ type progress struct {
 	all      goal // when nothing more is to come
 	aborted  atomic.Bool
 
+	// These help to find the end of a run with Reconnect.
+	repeats atomic.Bool   // a delivery had the redelivered flag
+	turns   atomic.Uint64 // reads that brought deliveries
+	working atomic.Int64  // consumers that are busy with such a read
+
 	operations atomic.Uint64 // performed by the producers of modeApp
 }
 
 // free says that nobody needs to keep in step any more.
-func (p *progress) free() bool {
-	select {
-	case <-p.measured.done:
-		return true
-	default:
-		return p.aborted.Load()
-	}
-}
+func (p *progress) free() bool { return isClosed(p.measured.done) || p.aborted.Load() }
 
 // goal is a number of deliveries. It is known when all is published.
 type goal struct {

@@ -13,7 +13,7 @@ import (
 // declareOnly declares the queues, one after another as a client does, and deletes them.
 func (m *Measurement) declareOnly(ctx context.Context) ([]Result, error) {
 	w := &m.Workload
-	conn, err := dial(ctx, m.Address, 1)
+	conn, err := dial(ctx, m.nodes[m.node], 1)
 	if err != nil {
 		return nil, err
 	}

@@ -17,15 +17,14 @@ func (m *Measurement) interrupted(ctx context.Context, results []Result) ([]Resu
 		last.Interrupted = true
 		last.Unchecked = append(m.Workload.Unchecked(), "the run was interrupted, so messages in flight are not checked")
 		if m.published.sent != nil && m.Workload.checked() {
-			faults := m.audit()
-			faults.Lost = 0
-			last.Faults.add(faults)
+			last.enter(m.audit(nil))
 		}
 	}
 	err := context.Cause(ctx)
 	if !m.reached || m.Workload.Mode == ModePublish || m.Workload.Mode == ModeConsume {
 		return results, err // there are no queues yet, or they stay in any case
 	}
+	m.gaveUp = true
 	soon, cancel := context.WithTimeout(context.WithoutCancel(ctx), client.CallTimeout)
 	defer cancel()
 	return results, errors.Join(err, m.tidy(soon))
@@ -36,13 +35,17 @@ func (w *Workload) checked() bool { return w.produces() && w.consumes() && !w.St
 
 // tidy deletes what a workload declares, and what is in it.
 func (m *Measurement) tidy(ctx context.Context) error {
-	c, err := reach(ctx, m.Address, m.Patience)
-	if err == nil {
-		err = closeAfter(c, remove(c, &m.Workload))
-		c.HangUp()
-	}
-	if err != nil {
+	if err := m.manage(ctx, func(a client.Address) error { return m.removeAt(ctx, a) }); err != nil {
 		return fmt.Errorf("queues were not deleted: %w", err)
 	}
 	return nil
+}
+
+func (m *Measurement) removeAt(ctx context.Context, a client.Address) error {
+	c, err := reach(ctx, a, m.Patience)
+	if err != nil {
+		return err
+	}
+	defer c.HangUp()
+	return closeAfter(c, remove(c, &m.Workload))
 }

@@ -5,21 +5,26 @@ package load
 type ledger struct {
 	messages  uint64
 	stamped   bool
-	producers []*track // nil: nothing came of that one yet
+	producers []*track // nil until a message of that producer arrives
 	foreign   uint64   // stamps of no message of this run
+	flagged   uint64   // deliveries with the redelivered flag
+	cut       bool     // a connection of the consumer ended without a close handshake
+	// mayBeLate, if set, excuses a message that arrives out of order.
+	mayBeLate func(stamp) bool
 }
 
-// track is what came from one producer. A chunk of its messages that all came takes no memory any more, so
-// that a run may be long.
+// track is a set of one producer's sequence numbers. A full chunk takes no memory, so a run may be long.
 type track struct {
-	chunks     []chunk
-	end        uint64 // one past the highest that came
-	duplicated uint64
-	reordered  uint64
-	spare      *[chunkWords]uint64 // zeros
+	chunks      []chunk
+	end         uint64 // one past the highest
+	duplicated  uint64
+	reordered   uint64
+	redelivered uint64
+	flagged     *track              // the messages whose first arrival had the redelivered flag; nil: none
+	spare       *[chunkWords]uint64 // zeros
 }
 
-// chunk is what came of chunkSize messages in a row.
+// chunk covers chunkSize consecutive sequence numbers.
 type chunk struct {
 	seen *[chunkWords]uint64 // bit n: the n-th came; nil: none, or all
 	came int
@@ -41,9 +46,11 @@ func newLedger(w *Workload) *ledger {
 	return l
 }
 
-// note enters a message by the first octets of its body; first says whether it may be of this run and did
-// not come before.
-func (l *ledger) note(body []byte) (s stamp, first bool) {
+// note enters a delivery without the redelivered flag.
+func (l *ledger) note(body []byte) (s stamp, first bool) { return l.enter(body, false) }
+
+// enter enters a delivery by its stamp. first reports whether the message is new, and may belong to this run.
+func (l *ledger) enter(body []byte, redelivered bool) (s stamp, first bool) {
 	if len(body) < stampSize {
 		l.foreign++
 		return s, false
@@ -62,11 +69,26 @@ func (l *ledger) note(body []byte) (s stamp, first bool) {
 		l.foreign++
 		return s, false
 	}
-	return s, t.note(s.sequence)
+	late := s.sequence < t.end
+	first = t.add(s.sequence)
+	switch {
+	case !first && redelivered:
+		t.redelivered++
+	case !first:
+		t.duplicated++
+	case redelivered: // a requeued message may arrive after later ones
+		if t.flagged == nil {
+			t.flagged = &track{}
+		}
+		t.flagged.add(s.sequence)
+	case late && (l.mayBeLate == nil || !l.mayBeLate(s)):
+		t.reordered++
+	}
+	return s, first
 }
 
-// note reports whether the message came for the first time.
-func (t *track) note(sequence uint64) bool {
+// add adds a sequence number, and reports whether it is new.
+func (t *track) add(sequence uint64) bool {
 	at := int(sequence / chunkSize)
 	for at >= len(t.chunks) {
 		t.chunks = append(t.chunks, chunk{})
@@ -74,7 +96,6 @@ func (t *track) note(sequence uint64) bool {
 	c := &t.chunks[at]
 	if c.seen == nil {
 		if c.came == chunkSize {
-			t.duplicated++
 			return false
 		}
 		if c.seen, t.spare = t.spare, nil; c.seen == nil {
@@ -82,15 +103,10 @@ func (t *track) note(sequence uint64) bool {
 		}
 	}
 	word, bit := &c.seen[sequence%chunkSize/64], uint64(1)<<(sequence%64)
-	switch {
-	case *word&bit != 0:
-		t.duplicated++
+	if *word&bit != 0 {
 		return false
-	case sequence < t.end:
-		t.reordered++
-	default:
-		t.end = sequence + 1
 	}
+	t.end = max(t.end, sequence+1)
 	*word |= bit
 	if c.came++; c.came == chunkSize {
 		clear(c.seen[:])
@@ -99,10 +115,10 @@ func (t *track) note(sequence uint64) bool {
 	return true
 }
 
-// has says whether a message came.
+// has reports whether a sequence number is in the set. A nil track is empty.
 func (t *track) has(sequence uint64) bool {
 	at := sequence / chunkSize
-	if at >= uint64(len(t.chunks)) {
+	if t == nil || at >= uint64(len(t.chunks)) {
 		return false
 	}
 	c := &t.chunks[at]

@@ -13,10 +13,17 @@ func body(producer uint16, n uint64) []byte {
 	return b
 }
 
-// auditOf audits queues by what their consumers got.
+// auditOf audits queues that are empty after a run in which all was confirmed.
 func auditOf(w *Workload, sent []uint64, byQueue ...[]*ledger) Faults {
-	a := account{w.routing(), sent}
-	return a.audit(byQueue)
+	confirmed := *w
+	confirmed.Window = 1
+	a := newAccount(confirmed.routing())
+	a.sent = sent
+	var found findings
+	for queue, ledgers := range byQueue {
+		found.add(a.auditQueue(queue, ledgers, remains{complete: true}))
+	}
+	return found.Faults
 }
 
 func TestLedgerFindsFaults(t *testing.T) {

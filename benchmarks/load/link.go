@@ -21,7 +21,10 @@ type link struct {
 	ends     []end     // channel n is that of ends[n-1]
 	recorder *recorder // nil when nobody measures latency
 	clock    clock
-	deaf     bool // nothing is read once it runs
+	deaf     bool          // nothing is read once it runs
+	node     int           // an index of Measurement.nodes
+	resumed  bool          // it replaces a broken link
+	opened   time.Duration // when it did so
 
 	// The reading goroutine holds mu from handling a read until it has written the answers.
 	mu sync.Mutex
@@ -30,6 +33,10 @@ type link struct {
 	now       time.Duration // of the last read, when latency is measured
 	out       []byte        // staged acknowledgements
 	consuming int           // consumers that have not ended
+
+	// Owned by the reading goroutine.
+	watchdog     *time.Timer   // closes a silent connection; nil without Reconnect
+	heard, broke time.Duration // when the watchdog was last restarted, and when the reader ended
 }
 
 // socket is the part of a connection that does not depend on the protocol.
@@ -65,6 +72,10 @@ type end interface {
 	turn()
 	// lost is called when nothing will be read any more.
 	lost()
+	// writeOff accounts for the messages that were under way when the connection broke. The senders have ended.
+	writeOff()
+	// finished reports whether the end needs no connection any more.
+	finished() bool
 }
 
 // dialSocket connects to the broker. When the context ends, the socket is closed.
@@ -132,6 +143,10 @@ func (l *link) receive() error {
 func (l *link) handleInput() (done bool, err error) {
 	if done, err = l.answer(); err != nil {
 		return false, err
+	}
+	if l.watchdog != nil { // a slow consumer's time is not the broker's silence
+		l.watchdog.Stop()
+		defer l.listen()
 	}
 	for _, e := range l.ends {
 		e.turn()

@@ -39,6 +39,9 @@ func (l *link091) openConsumer(c *consumer, w *Workload) error {
 func (l *link091) openProducer(p *producer, w *Workload, routes []route) error {
 	p.magazine = newMagazine(w, routes, p.first, encode091(w, p.channel, l.conn.FrameMax()))
 	err := l.openChannel(p.channel)
+	if err == nil && l.resumed && len(routes) > 0 && len(routes[0].queues) > 0 { // without its queue, a message is confirmed and dropped
+		err = l.call(p.channel, &amqp.QueueDeclare{Queue: w.queueName(routes[0].queues[0]), Passive: true}, amqp.QueueDeclareOkID)
+	}
 	if err == nil && w.Window > 0 {
 		err = l.call(p.channel, &amqp.ConfirmSelect{}, amqp.ConfirmSelectOkID)
 	}
@@ -122,7 +125,7 @@ func (l *link091) frames() (done bool, err error) {
 // end091 is an end that takes frames of AMQP 0-9-1. The link's recorder is locked meanwhile.
 type end091 interface{ frame(f amqp.Frame) error }
 
-// frame hands a frame to whose it is; done is the end of the connection.
+// frame passes a frame to the end on its channel; done is the end of the connection.
 func (l *link091) frame(f amqp.Frame) (done bool, err error) {
 	if f.Channel == 0 {
 		return f.Type == amqp.FrameMethod && amqp.PeekMethod(f.Payload) == amqp.ConnectionCloseOkID, client.CloseOf(f)
@@ -201,11 +204,11 @@ func (c *consumer) method(f amqp.Frame) error {
 		if c.rejectEvery > 0 {
 			return c.rejectSome(f.Payload)
 		}
-		tag, err := peekDeliveryTag(f.Payload)
-		c.tag = tag
+		var err error
+		c.tag, c.redelivered, err = peekDelivery(f.Payload)
 		return err
 	case amqp.BasicCancelID:
-		if c.arguments["x-browse"] != nil { // it has seen all
+		if c.arguments["x-browse"] != nil { // a browser is cancelled at the end of its queue
 			return nil
 		}
 	case amqp.BasicCancelOkID:
@@ -235,7 +238,7 @@ func (c *consumer) rejectSome(payload []byte) error {
 	if c.rejecting = !d.Redelivered && c.firsts%c.rejectEvery == 0; c.rejecting {
 		c.link.out = amqp.AppendMethod(c.link.out, c.channel, &amqp.BasicReject{DeliveryTag: d.DeliveryTag})
 	}
-	c.tag = d.DeliveryTag
+	c.tag, c.redelivered = d.DeliveryTag, d.Redelivered
 	return nil
 }
 
@@ -255,11 +258,7 @@ func (p *producer) frame(f amqp.Frame) error {
 		if err := nack.Decode(f.Payload); err != nil {
 			return err
 		}
-		p.refused++
-		if nack.Multiple {
-			p.refused += max(nack.DeliveryTag, p.confirms.Floor()+1) - p.confirms.Floor() - 1
-		}
-		return p.settle(nack.DeliveryTag, nack.Multiple)
+		return p.refuse(nack.DeliveryTag, nack.Multiple)
 	case amqp.ChannelCloseOkID:
 		p.ended.Store(true)
 		close(p.moved)

@@ -3,8 +3,8 @@ package load
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -19,13 +19,18 @@ import (
 type Measurement struct {
 	Workload   Workload
 	Address    client.Address
-	StreamHost string        // HOST:PORT of the stream protocol
-	Meter      Meter         // nil: the broker's cost is not known
-	Patience   time.Duration // the longest time without any progress; 0 is DefaultPatience
-	// Ticks is told each second how it goes; it may be nil.
+	Others     []client.Address // more nodes of the same cluster
+	StreamHost string           // HOST:PORT of the stream protocol
+	Meter      Meter            // nil: the broker's cost is not known
+	Patience   time.Duration    // the longest time without any progress; 0 is DefaultPatience
+	// Ticks is called each second; it may be nil.
 	Ticks func(Tick)
 
-	reached   bool // the broker was there when the run began
+	reached   bool             // the broker was there when the run began
+	nodes     []client.Address // Address and Others
+	node      int              // the node that answered last
+	gaveUp    bool             // the run has failed, so nothing waits for the broker any more
+	outages   *outages
 	clock     clock
 	routing   routing
 	progress  *progress
@@ -35,7 +40,7 @@ type Measurement struct {
 	producers []*producer
 	byQueue   [][]*ledger
 	published account
-	refused   uint64
+	excused   uint64                  // the deliveries that refused and unconfirmed messages would make
 	there     []uint64                // messages in each queue, when they are only consumed
 	before    int64                   // the broker's memory before there were connections
 	confirm   *hdrhistogram.Histogram // of the whole phase
@@ -62,17 +67,19 @@ func (m *Measurement) Run(ctx context.Context) ([]Result, error) {
 	if err := m.Workload.Validate(); err != nil {
 		return nil, err
 	}
+	m.nodes, m.outages = append([]client.Address{m.Address}, m.Others...), &outages{}
 	results, err := m.run(ctx)
 	if ctx.Err() != nil {
-		return m.interrupted(ctx, results)
+		results, err = m.interrupted(ctx, results)
 	}
+	m.enterOutages(results)
 	return results, err
 }
 
 func (m *Measurement) run(ctx context.Context) ([]Result, error) {
 	w := &m.Workload
 	m.Patience = cmp.Or(m.Patience, DefaultPatience)
-	if _, err := Reach(ctx, m.Address, m.Patience); err != nil {
+	if err := m.findNode(ctx, m.Patience); err != nil {
 		return nil, err
 	}
 	m.reached, m.clock, m.routing = true, newClock(), w.routing()
@@ -80,7 +87,7 @@ func (m *Measurement) run(ctx context.Context) ([]Result, error) {
 		return m.declareOnly(ctx)
 	}
 	if w.Mode != ModeConsume {
-		if err := declare(ctx, m.Address, w); err != nil {
+		if err := m.manage(ctx, func(a client.Address) error { return declare(ctx, a, w) }); err != nil {
 			return nil, fmt.Errorf("declare the workload's queues and exchanges: %w", err)
 		}
 	}
@@ -89,60 +96,12 @@ func (m *Measurement) run(ctx context.Context) ([]Result, error) {
 	}
 	m.byQueue = make([][]*ledger, w.Queues)
 	m.progress = newProgress()
-	m.published = account{m.routing, make([]uint64, w.Producers)}
+	m.published = newAccount(m.routing)
 	results, err := m.phases(ctx)
 	if err != nil && (len(results) == 0 || ctx.Err() != nil) {
 		return results, err
 	}
-	last := &results[len(results)-1]
-	last.Unchecked = w.Unchecked()
-	if w.Mode == ModePublish || w.Mode == ModeConsume {
-		return results, err
-	}
-	if w.StopReading {
-		return results, errors.Join(err, m.tidy(ctx))
-	}
-	last.Faults.add(m.audit())
-	if err != nil {
-		return results, err
-	}
-	last.Left, err = undeclare(ctx, m.Address, w)
-	if len(w.discarding()) > 0 || w.Arguments["x-queue-type"] == "stream" {
-		last.Left = 0 // what the broker keeps or drops is then its own business
-	}
-	return results, err
-}
-
-// audit looks for faults in what the consumers got.
-func (m *Measurement) audit() Faults {
-	var faults Faults
-	if !m.Workload.Stream {
-		faults = m.published.audit(m.byQueue)
-	}
-	for reader := 0; m.Workload.Stream && reader < len(m.byQueue[0]); reader++ { // each must have got everything
-		var alone [][]*ledger
-		for _, ledgers := range m.byQueue {
-			alone = append(alone, ledgers[reader:reader+1])
-		}
-		faults.add(m.published.audit(alone))
-	}
-	// A refused message is not lost. It is missing once for each queue on its route.
-	faults.Lost -= min(faults.Lost, m.missing())
-	if len(m.Workload.discarding()) > 0 {
-		faults.Lost = 0
-	}
-	if m.Workload.Unordered {
-		faults.Reordered = 0
-	}
-	return faults
-}
-
-// missing is how many deliveries there are not because publishes were refused.
-func (m *Measurement) missing() uint64 {
-	if m.refused == 0 {
-		return 0
-	}
-	return m.refused * uint64(len(m.routing.of(0)[0].queues))
+	return results, m.conclude(ctx, &results[len(results)-1], err)
 }
 
 func (m *Measurement) phases(ctx context.Context) (results []Result, err error) {
@@ -152,7 +111,7 @@ func (m *Measurement) phases(ctx context.Context) (results []Result, err error) 
 		if m.before, err = m.resident(); err != nil {
 			return fmt.Errorf("broker's memory: %w", err)
 		}
-		if err := m.open(ctx, p); err != nil {
+		if err := m.openPhase(ctx, p); err != nil {
 			return err
 		}
 		r, err := m.phase(ctx, p)
@@ -171,7 +130,7 @@ func (m *Measurement) phases(ctx context.Context) (results []Result, err error) 
 	case ModePublish:
 		err = run(phase{produce: true, messages: w.Messages})
 	case ModeConsume:
-		if m.there, err = countReady(ctx, m.Address, w); err != nil {
+		if m.there, err = countReady(ctx, m.nodes[m.node], w); err != nil {
 			return nil, err
 		}
 		err = run(phase{consume: true})
@@ -192,6 +151,24 @@ func (m *Measurement) hangUp() {
 		l.conn.HangUp()
 	}
 	m.links, m.producers = nil, nil
+}
+
+// openPhase opens a phase. After the first phase, it rides through an outage.
+func (m *Measurement) openPhase(ctx context.Context, p phase) error {
+	if m.tally == nil {
+		return m.open(ctx, p)
+	}
+	retried := false
+	return m.persist(ctx, func() error {
+		m.hangUp()
+		clear(m.byQueue) // only the last phase has consumers, and they ack nothing before it runs
+		err := m.open(ctx, p)
+		for _, l := range slices.Concat(m.byQueue...) {
+			l.cut = retried || err != nil
+		}
+		retried = true
+		return err
+	})
 }
 
 // open makes the links of a phase, and their producers and consumers.
@@ -251,7 +228,7 @@ func (m *Measurement) dial(ctx context.Context, count int) error {
 				if failed.Load() {
 					continue
 				}
-				l, err := m.dialLink(ctx, count)
+				l, err := m.dialFirst(ctx, i, count)
 				if err != nil {
 					faults[i] = err
 					failed.Store(true)
@@ -269,33 +246,8 @@ func (m *Measurement) dial(ctx context.Context, count int) error {
 	}
 	close(next)
 	dialers.Wait()
-	for i, l := range links {
-		if l != nil {
-			m.links = append(m.links, l)
-		} else if faults[i] != nil {
-			return faults[i] // one is enough, they are all alike
-		}
-	}
-	return nil
-}
-
-// dialLink opens one of count connections.
-func (m *Measurement) dialLink(ctx context.Context, count int) (*link, error) {
-	if a := m.Address; m.Workload.Stream {
-		a.Host = m.StreamHost
-		return dialLinkStream(ctx, a, count)
-	}
-	if m.Workload.AMQP1 {
-		return dialLink1(ctx, m.Address, count)
-	}
-	if m.Workload.AMQP010 {
-		return dialLink010(ctx, m.Address, count)
-	}
-	conn, err := dial(ctx, m.Address, count)
-	if err != nil {
-		return nil, err
-	}
-	return newLink091(conn), nil
+	m.links = slices.DeleteFunc(links, func(l *link) bool { return l == nil })
+	return cmp.Or(faults...) // one is enough, they are all alike
 }
 
 // subscribe begins all consumers at the same time, as nearly as can be.
@@ -318,6 +270,9 @@ func (m *Measurement) openConsumer(l *link, queue int) error {
 	if m.Workload.Prefill > 0 {
 		c.published = m.toDeliver
 	}
+	if m.Workload.Reconnect {
+		c.ledger.mayBeLate = m.published.mayBeLate
+	}
 	l.deaf = m.Workload.StopReading
 	m.byQueue[queue] = append(m.byQueue[queue], c.ledger)
 	return nil
@@ -337,9 +292,13 @@ func (m *Measurement) openProducer(l *link, number int, share uint64) error {
 	if err != nil {
 		return fmt.Errorf("producer %d: %w", number, err)
 	}
+	p.doubts = &m.published.doubts[number]
+	if m.Workload.Reconnect {
+		p.outages = m.outages
+	}
 	m.producers = append(m.producers, p)
 	m.tally.feeds(routes)
-	p.last = func() { m.tally.ended(routes, p.first+p.sent.Load()) }
+	p.last = func() { m.tally.ended(routes, p.next()) }
 	return nil
 }
 

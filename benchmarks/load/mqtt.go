@@ -107,7 +107,7 @@ func (m *MQTT) prepare() error {
 	m.Patience = cmp.Or(m.Patience, DefaultPatience)
 	m.clock, m.progress = newClock(), newProgress()
 	m.name = "millrace-bench-" + strconv.FormatInt(m.clock.epoch.UnixNano(), 36)
-	m.published = account{w.routing(), make([]uint64, w.Producers)}
+	m.published = newAccount(w.routing())
 	m.confirm, m.delivery = newHistogram(), newHistogram()
 	if w.latency() {
 		for range min(w.Producers+w.Consumers, maxRecorders) {
@@ -293,7 +293,7 @@ func (m *MQTT) conclude(r *Result, interrupted bool) {
 	r.EndToEnd, r.EndToEndHistogram = summarise(m.delivery), m.delivery
 	if m.Workload.stamped() {
 		for _, c := range m.consumers {
-			r.Faults.add(m.published.auditQueue(c.topic, []*ledger{c.ledger}))
+			r.Faults.add(m.published.auditQueue(c.topic, []*ledger{c.ledger}, remains{complete: true}).Faults)
 		}
 	} else {
 		r.Unchecked = append(r.Unchecked, fmt.Sprintf("bodies under %d bytes are only counted", stampSize))

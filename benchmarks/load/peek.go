@@ -5,23 +5,23 @@ import (
 	"errors"
 )
 
-// The two things that are read of each delivery. Decoding all of its method and header would be a third of
+// Only a few fields of each delivery are read. Decoding all of its method and header would be a third of
 // what the generator costs.
 
 var errShortPayload = errors.New("a frame is truncated")
 
-// peekDeliveryTag reads the delivery tag from the payload of a basic.deliver, behind class, method and the
+// peekDelivery reads the delivery tag and the redelivered flag of a basic.deliver, which follow class, method and the
 // consumer's tag.
-func peekDeliveryTag(payload []byte) (uint64, error) {
+func peekDelivery(payload []byte) (tag uint64, redelivered bool, err error) {
 	const before = 4
 	if len(payload) <= before {
-		return 0, errShortPayload
+		return 0, false, errShortPayload
 	}
 	at := before + 1 + int(payload[before])
-	if len(payload) < at+8 {
-		return 0, errShortPayload
+	if len(payload) < at+9 {
+		return 0, false, errShortPayload
 	}
-	return binary.BigEndian.Uint64(payload[at:]), nil
+	return binary.BigEndian.Uint64(payload[at:]), payload[at+8]&1 != 0, nil
 }
 
 // peekBodySize reads the size of the body from the payload of a HEADER frame, behind class and weight.

@@ -13,7 +13,7 @@ func TestPeekingFindsWhatDecodingFinds(t *testing.T) {
 	if err := decoded.Decode(deliver); err != nil {
 		t.Fatal(err)
 	}
-	if tag, err := peekDeliveryTag(deliver); err != nil || tag != decoded.DeliveryTag {
+	if tag, again, err := peekDelivery(deliver); err != nil || again != decoded.Redelivered || tag != decoded.DeliveryTag {
 		t.Errorf("delivery tag %d, %v; decoded %d", tag, err, decoded.DeliveryTag)
 	}
 	header := amqp.AppendHeader(nil, 1<<33+5, &amqp.Properties{DeliveryMode: amqp.Persistent})
@@ -21,7 +21,7 @@ func TestPeekingFindsWhatDecodingFinds(t *testing.T) {
 		t.Errorf("size %d, %v", size, err)
 	}
 	for n := range 12 {
-		if _, err := peekDeliveryTag(deliver[:n]); err == nil {
+		if _, _, err := peekDelivery(deliver[:n]); err == nil {
 			t.Errorf("a tag in %d octets", n)
 		}
 		if _, err := peekBodySize(header[:n]); err == nil {

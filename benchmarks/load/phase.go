@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/millrace-mq/millrace/benchmarks/contender"
@@ -33,6 +34,13 @@ type running struct {
 	producedAt time.Duration // valid then
 	readers    sync.WaitGroup
 	sampler    sampler
+	quiet      quiet
+
+	// Shared with the goroutines that serve the links.
+	producing sync.WaitGroup
+	broken    atomic.Int64 // links that are reconnecting
+	mu        sync.Mutex   // a leaf; guards the elements of Measurement.links until winding is set
+	winding   atomic.Bool  // set under mu
 }
 
 // window is what stood on the clocks and counters when measuring began.
@@ -49,7 +57,7 @@ type counters struct{ sent, confirmed, delivered uint64 }
 // phase lets the producers and consumers that are open run, until all is published and delivered.
 func (m *Measurement) phase(ctx context.Context, p phase) (Result, error) {
 	w := &m.Workload
-	result := Result{Workload: w.Name, ID: w.ID, Phase: p.name, PerDelivery: w.PerDelivery}
+	result := Result{Workload: w.Name, ID: w.ID, Phase: p.name, PerDelivery: w.PerDelivery, Reconnect: w.Reconnect, began: m.clock.now()}
 	r := &running{phase: p, workload: w, produced: make(chan struct{})}
 	m.confirm, m.delivery = newHistogram(), newHistogram()
 	for _, l := range m.links {
@@ -107,6 +115,9 @@ func (m *Measurement) end(r *running, result *Result) error {
 	if r.consume {
 		m.tally.end()
 	}
+	if r.quiet.reached {
+		now = max(r.quiet.since, r.window.at) // the wait for more deliveries is not the broker's time
+	}
 	result.Elapsed = now - r.window.at
 	result.GeneratorCPU = processors.Own() - r.window.own
 	if r.produce {
@@ -126,6 +137,11 @@ func (m *Measurement) end(r *running, result *Result) error {
 	}
 	used, err := m.Meter.End()
 	r.window.machine.End(processors.Own() - r.window.own + used.CPU + used.Beside)
+	if err != nil && r.workload.Reconnect {
+		m.Meter = nil
+		result.Unchecked = append(result.Unchecked, "the broker's CPU time and memory are not known, because its process ended")
+		return nil
+	}
 	result.Broker = costOf(used)
 	if r.consume && !r.produce {
 		result.Broker.DiskRead = used.DiskRead
@@ -146,7 +162,7 @@ func (m *Measurement) shared(r *running) *processors.Shared {
 	return s
 }
 
-// manyConnections is from how many on it is told what memory each takes.
+// manyConnections is the least number of connections for which the memory of each is reported.
 const manyConnections = 100
 
 func costOf(used contender.Usage) *Cost {
@@ -165,7 +181,7 @@ func (m *Measurement) counters() counters {
 	c := counters{sent: operations, confirmed: operations, delivered: uint64(m.progress.count.Load())}
 	for _, p := range m.producers {
 		c.sent += p.sent.Load()
-		c.confirmed += p.confirmed.Load()
+		c.confirmed += p.answered.Load()
 	}
 	return c
 }
@@ -182,30 +198,18 @@ func (m *Measurement) start(ctx context.Context, r *running) {
 		recorder.from = r.timing.measured
 	}
 	r.sampler = sampler{measurement: m, phase: r.name, start: now, last: now, counters: m.counters()}
-	for _, l := range m.links {
-		if l.deaf {
-			continue
-		}
-		r.readers.Go(func() {
-			if err := l.run(); err != nil && !errors.Is(err, errLinkLost) {
-				r.interrupt(err)
-			}
-		})
-	}
-	var producing sync.WaitGroup
 	m.schedule(r)
-	for _, p := range m.producers {
-		producing.Go(func() {
-			if err := p.run(); err != nil && !errors.Is(err, errLinkLost) { // a lost link is reported where it is detected
-				r.interrupt(err)
-			}
-		})
+	r.producing.Add(len(m.producers))
+	for i, l := range m.links {
+		if !l.deaf {
+			r.readers.Go(func() { m.serve(ctx, r, i, l) })
+		}
 	}
 	if len(m.producers) > 0 && m.producers[0].wake != nil {
-		producing.Go(func() { wakeInTurn(ctx, m.producers, m.clock) })
+		r.producing.Go(func() { wakeInTurn(ctx, m.producers, m.clock) })
 	}
 	go func() {
-		producing.Wait()
+		r.producing.Wait()
 		r.producedAt = m.clock.now()
 		close(r.produced)
 	}()

@@ -14,9 +14,13 @@ import (
 // producer publishes its share of a workload. Its sender is a goroutine of its own; the link's reader
 // takes its confirms.
 type producer struct {
-	// Immutable once it runs.
+	// Immutable while it runs on a link.
 	link    *link
 	channel uint16
+	base    uint64 // messages sent on earlier links; confirms count from there
+	routes  []route
+	doubts  *doubts
+	outages *outages // nil without Reconnect
 	number  uint16
 	first   uint64 // the number of its first message: another one may have sent some before it
 	window  uint64 // 0: no confirms are asked for
@@ -32,19 +36,24 @@ type producer struct {
 
 	// Owned by the sender.
 	magazine *magazine
+	done     bool          // all is published
 	total    uint64        // of its messages; unknown until the warm-up is over or the time is up
 	now      time.Duration // when the messages being sent are sent
 
 	// Owned by the link's reader until it has ended.
 	confirms client.Confirms
 	refused  uint64
+	excused  uint64        // the deliveries that its refused and unconfirmed messages would make
+	served   time.Duration // when confirms last moved; kept only with Reconnect
+	stranded bool          // its link broke after that
 
 	// sentAt tells when publish n%window was sent, without a rate. The sender writes it before it counts the
 	// publish as sent, and again only when that is confirmed.
 	sentAt []time.Duration
 
 	sent      atomic.Uint64 // set by the sender before it writes
-	confirmed atomic.Uint64 // the floor of confirms; set by the reader
+	confirmed atomic.Uint64 // the floor of confirms, plus base; set by the reader
+	answered  atomic.Uint64 // the same without the publishes that were written off
 	moved     chan struct{} // confirmed or credit has moved; closed when the reader or the channel has ended
 	ended     atomic.Bool   // the channel was closed in good order
 }
@@ -62,26 +71,39 @@ const unlimited = math.MaxUint64
 // newProducer opens a channel, with confirms if the workload has them. The producer has share messages to send.
 func newProducer(l *link, w *Workload, routes []route, number int, first, share uint64) (*producer, error) {
 	p := &producer{
-		link: l, channel: l.nextChannel(), number: uint16(number), first: first, window: uint64(w.Window), batches: w.Batches, share: share,
-		timed: w.latency() && l.recorder != nil, clock: l.clock, moved: make(chan struct{}, 1),
+		routes: routes, number: uint16(number), first: first, window: uint64(w.Window), batches: w.Batches, share: share,
+		timed: w.latency() && l.recorder != nil, clock: l.clock,
 	}
+	return p, p.attach(l, w)
+}
+
+// attach opens the producer's channel on a link. The producer goes on with its next message.
+func (p *producer) attach(l *link, w *Workload) error {
+	p.link, p.channel, p.base, p.moved = l, l.nextChannel(), p.sent.Load(), make(chan struct{}, 1)
+	p.ended.Store(false)
 	if w.Window > 0 {
 		p.confirms = client.NewConfirms(w.Window)
 	}
 	if w.Window > 0 && p.timed {
 		p.sentAt = make([]time.Duration, w.Window)
-		p.confirms.Each = func(publish uint64) { p.link.recorder.confirmLocked(p.sentTime(publish), p.link.now) }
+		p.confirms.Each = func(publish uint64) { p.link.recorder.confirmLocked(p.sentTime(p.base+publish), p.link.now) }
 	}
-	if err := l.protocol.openProducer(p, w, routes); err != nil {
-		return nil, err
+	if err := l.protocol.openProducer(p, w, p.routes); err != nil {
+		return err
+	}
+	if l.resumed {
+		p.magazine.next = int(p.next() % uint64(len(p.magazine.slots)))
 	}
 	l.ends = append(l.ends, p)
-	return p, nil
+	return nil
 }
+
+// next returns the sequence number of the next message.
+func (p *producer) next() uint64 { return p.first + p.sent.Load() }
 
 // schedule tells a producer, before it runs, when what happens.
 func (p *producer) schedule(t timing, pace pacer) {
-	p.timing, p.pace = t, pace
+	p.timing, p.pace, p.served = t, pace, t.start
 	p.total = unlimited
 	switch {
 	case t.until == 0 && t.measured <= t.start:
@@ -111,7 +133,7 @@ func (p *producer) publish() error {
 	if p.pace.interval > 0 && p.wake == nil {
 		defer punctual()()
 	}
-	sent := uint64(0)
+	sent := p.base
 	stamps := func(i int) stamp { return p.stamp(sent + uint64(i)) }
 	for sent < p.total {
 		limit, err := p.allowance(sent)
@@ -121,16 +143,17 @@ func (p *producer) publish() error {
 		if limit == 0 {
 			continue
 		}
-		octets, n := p.magazine.take(int(min(limit, math.MaxInt32)), stamps)
+		frames, n := p.magazine.take(int(min(limit, math.MaxInt32)), stamps)
 		p.noteSent(sent, n)
 		sent += uint64(n)
 		p.sent.Store(sent) // before the write: its confirms may come while it is under way
-		if err := p.link.conn.Write(octets); err != nil {
+		if err := p.link.conn.Write(frames); err != nil {
 			return err
 		}
 	}
 	if p.last != nil {
 		p.last()
+		p.last = nil
 	}
 	for p.window > 0 && p.confirmed.Load() < sent {
 		if err := p.wait(); err != nil {
@@ -254,19 +277,90 @@ func (p *producer) sentTime(publish uint64) time.Duration {
 	return p.sentAt[publish%p.window]
 }
 
+// settle takes a confirm. Tags count from 1 on each link.
 func (p *producer) settle(tag uint64, multiple bool) error {
 	if p.window == 0 {
-		return errors.New("received a confirm, but confirms are not enabled")
+		return permanent{errors.New("received a confirm, but confirms are not enabled")}
 	}
-	return p.confirms.Settle(tag, multiple, p.sent.Load())
+	if err := p.confirms.Settle(tag, multiple, p.sent.Load()-p.base); err != nil {
+		return permanent{err}
+	}
+	return nil
 }
 
-func (p *producer) turn() {
-	if p.ended.Load() || p.confirms.Floor() <= p.confirmed.Load() {
+// refuse takes a negative confirm.
+func (p *producer) refuse(tag uint64, multiple bool) error {
+	n, err := p.doubt(&p.doubts.refused, tag, multiple)
+	p.refused += n
+	return err
+}
+
+// doubt settles publishes that the broker has not taken on, adds them to a set, and returns their number.
+func (p *producer) doubt(set *track, tag uint64, multiple bool) (n uint64, err error) {
+	p.doubts.mu.Lock()
+	defer p.doubts.mu.Unlock()
+	timed := p.confirms.Each
+	p.confirms.Each = func(publish uint64) {
+		sequence := p.first + p.base + publish - 1
+		set.add(sequence)
+		p.excused += uint64(len(p.routes[sequence%uint64(len(p.routes))].queues))
+		n++
+		if timed != nil {
+			timed(publish)
+		}
+	}
+	err = p.settle(tag, multiple)
+	p.confirms.Each = timed
+	return n, err
+}
+
+// writeOff does not send the unconfirmed messages again, so every repeat that a consumer sees is the broker's.
+func (p *producer) writeOff() {
+	if p.window == 0 {
+		p.doubts.mu.Lock()
+		defer p.doubts.mu.Unlock()
+		p.doubts.unasked = p.next()
 		return
 	}
-	p.confirmed.Store(p.confirms.Floor())
+	if !p.stranded {
+		p.served, p.stranded = p.waitingSince(), true
+	}
+	p.confirms.Each = nil                           // they have no latency
+	n, _ := p.doubt(&p.doubts.unconfirmed, 0, true) // settling all that was sent cannot fail
+	sent := p.sent.Load()
+	p.answered.Add(sent - p.confirmed.Swap(sent) - n)
+}
+
+func (p *producer) finished() bool { return p.done }
+
+func (p *producer) turn() {
+	floor, before := p.base+p.confirms.Floor(), p.confirmed.Load()
+	if p.ended.Load() || floor <= before {
+		return
+	}
+	if p.outages != nil {
+		p.noteWait()
+	}
+	p.answered.Add(floor - before)
+	p.confirmed.Store(floor)
 	p.notify()
+}
+
+// waitingSince returns when the producer began to wait for its next confirm.
+func (p *producer) waitingSince() time.Duration {
+	if p.pace.interval > 0 && !p.stranded {
+		return max(p.served, p.pace.due(p.confirmed.Load()))
+	}
+	return p.served
+}
+
+// noteWait records the wait for a confirm as an outage, if it was long or the link broke meanwhile.
+func (p *producer) noteWait() {
+	since, now := p.waitingSince(), p.clock.now()
+	if now-since >= longWait || p.stranded && since <= p.link.opened {
+		p.outages.add(Outage{At: since, Length: now - since, Cause: "the broker sent no confirms"})
+	}
+	p.served, p.stranded = now, false
 }
 
 // notify wakes the sender.

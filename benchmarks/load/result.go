@@ -46,11 +46,17 @@ type Result struct {
 	// Neighbour is what another load did meanwhile; nil: there was none.
 	Neighbour *Neighbour `json:"neighbour,omitempty"`
 
-	Faults    Faults   `json:"faults"`
+	Faults Faults `json:"faults"`
+	Fates
 	Left      uint64   `json:"left"` // messages in the queues after all had been delivered and acknowledged
 	Unchecked []string `json:"unchecked,omitempty"`
 	// Interrupted says that the run ended before its time.
 	Interrupted bool `json:"interrupted,omitempty"`
+
+	Reconnect bool     `json:"reconnect,omitempty"` // the run was asked to ride through outages
+	Outages   []Outage `json:"outages,omitempty"`
+
+	began time.Duration // on the run's clock
 }
 
 // Cost is what the broker's processes used.
@@ -99,8 +105,53 @@ func summarise(h *hdrhistogram.Histogram) *Latency {
 	}
 }
 
+// enter records the findings of an audit.
+func (r *Result) enter(found findings) {
+	found.Refused = r.Faults.Refused
+	r.Faults, r.Fates = found.Faults, found.Fates
+}
+
 // Failed reports whether the broker did what it must not.
-func (r *Result) Failed() bool { return r.Faults.Any() || r.Left > 0 }
+func (r *Result) Failed() bool {
+	faults := r.Faults
+	faults.Refused = r.unexpectedRefusals()
+	return faults.Any() || r.Left+r.Queued+r.unexpectedRepeats() > 0
+}
+
+// unexpectedRefusals is 0 after an outage, in which a broker should refuse what it cannot store.
+func (r *Result) unexpectedRefusals() uint64 {
+	if len(r.Outages) > 0 {
+		return 0
+	}
+	return r.Faults.Refused
+}
+
+// unexpectedRepeats is 0 with Reconnect, because a fail-over redelivers even on connections that survive it.
+func (r *Result) unexpectedRepeats() uint64 {
+	if r.Reconnect {
+		return 0
+	}
+	return r.Redelivered
+}
+
+// Account describes the outages, and the messages that did not arrive exactly once. It returns no line for an undisturbed run.
+func (r *Result) Account() (lines []string) {
+	for i, o := range r.Outages {
+		length := o.Length.Round(time.Millisecond).String()
+		if o.Ongoing {
+			length = "at least " + length
+		}
+		cause, _, _ := strings.Cut(o.Cause, "\n")
+		lines = append(lines, fmt.Sprintf("outage %d: %s, from %.1fs into the run; %s", i+1, length, o.At.Seconds(), cause))
+	}
+	if len(lines) == 0 && r.Fates == (Fates{}) {
+		return nil
+	}
+	return append(lines,
+		fmt.Sprintf("not delivered: %d lost, %d unconfirmed, %d refused, %d still queued, %d unknown",
+			r.Faults.Lost, r.Unconfirmed, r.Faults.Refused, r.Queued, r.Unknown),
+		fmt.Sprintf("repeated: %d with the redelivered flag, %d without it", r.Redelivered, r.Faults.Duplicated))
+}
 
 // Title names workload and phase.
 func (r *Result) Title() string {
@@ -110,9 +161,13 @@ func (r *Result) Title() string {
 	return r.Workload + " " + r.Phase
 }
 
-// Trouble describes the faults, or returns "none".
+// Trouble describes the faults and the messages that could not be checked, or returns "none".
 func (r *Result) Trouble() string {
 	var found []string
+	unknown := r.Unknown
+	if r.Interrupted { // messages in flight are no trouble
+		unknown = 0
+	}
 	for _, f := range []struct {
 		name  string
 		count uint64
@@ -122,8 +177,11 @@ func (r *Result) Trouble() string {
 		{"reordered", r.Faults.Reordered},
 		{"misrouted", r.Faults.Misrouted},
 		{"foreign", r.Faults.Foreign},
-		{"refused", r.Faults.Refused},
+		{"refused", r.unexpectedRefusals()},
 		{"left", r.Left},
+		{"still queued", r.Queued},
+		{"redelivered", r.unexpectedRepeats()},
+		{"unknown", unknown},
 	} {
 		if f.count > 0 {
 			found = append(found, fmt.Sprintf("%d %s", f.count, f.name))

@@ -107,6 +107,7 @@ func runWithUnboundQueue(t *testing.T, patience time.Duration) error {
 	broker := startServer(t, smallSegment)
 	w, _ := Find("fanout-10")
 	w = tiny(w)
+	w.Window = 100 // only a confirmed message can be lost
 	m := Measurement{Workload: w, Address: broker, Patience: patience}
 	unbind := func(ctx context.Context) {
 		c, err := dial(ctx, broker, 1)

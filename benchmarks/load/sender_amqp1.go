@@ -119,14 +119,15 @@ func (s *sender1) settleRange(d *amqp1.Disposition) error {
 	floor := s.confirms.Floor()
 	first := floor + uint64(d.First-uint32(floor)) + 1 // publishes count from 1, and delivery ids wrap
 	last := first + uint64(d.Last.Or(d.First)-d.First)
+	settle := (*producer).settle
 	if d.State.Code == amqp1.CodeRejected {
-		s.refused += last - first + 1
+		settle = (*producer).refuse
 	}
 	if first == floor+1 {
-		return s.settle(last, true)
+		return settle(s.producer, last, true)
 	}
 	for publish := first; publish <= last; publish++ {
-		if err := s.settle(publish, false); err != nil {
+		if err := settle(s.producer, publish, false); err != nil {
 			return err
 		}
 	}

@@ -7,7 +7,10 @@ import (
 	"time"
 )
 
-var errOverInWarmUp = errors.New("the run ended during the warm-up")
+var (
+	errOverInWarmUp = errors.New("the run ended during the warm-up")
+	errStalled      = errors.New("no progress")
+)
 
 // watch waits until all that is measured is published and delivered; it gives up when nothing moves. It
 // starts measuring when the warm-up is over.
@@ -20,18 +23,23 @@ func (m *Measurement) watch(ctx context.Context, r *running) error {
 	stall := m.newStall()
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
-	for produced != nil || delivered != nil {
+	var poll <-chan time.Time
+	for produced != nil || delivered != nil || poll != nil && r.workload.Prefill == 0 && m.disturbed(r) {
 		select {
 		case <-ctx.Done():
 			r.sampler.tick(m.clock.now(), !r.measuring)
 			return context.Cause(ctx)
 		case <-produced:
-			produced = nil
+			produced, poll = nil, m.poll()
 			if err := m.setGoals(ctx, r); err != nil {
 				return err
 			}
 		case <-delivered:
 			delivered = nil
+		case <-poll:
+			if m.ranDry(ctx, r) {
+				delivered, poll = nil, nil
+			}
 		case <-enough:
 			delivered = nil
 		case <-warm:
@@ -52,6 +60,14 @@ func (m *Measurement) watch(ctx context.Context, r *running) error {
 		return errOverInWarmUp
 	}
 	return nil
+}
+
+// poll ticks when it is time to call ranDry, and never without Reconnect.
+func (m *Measurement) poll() <-chan time.Time {
+	if !m.Workload.Reconnect {
+		return nil
+	}
+	return time.Tick(quietPoll)
 }
 
 // timers tell when the warm-up is over, and when enough was consumed.
@@ -76,7 +92,7 @@ func (m *Measurement) setGoals(ctx context.Context, r *running) error {
 	before := m.deliveries()
 	for _, p := range m.producers {
 		m.published.sent[p.number] += p.sent.Load()
-		m.refused += p.refused // its channel has ended, nobody counts any more
+		m.excused += p.excused // its channel has ended, nobody counts any more
 	}
 	all := m.deliveries()
 	if r.consume {
@@ -89,10 +105,10 @@ func (m *Measurement) setGoals(ctx context.Context, r *running) error {
 	return nil
 }
 
-// deliveries is how many there will be of all that was published and not refused.
+// deliveries returns how many deliveries the published messages must make.
 func (m *Measurement) deliveries() uint64 {
 	all := sum(m.routing.expected(m.published.sent))
-	return (all - min(all, m.missing())) * m.Workload.readers()
+	return (all - min(all, m.excused)) * m.Workload.readers()
 }
 
 // aimAtWhatIsThere is for consuming alone: as much as was in the queues before it began, or as many
@@ -111,48 +127,66 @@ func (m *Measurement) aimAtWhatIsThere(ctx context.Context) error {
 
 // drain waits for what is delivered after the measurement.
 func (m *Measurement) drain(ctx context.Context, r *running) error {
-	if !r.consume || r.workload.StopReading || r.workload.Mode == ModeConsume {
+	if !r.consume || r.workload.StopReading || r.workload.Mode == ModeConsume || r.quiet.reached {
 		return nil
 	}
 	stall := m.newStall()
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
-	for {
+	for done, poll := m.progress.all.done, m.poll(); done != nil || m.disturbed(r); {
 		select {
 		case <-ctx.Done():
 			return context.Cause(ctx)
-		case <-m.progress.all.done:
-			return nil
+		case <-done:
+			done = nil
+		case <-poll:
+			if m.ranDry(ctx, r) {
+				return nil
+			}
 		case <-tick.C:
 			if err := stall.check(); err != nil {
 				return err
 			}
 		}
 	}
+	return nil
 }
 
-// wind ends the phase's goroutines: after a failure at once, otherwise in good order.
-func (m *Measurement) wind(r *running, failed error) error {
-	var err error
-	if failed != nil {
+// wind ends the phase's goroutines, at once after a failure and otherwise in good order. If only deliveries are missing, the links
+// get a moment to close in good order too, which shows that no message was still on its way.
+func (m *Measurement) wind(r *running, failed error) (err error) {
+	r.mu.Lock()
+	r.winding.Store(true)
+	links := m.links
+	r.mu.Unlock()
+	abort := func() {
 		r.interrupt(failed)
-		m.progress.aborted.Store(true)
-	}
-	for _, l := range m.links {
-		if failed != nil || l.deaf {
+		for _, l := range links {
 			l.conn.HangUp()
-			continue
 		}
-		if windErr := l.protocol.wind(); windErr != nil {
-			err = windErr
+	}
+	m.progress.aborted.Store(failed != nil || r.quiet.reached)
+	orderly := failed == nil || errors.Is(failed, errStalled) && isClosed(r.produced)
+	if !orderly {
+		abort()
+	} else if failed != nil {
+		defer time.AfterFunc(leaveTime, abort).Stop()
+	}
+	for _, l := range links {
+		if !orderly || l.deaf {
 			l.conn.HangUp()
+		} else if windErr := l.protocol.wind(); windErr != nil {
+			l.conn.HangUp()
+			if failed == nil && !m.Workload.Reconnect {
+				err = windErr
+			}
 		}
 	}
 	<-r.produced
 	r.readers.Wait()
 	if failed != nil { // how far it came, for the audit
 		for _, p := range m.producers {
-			m.published.sent[p.number] = max(m.published.sent[p.number], p.first+p.sent.Load())
+			m.published.sent[p.number] = max(m.published.sent[p.number], p.next())
 		}
 	}
 	return err
@@ -179,8 +213,8 @@ func (s *stall) check() error {
 	if idle < m.Patience+m.Workload.app.ttl {
 		return nil
 	}
-	return fmt.Errorf("no progress for %v, with %d messages sent, %d confirmed and %s delivered",
-		idle.Round(time.Second), now.sent, now.confirmed, m.progress.all.of(now.delivered))
+	return fmt.Errorf("%w for %v, with %d messages sent, %d confirmed and %s delivered",
+		errStalled, idle.Round(time.Second), now.sent, now.confirmed, m.progress.all.of(now.delivered))
 }
 
 // of formats a number of deliveries and the goal.

@@ -235,7 +235,7 @@ func (cfg *Config) measure(ctx context.Context, c Case, broker *contender.Conten
 	}
 	defer func() { err = errors.Join(err, running.Stop()) }()
 	*version = cmp.Or(*version, running.Version)
-	m := load.Measurement{Workload: c.Workload, Address: running.Address, StreamHost: running.StreamHost, Patience: cfg.Patience, Ticks: cfg.Ticks}
+	m := load.Measurement{Workload: c.Workload, Address: running.Address, Others: running.Others, StreamHost: running.StreamHost, Patience: cfg.Patience, Ticks: cfg.Ticks}
 	if c.Beside != nil {
 		return cfg.measureBeside(ctx, m, running.Meter, c.Beside)
 	}

@@ -1,0 +1,91 @@
+package load
+
+import (
+	"context"
+	"errors"
+
+	"github.com/millrace-mq/millrace/server/client"
+)
+
+// conclude audits a run whose phases have ended, with the error failed if there was one, and deletes its queues. The queues of a
+// failed run stay, for the user to look at.
+func (m *Measurement) conclude(ctx context.Context, last *Result, failed error) error {
+	w := &m.Workload
+	m.gaveUp = failed != nil
+	last.Unchecked = append(w.Unchecked(), last.Unchecked...)
+	if !w.checked() {
+		last.Unconfirmed = m.published.unconfirmed()
+		if w.StopReading {
+			return errors.Join(failed, m.tidy(ctx))
+		}
+		return failed
+	}
+	in := inspection{Measurement: m}
+	last.enter(m.audit(func(queue int) remains { return in.inspect(ctx, queue) }))
+	if last.Unknown > 0 {
+		last.Unchecked = append(last.Unchecked, m.whyUnknown(in.err))
+	}
+	if failed != nil {
+		return failed
+	}
+	counted := false
+	err := m.manage(ctx, func(a client.Address) (err error) {
+		if counted { // some queues may have been deleted already
+			return m.removeAt(ctx, a)
+		}
+		counted = true
+		last.Left, err = undeclare(ctx, a, w)
+		return err
+	})
+	if len(w.discarding()) > 0 || w.keepsConsumed() {
+		last.Left = 0 // such queues decide for themselves what they keep
+	}
+	if m.outages.any() {
+		last.Left = min(last.Left, last.Queued) // the others were delivered, and an outage swallowed their acks
+	}
+	return errors.Join(in.err, err)
+}
+
+func (m *Measurement) whyUnknown(err error) string {
+	switch w := &m.Workload; {
+	case err != nil:
+		return "the queues could not be read after the run, so the missing messages may still be there"
+	case w.AutoAck && !w.keepsConsumed():
+		return "without acks, messages that were on their way over a broken connection cannot be told from lost ones"
+	case !w.stamped():
+		return "without sequence numbers, repeated messages can hide missing ones"
+	}
+	return "the queues did not show all their messages after the run; another consumer may hold some"
+}
+
+// audit compares what the consumers received with what was published. It calls inspect for the queues that miss messages.
+func (m *Measurement) audit(inspect func(queue int) remains) (all findings) {
+	w := &m.Workload
+	for queue := range m.byQueue {
+		found := m.auditReaders(queue, remains{})
+		switch {
+		case len(w.discarding()) > 0:
+			found.Unknown, found.Unconfirmed = 0, 0
+		case w.keepsConsumed() && (found.Unknown == 0 || !w.stamped()): // reading the whole stream again would show no loss
+		case found.Unknown+found.Unconfirmed > 0 && inspect != nil:
+			found = m.auditReaders(queue, inspect(queue))
+		}
+		all.add(found)
+	}
+	if w.Unordered {
+		all.Reordered = 0
+	}
+	return all
+}
+
+// auditReaders audits a queue's consumers together, or one by one if each must receive every message.
+func (m *Measurement) auditReaders(queue int, left remains) (found findings) {
+	ledgers := m.byQueue[queue]
+	if m.Workload.readers() == 1 || len(ledgers) == 0 {
+		return m.published.auditQueue(queue, ledgers, left)
+	}
+	for i := range ledgers {
+		found.add(m.published.auditQueue(queue, ledgers[i:i+1], left))
+	}
+	return found
+}
