@@ -321,7 +321,7 @@ func (r *replay) showPlan(c *cobra.Command) error {
 // prepare checks all messages, and asks for confirmation at a terminal.
 func (r *replay) prepare(c *cobra.Command) error {
 	d := r.delivery
-	f, asks := newForecast(r), !r.yes && !d.asJSON && interactive(c)
+	f, asks := newForecast(r), !r.yes && !d.asJSON && command.Interactive(c)
 	err := d.rehearse(c.Context(), func(m *archive.Message) {
 		if asks {
 			f.add(m)

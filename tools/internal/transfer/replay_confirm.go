@@ -1,11 +1,9 @@
 package transfer
 
 import (
-	"bufio"
 	"errors"
 	"fmt"
 	"maps"
-	"os"
 	"slices"
 	"strings"
 
@@ -16,17 +14,12 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/tools/archive"
+	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/history"
 	"github.com/millrace-mq/millrace/tools/internal/display"
 	"github.com/millrace-mq/millrace/tools/republish"
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
-
-// interactive reports whether a person can be asked. A script that redirects any standard stream is never asked.
-func interactive(c *cobra.Command) bool {
-	in, ok := c.InOrStdin().(*os.File)
-	return ok && terminal.Of(in).IsTerminal() && terminal.Of(c.OutOrStdout()).IsTerminal() && terminal.Of(c.ErrOrStderr()).IsTerminal()
-}
 
 // forecast counts the messages that each queue will receive from a replay.
 type forecast struct {
@@ -180,10 +173,5 @@ func (f *forecast) confirm(c *cobra.Command) error {
 	if text.WriteString(f.basis); len(f.messages) > 1 {
 		text.WriteString("Use --to-queue to reach only one queue.\n")
 	}
-	fmt.Fprint(c.ErrOrStderr(), text.String(), "A replay cannot be undone. Send the messages? [y/N] ")
-	answer, _ := bufio.NewReader(&cancelableReader{ctx: c.Context(), from: c.InOrStdin()}).ReadString('\n') // no answer means no
-	if answer = strings.ToLower(strings.TrimSpace(answer)); answer == "y" || answer == "yes" || c.Context().Err() != nil {
-		return c.Context().Err()
-	}
-	return errors.New("nothing was sent")
+	return command.Confirm(c.Context(), c, text.String()+"A replay cannot be undone. Send the messages?", errors.New("nothing was sent"))
 }
