@@ -35,9 +35,10 @@ const suiteExample = `
 
 // suiteOptions are what 'millrace bench run' is asked for.
 type suiteOptions struct {
-	cfg   suite.Config
-	out   string // a folder; "" is none
-	notes []string
+	cfg     suite.Config
+	out     string // a folder; "" is none
+	notes   []string
+	consent consent
 }
 
 // suiteCommand is 'millrace bench run'.
@@ -61,6 +62,13 @@ func suiteCommand() *cobra.Command {
 		if err != nil {
 			return command.Usage(err)
 		}
+		workloads, err := workloadsOf(o.cfg)
+		if err != nil {
+			return err
+		}
+		if proceed, err := o.consent.obtain(ctx, c, o.cfg.Contenders, workloads); !proceed {
+			return err
+		}
 		line := commandLine(append(args, given(c.Flags())...))
 		return runSuite(ctx, o, line, c.OutOrStdout(), c.ErrOrStderr())
 	})
@@ -83,6 +91,7 @@ func declareSuite(flags *pflag.FlagSet) (resolve func(name string) (suiteOptions
 	flags.StringVar(&o.cfg.Settings.Data, "data", "", "folder for the temporary data of brokers that the benchmark starts")
 	flags.StringVar(&o.cfg.Settings.Sync, "sync", "disk", "sync level of brokers that the benchmark starts: disk or os")
 	flags.DurationVar(&o.cfg.Patience, "patience", load.DefaultPatience, "fail after this long without progress")
+	o.consent.declare(flags)
 	return func(name string) (suiteOptions, error) {
 		var err error
 		faults := []error{contender.CheckSync(o.cfg.Settings.Sync)}
@@ -142,6 +151,10 @@ func runSuite(ctx context.Context, o suiteOptions, line string, out, errOut io.W
 // given are the flags that were given, as arguments again.
 func given(flags *pflag.FlagSet) (args []string) {
 	flags.Visit(func(f *pflag.Flag) {
+		if f.NoOptDefVal != "" { // a switch takes no separate value
+			args = append(args, strings.TrimSuffix("--"+f.Name+"="+f.Value.String(), "=true"))
+			return
+		}
 		values := []string{f.Value.String()}
 		if list, ok := f.Value.(pflag.SliceValue); ok {
 			values = list.GetSlice()
@@ -172,8 +185,8 @@ func commandLine(args []string) string {
 	return strings.Join(words, " ")
 }
 
-// password is what a URL must not tell a reader of the report, but for the one that everybody knows.
-var password = regexp.MustCompile(`(://[^:@/]+):[^@/]+@`)
+// password matches the password in a URL, which a report must not show.
+var password = regexp.MustCompile(`(://[^:/]+):[^/]+@`)
 
 // showProgress tells on errOut what is run: a line for each measurement, and on a terminal how it goes.
 func showProgress(cfg *suite.Config, errOut io.Writer) {

@@ -24,6 +24,10 @@ type options struct {
 	protocol  protocol
 	patience  time.Duration
 	output    output
+
+	brokers []contender.Contender // broker, or those of --against
+	search  searchOptions
+	consent consent
 }
 
 // output says what is written beside the table.
@@ -54,6 +58,7 @@ const measureExample = `
   millrace bench --url amqp://host --publish-only --messages 1000000 && millrace bench --url amqp://host --consume-only
   millrace bench --protocol amqp1 --persistent --window 1000 --url amqp://host
   millrace bench --protocol mqtt --qos 1 --consumers 100 --url mqtt://host
+  millrace bench --find-limit 50ms --body-lines orders.jsonl --persistent --window 1000 --out limits
   millrace bench --workload W3,W9                    named workloads, or all; flags change them`
 
 // declareOptions declares the flags, and returns what reads them once they are parsed, and the folder of --data.
@@ -74,12 +79,17 @@ func declareOptions(flags *pflag.FlagSet) (resolve func() (options, error), data
 	flags.StringVar(&o.output.csv, "csv", "", "write per-second rates to this CSV file")
 	flags.BoolVarP(&o.output.force, "force", "f", false, "overwrite existing --csv and --hdr files")
 	load := newLoadFlags(flags)
+	var bodies bodyFlags
+	bodies.declare(flags)
+	o.search.declare(flags)
+	o.consent.declare(flags)
 
 	return func() (options, error) {
 		var err error
 		o.workloads, err = load.workloads(*names, *url == "")
 		o.workloads = o.protocol.adapt(o.workloads, slices.Contains(*names, "all"))
 		faults := []error{err, o.protocol.validate(flags), o.locate(*url, *pids, trust)}
+		faults = append(faults, bodies.apply(flags, o.workloads), o.resolveSearch(flags, trust))
 		o.settings.MQTT = o.protocol.name == protocolMQTT
 		for i := range o.workloads {
 			if err := o.workloads[i].Validate(); err != nil {
@@ -115,6 +125,9 @@ func (o *options) validate(url string) error {
 		}
 	}
 	for _, w := range o.workloads {
+		if 2*w.ConsumerTime > o.patience {
+			faults = append(faults, errors.New("--patience must be at least twice --consumer-time"))
+		}
 		if w.TLS && !o.broker.HasTLS() {
 			faults = append(faults, fmt.Errorf("%s runs over TLS, so --url must be amqps://", w.Name))
 		}
@@ -164,6 +177,7 @@ func newLoadFlags(flags *pflag.FlagSet) *loadFlags {
 	flags.IntVar(&c.Prefetch, "prefetch", 0, "prefetch count per consumer; 0 is unlimited")
 	flags.IntVar(&c.AckEvery, "ack-every", 0, "send one ack per this many deliveries")
 	flags.IntVar(&c.ConsumerRate, "consumer-rate", 0, "total consume rate in messages per second; 0 is unlimited")
+	flags.DurationVar(&c.ConsumerTime, "consumer-time", 0, "time that a consumer takes for each message, before its ack")
 	flags.BoolVar(&c.StopReading, "stop-reading", false, "simulate hung consumers that stop reading from their sockets")
 	flags.BoolVar(&c.Reconnect, "reconnect", false, reconnectUsage)
 	flags.BoolVar(&c.AutoAck, "auto-ack", false, "consume without acknowledgements")
@@ -251,6 +265,7 @@ func (f *loadFlags) apply(w *load.Workload) {
 		"bindings":      func() { w.Bindings = c.Bindings },
 		"idle-bindings": func() { w.IdleBindings = c.IdleBindings },
 		"consumer-rate": func() { w.ConsumerRate = c.ConsumerRate },
+		"consumer-time": func() { w.ConsumerTime = c.ConsumerTime },
 		"stop-reading":  func() { w.StopReading = c.StopReading },
 		"binding-key":   func() { w.BindingKeys = c.BindingKeys },
 		"routing-key":   func() { w.RoutingKeys = c.RoutingKeys },

@@ -58,6 +58,7 @@ func measureCommand() *cobra.Command {
 	}
 	resolve, data := declareOptions(c.Flags())
 	command.Folder(c, "data")
+	command.Folder(c, "out")
 	command.Choices(c, "sync", "disk", "os")
 	command.Choices(c, "protocol", protocols...)
 	command.Choices(c, "exchange", "default", "direct", "fanout", "topic", "headers")
@@ -67,6 +68,12 @@ func measureCommand() *cobra.Command {
 		o, err := resolve()
 		if err != nil {
 			return command.Usage(err)
+		}
+		if proceed, err := o.consent.obtain(ctx, c, o.brokers, o.workloads); !proceed {
+			return err
+		}
+		if o.search.bound > 0 {
+			return findLimit(ctx, c, o)
 		}
 		return measure(ctx, o, c.OutOrStdout(), c.ErrOrStderr())
 	})

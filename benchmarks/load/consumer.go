@@ -41,6 +41,9 @@ type consumer struct {
 	head        []byte // the stamp's bytes so far
 	headRoom    [stampSize]byte
 	fresh       int64 // deliveries of this read that count as progress
+
+	stampInHeader       bool
+	workTime, overslept time.Duration // see work
 }
 
 // newConsumer makes a consumer that begins with subscribe.
@@ -50,7 +53,8 @@ func newConsumer(l *link, w *Workload, queue int, progress *progress, tally *tal
 		ackAfterRead: w.AckAfterRead, rejectEvery: w.RejectEvery,
 		timed: w.latency() && l.recorder != nil, progress: progress, ledger: newLedger(w),
 		number: queue, tally: tally, got: tally.consumer(queue),
-		pace: pacer{start: l.clock.now(), interval: w.consumerInterval()},
+		pace:          pacer{start: l.clock.now(), interval: w.consumerInterval()},
+		stampInHeader: w.stampInHeader(), workTime: w.ConsumerTime,
 	}
 	return c, c.attach(l, w)
 }
@@ -86,6 +90,9 @@ func (c *consumer) message() {
 		if c.timed && fresh {
 			c.link.recorder.deliveryLocked(time.Duration(s.due), c.link.now)
 		}
+	}
+	if c.workTime > 0 {
+		c.work()
 	}
 	if fresh {
 		c.fresh++

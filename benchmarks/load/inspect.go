@@ -88,6 +88,7 @@ func (in *inspection) read(ctx context.Context, conn *client.Conn, queue string)
 func (in *inspection) browse(conn *client.Conn, queue string, count uint64, into *ledger) error {
 	l, tally, stream := newLink091(conn), newTally(1, in.clock), in.Workload.keepsConsumed()
 	c := &consumer{queue: queue, ackEvery: math.MaxInt, progress: newProgress(), ledger: into, tally: tally, got: tally.consumer(0)}
+	c.stampInHeader = in.Workload.stampInHeader()
 	var w Workload
 	if stream || count <= math.MaxUint16 { // RabbitMQ's quorum queues take "no limit" to mean 2,000
 		w.Prefetch = math.MaxUint16

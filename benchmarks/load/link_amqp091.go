@@ -180,6 +180,9 @@ func (c *consumer) frame(f amqp.Frame) error {
 			return err
 		}
 		c.missing, c.head = size, c.headRoom[:0]
+		if c.stampInHeader {
+			c.head = findStamp(&c.headRoom, f.Payload)
+		}
 		if c.missing == 0 {
 			c.message()
 		}

@@ -60,6 +60,9 @@ func (r *receiver010) transfer(a *amqp010.Assembly) error {
 	}
 	r.nextID++
 	r.head = a.Body[:min(len(a.Body), stampSize)]
+	if r.stampInHeader {
+		r.head = findStamp(&r.headRoom, a.Header)
+	}
 	r.message()
 	if r.autoAck && !r.ending && r.nextID-r.incomplete >= completeEvery {
 		r.completeAll()

@@ -165,7 +165,7 @@ func (m *Measurement) wind(r *running, failed error) (err error) {
 			l.conn.HangUp()
 		}
 	}
-	m.progress.aborted.Store(failed != nil || r.quiet.reached)
+	m.progress.aborted.Store(failed != nil || r.quiet.reached || r.workload.ConsumerTime > 0)
 	orderly := failed == nil || errors.Is(failed, errStalled) && isClosed(r.produced)
 	if !orderly {
 		abort()

@@ -55,7 +55,15 @@ func (c *Config) Validate() error {
 	return errors.Join(faults...)
 }
 
-// Outcome is what all rounds gave.
+// Cases returns the cases that Run will run, at their final size.
+func (c *Config) Cases() ([]Case, error) {
+	s := c.Suite
+	s.Cases = slices.Clone(s.Cases)
+	err := s.scale(c.Scale, c.Only)
+	return s.Cases, err
+}
+
+// Outcome has the results of all rounds.
 type Outcome struct {
 	Suite    Suite
 	Brokers  []string

@@ -32,6 +32,7 @@ var parts = []struct {
 	{"amqp010", plan{rounds: 5, scale: 0.6}.measure},
 	{"scaling", plan{rounds: 1, scale: 1}.measure},
 	{"neighbours", plan{rounds: 2, scale: 0.5}.measure},
+	{"connections", measureConnections},
 	{"bare", (*bench).bare},
 	{"restarts", fromTests("ScaleOf(ABacklog|IdleQueues|Connections)", "peak memory", "startup after kill -9", "after a clean stop", "the same, cold cache")},
 	{"long", fromTests("ScaleOfALongRunInLittleMemory", "result")},
@@ -127,8 +128,8 @@ func (b *bench) flags() *flag.FlagSet {
 	flags.StringVar(&b.match, "match", "", "suites: only these workloads, such as W3,W9; cpu, memory, due, micro: only the rows that contain this text")
 	flags.Float64Var(&b.scale, "scale", 1, "suites, limit, scans, lookups: multiply the usual size; below 1, the scale tests run at their smallest")
 	flags.IntVar(&b.rounds, "rounds", 3, "suites, stomp, cpu, transactions, throughput, backup, scans: number of rounds; some suites have their own default")
-	flags.DurationVar(&b.runTime, "run-time", 5*time.Second, "throughput, serial: duration of each run; suites: its limit, 3s by default")
-	flags.BoolVar(&b.withRabbitMQ, "rabbitmq", true, "suites, stomp, throughput, rolling, aged-streams: also measure the RabbitMQ whose rabbitmq-server is on the PATH")
+	flags.DurationVar(&b.runTime, "run-time", 5*time.Second, "throughput, serial: duration of each run; connections: of each step, 2s by default; suites: its limit, 3s by default")
+	flags.BoolVar(&b.withRabbitMQ, "rabbitmq", true, "suites, connections, stomp, throughput, rolling, aged-streams: also measure the RabbitMQ whose rabbitmq-server is on the PATH")
 	flags.StringVar(&b.serve, "serve", "", "clusters, aged: more flags of millrace serve, separated by spaces")
 	flags.StringVar(&b.testFlags, "test-flags", "", "scale tests, shovels: more flags of the tests in internal/e2e")
 	flags.IntVar(&b.messages, "messages", 500_000, "cpu, transactions, backup: messages in each run")

@@ -1,0 +1,27 @@
+package load
+
+import "time"
+
+// maxOversleep is how much of a late wake-up the following messages make up for. Timers are too coarse for short times otherwise.
+const maxOversleep = 2 * time.Millisecond
+
+// work spends the workload's ConsumerTime on a message, before its ack. The caller has locked the link's recorder.
+// Prefetched messages wait meanwhile, which adds to their latency, as in an application.
+func (c *consumer) work() {
+	l := c.link
+	l.unlock()
+	defer l.lock()
+	// One read may bring minutes of work, so earlier messages are acked and counted now. The next read reports a broken connection.
+	_ = l.send()
+	c.progress.add(c.fresh)
+	c.fresh = 0
+	done := l.clock.now() + c.workTime - c.overslept
+	for !c.progress.free() {
+		left := done - l.clock.now()
+		if left <= 0 {
+			c.overslept = min(-left, maxOversleep)
+			return
+		}
+		time.Sleep(min(left, lingerTime))
+	}
+}
