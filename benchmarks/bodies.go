@@ -2,6 +2,7 @@ package benchmarks
 
 import (
 	"bytes"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -89,6 +90,9 @@ func (b *bodyFlags) read(room int) (bodies [][]byte, err error) {
 		if room < 0 {
 			return nil, tooLarge(b.lines)
 		}
+	}
+	if len(bodies) > 1 && (json.Valid(text) || string(bodies[0]) == "{") {
+		return nil, fmt.Errorf("%s has JSON that spans several lines; send it whole with --body, or put each message on one line with 'jq -c'", b.lines)
 	}
 	if len(bodies) == 0 {
 		return nil, fmt.Errorf("%s has only blank lines", b.lines)

@@ -16,6 +16,7 @@ func TestBodyLinesAreReadAsEditorsSaveThem(t *testing.T) {
 		"a\rb c\r":                           both,
 		"\xff\xfea\x00\n\x00b\x00 \x00c\x00": both,
 		"":                                   "is empty",
+		"[\n{}\n]":                           "spans several lines",
 		"\n\n":                               "only blank lines",
 		"\x1f\x8b\x08\x00abc":                "is not text",
 		strings.Repeat("a", 1001):            "too large",

@@ -3,6 +3,7 @@
 //   - load generates load and reports the results.
 //   - contender starts or identifies a broker and measures its processes.
 //   - suite runs named scenarios on several brokers in turn and compares them.
+//   - internal/ramp searches for the highest rate within a latency bound.
 //   - figures is the program that measures and renders the manual's figures.
 //   - chart draws the comparison.
 //   - limit measures the machine's limits without a broker.

@@ -11,6 +11,8 @@ func (c *consumer) work() {
 	l := c.link
 	l.unlock()
 	defer l.lock()
+	c.progress.working.Add(1)
+	defer c.progress.working.Add(-1)
 	// One read may bring minutes of work, so earlier messages are acked and counted now. The next read reports a broken connection.
 	_ = l.send()
 	c.progress.add(c.fresh)

@@ -51,3 +51,17 @@ func measureConnections(b *bench, ctx context.Context) (err error) {
 	}
 	return report.Write(filepath.Join(resultsFolder, b.part))
 }
+
+// unreached stands for a latency in a suite's table if the broker fell behind.
+const unreached = "rate not reached"
+
+// linkToLimitOfW12 points from the latencies that W12 lacks to the search for its limit.
+func (t *table) linkToLimitOfW12() {
+	for _, row := range t.Rows {
+		for i, cell := range row {
+			if row[0] == "W12" && cell == unreached {
+				row[i] = "[overloaded](#the-limit-of-w12)"
+			}
+		}
+	}
+}

@@ -95,6 +95,10 @@ func (m manual) render(name, number string) (text string, err error) {
 		r.Tables[0].relativeToW3("millrace µs")
 	case "throughput":
 		r.Tables[0].relativeToW3("messages/s")
+	case "compare":
+		r.Tables[len(r.Tables)-1].linkToLimitOfW12()
+	case "connections":
+		text = "![latency against rate](../results/connections/latency.svg)\n\n"
 	case "aged":
 		for _, c := range agedCharts {
 			text += fmt.Sprintf("![%s over time](results/%s)\n\n", c.title, c.file)
@@ -149,7 +153,6 @@ func (m manual) headline() (string, error) {
 
 // losses returns a list item with the rows that another broker wins, or "".
 func (r *result) losses(broker, part string) string {
-	const unreached = "rate not reached"
 	var won []string
 	t, latencies := r.Tables[0], r.Tables[len(r.Tables)-1]
 	for _, row := range latencies.Rows {
