@@ -24,6 +24,7 @@ type options struct {
 	protocol  protocol
 	patience  time.Duration
 	output    output
+	recording recordingOptions
 
 	brokers []contender.Contender // broker, or those of --against
 	search  searchOptions
@@ -59,6 +60,7 @@ const measureExample = `
   millrace bench --protocol amqp1 --persistent --window 1000 --url amqp://host
   millrace bench --protocol mqtt --qos 1 --consumers 100 --url mqtt://host
   millrace bench --find-limit 50ms --body-lines orders.jsonl --persistent --window 1000 --out limits
+  millrace bench --recording /var/lib/millrace --from 1h --speed 10x
   millrace bench --workload W3,W9                    named workloads, or all; flags change them`
 
 // declareOptions declares the flags, and returns what reads them once they are parsed, and the folder of --data.
@@ -79,6 +81,7 @@ func declareOptions(flags *pflag.FlagSet) (resolve func() (options, error), data
 	flags.StringVar(&o.output.csv, "csv", "", "write per-second rates to this CSV file")
 	flags.BoolVarP(&o.output.force, "force", "f", false, "overwrite existing --csv and --hdr files")
 	load := newLoadFlags(flags)
+	o.recording.declare(flags)
 	var bodies bodyFlags
 	bodies.declare(flags)
 	o.search.declare(flags)
@@ -88,7 +91,7 @@ func declareOptions(flags *pflag.FlagSet) (resolve func() (options, error), data
 		var err error
 		o.workloads, err = load.workloads(*names, *url == "")
 		o.workloads = o.protocol.adapt(o.workloads, slices.Contains(*names, "all"))
-		faults := []error{err, o.protocol.validate(flags), o.locate(*url, *pids, trust)}
+		faults := []error{err, o.protocol.validate(flags), o.locate(*url, *pids, trust), o.recording.apply(flags, o.workloads)}
 		faults = append(faults, bodies.apply(flags, o.workloads), o.resolveSearch(flags, trust))
 		o.settings.MQTT = o.protocol.name == protocolMQTT
 		for i := range o.workloads {

@@ -69,13 +69,15 @@ func measureCommand() *cobra.Command {
 		if err != nil {
 			return command.Usage(err)
 		}
-		if proceed, err := o.consent.obtain(ctx, c, o.brokers, o.workloads); !proceed {
-			return err
-		}
-		if o.search.bound > 0 {
-			return findLimit(ctx, c, o)
-		}
-		return measure(ctx, o, c.OutOrStdout(), c.ErrOrStderr())
+		return o.withRecording(ctx, c, func() error {
+			if proceed, err := o.consent.obtain(ctx, c, o.brokers, o.workloads); !proceed {
+				return err
+			}
+			if o.search.bound > 0 {
+				return findLimit(ctx, c, o)
+			}
+			return measure(ctx, o, c.OutOrStdout(), c.ErrOrStderr())
+		})
 	})
 	return c
 }
@@ -138,6 +140,9 @@ func measureOne(ctx context.Context, o *options, w load.Workload, ticks func(loa
 		return nil, &load.Unreachable{Reason: err}
 	}
 	defer func() { err = errors.Join(err, broker.Stop()) }()
+	if err := o.checkEmpty(ctx, &w, broker); err != nil {
+		return nil, err
+	}
 	var meter load.Meter
 	if broker.Meter != nil {
 		meter = broker.Meter

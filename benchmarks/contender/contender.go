@@ -21,6 +21,7 @@ import (
 // Contender is a broker that can be measured.
 type Contender struct {
 	Name string
+	API  string // the URL of a running broker's management API, if it was given
 
 	address    client.Address   // of one that runs already
 	others     []client.Address // more nodes of its cluster
@@ -51,14 +52,14 @@ const Itself = "millrace"
 var (
 	namePrefix    = regexp.MustCompile(`^([A-Za-z0-9][A-Za-z0-9 ._-]*)=`)
 	nextURL       = regexp.MustCompile(`, *([a-z]+://)`)
-	optionsSuffix = regexp.MustCompile(`(?:,(?:pid|sync|tls|stream)=[^,=]*)+$`)
+	optionsSuffix = regexp.MustCompile(`(?:,(?:api|pid|sync|tls|stream)=[^,=]*)+$`)
 )
 
 // Parse reads NAME=WHERE,pid=N. WHERE is the URL of a broker that runs, the word millrace for a broker of
 // this executable, or the path of another executable that is started as 'PATH serve --data …'. Each
 // ",pid=N" names a process of a running broker, whose children are measured too; ",sync=os" is for one
 // started here. ",tls=HOST:PORT" is the TLS port of a running broker, and ",stream=HOST:PORT" that of its stream protocol.
-// Without NAME the contender is called after its host or file.
+// ",api=URL" is its management API. Without NAME the contender is called after its host or file.
 func Parse(text string, trust client.TLS) (Contender, error) {
 	var c Contender
 	where := text
@@ -121,8 +122,11 @@ func (c *Contender) option(option string, trust client.TLS) error {
 	case name == "sync":
 		c.sync = value
 		return CheckSync(value)
-	case (name == "tls" || name == "stream") && c.Started():
+	case (name == "api" || name == "tls" || name == "stream") && c.Started():
 		return errors.New(name + " applies only to a broker that is already running")
+	case name == "api":
+		c.API = value
+		return nil
 	case name == "stream":
 		_, _, err := net.SplitHostPort(value)
 		c.streamHost = value

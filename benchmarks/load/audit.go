@@ -194,7 +194,7 @@ func (a *account) auditProducer(producer int, routed []bool, tracks []*track, le
 		found.Reordered += t.reordered
 		limit = max(limit, t.end)
 	}
-	if routed == nil && len(tracks) == 0 {
+	if routed == nil && len(tracks) == 0 || a.routing.workload.Recording != nil && a.arrivedExactly(producer, routed, tracks) {
 		return found
 	}
 	for n := range limit {
@@ -207,7 +207,7 @@ func (a *account) auditProducer(producer int, routed []bool, tracks []*track, le
 		switch {
 		case n >= sent:
 			found.Foreign += copies
-		case routed == nil || !routed[n%uint64(len(routed))]:
+		case routed == nil || !routed[a.routing.workload.routeIndex(producer, n, len(routed))]:
 			found.Misrouted += copies
 		case copies == 1:
 		case copies > 1:

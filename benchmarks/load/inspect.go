@@ -49,7 +49,7 @@ func (in *inspection) inspect(ctx context.Context, queue int) (found remains) {
 			return err
 		}
 		defer c.HangUp()
-		found, err = in.read(ctx, c, in.Workload.queueName(queue))
+		found, err = in.read(ctx, c, queue)
 		return err
 	})
 	if queueIsGone(err) {
@@ -59,8 +59,9 @@ func (in *inspection) inspect(ctx context.Context, queue int) (found remains) {
 	return found
 }
 
-func (in *inspection) read(ctx context.Context, conn *client.Conn, queue string) (remains, error) {
+func (in *inspection) read(ctx context.Context, conn *client.Conn, number int) (remains, error) {
 	w := &in.Workload
+	queue, stream := w.queueName(number), w.keepsConsumed() || w.playsStream(number)
 	state, err := queueState(conn, queue)
 	for held := err == nil && state.ConsumerCount > 0; held && err == nil; {
 		held = state.ConsumerCount > 0 && time.Now().Before(in.deadline)
@@ -71,12 +72,12 @@ func (in *inspection) read(ctx context.Context, conn *client.Conn, queue string)
 		return remains{}, err
 	}
 	// Messages cannot be seen while another consumer holds them, or while they wait for a retry.
-	found := remains{queued: newLedger(w), complete: w.keepsConsumed() || state.ConsumerCount == 0 && w.RejectEvery == 0}
+	found := remains{queued: newLedger(w), complete: stream || state.ConsumerCount == 0 && w.RejectEvery == 0}
 	count := uint64(state.MessageCount)
-	if count == 0 && !w.keepsConsumed() {
+	if count == 0 && !stream {
 		return found, nil
 	}
-	if err := in.browse(conn, queue, count, found.queued); err != nil {
+	if err := in.browse(conn, queue, stream, count, found.queued); err != nil {
 		return remains{}, fmt.Errorf("read queue %s: %w", queue, err)
 	}
 	found.complete = found.complete && found.queued.messages >= count
@@ -85,8 +86,8 @@ func (in *inspection) read(ctx context.Context, conn *client.Conn, queue string)
 
 // browse enters a queue's messages into a ledger, and closes the connection, which requeues them. A stream is read to its end,
 // since its count may lag.
-func (in *inspection) browse(conn *client.Conn, queue string, count uint64, into *ledger) error {
-	l, tally, stream := newLink091(conn), newTally(1, in.clock), in.Workload.keepsConsumed()
+func (in *inspection) browse(conn *client.Conn, queue string, stream bool, count uint64, into *ledger) error {
+	l, tally := newLink091(conn), newTally(1, in.clock)
 	c := &consumer{queue: queue, ackEvery: math.MaxInt, progress: newProgress(), ledger: into, tally: tally, got: tally.consumer(0)}
 	c.stampInHeader = in.Workload.stampInHeader()
 	var w Workload
@@ -137,6 +138,9 @@ func (m *Measurement) queuesEmpty(ctx context.Context) bool {
 	defer c.HangUp()
 	empty := true
 	for queue := 0; empty && queue < w.Queues; queue++ {
+		if w.playsStream(queue) {
+			continue
+		}
 		state, err := queueState(c, w.queueName(queue))
 		empty = err == nil && state.MessageCount == 0 && (w.Mode == ModeConsume || int(state.ConsumerCount) <= len(m.byQueue[queue]))
 	}

@@ -1,10 +1,13 @@
 package load
 
+import "slices"
+
 // ledger is one consumer's account of what it got from its queue. It is owned by the goroutine that reads
 // the consumer's connection; when that has ended, audit compares it with what was sent.
 type ledger struct {
 	messages  uint64
 	stamped   bool
+	sparse    bool     // its tracks are
 	producers []*track // nil until a message of that producer arrives
 	foreign   uint64   // stamps of no message of this run
 	flagged   uint64   // deliveries with the redelivered flag
@@ -16,6 +19,7 @@ type ledger struct {
 // track is a set of one producer's sequence numbers. A full chunk takes no memory, so a run may be long.
 type track struct {
 	chunks      []chunk
+	sparse      bool   // chunks begin as lists
 	end         uint64 // one past the highest
 	duplicated  uint64
 	reordered   uint64
@@ -28,6 +32,7 @@ type track struct {
 type chunk struct {
 	seen *[chunkWords]uint64 // bit n: the n-th came; nil: none, or all
 	came int
+	few  []uint16 // ascending; replaces seen in a sparse track
 }
 
 const (
@@ -39,7 +44,7 @@ const (
 )
 
 func newLedger(w *Workload) *ledger {
-	l := &ledger{stamped: w.stamped()}
+	l := &ledger{stamped: w.stamped(), sparse: w.Recording != nil}
 	if l.stamped {
 		l.producers = make([]*track, w.Producers)
 	}
@@ -62,7 +67,7 @@ func (l *ledger) enter(body []byte, redelivered bool) (s stamp, first bool) {
 	}
 	t := l.producers[s.producer]
 	if t == nil {
-		t = &track{}
+		t = &track{sparse: l.sparse}
 		l.producers[s.producer] = t
 	}
 	if s.sequence >= t.end+maxGap {
@@ -98,6 +103,9 @@ func (t *track) add(sequence uint64) bool {
 		if c.came == chunkSize {
 			return false
 		}
+		if t.sparse {
+			return t.addFew(c, sequence)
+		}
 		if c.seen, t.spare = t.spare, nil; c.seen == nil {
 			c.seen = new([chunkWords]uint64)
 		}
@@ -123,7 +131,8 @@ func (t *track) has(sequence uint64) bool {
 	}
 	c := &t.chunks[at]
 	if c.seen == nil {
-		return c.came == chunkSize
+		_, listed := slices.BinarySearch(c.few, uint16(sequence))
+		return listed || c.came == chunkSize
 	}
 	return c.seen[sequence%chunkSize/64]>>(sequence%64)&1 != 0
 }

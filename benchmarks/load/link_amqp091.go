@@ -29,6 +29,9 @@ func (l *link091) openChannel(channel uint16) (err error) {
 }
 
 func (l *link091) openConsumer(c *consumer, w *Workload) error {
+	if w.playsStream(c.number) { // the stream began empty, so the count is the next offset
+		c.arguments = amqp.Table{"x-stream-offset": int64(c.ledger.messages)}
+	}
 	err := l.openChannel(c.channel)
 	if err == nil && !w.AutoAck && w.Prefetch > 0 {
 		err = l.call(c.channel, &amqp.BasicQos{PrefetchCount: uint16(w.Prefetch)}, amqp.BasicQosOkID)
@@ -37,7 +40,11 @@ func (l *link091) openConsumer(c *consumer, w *Workload) error {
 }
 
 func (l *link091) openProducer(p *producer, w *Workload, routes []route) error {
-	p.magazine = newMagazine(w, routes, p.first, encode091(w, p.channel, l.conn.FrameMax()))
+	if w.Recording != nil {
+		p.player = newPlayer(w, p.channel, l.conn.FrameMax())
+	} else {
+		p.magazine = newMagazine(w, routes, p.first, encode091(w, p.channel, l.conn.FrameMax()))
+	}
 	err := l.openChannel(p.channel)
 	if err == nil && l.resumed && len(routes) > 0 && len(routes[0].queues) > 0 { // without its queue, a message is confirmed and dropped
 		err = l.call(p.channel, &amqp.QueueDeclare{Queue: w.queueName(routes[0].queues[0]), Passive: true}, amqp.QueueDeclareOkID)

@@ -3,6 +3,7 @@ package load
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -71,6 +72,8 @@ func (m *Measurement) Run(ctx context.Context) ([]Result, error) {
 	results, err := m.run(ctx)
 	if ctx.Err() != nil {
 		results, err = m.interrupted(ctx, results)
+	} else if err != nil && m.reached && m.Workload.Recording != nil { // the next run needs an empty virtual host
+		err = errors.Join(err, m.tidy(ctx))
 	}
 	m.enterOutages(results)
 	return results, err
@@ -263,6 +266,9 @@ func (m *Measurement) subscribe() error {
 }
 
 func (m *Measurement) openConsumer(l *link, queue int) error {
+	if m.Workload.playsStream(queue) && len(m.byQueue[queue]) > 0 { // a second consumer would not share the work
+		return nil
+	}
 	c, err := newConsumer(l, &m.Workload, queue, m.progress, m.tally)
 	if err != nil {
 		return fmt.Errorf("consumer of %s: %w", m.Workload.queueName(queue), err)

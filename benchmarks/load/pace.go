@@ -13,6 +13,9 @@ type Pace struct {
 // pace judges what was measured; nil is a workload without a rate. All that was sent is known.
 func (m *Measurement) pace(r *running, result *Result) *Pace {
 	w := &m.Workload
+	if w.keepsTiming() && r.produce {
+		return recordedPace(m.producers, r, result)
+	}
 	if w.Rate == 0 || !r.produce {
 		return nil
 	}

@@ -13,10 +13,14 @@ import (
 type pacer struct {
 	start    time.Duration // of the run
 	interval time.Duration
+	times    *timetable // of a recording, whose interval is only the mean
 }
 
 // due is when the message is to be sent.
 func (p *pacer) due(sequence uint64) time.Duration {
+	if p.times != nil {
+		return p.start + p.times.due(sequence)
+	}
 	return p.start + time.Duration(sequence)*p.interval
 }
 
@@ -24,6 +28,9 @@ func (p *pacer) due(sequence uint64) time.Duration {
 func (p *pacer) ready(now time.Duration) uint64 {
 	if now < p.start {
 		return 0
+	}
+	if p.times != nil {
+		return p.times.ready(now - p.start)
 	}
 	return uint64((now-p.start)/p.interval) + 1
 }

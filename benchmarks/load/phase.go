@@ -226,6 +226,10 @@ func (m *Measurement) schedule(r *running) {
 		interval = 0
 	}
 	for i, p := range m.producers {
+		if r.workload.keepsTiming() {
+			p.schedule(r.timing, r.workload.recordedPacer(r.timing.start, i))
+			continue
+		}
 		offset := time.Duration(float64(interval) * float64(i) / float64(len(m.producers)))
 		if interval > 0 && len(m.producers) > manyProducers {
 			p.wake = make(chan struct{}, 1)

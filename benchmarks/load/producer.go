@@ -15,27 +15,29 @@ import (
 // takes its confirms.
 type producer struct {
 	// Immutable while it runs on a link.
-	link    *link
-	channel uint16
-	base    uint64 // messages sent on earlier links; confirms count from there
-	routes  []route
-	doubts  *doubts
-	outages *outages // nil without Reconnect
-	number  uint16
-	first   uint64 // the number of its first message: another one may have sent some before it
-	window  uint64 // 0: no confirms are asked for
-	batches bool
-	share   uint64 // messages after the warm-up, unless there is a time limit
-	timing  timing
-	pace    pacer // interval 0: as fast as it goes
-	timed   bool  // latency is measured
-	clock   clock
-	wake    chan struct{} // signals that a message is due; if nil, the producer sleeps instead
-	credit  *credit       // nil except in AMQP 1.0
-	last    func()        // if set, called after the last send, without waiting for confirms
+	link     *link
+	channel  uint16
+	base     uint64 // messages sent on earlier links; confirms count from there
+	routes   []route
+	workload *Workload
+	doubts   *doubts
+	outages  *outages // nil without Reconnect
+	number   uint16
+	first    uint64 // the number of its first message: another one may have sent some before it
+	window   uint64 // 0: no confirms are asked for
+	batches  bool
+	share    uint64 // messages after the warm-up, unless there is a time limit
+	timing   timing
+	pace     pacer // interval 0: as fast as it goes
+	timed    bool  // latency is measured
+	clock    clock
+	wake     chan struct{} // signals that a message is due; if nil, the producer sleeps instead
+	credit   *credit       // nil except in AMQP 1.0
+	last     func()        // if set, called after the last send, without waiting for confirms
 
 	// Owned by the sender.
 	magazine *magazine
+	player   *player       // replaces the magazine for a recording
 	done     bool          // all is published
 	total    uint64        // of its messages; unknown until the warm-up is over or the time is up
 	now      time.Duration // when the messages being sent are sent
@@ -71,7 +73,7 @@ const unlimited = math.MaxUint64
 // newProducer opens a channel, with confirms if the workload has them. The producer has share messages to send.
 func newProducer(l *link, w *Workload, routes []route, number int, first, share uint64) (*producer, error) {
 	p := &producer{
-		routes: routes, number: uint16(number), first: first, window: uint64(w.Window), batches: w.Batches, share: share,
+		workload: w, routes: routes, number: uint16(number), first: first, window: uint64(w.Window), batches: w.Batches, share: share,
 		timed: w.latency() && l.recorder != nil, clock: l.clock,
 	}
 	return p, p.attach(l, w)
@@ -91,7 +93,7 @@ func (p *producer) attach(l *link, w *Workload) error {
 	if err := l.protocol.openProducer(p, w, p.routes); err != nil {
 		return err
 	}
-	if l.resumed {
+	if l.resumed && p.magazine != nil {
 		p.magazine.next = int(p.next() % uint64(len(p.magazine.slots)))
 	}
 	l.ends = append(l.ends, p)
@@ -143,7 +145,10 @@ func (p *producer) publish() error {
 		if limit == 0 {
 			continue
 		}
-		frames, n := p.magazine.take(int(min(limit, math.MaxInt32)), stamps)
+		frames, n, err := p.take(int(min(limit, math.MaxInt32)), stamps)
+		if err != nil {
+			return err
+		}
 		p.noteSent(sent, n)
 		sent += uint64(n)
 		p.sent.Store(sent) // before the write: its confirms may come while it is under way
@@ -161,6 +166,14 @@ func (p *producer) publish() error {
 		}
 	}
 	return nil
+}
+
+func (p *producer) take(limit int, stamps func(i int) stamp) (frames []byte, n int, err error) {
+	if p.player != nil {
+		return p.player.take(limit, stamps)
+	}
+	frames, n = p.magazine.take(limit, stamps)
+	return frames, n, nil
 }
 
 // allowance says how many messages may be sent now. If none may, it has waited until that could have
@@ -213,6 +226,9 @@ func (p *producer) fixTotal(sent uint64) {
 
 // rest waits until a message is due.
 func (p *producer) rest(d time.Duration) error {
+	if p.player != nil && d > longRest {
+		return p.doze(d)
+	}
 	if p.wake == nil {
 		platform.SleepPrecisely(d)
 		return nil
@@ -303,7 +319,7 @@ func (p *producer) doubt(set *track, tag uint64, multiple bool) (n uint64, err e
 	p.confirms.Each = func(publish uint64) {
 		sequence := p.first + p.base + publish - 1
 		set.add(sequence)
-		p.excused += uint64(len(p.routes[sequence%uint64(len(p.routes))].queues))
+		p.excused += uint64(len(p.routes[p.workload.routeIndex(int(p.number), sequence, len(p.routes))].queues))
 		n++
 		if timed != nil {
 			timed(publish)

@@ -50,6 +50,8 @@ func QueuesAtRisk(ctx context.Context, a client.Address, workloads []Workload) (
 // queuesAtRisk returns how many queues, as nameOf numbers them, lose their messages in a run.
 func (w *Workload) queuesAtRisk() int {
 	switch {
+	case w.Recording != nil: // it is refused unless the virtual host is empty
+		return 0
 	case w.Mode != ModeConsume:
 		return w.Queues + w.IdleQueues
 	case w.Stream || w.ConsumerArguments["x-browse"] == true:

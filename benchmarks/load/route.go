@@ -10,7 +10,7 @@ import (
 )
 
 // route is one way that messages of a producer take. The producer's message number n takes its route
-// n modulo the number of its routes.
+// n modulo the number of its routes, except in a recording.
 type route struct {
 	key     string
 	headers amqp.Table // of a headers exchange
@@ -93,12 +93,15 @@ func (w *Workload) bindingKey(i int) string {
 // routing holds the routes of a workload, made once.
 type routing struct {
 	workload *Workload
-	shared   []route // of all producers; nil when each has its own
+	shared   []route       // of all producers; nil when each has its own
+	counts   []routeCounts // by producer, for a recording
 }
 
 func (w *Workload) routing() routing {
 	r := routing{workload: w}
 	switch {
+	case w.Recording != nil:
+		r.shared, r.counts = w.recordedRoutes(), make([]routeCounts, w.Producers)
 	case w.Exchange == ExchangeFanout:
 		r.shared = w.routesToAll()
 	case w.keyed() && len(w.BindingKeys)+len(w.RoutingKeys) > 0:
@@ -210,10 +213,11 @@ func topicMatches(pattern, key []string) bool {
 func (r routing) expected(sent []uint64) []uint64 {
 	counts := make([]uint64, r.workload.Queues)
 	for producer, n := range sent {
-		if n == 0 {
-			continue
+		if r.workload.Recording != nil {
+			r.addRecordedShares(counts, producer, n)
+		} else if n > 0 {
+			addShares(counts, r.of(producer), n)
 		}
-		addShares(counts, r.of(producer), n)
 	}
 	return counts
 }

@@ -14,6 +14,9 @@ const pipelined = 64
 
 // declare makes a workload's exchange, queues and bindings anew.
 func declare(ctx context.Context, a client.Address, w *Workload) error {
+	if w.Recording != nil {
+		return declareRecording(ctx, a, w)
+	}
 	c, err := dial(ctx, a, 1)
 	if err != nil {
 		return err
@@ -48,7 +51,7 @@ func closeAfter(c *client.Conn, err error) error {
 
 // nameOf names the queues and then the idle ones.
 func (w *Workload) nameOf(i int) string {
-	if i < w.Queues {
+	if i < w.Queues || w.Recording != nil {
 		return w.queueName(i)
 	}
 	return "millrace-bench." + w.Name + ".idle." + strconv.Itoa(i-w.Queues)
@@ -104,6 +107,11 @@ func undeclare(ctx context.Context, a client.Address, w *Workload) (left uint64,
 	if err != nil {
 		return 0, fmt.Errorf("after the run: %w", err)
 	}
+	for queue := range counts {
+		if w.playsStream(queue) {
+			counts[queue] = 0
+		}
+	}
 	return sum(counts), closeAfter(c, remove(c, w))
 }
 
@@ -112,6 +120,9 @@ func remove(c *client.Conn, w *Workload) error {
 	err := callEach(c, w.Queues+w.IdleQueues, amqp.QueueDeleteOkID, func(i int) amqp.Method {
 		return &amqp.QueueDelete{Queue: w.nameOf(i)}
 	})
+	if err == nil && w.Recording != nil {
+		return removeRecordedExchanges(c, w.Recording)
+	}
 	if err != nil || w.Exchange == ExchangeDefault {
 		return err
 	}

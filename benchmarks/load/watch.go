@@ -205,7 +205,7 @@ func (m *Measurement) newStall() stall { return stall{m, m.counters(), m.clock.n
 func (s *stall) check() error {
 	m := s.measurement
 	now, at := m.counters(), m.clock.now()
-	if now != s.last {
+	if now != s.last || pausing(m.producers, at) {
 		s.last, s.since = now, at
 		return nil
 	}

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/millrace-mq/millrace/benchmarks/internal/recording"
 	"github.com/millrace-mq/millrace/server/amqp"
 )
 
@@ -99,6 +100,10 @@ type Workload struct {
 	// Reconnect replaces broken connections. Without it, the first one ends the run.
 	Reconnect bool
 
+	// Recording is set by [Workload.Play]. Speed multiplies its speed, unless there is a Rate; 0 is as fast as possible.
+	Recording *recording.Recording
+	Speed     float64
+
 	app app
 }
 
@@ -136,7 +141,7 @@ const (
 
 // Validate reports all faults together.
 func (w *Workload) Validate() error {
-	var faults []error
+	faults := []error{w.validateRecording()}
 	between := func(what string, value, from, to int) {
 		if value < from || value > to {
 			faults = append(faults, fmt.Errorf("%s: %d is not between %d and %d", what, value, from, to))
@@ -258,6 +263,9 @@ func (w *Workload) Unchecked() []string {
 	case w.Consumers > w.Queues && !w.Stream:
 		reasons = append(reasons, "order is checked per consumer, not across the consumers of a queue")
 	}
+	if w.Recording != nil {
+		reasons = append(reasons, w.Recording.Notes...)
+	}
 	if w.Unordered {
 		reasons = append(reasons, "order is not checked")
 	}
@@ -300,6 +308,9 @@ func intervalAt(rate, clients int) time.Duration {
 }
 
 func (w *Workload) queueName(queue int) string {
+	if w.Recording != nil {
+		return w.Recording.Queues[queue].Name
+	}
 	if w.QueueName != "" && w.Queues == 1 {
 		return w.QueueName
 	}

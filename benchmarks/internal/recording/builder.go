@@ -18,6 +18,7 @@ import (
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/tools/archive"
 	"github.com/millrace-mq/millrace/tools/history"
+	"github.com/millrace-mq/millrace/tools/terminal"
 )
 
 // Builder makes a Recording, and owns its files. It implements tools.TrafficSink.
@@ -186,7 +187,7 @@ func (b *Builder) notes() (notes []string) {
 			sorted = append(sorted[:most], "…")
 		}
 		if len(sorted) > 0 {
-			notes = append(notes, what+": "+strings.Join(sorted, ", "))
+			notes = append(notes, what+": "+terminal.Safe(strings.Join(sorted, ", ")))
 		}
 	}
 	list("exchanges whose bindings are inferred from the messages", b.topology.inferred)

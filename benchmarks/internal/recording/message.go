@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/millrace-mq/millrace/internal/message"
+	"github.com/millrace-mq/millrace/internal/message/routingkey"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/tools/archive"
@@ -18,10 +19,10 @@ func fromClient(m *archive.Message, header *amqp.Header) bool {
 		!strings.HasPrefix(m.Exchange, "amq.rabbitmq.")
 }
 
-// controlHeaders make a broker hold a message back, or drop it as a duplicate when the recording repeats.
+// controlHeaders make a broker hold a message back, drop it as a duplicate when the recording repeats, or route it by a further key.
 var controlHeaders = []string{
 	"x-delay", message.HeaderDeliveryDelay, message.HeaderDeliveryTime, message.HeaderProducer, message.HeaderSequence,
-	message.HeaderTransactionID, message.HeaderTransactionCheck,
+	message.HeaderTransactionID, message.HeaderTransactionCheck, routingkey.TopicHeader,
 }
 
 // directReplyTo is the pseudo-queue of RPC clients. A broker refuses it from a channel that does not consume it.

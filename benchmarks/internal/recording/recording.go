@@ -53,6 +53,9 @@ type Message struct {
 // Len returns the number of recorded messages.
 func (r *Recording) Len() uint64 { return uint64(r.index.Len()) }
 
+// Period returns how long the recording takes at its own speed, until it repeats.
+func (r *Recording) Period() time.Duration { return r.period }
+
 // Rate returns the mean number of messages per second at the recorded speed.
 func (r *Recording) Rate() float64 { return float64(r.Len()) / r.period.Seconds() }
 

@@ -1,0 +1,89 @@
+package load
+
+import (
+	"math"
+	"slices"
+	"sort"
+	"time"
+)
+
+// timetable says when the messages of a recording are due at one producer, counted from the start. It is immutable.
+type timetable struct {
+	workload *Workload
+	producer int
+	stretch  float64 // multiplies the recorded times
+}
+
+// keepsTiming reports whether the workload is a recording that keeps its timing.
+func (w *Workload) keepsTiming() bool { return w.Recording != nil && (w.Rate > 0 || w.Speed > 0) }
+
+// recordedPacer returns a producer's pacer for such a workload. A Rate is the mean of the part that is played, which may be busier or
+// quieter than the whole recording.
+func (w *Workload) recordedPacer(start time.Duration, producer int) pacer {
+	t := &timetable{workload: w, producer: producer, stretch: 1 / w.Speed}
+	if rate := float64(w.Rate); rate > 0 {
+		messages := math.Ceil(float64(w.Messages) + rate*(w.WarmUp+w.Duration).Seconds())
+		t.stretch = messages / rate * float64(time.Second) / max(w.Recording.At(uint64(messages)), 1)
+	}
+	mean := t.stretch * float64(w.Producers) * float64(time.Second) / w.Recording.Rate()
+	return pacer{start: start, interval: max(saturated(mean), 1), times: t}
+}
+
+// saturated converts nanoseconds to a Duration to which a time of the run can still be added.
+func saturated(ns float64) time.Duration { return time.Duration(min(math.Round(ns), 1<<62)) }
+
+func (t *timetable) due(sequence uint64) time.Duration {
+	return saturated(t.stretch * t.workload.Recording.At(t.workload.recordedNumber(t.producer, sequence)))
+}
+
+// ready returns how many messages are due by a time.
+func (t *timetable) ready(now time.Duration) uint64 {
+	most := 1
+	for most < 1<<(sequenceBits-1) && t.due(uint64(most)) <= now {
+		most *= 2
+	}
+	return uint64(sort.Search(most, func(n int) bool { return t.due(uint64(n)) > now }))
+}
+
+// longRest is the wait from which a producer of a recording watches its link, instead of sleeping precisely. A recording can pause for hours.
+const longRest = 20 * time.Millisecond
+
+// doze waits for most of a long rest.
+func (p *producer) doze(d time.Duration) error {
+	select {
+	case <-time.After(d - longRest/2):
+	case _, open := <-p.moved:
+		if !open {
+			return errLinkLost
+		}
+	}
+	return nil
+}
+
+// pausing reports whether a producer waits for the next message of a recording, so that a lack of progress is no stall.
+func pausing(producers []*producer, now time.Duration) bool {
+	return slices.ContainsFunc(producers, func(p *producer) bool {
+		sent := p.sent.Load()
+		return p.pace.times != nil && sent < p.total && p.pace.due(sent) > now-time.Second
+	})
+}
+
+// recordedPace judges whether a run has kept up with its recording.
+func recordedPace(producers []*producer, r *running, result *Result) *Pace {
+	planned := time.Microsecond
+	for _, p := range producers {
+		if sent := p.sent.Load(); sent > 0 {
+			planned = max(planned, p.pace.due(sent-1)-r.timing.measured)
+		}
+	}
+	inTime := func(n uint64, took time.Duration, l *Latency) bool {
+		return n > 0 && kept(n, perSecond(n, planned), took, l)
+	}
+	pace := &Pace{Rate: r.workload.Rate}
+	if pace.Rate == 0 {
+		pace.Rate = int(math.Ceil(perSecond(result.Published, planned)))
+	}
+	pace.Published = inTime(result.Published, result.PublishTime, result.Confirm)
+	pace.Delivered = inTime(result.Delivered, result.Elapsed, result.EndToEnd)
+	return pace
+}
