@@ -25,7 +25,8 @@ const suiteText = `Compare brokers with a suite of workloads. The brokers take t
 
 Specify each broker as [NAME=]WHERE[,pid=N][,tls=HOST:PORT]. WHERE is the URL of a running broker, the word millrace to start a
 new one for each workload, or the path of another millrace executable. For a running broker, add pid= (repeatable; child
-processes are included) to report CPU time and memory, and tls= to include the TLS workloads.`
+processes are included) to report CPU time and memory, and tls= to include the TLS workloads. For a cluster, give the URLs of
+its nodes with commas.`
 
 const suiteExample = `
   millrace bench run compare --against millrace --against rabbitmq=amqp://guest:guest@127.0.0.1:5672,pid=4711 --rounds 3 --out results
@@ -90,6 +91,7 @@ func declareSuite(flags *pflag.FlagSet) (resolve func(name string) (suiteOptions
 	flags.BoolVar(&trust.Insecure, "tls-insecure", false, "do not verify the broker's TLS certificate")
 	flags.StringVar(&o.cfg.Settings.Data, "data", "", "folder for the temporary data of brokers that the benchmark starts")
 	flags.StringVar(&o.cfg.Settings.Sync, "sync", "disk", "sync level of brokers that the benchmark starts: disk or os")
+	flags.BoolVar(&o.cfg.Reconnect, "reconnect", false, reconnectUsage)
 	flags.DurationVar(&o.cfg.Patience, "patience", load.DefaultPatience, "fail after this long without progress")
 	o.consent.declare(flags)
 	return func(name string) (suiteOptions, error) {

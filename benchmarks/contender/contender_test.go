@@ -81,3 +81,16 @@ func TestTLSUsesTheTLSPortAndNeverThePlainOne(t *testing.T) {
 		}
 	}
 }
+
+func TestContenderMayHaveSeveralNodes(t *testing.T) {
+	t.Parallel()
+	c, err := Parse("cluster=amqp://u:a,b@one:1/,amqp://two:2,pid=7", client.TLS{})
+	if err != nil || c.address.Password != "a,b" || len(c.others) != 1 || c.others[0].Host != "two:2" || len(c.pids) != 1 {
+		t.Errorf("%+v, %v", c, err)
+	}
+	for _, text := range []string{"amqp://one,two", "amqp://one/a,amqp://two/b", "amqp://one,amqps://two"} {
+		if _, err := Parse(text, client.TLS{}); err == nil {
+			t.Errorf("%s was accepted", text)
+		}
+	}
+}

@@ -10,6 +10,10 @@
 // sequence number. A lost, duplicated, reordered or misrouted message is a fault. [Workload.Unchecked] lists the checks
 // that a workload does not allow, and why.
 //
+// A message counts as lost only if it was confirmed, and its queue, read after the run, does not hold it. [Fates] counts the other
+// missing messages. With [Workload.Reconnect], producers and consumers move to a new link when theirs breaks. The number of
+// deliveries is then unknown, so the run ends when deliveries have stopped and the queues are empty.
+//
 // The package knows a broker only by its protocol. Package contender starts brokers.
 //
 //	m := load.Measurement{Workload: w, Address: address, Meter: meter}

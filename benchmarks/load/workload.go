@@ -204,6 +204,7 @@ func (w *Workload) contradictions() (faults []error) {
 		{w.Stream && w.Queues > 0 && w.Consumers%w.Queues != 0, "with the stream protocol, --consumers must be a multiple of --queues"},
 		{w.Reconnect && (w.AMQP1 || w.AMQP010), "--reconnect cannot be used with AMQP 1.0 or 0-10"},
 		{w.Reconnect && (w.Mode == ModeDeclare || w.Mode == modeApp), "--reconnect cannot be used with workloads that only declare queues or imitate applications"},
+		{w.Reconnect && w.AMQP091() && w.keepsConsumed() && w.consumes(), "--reconnect needs --protocol stream to go on reading a stream where it stopped"},
 		{w.AMQP1 && w.AMQP010, "a workload cannot use both AMQP 1.0 and AMQP 0-10"},
 		{!w.AMQP091() && w.Mode == ModeDeclare, "this workload only declares queues, which is always done over AMQP 0-9-1"},
 		{w.AMQP1 && len(w.ConsumerArguments) > 0, "--consumer-arg cannot be used with AMQP 1.0, which has no basic.consume"},

@@ -42,12 +42,16 @@ func (r *Report) Markdown(charts bool) string {
 			fmt.Fprintf(&b, "\n![%s](%s.svg)\n", s.chart, s.chart)
 		}
 	}
+	accounts := r.accounts()
+	if len(accounts) > 0 {
+		fmt.Fprintf(&b, "\n## Disturbed runs\n\n- %s\n", strings.Join(accounts, "\n- "))
+	}
 	if faults := r.faults(); len(faults) > 0 {
 		b.WriteString("\n## Faults\n\n")
 		for _, fault := range faults {
 			fmt.Fprintf(&b, "- %s\n", fault)
 		}
-	} else {
+	} else if len(accounts) == 0 {
 		b.WriteString("\nNo message was lost, duplicated, reordered or misrouted in any of the runs.\n")
 	}
 	return b.String()
@@ -118,6 +122,20 @@ func (r *Report) versions() (lines []string) {
 	for i, name := range r.Brokers {
 		if v := r.Versions[i]; v != "" && !strings.EqualFold(v, name) {
 			lines = append(lines, name+" is "+v)
+		}
+	}
+	return lines
+}
+
+// accounts describes the runs with outages, or with messages that did not arrive exactly once.
+func (o *Outcome) accounts() (lines []string) {
+	for _, row := range o.Rows {
+		for broker, name := range o.Brokers {
+			for i, result := range row.Results[broker] {
+				for _, line := range result.Account() {
+					lines = append(lines, fmt.Sprintf("%s, %s, round %d: %s", name, result.Title(), i+1, line))
+				}
+			}
 		}
 	}
 	return lines

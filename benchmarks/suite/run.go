@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/millrace-mq/millrace/benchmarks/contender"
@@ -24,6 +25,7 @@ type Config struct {
 	Settings  contender.Settings
 	Generator string // executable whose 'bench' is the neighbours of a workload
 	Patience  time.Duration
+	Reconnect bool // see load.Workload
 	// Progress is told when a measurement begins, each second of it, and what it gave; each may be nil.
 	Begin func(c Case, broker string, round int)
 	Ticks func(load.Tick)
@@ -94,6 +96,9 @@ func Run(ctx context.Context, cfg Config) (*Outcome, error) {
 	if err := cfg.Suite.scale(cfg.Scale, cfg.Only); err != nil {
 		return nil, err
 	}
+	if err := cfg.checkReconnect(); err != nil {
+		return nil, err
+	}
 	o := &Outcome{Suite: cfg.Suite, Rounds: cfg.Rounds}
 	for _, c := range cfg.Contenders {
 		o.Brokers = append(o.Brokers, c.Name)
@@ -115,6 +120,21 @@ func Run(ctx context.Context, cfg Config) (*Outcome, error) {
 		}
 	}
 	return o, nil
+}
+
+// checkReconnect refuses Reconnect if some of the chosen workloads cannot do it.
+func (cfg *Config) checkReconnect() error {
+	var names []string
+	for _, c := range cfg.Suite.Cases {
+		c.Workload.Reconnect = true
+		if cfg.Reconnect && (c.Beside != nil || c.Workload.Validate() != nil) {
+			names = append(names, c.Workload.Name)
+		}
+	}
+	if len(names) > 0 {
+		return fmt.Errorf("--reconnect cannot be used with %s; choose other workloads with --only", strings.Join(names, ", "))
+	}
+	return nil
 }
 
 // runInTurns runs all rounds of the cases. Each round measures every case on every broker that has not gone.
@@ -178,6 +198,11 @@ func (cfg *Config) identify(ctx context.Context, o *Outcome) error {
 		running, err := c.Start(ctx, cfg.Settings)
 		if err == nil {
 			o.Versions[i], err = load.Reach(ctx, running.Address, cfg.Patience)
+			for _, other := range running.Others {
+				if err != nil {
+					o.Versions[i], err = load.Reach(ctx, other, cfg.Patience)
+				}
+			}
 		}
 		if err == nil && c.HasTLS() && slices.ContainsFunc(cfg.Suite.Cases, func(c Case) bool { return c.Workload.TLS }) {
 			if running, err = c.Start(ctx, contender.Settings{TLS: true}); err == nil {
@@ -244,6 +269,7 @@ func (cfg *Config) measure(ctx context.Context, c Case, broker *contender.Conten
 	defer func() { err = errors.Join(err, running.Stop()) }()
 	*version = cmp.Or(*version, running.Version)
 	m := load.Measurement{Workload: c.Workload, Address: running.Address, Others: running.Others, StreamHost: running.StreamHost, Patience: cfg.Patience, Ticks: cfg.Ticks}
+	m.Workload.Reconnect = cfg.Reconnect
 	if c.Beside != nil {
 		return cfg.measureBeside(ctx, m, running.Meter, c.Beside)
 	}
