@@ -13,7 +13,7 @@ import (
 func wantReplicas(t *testing.T, conn *streamtest.Client, vhost string, distinct int) {
 	t.Helper()
 	publishToAll(conn, 0, 1)
-	nodes, err := streamtest.NodesOf(conn.Conn, orders(1))
+	nodes, err := conn.NodesOf(orders(1))
 	if err != nil || len(nodes) != 3 || len(slices.Compact(slices.Sorted(slices.Values(nodes)))) != distinct {
 		t.Fatalf("Metadata names %q: %v", nodes, err)
 	}

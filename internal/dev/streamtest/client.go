@@ -173,31 +173,9 @@ func bodyOf(message []byte) string {
 
 // LeaderOf returns the address that Metadata gives for a stream's leader.
 func LeaderOf(c *streamclient.Conn, stream string) (string, error) {
-	nodes, err := NodesOf(c, stream)
+	nodes, err := c.NodesOf(stream)
 	if err != nil {
 		return "", err
 	}
 	return nodes[0], nil
-}
-
-// NodesOf returns the addresses that Metadata gives for a stream: its leader's, and then those of its replicas.
-func NodesOf(c *streamclient.Conn, stream string) ([]string, error) {
-	if err := c.Send(wire.Metadata, uint32(1), []string{stream}); err != nil {
-		return nil, err
-	}
-	f, err := c.Expect(wire.Metadata | wire.Response)
-	f.Uint32()
-	brokers := make(map[uint16]string)
-	for range f.Count(8, wire.MaxItems) {
-		reference := f.Uint16()
-		brokers[reference] = net.JoinHostPort(f.Text(), fmt.Sprint(f.Uint32()))
-	}
-	if _, _, code := f.Uint32(), f.Text(), wire.Code(f.Uint16()); err != nil || code != wire.OK {
-		return nil, cmp.Or(err, fmt.Errorf("%s has no leader", stream))
-	}
-	nodes := []string{brokers[f.Uint16()]}
-	for range f.Count(2, wire.MaxItems) {
-		nodes = append(nodes, brokers[f.Uint16()])
-	}
-	return nodes, f.Err()
 }
