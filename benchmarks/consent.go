@@ -1,6 +1,7 @@
 package benchmarks
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,7 +23,10 @@ import (
 const mostListed = 15
 
 // consent protects messages that were on a broker before the run.
-type consent struct{ yes, dryRun bool }
+type consent struct {
+	yes, dryRun bool
+	streamHost  string // of --stream-address
+}
 
 func (k *consent) declare(flags *pflag.FlagSet) {
 	flags.BoolVarP(&k.yes, "yes", "y", false, "do not ask at a terminal before deleting or draining queues that are in use")
@@ -34,7 +38,7 @@ func (k *consent) obtain(ctx context.Context, c *cobra.Command, brokers []conten
 	if !k.dryRun && (k.yes || !command.Interactive(c)) {
 		return true, nil
 	}
-	lines, err := endangered(ctx, brokers, workloads)
+	lines, err := k.endangered(ctx, brokers, workloads)
 	switch {
 	case err != nil:
 		return false, err
@@ -56,7 +60,7 @@ func (k *consent) obtain(ctx context.Context, c *cobra.Command, brokers []conten
 }
 
 // endangered describes each queue in use that the workloads would delete or drain.
-func endangered(ctx context.Context, brokers []contender.Contender, workloads []load.Workload) (lines []string, err error) {
+func (k *consent) endangered(ctx context.Context, brokers []contender.Contender, workloads []load.Workload) (lines []string, err error) {
 	for _, b := range brokers {
 		if b.Started() {
 			continue
@@ -73,6 +77,22 @@ func endangered(ctx context.Context, brokers []contender.Contender, workloads []
 			}
 			return err
 		}))
+		partitions, fault := k.endangeredPartitions(ctx, b, workloads)
+		lines, err = append(lines, partitions...), errors.Join(err, fault)
+	}
+	return lines, err
+}
+
+// endangeredPartitions does the same for the super streams of a running broker.
+func (k *consent) endangeredPartitions(ctx context.Context, b contender.Contender, workloads []load.Workload) (lines []string, err error) {
+	running, err := b.Start(ctx, contender.Settings{})
+	for i := 0; i < len(workloads) && err == nil; i++ {
+		m := load.Measurement{Workload: workloads[i], Address: running.Address, Others: running.Others, StreamHost: cmp.Or(k.streamHost, running.StreamHost)}
+		var streams []load.QueueAtRisk
+		streams, err = m.PartitionsAtRisk(ctx)
+		for _, s := range streams {
+			lines = append(lines, fmt.Sprintf("  delete stream %s at %s, which has %s\n", terminal.Safe(s.Name), m.Address.Host, units.Count(s.Ready, "message")))
+		}
 	}
 	return lines, err
 }

@@ -59,6 +59,7 @@ const measureExample = `
   millrace bench --url amqp://host --publish-only --messages 1000000 && millrace bench --url amqp://host --consume-only
   millrace bench --url amqp://one,amqp://two,amqp://three --reconnect --persistent --window 100 --rate 1000 --duration 1m
   millrace bench --protocol amqp1 --persistent --window 1000 --url amqp://host
+  millrace bench --protocol stream --super-stream 12 --url amqp://host/events
   millrace bench --protocol mqtt --qos 1 --consumers 100 --url mqtt://host
   millrace bench --find-limit 50ms --body-lines orders.jsonl --persistent --window 1000 --out limits
   millrace bench --recording /var/lib/millrace --from 1h --speed 10x

@@ -146,10 +146,13 @@ func TestOptionsForMQTT(t *testing.T) {
 		}
 	}
 	for args, want := range map[string]string{
-		"--protocol stomp":                    `--protocol must be amqp, amqp1, amqp010, stream or mqtt, not "stomp"`,
-		"--protocol amqp1 --qos 1":            "--qos requires --protocol mqtt",
-		"--protocol amqp1 --consumer-arg a=1": "--consumer-arg cannot be used with AMQP 1.0",
-		"--protocol amqp1 --workload W11":     "only declares queues, which is always done over AMQP 0-9-1",
+		"--protocol stomp":                              `--protocol must be amqp, amqp1, amqp010, stream or mqtt, not "stomp"`,
+		"--protocol amqp1 --qos 1":                      "--qos requires --protocol mqtt",
+		"--protocol amqp1 --consumer-arg a=1":           "--consumer-arg cannot be used with AMQP 1.0",
+		"--protocol amqp1 --workload W11":               "only declares queues, which is always done over AMQP 0-9-1",
+		"--super-stream 3":                              "--super-stream requires --protocol stream",
+		"--protocol stream --super-stream 0":            "--super-stream must be 1 to 1000 partitions",
+		"--protocol stream --super-stream 2 --queues 2": "--queues cannot be used with --super-stream",
 		"--qos 1":                             "--qos requires --protocol mqtt",
 		"--protocol mqtt --qos 3":             "--qos must be 0, 1 or 2, not 3",
 		"--protocol mqtt --prefetch 5":        "--prefetch cannot be used with --protocol mqtt",

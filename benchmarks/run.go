@@ -69,6 +69,7 @@ func measureCommand() *cobra.Command {
 		if err != nil {
 			return command.Usage(err)
 		}
+		o.consent.streamHost = o.protocol.streamHost
 		return o.withRecording(ctx, c, func() error {
 			if proceed, err := o.consent.obtain(ctx, c, o.brokers, o.workloads); !proceed {
 				return err
@@ -146,11 +147,6 @@ func measureOne(ctx context.Context, o *options, w load.Workload, ticks func(loa
 	var meter load.Meter
 	if broker.Meter != nil {
 		meter = broker.Meter
-	}
-	if o.protocol.name == protocolMQTT {
-		w.Name = fmt.Sprintf("MQTT QoS %d", o.protocol.qos)
-		m := load.MQTT{Workload: w, QoS: o.protocol.qos, Address: broker.Address, Meter: meter, Patience: o.patience, Ticks: ticks}
-		return m.Run(ctx)
 	}
 	m := load.Measurement{Workload: w, Address: broker.Address, Others: broker.Others, Meter: meter, Patience: o.patience, Ticks: ticks}
 	m.StreamHost = cmp.Or(o.protocol.streamHost, broker.StreamHost)

@@ -129,7 +129,7 @@ func (c *Contender) option(option string, trust client.TLS) error {
 		return nil
 	case name == "stream":
 		_, _, err := net.SplitHostPort(value)
-		c.streamHost = value
+		c.streamHost = strings.TrimPrefix(c.streamHost+","+value, ",")
 		return err
 	case name == "tls":
 		return c.setTLSPort(value, trust)
@@ -216,7 +216,7 @@ type Running struct {
 	Others  []client.Address // more nodes of its cluster
 	Meter   *Meter           // nil if its processes are unknown, or the system has no /proc
 	Version string           // of one that was started; "": ask it
-	// StreamHost is HOST:PORT of the stream protocol.
+	// StreamHost is HOST:PORT of the stream protocol, or several with commas for a cluster.
 	StreamHost string
 
 	child *child // nil: it was there before
@@ -232,7 +232,7 @@ func (c *Contender) Start(ctx context.Context, s Settings) (*Running, error) {
 		if s.TLS && c.tlsAddress.TLS != nil {
 			r.Address, r.Others = c.tlsAddress, nil
 		}
-		r.StreamHost = cmp.Or(c.streamHost, streamclient.StandardAddress(r.Address.Host, r.Address.TLS != nil))
+		r.StreamHost = cmp.Or(c.streamHost, r.standardStreamHosts())
 		if len(c.pids) > 0 && !platform.Portable {
 			r.Meter = NewMeter(c.pids...)
 		}
@@ -249,6 +249,14 @@ func (c *Contender) Start(ctx context.Context, s Settings) (*Running, error) {
 		r.Meter.Data = child.data()
 	}
 	return r, nil
+}
+
+func (r *Running) standardStreamHosts() string {
+	var hosts []string
+	for _, a := range append([]client.Address{r.Address}, r.Others...) {
+		hosts = append(hosts, streamclient.StandardAddress(a.Host, a.TLS != nil))
+	}
+	return strings.Join(hosts, ",")
 }
 
 // CPU is the time that the process of a broker that was started here has used until now, user and system. Unlike

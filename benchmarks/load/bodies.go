@@ -13,7 +13,7 @@ func (w *Workload) UseBodies(bodies [][]byte, contentType string) {
 }
 
 // stampInHeader reports whether stamps travel in a header instead of the body.
-func (w *Workload) stampInHeader() bool { return w.Recording != nil || w.wholeBodies }
+func (w *Workload) stampInHeader() bool { return w.Recording != nil || w.wholeBodies && !w.mqtt }
 
 // encodeWhole appends a message with an unchanged body. The slot's body is the offset of its stamp.
 func (w *Workload) encodeWhole(encode encoder, dst []byte, r route, body []byte) ([]byte, slot) {

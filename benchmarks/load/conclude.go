@@ -28,10 +28,13 @@ func (m *Measurement) conclude(ctx context.Context, last *Result, failed error) 
 	if failed != nil {
 		return failed
 	}
+	if w.mqtt || w.superStream {
+		return errors.Join(in.err, m.tidy(ctx))
+	}
 	counted := false
 	err := m.manage(ctx, func(a client.Address) (err error) {
 		if counted { // some queues may have been deleted already
-			return m.removeAt(ctx, a)
+			return m.manager.remove(ctx, a)
 		}
 		counted = true
 		last.Left, err = undeclare(ctx, a, w)
@@ -50,6 +53,10 @@ func (m *Measurement) whyUnknown(err error) string {
 	switch w := &m.Workload; {
 	case err != nil:
 		return "the queues could not be read after the run, so the missing messages may still be there"
+	case w.mqtt && !w.Reconnect:
+		return "the consumers' clean sessions ended before they were read to the end; --reconnect uses persistent ones"
+	case w.mqtt && w.stamped():
+		return "the consumers' sessions could not be read to the end"
 	case w.AutoAck && !w.keepsConsumed():
 		return "without acks, messages that were on their way over a broken connection cannot be told from lost ones"
 	case !w.stamped():
@@ -81,11 +88,11 @@ func (m *Measurement) audit(inspect func(queue int) remains) (all findings) {
 // auditReaders audits a queue's consumers together, or one by one if each must receive every message.
 func (m *Measurement) auditReaders(queue int, left remains) (found findings) {
 	ledgers := m.byQueue[queue]
-	if m.Workload.readers() == 1 || len(ledgers) == 0 {
+	if !m.Workload.broadcasts() || len(ledgers) == 0 {
 		return m.published.auditQueue(queue, ledgers, left)
 	}
 	for i := range ledgers {
-		found.add(m.published.auditQueue(queue, ledgers[i:i+1], left))
+		found.add(m.published.auditQueue(queue, ledgers[i:i+1], left.of(i)))
 	}
 	return found
 }

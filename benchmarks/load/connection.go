@@ -86,8 +86,12 @@ func Reach(ctx context.Context, a client.Address, patience time.Duration) (ident
 	return c.Identity(), c.Close()
 }
 
+func reachTime(patience time.Duration) time.Duration {
+	return min(max(cmp.Or(patience, reachTimeout), refusalTime), reachTimeout)
+}
+
 func reach(parent context.Context, a client.Address, patience time.Duration) (*client.Conn, error) {
-	patience = min(max(cmp.Or(patience, reachTimeout), refusalTime), reachTimeout)
+	patience = reachTime(patience)
 	ctx, cancel := context.WithCancelCause(parent) // the connection lives as long as it does
 	silence := fmt.Errorf("connect to %s: no response within %v", a.Host, patience)
 	timer := time.AfterFunc(patience, func() { cancel(silence) })

@@ -32,6 +32,7 @@ type consumer struct {
 
 	ledger      *ledger
 	tag         uint64 // of the last delivery
+	offset      uint64 // of the next message, in the stream protocol
 	complete    uint64 // the tag of the last message that has arrived completely and was not rejected
 	redelivered bool   // the flag of the last delivery
 	rejecting   bool   // the message that is arriving has been rejected
@@ -126,7 +127,7 @@ func (c *consumer) count() {
 }
 
 func (c *consumer) turn() {
-	if c.link.watchdog != nil && c.ledger.messages > c.got.Load() {
+	if (c.link.watchdog != nil || c.link.lossy) && c.ledger.messages > c.got.Load() {
 		c.progress.turns.Add(1)
 		c.progress.working.Add(1)
 		defer c.progress.working.Add(-1)

@@ -1,6 +1,6 @@
 // Package load generates load on a broker and reports rates, latencies, the broker's cost and any faults.
 //
-// A [Measurement] runs a [Workload] with AMQP 0-9-1 or 1.0, over TCP or TLS; [MQTT] does the same job for that protocol.
+// A [Measurement] runs a [Workload] with AMQP 0-9-1, 1.0 or 0-10, the stream protocol or MQTT, over TCP or TLS.
 // The generator has its own client so that it costs far less than a broker. It encodes a message once and only restamps it,
 // parses input in place, and does not allocate per message. Its cost is still reported beside the broker's.
 //

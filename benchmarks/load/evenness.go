@@ -218,7 +218,7 @@ func (m *Measurement) backlog() []uint64 {
 // a backlog it is the same for all that have one.
 func (m *Measurement) evenness(r *running) *Evenness {
 	w := r.workload
-	if !r.consume || w.StopReading || w.Recording != nil { // a recording does not feed its queues evenly
+	if !r.consume || w.StopReading || w.mqtt || w.Recording != nil { // a recording does not feed its queues evenly
 		return nil
 	}
 	supplies := make([]uint64, w.Queues)

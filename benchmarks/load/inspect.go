@@ -23,11 +23,20 @@ const (
 
 // remains is what a queue holds after the run. The zero value means that the queue was not read.
 type remains struct {
-	queued   *ledger // nil: nothing
-	complete bool    // the queue holds no other message
+	queued   *ledger   // nil: nothing
+	complete bool      // the queue holds no other message
+	readers  []remains // replaces the other fields if each consumer has a queue of its own, as in MQTT
 }
 
-// inspection looks for missing messages in the queues, after the run's connections have ended. It removes no message.
+// of returns the remains for one of a queue's consumers.
+func (r remains) of(reader int) remains {
+	if r.readers == nil {
+		return r
+	}
+	return r.readers[reader]
+}
+
+// inspection looks for missing messages in the queues, after the run's connections have ended. It removes none from a queue.
 type inspection struct {
 	*Measurement
 	deadline time.Time // for consumers to leave
@@ -36,6 +45,9 @@ type inspection struct {
 
 // inspect returns the remains of a queue.
 func (in *inspection) inspect(ctx context.Context, queue int) (found remains) {
+	if in.Workload.mqtt {
+		return in.readSessions(ctx, queue)
+	}
 	if in.deadline.IsZero() {
 		pause(ctx, requeueTime)
 		in.deadline = time.Now().Add(leaveTime)
@@ -43,7 +55,11 @@ func (in *inspection) inspect(ctx context.Context, queue int) (found remains) {
 	if in.err != nil {
 		return found
 	}
-	err := in.manage(ctx, func(a client.Address) error {
+	err := in.manage(ctx, func(a client.Address) (err error) {
+		if in.Workload.Stream {
+			found, err = in.readStream(ctx, queue)
+			return err
+		}
 		c, err := dial(ctx, a, 1)
 		if err != nil {
 			return err
@@ -111,6 +127,15 @@ func (in *inspection) browse(conn *client.Conn, queue string, stream bool, count
 	return closeAfter(conn, err)
 }
 
+// newReader returns a consumer that only fills a new ledger.
+func (in *inspection) newReader(queue int) *consumer {
+	w, tally := &in.Workload, newTally(queue+1, in.clock)
+	return &consumer{
+		queue: w.queueName(queue), number: queue, autoAck: w.AutoAck, ackEvery: 1, stampInHeader: w.stampInHeader(),
+		progress: newProgress(), ledger: newLedger(w), tally: tally, got: tally.consumer(queue),
+	}
+}
+
 func queueState(c *client.Conn, queue string) (*amqp.QueueDeclareOk, error) {
 	answer, err := call(c, &amqp.QueueDeclare{Queue: queue, Passive: true}, amqp.QueueDeclareOkID)
 	if err != nil {
@@ -123,7 +148,7 @@ func queueState(c *client.Conn, queue string) (*amqp.QueueDeclareOk, error) {
 // the broker has not noticed yet, and may hold messages.
 func (m *Measurement) queuesEmpty(ctx context.Context) bool {
 	w := &m.Workload
-	if w.keepsConsumed() {
+	if w.keepsConsumed() || w.mqtt { // no count shows what their consumers still lack
 		return true
 	}
 	ctx, cancel := context.WithTimeout(ctx, reachTimeout)

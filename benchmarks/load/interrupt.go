@@ -35,17 +35,15 @@ func (w *Workload) checked() bool { return w.produces() && w.consumes() && !w.St
 
 // tidy deletes what a workload declares, and what is in it.
 func (m *Measurement) tidy(ctx context.Context) error {
-	if err := m.manage(ctx, func(a client.Address) error { return m.removeAt(ctx, a) }); err != nil {
-		return fmt.Errorf("queues were not deleted: %w", err)
+	if m.Workload.mqtt && !m.Workload.Reconnect {
+		return nil // clean sessions end with their connections
 	}
-	return nil
-}
-
-func (m *Measurement) removeAt(ctx context.Context, a client.Address) error {
-	c, err := reach(ctx, a, m.Patience)
-	if err != nil {
-		return err
+	err := m.manage(ctx, func(a client.Address) error { return m.manager.remove(ctx, a) })
+	switch {
+	case err == nil:
+		return nil
+	case m.Workload.mqtt:
+		return fmt.Errorf("the sessions %s-consumer-* were not removed: %w", m.sessions.name, err)
 	}
-	defer c.HangUp()
-	return closeAfter(c, remove(c, &m.Workload))
+	return fmt.Errorf("queues were not deleted: %w", err)
 }

@@ -22,6 +22,7 @@ type link struct {
 	recorder *recorder // nil when nobody measures latency
 	clock    clock
 	deaf     bool          // nothing is read once it runs
+	lossy    bool          // the broker may drop its messages, so a pause in deliveries ends the run
 	node     int           // an index of Measurement.nodes
 	resumed  bool          // it replaces a broken link
 	opened   time.Duration // when it did so
@@ -47,7 +48,7 @@ type socket interface {
 	HangUp()
 }
 
-// protocol is a link's version of AMQP.
+// protocol is the part of a link that depends on its protocol.
 type protocol interface {
 	// openConsumer and openProducer open the channel of a new end.
 	openConsumer(c *consumer, w *Workload) error

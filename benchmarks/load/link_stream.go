@@ -3,7 +3,6 @@ package load
 import (
 	"bytes"
 	"cmp"
-	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -24,6 +23,7 @@ type linkStream struct {
 	conn     *streamclient.Conn
 	unpacked bytes.Buffer
 	closing  bool
+	from     uint64 // the offset at which the subscription resumed
 }
 
 const (
@@ -33,24 +33,18 @@ const (
 	publishHead = wire.HeadSize + 5
 )
 
-// dialLinkStream opens one of count connections. When the context ends, so does the connection.
-func dialLinkStream(ctx context.Context, a client.Address, count int) (*link, error) {
-	socket, err := dialSocket(ctx, a)
-	if err != nil {
-		return nil, &Unreachable{err}
-	}
-	conn := streamclient.New(socket, readSizeOf(count), client.CallTimeout)
-	if err := conn.LogIn(Product, a.User, a.Password, a.VHost); err != nil {
-		conn.HangUp()
-		return nil, &Unreachable{fmt.Errorf("log in at %s with the stream protocol: %w", a.Host, err)}
-	}
+func newLinkStream(conn *streamclient.Conn) *link {
 	l := &linkStream{link: &link{conn: conn}, conn: conn}
 	l.protocol = l
-	return l.link, nil
+	return l.link
 }
 
 func (l *linkStream) openConsumer(c *consumer, _ *Workload) error {
-	_, err := l.conn.Call(wire.Subscribe, uint8(0), c.queue, wire.Start{Kind: wire.StartFirst}, uint16(0), 0)
+	start := wire.Start{Kind: wire.StartFirst}
+	if l.from = c.offset; l.from > 0 {
+		start = wire.Start{Kind: wire.StartOffset, Value: l.from}
+	}
+	_, err := l.conn.Call(wire.Subscribe, uint8(0), c.queue, start, uint16(0), 0)
 	return err
 }
 
@@ -142,8 +136,17 @@ func (l *linkStream) deliver(c *consumer, f *wire.Frame) error {
 	if id := f.Uint8(); !l.closing {
 		l.out = wire.Append(l.out, wire.Credit, id, uint16(1))
 	}
-	_, entries := f.Chunk()
+	chunk, entries := f.Chunk()
+	if err := f.Err(); err != nil {
+		return permanent{fmt.Errorf("a chunk of %s is damaged: %w", c.queue, err)}
+	}
+	known := excess(l.from, chunk.First) // a subscription begins with a whole chunk
+	c.offset = max(c.offset, chunk.First+uint64(chunk.Messages))
 	return bundle.EachMessage(entries, &l.unpacked, func(message []byte) {
+		if known > 0 {
+			known--
+			return
+		}
 		c.head = message[min(len(dataSection)+4, len(message)):]
 		c.message()
 	})
@@ -174,10 +177,13 @@ func (w *Workload) OverStreams() {
 	w.Stream, w.Persistent, w.AutoAck, w.Window, w.Arguments = true, true, true, cmp.Or(w.Window, streamWindow), arguments
 }
 
-// readers returns how many consumers get each message of a queue.
-func (w *Workload) readers() uint64 {
-	if w.Stream {
-		return uint64(max(w.Consumers/w.Queues, 1))
+// broadcasts reports whether each consumer of a queue gets all its messages.
+func (w *Workload) broadcasts() bool { return w.Stream || w.mqtt }
+
+// readers returns how many consumers get each message of a queue. No queue has more than the first.
+func (w *Workload) readers(queue int) uint64 {
+	if w.broadcasts() {
+		return uint64(max((w.Consumers+w.Queues-1-queue)/w.Queues, 1))
 	}
 	return 1
 }

@@ -21,31 +21,34 @@ type Measurement struct {
 	Workload   Workload
 	Address    client.Address
 	Others     []client.Address // more nodes of the same cluster
-	StreamHost string           // HOST:PORT of the stream protocol
+	StreamHost string           // HOST:PORT of the stream protocol, or several with commas
 	Meter      Meter            // nil: the broker's cost is not known
 	Patience   time.Duration    // the longest time without any progress; 0 is DefaultPatience
 	// Ticks is called each second; it may be nil.
 	Ticks func(Tick)
 
-	reached   bool             // the broker was there when the run began
-	nodes     []client.Address // Address and Others
-	node      int              // the node that answered last
-	gaveUp    bool             // the run has failed, so nothing waits for the broker any more
-	outages   *outages
-	clock     clock
-	routing   routing
-	progress  *progress
-	tally     *tally // of the phase
-	recorders []*recorder
-	links     []*link
-	producers []*producer
-	byQueue   [][]*ledger
-	published account
-	excused   uint64                  // the deliveries that refused and unconfirmed messages would make
-	there     []uint64                // messages in each queue, when they are only consumed
-	before    int64                   // the broker's memory before there were connections
-	confirm   *hdrhistogram.Histogram // of the whole phase
-	delivery  *hdrhistogram.Histogram
+	reached     bool             // the broker was there when the run began
+	nodes       []client.Address // Address and Others
+	node        int              // the node that answered last
+	gaveUp      bool             // the run has failed, so nothing waits for the broker any more
+	manager     manager
+	streamNodes []client.Address // the same nodes for the stream protocol
+	sessions    *sessions        // nil except over MQTT
+	outages     *outages
+	clock       clock
+	routing     routing
+	progress    *progress
+	tally       *tally // of the phase
+	recorders   []*recorder
+	links       []*link
+	producers   []*producer
+	byQueue     [][]*ledger
+	published   account
+	excused     uint64                  // the deliveries that refused and unconfirmed messages would make
+	there       []uint64                // messages in each queue, when they are only consumed
+	before      int64                   // the broker's memory before there were connections
+	confirm     *hdrhistogram.Histogram // of the whole phase
+	delivery    *hdrhistogram.Histogram
 }
 
 // Meter measures a broker's processes. Begin and End stand around each phase that is measured.
@@ -68,11 +71,13 @@ func (m *Measurement) Run(ctx context.Context) ([]Result, error) {
 	if err := m.Workload.Validate(); err != nil {
 		return nil, err
 	}
-	m.nodes, m.outages = append([]client.Address{m.Address}, m.Others...), &outages{}
+	m.locate()
+	m.outages = &outages{}
 	results, err := m.run(ctx)
 	if ctx.Err() != nil {
 		results, err = m.interrupted(ctx, results)
-	} else if err != nil && m.reached && m.Workload.Recording != nil { // the next run needs an empty virtual host
+	} else if err != nil && m.reached && (m.Workload.Recording != nil || m.Workload.mqtt) {
+		// The next recording needs an empty virtual host, and no later run would know the names of the sessions.
 		err = errors.Join(err, m.tidy(ctx))
 	}
 	m.enterOutages(results)
@@ -90,7 +95,7 @@ func (m *Measurement) run(ctx context.Context) ([]Result, error) {
 		return m.declareOnly(ctx)
 	}
 	if w.Mode != ModeConsume {
-		if err := m.manage(ctx, func(a client.Address) error { return declare(ctx, a, w) }); err != nil {
+		if err := m.manage(ctx, func(a client.Address) error { return m.manager.declare(ctx, a) }); err != nil {
 			return nil, fmt.Errorf("declare the workload's queues and exchanges: %w", err)
 		}
 	}
@@ -133,7 +138,7 @@ func (m *Measurement) phases(ctx context.Context) (results []Result, err error) 
 	case ModePublish:
 		err = run(phase{produce: true, messages: w.Messages})
 	case ModeConsume:
-		if m.there, err = countReady(ctx, m.nodes[m.node], w); err != nil {
+		if m.there, err = m.manager.count(ctx, m.nodes[m.node]); err != nil {
 			return nil, err
 		}
 		err = run(phase{consume: true})

@@ -5,311 +5,166 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"strconv"
 	"sync"
-	"sync/atomic"
 	"time"
 
-	"github.com/HdrHistogram/hdrhistogram-go"
-
-	"github.com/millrace-mq/millrace/benchmarks/processors"
 	"github.com/millrace-mq/millrace/server/client"
 )
 
-// MQTT runs a load of MQTT 3.1.1 against one broker. Queues of the workload are topics: producers take turns at them as they do at
-// queues, and each consumer subscribes one and gets all that comes there. Messages or duration, sizes, window, rate and latency count
-// as for AMQP, and nothing else of a workload does.
+// MQTT is a [Measurement] of a workload over MQTT 3.1.1, at one address. See [Workload.OverMQTT].
 type MQTT struct {
 	Workload Workload
 	QoS      uint8
 	Address  client.Address // without a user nobody logs in
 	Meter    Meter          // nil: the broker's cost is not known
-	Patience time.Duration  // as a Measurement has it
+	Patience time.Duration  // as in a Measurement
 	Ticks    func(Tick)     // may be nil
+}
 
-	name      string // of the run, in topics and client identifiers
-	clock     clock
-	interrupt context.CancelCauseFunc
-	producers []*topicProducer
-	consumers []*topicConsumer
-	recorders []*recorder
-	published account
-	progress  *progress
-	last      atomic.Int64 // when the last delivery came, on the clock
-	confirm   *hdrhistogram.Histogram
-	delivery  *hdrhistogram.Histogram
+// Run returns one result, or none if the run did not begin.
+func (m *MQTT) Run(ctx context.Context) ([]Result, error) {
+	run := Measurement{Workload: m.Workload, Address: m.Address, Meter: m.Meter, Patience: m.Patience, Ticks: m.Ticks}
+	run.Workload.OverMQTT(m.QoS)
+	return run.Run(ctx)
 }
 
 const (
-	// defaultTopicWindow is how many publishes of QoS 1 and 2 are under way if nothing else is said.
+	// defaultTopicWindow is the window at QoS 1 and 2 of a workload that has none.
 	defaultTopicWindow = 1000
-	// maxTopicWindow is how many identifiers there are for them.
-	maxTopicWindow = 65535
-	// silence is after which time what is missing of QoS 0 is given up: the broker may drop it.
-	silence = 2 * time.Second
+	// packetIDs is the number of packet identifiers, and so the largest window.
+	packetIDs = 65535
+	// dropTime is the pause in deliveries after which missing QoS 0 messages count as dropped.
+	dropTime = 2 * time.Second
+	// markTries is how often the end mark is sent to a session. A broker may drop it while the session is full.
+	markTries = 3
 )
 
-// Run returns one result, or none if the run did not begin. As with a Measurement, faults of the broker are in it.
-func (m *MQTT) Run(ctx context.Context) ([]Result, error) {
-	w := &m.Workload
-	if err := m.prepare(); err != nil {
-		return nil, err
+// OverMQTT makes the workload use MQTT 3.1.1. Its queues become topics, and each consumer gets all messages of one topic. Settings
+// that only AMQP has are dropped.
+func (w *Workload) OverMQTT(qos uint8) {
+	w.mqtt, w.qos, w.AMQP1, w.AMQP010, w.Stream = true, qos, false, false, false
+	w.Mode, w.Exchange, w.AutoAck, w.AckEvery, w.StopReading = ModeFlow, ExchangeDefault, qos == 0, 1, false
+	w.Connections, w.Prefill, w.IdleBindings, w.RejectEvery, w.ConsumerRate, w.WarmUp = 0, 0, 0, 0, 0, 0
+	w.Arguments, w.Headers, w.Label, w.BindingKeys, w.RoutingKeys = nil, nil, nil, nil, nil
+	w.Window = min(cmp.Or(w.Window, defaultTopicWindow), packetIDs)
+	if qos == 0 {
+		w.Window, w.Batches = min(w.Window, 0), false // a negative window stays invalid
 	}
-	parent := ctx
-	ctx, m.interrupt = context.WithCancelCause(ctx)
-	defer m.interrupt(nil)
-	defer m.hangUp()
-	if err := m.connect(ctx); err != nil {
-		return nil, err
-	}
-	defer context.AfterFunc(ctx, m.hangUp)()
-	if m.Meter != nil {
-		if err := m.Meter.Begin(); err != nil {
-			return nil, fmt.Errorf("measure the broker's CPU and memory: %w", err)
-		}
-	}
-	begun, own, machine := m.clock.now(), processors.Own(), processors.Begin()
-	var readers sync.WaitGroup
-	produced := m.start(begun, &readers)
-	publishedAt, err := m.watch(ctx, produced)
-	result := Result{Workload: w.Name, ID: w.ID, Delivered: uint64(m.progress.count.Load())}
-	result.Elapsed = max(time.Duration(m.last.Load()), publishedAt) - begun
-	result.PublishTime = publishedAt - begun
-	result.GeneratorCPU = processors.Own() - own
-	all := result.GeneratorCPU
-	if m.Meter != nil {
-		used, meterErr := m.Meter.End()
-		err = errors.Join(err, meterErr)
-		all += used.CPU + used.Beside
-		result.Broker = costOf(used)
-	}
-	machine.End(all)
-	m.hangUp()
-	readers.Wait()
-	<-produced
-	if result.Machine = machine.Shared(); result.Machine != nil {
-		result.Machine.Broker = m.Meter == nil
-	}
-	m.conclude(&result, parent.Err() != nil)
-	return []Result{result}, err
 }
 
-// prepare sees to what the run needs before there are connections.
-func (m *MQTT) prepare() error {
-	w := &m.Workload
-	if m.QoS > 2 {
-		return fmt.Errorf("QoS must be 0, 1 or 2, not %d", m.QoS)
+// lossy reports whether the protocol lets the broker drop messages.
+func (w *Workload) lossy() bool { return w.mqtt && w.qos == 0 }
+
+// sessions is the [manager] of an MQTT run. With Reconnect, consumers have persistent sessions. Producers never need one, since they
+// send nothing twice.
+type sessions struct {
+	w         *Workload
+	name      string // unique; begins the run's topics and client identifiers
+	consumers []session
+}
+
+// session is the state of a client that outlasts its connections. The reader of the current connection owns it.
+type session struct {
+	id         string
+	persistent bool
+	subscribed bool
+	unreleased map[uint16]bool // the QoS 2 deliveries that await their PUBREL, if the session is persistent
+	drained    bool            // the end mark has arrived
+}
+
+func newSessions(w *Workload) *sessions {
+	s := &sessions{w: w, name: "millrace-bench-" + strconv.FormatInt(time.Now().UnixNano(), 36)}
+	for i := range w.Consumers {
+		s.consumers = append(s.consumers, session{id: fmt.Sprint(s.name, "-consumer-", i), persistent: w.Reconnect, unreleased: map[uint16]bool{}})
 	}
-	w.Window = min(cmp.Or(w.Window, defaultTopicWindow), maxTopicWindow)
-	if err := w.Validate(); err != nil {
+	return s
+}
+
+func (s *sessions) topic(queue int) []byte { return fmt.Append(nil, s.name, "/", queue) }
+
+// dialLink opens link number index of count. The consumers come first.
+func (s *sessions) dialLink(ctx context.Context, a client.Address, index, count int) (*link, error) {
+	own := &session{id: fmt.Sprint(s.name, "-producer-", index-len(s.consumers))}
+	if index < len(s.consumers) {
+		own = &s.consumers[index]
+	}
+	l, err := s.dial(ctx, a, own, readSizeOf(count))
+	if err != nil {
+		return nil, err
+	}
+	if s.w.Reconnect {
+		keepAlive(l.ping)
+	}
+	return l.link, nil
+}
+
+// clean connects with a clean session and disconnects, which leaves nothing of a client at the broker.
+func (s *sessions) clean(ctx context.Context, a client.Address, id string) error {
+	l, err := s.dial(ctx, a, &session{id: id}, leastReadSize)
+	if err == nil {
+		l.leave()
+	}
+	return err
+}
+
+func (s *sessions) reach(ctx context.Context, a client.Address, patience time.Duration) error {
+	return reachBy(ctx, a, patience, "MQTT", func(ctx context.Context) error { return s.clean(ctx, a, s.name) })
+}
+
+// declare has nothing to do, because each consumer makes its own session.
+func (*sessions) declare(context.Context, client.Address) error { return nil }
+
+func (*sessions) count(context.Context, client.Address) ([]uint64, error) {
+	return nil, errors.New("MQTT cannot count a session's messages")
+}
+
+func (s *sessions) remove(ctx context.Context, a client.Address) error {
+	var removers sync.WaitGroup
+	faults := make([]error, dialling)
+	for first := range faults {
+		removers.Go(func() {
+			for i := first; i < len(s.consumers) && faults[first] == nil; i += dialling {
+				faults[first] = s.clean(ctx, a, s.consumers[i].id)
+			}
+		})
+	}
+	removers.Wait()
+	return cmp.Or(faults...)
+}
+
+// readSessions returns what waits for each consumer of a topic. MQTT cannot browse, so this consumes the messages.
+func (in *inspection) readSessions(ctx context.Context, queue int) (found remains) {
+	for i := queue; i < len(in.sessions.consumers); i += in.Workload.Queues {
+		own, c := &in.sessions.consumers[i], in.newReader(queue)
+		if own.persistent && !in.Workload.lossy() && in.err == nil {
+			in.err = in.manage(ctx, func(a client.Address) error { return in.sessions.drain(ctx, a, own, c) })
+		}
+		found.readers = append(found.readers, remains{queued: c.ledger, complete: own.drained})
+	}
+	return found
+}
+
+// drain resumes a session, and reads up to the end mark.
+func (s *sessions) drain(ctx context.Context, a client.Address, own *session, c *consumer) error {
+	l, err := s.dial(ctx, a, own, readSize)
+	if err != nil {
 		return err
 	}
-	m.Patience = cmp.Or(m.Patience, DefaultPatience)
-	m.clock, m.progress = newClock(), newProgress()
-	m.name = "millrace-bench-" + strconv.FormatInt(m.clock.epoch.UnixNano(), 36)
-	m.published = newAccount(w.routing())
-	m.confirm, m.delivery = newHistogram(), newHistogram()
-	if w.latency() {
-		for range min(w.Producers+w.Consumers, maxRecorders) {
-			m.recorders = append(m.recorders, newRecorder(0))
-		}
-	}
-	return nil
-}
-
-// connect opens all connections, subscribers first.
-func (m *MQTT) connect(ctx context.Context) error {
-	w := &m.Workload
-	dial := func(name string, number int) (*topicLink, error) {
-		l, err := dialTopics(ctx, m.Address, fmt.Sprintf("%s-%s-%d", m.name, name, number), m.Patience)
-		switch {
-		case ctx.Err() != nil:
-			return nil, context.Cause(ctx)
-		case err != nil && len(m.consumers)+len(m.producers) == 0:
-			return nil, &Unreachable{err}
-		case err != nil:
-			return nil, err
-		}
-		l.clock = m.clock
-		if len(m.recorders) > 0 {
-			l.recorder = m.recorders[(len(m.consumers)+len(m.producers))%len(m.recorders)]
-		}
-		return l, nil
-	}
-	for i := range w.Consumers {
-		l, err := dial("consumer", i)
-		if err != nil {
-			return fmt.Errorf("consumer %d: %w", i, err)
-		}
-		c := &topicConsumer{topicLink: l, topic: i % w.Queues, ledger: newLedger(w), run: m}
-		m.consumers = append(m.consumers, c)
-		if err := c.subscribe(m.topic(c.topic), m.QoS); err != nil {
-			return fmt.Errorf("consumer %d: %w", i, err)
-		}
-	}
-	for i := range w.Producers {
-		l, err := dial("producer", i)
-		if err != nil {
-			return fmt.Errorf("producer %d: %w", i, err)
-		}
-		var topics [][]byte
-		for _, r := range m.published.routing.of(i) {
-			topics = append(topics, []byte(m.topic(r.queues[0])))
-		}
-		m.producers = append(m.producers, newTopicProducer(l, w, topics, i, m.QoS))
-	}
-	return nil
-}
-
-func (m *MQTT) topic(queue int) string { return m.name + "/" + strconv.Itoa(queue) }
-
-// hangUp closes all connections.
-func (m *MQTT) hangUp() {
-	for _, c := range m.consumers {
-		c.leave()
-	}
-	for _, p := range m.producers {
-		p.leave()
-	}
-}
-
-// start starts the goroutines. produced is closed when all is published, and confirmed or taken.
-func (m *MQTT) start(begun time.Duration, readers *sync.WaitGroup) (produced chan struct{}) {
-	w := &m.Workload
-	t := timing{start: begun, measured: begun}
-	if w.Duration > 0 {
-		t.until = begun + w.Duration
-	}
-	failed := func(err error) {
-		if err != nil {
-			m.interrupt(err) // of no effect if the run has ended
-		}
-	}
-	for _, c := range m.consumers {
-		readers.Go(func() { failed(c.read(c.packet, c.turn)) })
-	}
-	var producing sync.WaitGroup
-	for i, p := range m.producers {
-		readers.Go(func() {
-			defer close(p.moved)
-			failed(p.read(p.packet, p.turn))
-		})
-		interval := w.interval()
-		offset := time.Duration(float64(interval) * float64(i) / float64(len(m.producers)))
-		p.schedule(t, pacer{start: begun + offset, interval: interval}, uint64(w.share(w.Messages, i)))
-		producing.Go(func() { failed(p.run()) })
-	}
-	produced = make(chan struct{})
-	go func() {
-		producing.Wait()
-		close(produced)
-	}()
-	return produced
-}
-
-// watch waits until all is published and delivered, or nothing moves any more.
-func (m *MQTT) watch(ctx context.Context, produced <-chan struct{}) (publishedAt time.Duration, err error) {
-	tick := time.NewTicker(time.Second)
-	defer tick.Stop()
-	start := m.clock.now()
-	last, counted, moved := start, counters{}, start
-	defer func() {
-		if publishedAt == 0 {
-			publishedAt = m.clock.now()
-		}
-		m.tick(start, last, counted)
-	}()
-	for {
-		select {
-		case <-ctx.Done():
-			return publishedAt, context.Cause(ctx)
-		case <-produced:
-			produced, publishedAt = nil, m.clock.now()
-			all := m.due()
-			m.progress.aim(all, all)
-		case <-m.progress.all.done:
-			return publishedAt, nil
-		case <-tick.C:
-			now, counts := m.clock.now(), m.counters()
-			if counts != counted {
-				moved = now
-			}
-			m.tick(start, last, counted)
-			last, counted = now, counts
-			switch idle := now - moved; {
-			case m.QoS == 0 && produced == nil && idle >= silence:
-				return publishedAt, nil
-			case idle >= m.Patience:
-				return publishedAt, fmt.Errorf("no progress for %v, with %d messages sent, %d confirmed and %s delivered",
-					idle.Round(time.Second), counts.sent, counts.confirmed, m.progress.all.of(counts.delivered))
+	defer l.leave()
+	err = l.adopt([]end{c}, s.w)
+	for try := uint16(1); try <= markTries && err == nil && !own.drained; try++ {
+		l.conn.SetTimeout(client.CallTimeout)
+		for err = l.sendEndMark(c, try); err == nil && !own.drained; {
+			l.conn.SetTimeout(endOfQueue)
+			if err = l.conn.Fill(); err == nil {
+				_, err = l.handleInput()
 			}
 		}
-	}
-}
-
-// due is how many deliveries what was published makes.
-func (m *MQTT) due() (sum uint64) {
-	for i, p := range m.producers {
-		m.published.sent[i] = p.sent.Load()
-	}
-	byTopic := m.published.routing.expected(m.published.sent)
-	for _, c := range m.consumers {
-		sum += byTopic[c.topic]
-	}
-	return sum
-}
-
-func (m *MQTT) counters() counters {
-	c := counters{delivered: uint64(m.progress.count.Load())}
-	for _, p := range m.producers {
-		c.sent += p.sent.Load()
-		c.confirmed += p.confirmed.Load()
-	}
-	return c
-}
-
-// tick tells what has happened since the last one.
-func (m *MQTT) tick(start, last time.Duration, before counters) {
-	now, counts := m.clock.now(), m.counters()
-	t := Tick{
-		At: now - start, Span: now - last, Sent: counts.sent - before.sent, Confirmed: counts.confirmed - before.confirmed,
-		Delivered: counts.delivered - before.delivered,
-	}
-	t.collect(m.recorders, m.confirm, m.delivery)
-	if m.Ticks != nil && t.Span > 0 {
-		m.Ticks(t)
-	}
-}
-
-// conclude enters what is known when nobody works any more.
-func (m *MQTT) conclude(r *Result, interrupted bool) {
-	m.due()
-	counts := m.counters()
-	if r.Published = counts.sent; m.QoS > 0 {
-		r.Published = counts.confirmed
-	}
-	r.PublishedBytes = r.Published * uint64(m.Workload.Size.Mean())
-	r.Confirm, r.ConfirmHistogram = summarise(m.confirm), m.confirm
-	r.EndToEnd, r.EndToEndHistogram = summarise(m.delivery), m.delivery
-	if m.Workload.stamped() {
-		for _, c := range m.consumers {
-			r.Faults.add(m.published.auditQueue(c.topic, []*ledger{c.ledger}, remains{complete: true}).Faults)
-		}
-	} else {
-		r.Unchecked = append(r.Unchecked, fmt.Sprintf("bodies under %d bytes are only counted", stampSize))
-	}
-	if m.QoS == 0 {
-		r.Faults.Lost = 0
-		r.Unchecked = append(r.Unchecked, "brokers may drop QoS 0 messages")
-	}
-	if interrupted {
-		r.Interrupted, r.Faults.Lost = true, 0
-		r.Unchecked = append(r.Unchecked, "the run was interrupted, so messages in flight are not checked")
-	}
-	if rate := float64(m.Workload.Rate); rate > 0 {
-		r.Pace = &Pace{Rate: m.Workload.Rate, Published: kept(r.Published, rate, r.PublishTime, r.Confirm)}
-		if sent := float64(max(counts.sent, 1)); r.Delivered > 0 {
-			r.Pace.Delivered = kept(r.Delivered, rate*float64(r.Delivered)/sent, r.Elapsed, r.EndToEnd)
+		if errors.Is(err, os.ErrDeadlineExceeded) {
+			err = nil
 		}
 	}
+	return err
 }

@@ -1,7 +1,10 @@
 package load
 
 import (
+	"bytes"
+	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -45,12 +48,13 @@ func TestLoadOfMQTTComesWhole(t *testing.T) {
 			w := Base()
 			w.Producers, w.Consumers, w.Queues, w.Window = 3, 5, 2, 50
 			change(&w)
-			m := MQTT{Workload: w, QoS: qos, Address: address}
+			w.OverMQTT(qos)
+			m := Measurement{Workload: w, Address: address}
 			results, err := m.Run(t.Context())
 			// On a busy machine a short run can end before any producer is scheduled.
 			for err == nil && results[0].Published == 0 && w.Duration > 0 && w.Duration < 10*time.Second {
 				w.Duration *= 4
-				m = MQTT{Workload: w, QoS: qos, Address: address}
+				m = Measurement{Workload: w, Address: address}
 				results, err = m.Run(t.Context())
 			}
 			if err != nil {
@@ -58,7 +62,7 @@ func TestLoadOfMQTTComesWhole(t *testing.T) {
 			}
 			r := &results[0]
 			// Producers 0 and 2 publish to the topic of consumers 0, 2 and 4, producer 1 to that of the others.
-			want := 3*(m.producers[0].sent.Load()+m.producers[2].sent.Load()) + 2*m.producers[1].sent.Load()
+			want := 3*(m.published.sent[0]+m.published.sent[2]) + 2*m.published.sent[1]
 			if r.Failed() || r.Delivered != want || r.Published == 0 || w.Messages > 0 && r.Published != uint64(w.Messages) {
 				t.Errorf("QoS %d, %s: %d published, %d of %d delivered, %s", qos, name, r.Published, r.Delivered, want, r.Trouble())
 			}
@@ -69,58 +73,133 @@ func TestLoadOfMQTTComesWhole(t *testing.T) {
 	}
 }
 
-// The broker of this test delivers the first message twice and the second one never.
-func TestLoadOfMQTTFindsFaults(t *testing.T) {
+func mqttSize(input []byte) int {
+	_, size, _ := mqtt.ParsePacket(input, mqttVersion, mqtt.MaxPacket)
+	return size
+}
+
+func typeOf(packet []byte) mqtt.Type { return mqtt.Type(packet[0] >> 4) }
+
+// mqttSequence returns the sequence number in a PUBLISH of smallRun, or -1 for any other packet.
+func mqttSequence(packet []byte) int {
+	if typeOf(packet) != mqtt.PUBLISH || bytes.HasSuffix(packet, []byte(endMark)) {
+		return -1
+	}
+	return lastSequence(packet)
+}
+
+func runMQTTThrough(t *testing.T, qos uint8, reconnect bool, edit frameEditor) (Result, error) {
+	t.Helper()
+	broker, m := startMQTT(t), smallRun(reconnect)
+	m.Workload.OverMQTT(qos)
+	m.Address.Host = startFrameProxy(t, broker.Host, mqttSize, edit)
+	r, err := onlyResult(t, m)
+	wantNoSession(t, m, broker)
+	return r, err
+}
+
+func wantNoSession(t *testing.T, m *Measurement, broker client.Address) {
+	t.Helper()
+	own := session{id: m.sessions.consumers[0].id, persistent: true, subscribed: true}
+	l, err := m.sessions.dial(t.Context(), broker, &own, leastReadSize)
+	if err != nil || own.subscribed {
+		t.Fatalf("the session outlasts the run: %v", err)
+	}
+	l.leave()
+}
+
+func TestMQTTReportsExactlyWhatAProxyDid(t *testing.T) {
 	t.Parallel()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	go func() {
-		var subscriber *topicLink
-		for {
-			conn, err := l.Accept()
-			if err != nil {
-				return
-			}
-			c := &topicLink{Conn: conn, in: make([]byte, 4<<10)}
-			messages := 0
-			go func() {
-				_ = c.read(func(p mqtt.Packet) error {
-					switch p.Type {
-					case mqtt.CONNECT:
-						c.out = mqtt.AppendConnack(c.out, topicVersion, &mqtt.Connack{})
-					case mqtt.SUBSCRIBE:
-						subscriber = c // before anybody else comes
-						c.out = mqtt.AppendSuback(c.out, topicVersion, mqtt.SUBACK, &mqtt.Suback{ID: 1, Codes: []mqtt.ReasonCode{mqtt.GrantedQoS1}})
-					case mqtt.PUBLISH:
-						m, err := mqtt.ParsePublish(p, topicVersion)
-						if err != nil {
-							return err
-						}
-						c.out = mqtt.AppendAck(c.out, topicVersion, mqtt.Ack{Type: mqtt.PUBACK, ID: m.ID})
-						one := mqtt.AppendPublish(nil, topicVersion, &m)
-						for range []int{2, 0, 1}[messages] {
-							if _, err := subscriber.Write(one); err != nil {
-								return err
-							}
-						}
-						messages++
+	for qos, want := range []findings{
+		{Faults{Duplicated: 1, Reordered: 1}, Fates{Unconfirmed: 2}},
+		{Faults{Lost: 2, Duplicated: 1, Reordered: 1}, Fates{Redelivered: 1}},
+		{Faults{Lost: 2, Duplicated: 1, Reordered: 1}, Fates{}},
+	} {
+		for _, reconnect := range []bool{false, true} {
+			t.Run(fmt.Sprint("QoS ", qos, " reconnect ", reconnect), func(t *testing.T) {
+				t.Parallel()
+				var held []byte
+				r, err := runMQTTThrough(t, uint8(qos), reconnect, func(packet []byte, toBroker bool, _ net.Conn) []byte {
+					switch n := mqttSequence(packet); {
+					case toBroker && (n == 3 || n == smallCount-1):
+						return bytes.Replace(packet, []byte("/0"), []byte("/x"), 1) // nobody subscribes to this topic
+					case toBroker:
+					case n == 5:
+						return slices.Concat(packet, packet)
+					case n == 7 && qos == 1:
+						return slices.Concat(packet, []byte{packet[0] | 8}, packet[1:]) // with DUP
+					case n == 9:
+						held, packet = packet, nil
+					case n == 10:
+						return slices.Concat(packet, held)
 					}
-					return nil
-				}, func() error { return nil })
-			}()
+					return packet
+				})
+				wantFindings(t, r, err, want)
+				if qos == 0 && err != nil || qos > 0 && !reconnect && !strings.Contains(fmt.Sprint(err), "18 of 20 delivered") {
+					t.Errorf("the error is %v", err)
+				}
+			})
 		}
-	}()
-	w := Base()
-	w.Messages = 3
-	m := MQTT{Workload: w, QoS: 1, Address: client.Address{Host: l.Addr().String()}, Patience: time.Second}
-	results, err := m.Run(t.Context())
-	if err == nil || !strings.Contains(err.Error(), "2 of 3 delivered") {
-		t.Errorf("the error is %v", err)
 	}
-	if len(results) != 1 || results[0].Faults != (Faults{Lost: 1, Duplicated: 1}) {
-		t.Errorf("got %+v", results)
+}
+
+func TestMQTTResumesItsSession(t *testing.T) {
+	t.Parallel()
+	for _, qos := range []uint8{1, 2} {
+		acks := 0
+		r, err := runMQTTThrough(t, qos, true, func(packet []byte, toBroker bool, client net.Conn) []byte {
+			isAck := toBroker && (typeOf(packet) == mqtt.PUBACK || typeOf(packet) == mqtt.PUBREC)
+			if isAck {
+				acks++
+			}
+			if isAck && acks == smallCount-1 || toBroker && mqttSequence(packet) == 5 {
+				client.Close()
+				return nil
+			}
+			return packet
+		})
+		wantFindings(t, r, err, findings{Fates: Fates{Unconfirmed: 1, Redelivered: uint64(2 - qos)}})
+		if err != nil || len(r.Outages) == 0 {
+			t.Errorf("QoS %d: %v, with the outages %v", qos, err, r.Outages)
+		}
+	}
+}
+
+func TestMQTTDoesNotCallWithheldMessagesLost(t *testing.T) {
+	t.Parallel()
+	for reconnect, want := range map[bool]Fates{true: {Queued: 1}, false: {Unknown: 1}} {
+		var first net.Conn
+		r, err := runMQTTThrough(t, 1, reconnect, func(packet []byte, toBroker bool, client net.Conn) []byte {
+			if first == nil && !toBroker && mqttSequence(packet) == smallCount-1 {
+				first = client
+			}
+			if client != first || typeOf(packet) != mqtt.PUBLISH {
+				return packet
+			}
+			if toBroker { // the end mark
+				client.Close()
+			}
+			return nil
+		})
+		wantFindings(t, r, err, findings{Fates: want})
+	}
+}
+
+func TestInterruptedMQTTRunRemovesItsSessions(t *testing.T) {
+	t.Parallel()
+	m := smallRun(true)
+	m.Workload.OverMQTT(1)
+	m.Address = startMQTT(t)
+	interruptSoon(t, m)
+	wantNoSession(t, m, m.Address)
+}
+
+func TestMQTTReusesPacketIdentifiers(t *testing.T) {
+	t.Parallel()
+	m := MQTT{Workload: Base(), QoS: 1, Address: startMQTT(t)}
+	m.Workload.Messages, m.Workload.Size = packetIDs+2000, Bytes(stampSize)
+	if results, err := m.Run(t.Context()); err != nil || results[0].Failed() || results[0].Delivered != packetIDs+2000 {
+		t.Errorf("%v: %+v", err, results)
 	}
 }

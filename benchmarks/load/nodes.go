@@ -26,7 +26,7 @@ func (p permanent) Unwrap() error { return p.error }
 
 // curable reports whether a new connection may cure an error.
 func curable(err error) bool {
-	if _, ok := errors.AsType[permanent](err); ok || queueIsGone(err) {
+	if _, ok := errors.AsType[permanent](err); ok || queueIsGone(err) || refusedForGood(err) {
 		return false
 	}
 	if closed, ok := errors.AsType[*client.Closed](err); ok {
@@ -105,7 +105,7 @@ func (m *Measurement) manage(ctx context.Context, do func(client.Address) error)
 func (m *Measurement) findNode(ctx context.Context, patience time.Duration) error {
 	var faults []error
 	for range m.nodes {
-		_, err := Reach(ctx, m.nodes[m.node], patience)
+		err := m.manager.reach(ctx, m.nodes[m.node], patience)
 		if err == nil || ctx.Err() != nil {
 			return err
 		}
@@ -147,12 +147,18 @@ func within(ctx context.Context, limit time.Duration, open func(context.Context)
 }
 
 // dialLink opens the connection of one of count links, at a node.
-func (m *Measurement) dialLink(ctx context.Context, node, _, count int) (*link, error) {
+func (m *Measurement) dialLink(ctx context.Context, node, index, count int) (*link, error) {
 	a, w := m.nodes[node], &m.Workload
 	switch {
 	case w.Stream:
-		a.Host = m.StreamHost
-		return dialLinkStream(ctx, a, count)
+		// The consumers' links come first, and are a multiple of the queues.
+		conn, err := m.streamDialer(count).dialFor(ctx, m.streamNodes[node], w.queueName(index%w.Queues))
+		if err != nil {
+			return nil, err
+		}
+		return newLinkStream(conn), nil
+	case w.mqtt:
+		return m.sessions.dialLink(ctx, a, index, count)
 	case w.AMQP1:
 		return dialLink1(ctx, a, count)
 	case w.AMQP010:

@@ -178,6 +178,9 @@ const (
 // messages may or may not arrive, and others arrive twice.
 func (m *Measurement) disturbed(r *running) bool {
 	w := &m.Workload
+	if w.lossy() && !isClosed(m.progress.all.done) {
+		return true
+	}
 	if !w.Reconnect || !r.consume || w.StopReading || w.Mode == ModeConsume && (w.Messages > 0 || w.Duration > 0) {
 		return false
 	}
@@ -204,7 +207,9 @@ func (m *Measurement) ranDry(ctx context.Context, r *running) bool {
 		return false
 	}
 	wait := quietTime
-	if !isClosed(m.progress.all.done) { // the missing messages may be behind a connection that has gone silent
+	if !m.Workload.Reconnect {
+		wait = min(dropTime, m.Patience/2)
+	} else if !isClosed(m.progress.all.done) { // the missing messages may be behind a connection that has gone silent
 		wait = min(silenceLimit+quietTime, m.Patience/2)
 	}
 	if now-q.since < wait || now-q.asked < quietTime || !m.disturbed(r) {

@@ -52,6 +52,8 @@ func (w *Workload) queuesAtRisk() int {
 	switch {
 	case w.Recording != nil: // it is refused unless the virtual host is empty
 		return 0
+	case w.mqtt || w.superStream: // see PartitionsAtRisk
+		return 0
 	case w.Mode != ModeConsume:
 		return w.Queues + w.IdleQueues
 	case w.Stream || w.ConsumerArguments["x-browse"] == true:

@@ -62,9 +62,9 @@ func (m *Measurement) watch(ctx context.Context, r *running) error {
 	return nil
 }
 
-// poll ticks when it is time to call ranDry, and never without Reconnect.
+// poll ticks when it is time to call ranDry, and never if the number of deliveries is certain.
 func (m *Measurement) poll() <-chan time.Time {
-	if !m.Workload.Reconnect {
+	if !m.Workload.Reconnect && !m.Workload.lossy() {
 		return nil
 	}
 	return time.Tick(quietPoll)
@@ -107,15 +107,18 @@ func (m *Measurement) setGoals(ctx context.Context, r *running) error {
 
 // deliveries returns how many deliveries the published messages must make.
 func (m *Measurement) deliveries() uint64 {
-	all := sum(m.routing.expected(m.published.sent))
-	return (all - min(all, m.excused)) * m.Workload.readers()
+	var all uint64
+	for queue, n := range m.routing.expected(m.published.sent) {
+		all += n * m.Workload.readers(queue)
+	}
+	return excess(all, m.excused*m.Workload.readers(0))
 }
 
 // aimAtWhatIsThere is for consuming alone: as much as was in the queues before it began, or as many
 // messages as were asked for, or with a time limit whatever comes.
 func (m *Measurement) aimAtWhatIsThere(ctx context.Context) error {
 	w := &m.Workload
-	goal := sum(m.there) * w.readers()
+	goal := sum(m.there) * w.readers(0)
 	if w.Messages > 0 {
 		goal = uint64(w.Messages)
 	}

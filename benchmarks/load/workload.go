@@ -36,6 +36,10 @@ type Workload struct {
 	// Stream does the same for the stream protocol, where each consumer of a queue gets all its messages. See [Workload.OverStreams].
 	Stream bool
 
+	superStream bool // see OverSuperStream
+	mqtt        bool // see OverMQTT
+	qos         uint8
+
 	Size       Sizes
 	Persistent bool
 	Headers    amqp.Table // the same in every message
@@ -148,6 +152,7 @@ func (w *Workload) Validate() error {
 		}
 	}
 	between("queues", w.Queues, 1, 1<<20)
+	between("QoS", int(w.qos), 0, 2)
 	between("idle queues", w.IdleQueues, 0, 1<<20)
 	if w.produces() {
 		w.validateProducing(between)
@@ -200,6 +205,7 @@ func (w *Workload) contradictions() (faults []error) {
 		{w.contentType != "" && !w.AMQP091(), "--body-content-type requires AMQP 0-9-1"},
 		{w.StopReading && (w.Mode != ModeFlow || w.Prefill > 0), "--stop-reading requires concurrent publishing, and cannot be used with --prefill"},
 		{w.Stream && (w.Exchange != ExchangeDefault || w.Connections+w.Prefill+len(w.ConsumerArguments) > 0), "--exchange, --connections, --prefill and --consumer-arg cannot be used with the stream protocol"},
+		{w.superStream && w.IdleQueues > 0, "--idle-queues cannot be used with --super-stream"},
 		{w.Stream && w.Window == 0, "the stream protocol confirms every message, so --window must not be 0"},
 		{w.Stream && w.Queues > 0 && w.Consumers%w.Queues != 0, "with the stream protocol, --consumers must be a multiple of --queues"},
 		{w.Reconnect && (w.AMQP1 || w.AMQP010), "--reconnect cannot be used with AMQP 1.0 or 0-10"},
@@ -261,11 +267,14 @@ func (w *Workload) Unchecked() []string {
 		return []string{"messages are only counted, because this run did not publish them"}
 	case !w.stamped():
 		reasons = append(reasons, fmt.Sprintf("messages are only counted: bodies under %d bytes have no room for a sequence number", stampSize))
-	case w.Consumers > w.Queues && !w.Stream:
+	case w.Consumers > w.Queues && !w.broadcasts():
 		reasons = append(reasons, "order is checked per consumer, not across the consumers of a queue")
 	}
 	if w.Recording != nil {
 		reasons = append(reasons, w.Recording.Notes...)
+	}
+	if w.lossy() {
+		reasons = append(reasons, "brokers may drop QoS 0 messages")
 	}
 	if w.Unordered {
 		reasons = append(reasons, "order is not checked")
@@ -312,6 +321,9 @@ func (w *Workload) queueName(queue int) string {
 	if w.Recording != nil {
 		return w.Recording.Queues[queue].Name
 	}
+	if w.superStream {
+		return w.superStreamName() + "-" + strconv.Itoa(queue)
+	}
 	if w.QueueName != "" && w.Queues == 1 {
 		return w.QueueName
 	}
@@ -329,4 +341,4 @@ func (w *Workload) exchangeName() string {
 }
 
 // AMQP091 reports whether producers and consumers speak AMQP 0-9-1.
-func (w *Workload) AMQP091() bool { return !w.AMQP1 && !w.AMQP010 && !w.Stream }
+func (w *Workload) AMQP091() bool { return !w.AMQP1 && !w.AMQP010 && !w.Stream && !w.mqtt }

@@ -16,6 +16,8 @@ type Conn struct {
 	*buffered.Conn
 	// FrameMax is the largest frame that the broker takes.
 	FrameMax int
+	// Heartbeat is the interval that LogIn asks for; 0 is none. The caller sends its own heartbeats.
+	Heartbeat time.Duration
 }
 
 // maxFrame limits the frames that are read. A chunk may exceed the negotiated size.
@@ -42,7 +44,7 @@ func (c *Conn) LogIn(product, user, password, vhost string) error {
 		return err
 	}
 	c.FrameMax = int(cmp.Or(tune.Uint32(), maxFrame))
-	if err := c.Send(wire.Tune, uint32(c.FrameMax), uint32(0)); err != nil {
+	if err := c.Send(wire.Tune, uint32(c.FrameMax), uint32(c.Heartbeat/time.Second)); err != nil {
 		return err
 	}
 	_, err = c.Call(wire.Open, vhost)
