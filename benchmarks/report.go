@@ -52,13 +52,15 @@ func (r *report) add(result load.Result) {
 	}
 	fmt.Fprintf(r.out, rowFormat, result.Title(), rate(result.PublishRate()), rate(result.DeliverRate()), megabytes,
 		cpu, result.PerMessage(result.GeneratorCPU), peak, anon, result.Trouble())
-	if l, reached := result.ConfirmAtRate(); reached {
-		r.latency("confirm", l)
+	// An outage lowers the rate, but its latencies are what the user wants to see.
+	reconnected := slices.ContainsFunc(result.Outages, func(o load.Outage) bool { return o.Connections > 0 })
+	if _, reached := result.ConfirmAtRate(); reached || reconnected {
+		r.latency("confirm", result.Confirm)
 	} else {
 		r.missed("confirm", result.Pace, rate(result.PublishRate())+" were published")
 	}
-	if l, reached := result.EndToEndAtRate(); reached {
-		r.latency("end to end", l)
+	if _, reached := result.EndToEndAtRate(); reached || reconnected {
+		r.latency("end to end", result.EndToEnd)
 	} else {
 		r.missed("end to end", result.Pace, rate(result.DeliverRate())+" were delivered")
 	}

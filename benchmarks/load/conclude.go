@@ -58,7 +58,7 @@ func (m *Measurement) whyUnknown(err error) string {
 	case w.mqtt && w.stamped():
 		return "the consumers' sessions could not be read to the end"
 	case w.AutoAck && !w.keepsConsumed():
-		return "without acks, messages that were on their way over a broken connection cannot be told from lost ones"
+		return "without acks, messages that were on their way over a broken connection look the same as lost ones"
 	case !w.stamped():
 		return "without sequence numbers, repeated messages can hide missing ones"
 	}

@@ -351,7 +351,7 @@ func (p *producer) finished() bool { return p.done }
 
 func (p *producer) turn() {
 	floor, before := p.base+p.confirms.Floor(), p.confirmed.Load()
-	if p.ended.Load() || floor <= before {
+	if p.window == 0 || p.ended.Load() || floor <= before {
 		return
 	}
 	if p.outages != nil {

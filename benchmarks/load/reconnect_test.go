@@ -146,7 +146,10 @@ func TestUnreadMessagesAreNotLost(t *testing.T) {
 		"AMQP 1.0":     func(w *Workload) { w.AMQP1 = true },
 		"AMQP 0-10":    func(w *Workload) { w.AMQP010 = true },
 		"small bodies": func(w *Workload) { w.Size = Bytes(3) },
-		"fanout":       func(w *Workload) { w.Exchange, w.Queues, w.Consumers = ExchangeFanout, 3, 3 },
+		"stream": func(w *Workload) {
+			w.Arguments, w.ConsumerArguments = amqp.Table{"x-queue-type": "stream"}, amqp.Table{"x-stream-offset": "first"}
+		},
+		"fanout": func(w *Workload) { w.Exchange, w.Queues, w.Consumers = ExchangeFanout, 3, 3 },
 	} {
 		tests[name+" cut"], tests[name+" down"] = test{change, cut, queued}, test{change, down, unknown}
 	}
@@ -203,6 +206,17 @@ func TestRunMovesToTheNodeThatAnswers(t *testing.T) {
 	}}
 	r, err := lastResult(t, m)
 	if err != nil || r.Failed() || brokenConnections(r) != 2 || r.Unconfirmed == 0 || r.Published+r.Unconfirmed != 1000 || r.Delivered != r.Published {
+		t.Errorf("%+v", r)
+	}
+}
+
+func TestOutageWithoutConfirmsBeginsAtTheCut(t *testing.T) {
+	t.Parallel()
+	m, proxy := ride(t, startServer(t, smallSegment)), &tamperer{deliveries: map[uint64]trick{500: cutHere}}
+	m.Address.Host = proxy.start(t, m.Address.Host)
+	m.Workload.Window, m.Workload.Rate, m.Workload.Connections = 0, 1000, 1
+	r, err := lastResult(t, m)
+	if err != nil || r.Failed() || len(r.Outages) != 1 || r.Outages[0].At < 500*time.Millisecond {
 		t.Errorf("%+v", r)
 	}
 }
