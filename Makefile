@@ -268,6 +268,7 @@ compat-rabbitmq: ## the second half of compat: the scenarios on RabbitMQ only
 .PHONY: peers
 peers: plain-build ## check that every way to carry messages keeps one promise with RabbitMQ 4 and Mosquitto; ARGS are more flags of go test
 	$(PREBUILT) go test -count=1 -timeout 15m -parallel 6 -run '^TestCarry$$' ./internal/e2e/contract $(ARGS) -args -peers
+	$(PREBUILT) go test -count=1 -timeout 15m -run '^(TestGuideRehearsesProduction|TestBench.*RabbitMQ)$$' ./internal/e2e $(ARGS) -args -rehearse.rabbitmq
 
 .PHONY: bridges
 bridges: plain-build ## shovels and federation with RabbitMQ 4, through kills and cut connections; PART=ring runs one part

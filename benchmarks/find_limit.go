@@ -156,11 +156,17 @@ func (o *options) identify(ctx context.Context) (notes []string, err error) {
 
 func (o *options) newSearch(errOut io.Writer) ramp.Search {
 	s := ramp.Search{Workload: o.workloads[0], Bound: o.search.bound}
+	if r := s.Workload.Recording; r != nil {
+		s.RecordedRate = r.Rate()
+	}
 	for _, b := range o.brokers {
 		s.Brokers = append(s.Brokers, b.Name)
 	}
 	s.Measure = func(ctx context.Context, broker int, w load.Workload, ticks func(load.Tick)) ([]load.Result, error) {
 		o.broker = o.brokers[broker]
+		if o.broker.Started() {
+			w.Kept = nil // each step gets a new broker
+		}
 		live := newLive(errOut, o.broker.Name)
 		defer live.clear()
 		return measureOne(ctx, o, w, func(t load.Tick) {

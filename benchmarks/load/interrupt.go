@@ -25,9 +25,8 @@ func (m *Measurement) interrupted(ctx context.Context, results []Result) ([]Resu
 		return results, err // there are no queues yet, or they stay in any case
 	}
 	m.gaveUp = true
-	soon, cancel := context.WithTimeout(context.WithoutCancel(ctx), client.CallTimeout)
-	defer cancel()
-	return results, errors.Join(err, m.tidy(soon))
+	// Each request has a timeout. One for all of them would leave queues behind on a broker that deletes slowly.
+	return results, errors.Join(err, m.tidy(context.WithoutCancel(ctx)))
 }
 
 // checked says whether what was consumed is compared with what was published.

@@ -60,8 +60,8 @@ func (l *linkStream) openProducer(p *producer, w *Workload, routes []route) erro
 }
 
 // encodeEntry appends room for a publishing id, and a message with one data section.
-func encodeEntry(dst []byte, _ route, body []byte) ([]byte, slot) {
-	section := binary.BigEndian.AppendUint32(slices.Clone(dataSection), uint32(len(body)))
+func encodeEntry(dst []byte, r route, body []byte) ([]byte, slot) {
+	section := binary.BigEndian.AppendUint32(slices.Concat(appendApplicationProperties(nil, r), dataSection), uint32(len(body)))
 	dst = append(binary.BigEndian.AppendUint32(append(dst, make([]byte, 8)...), uint32(len(section)+len(body))), section...)
 	return append(dst, body...), slot{body: len(dst)}
 }
@@ -148,6 +148,9 @@ func (l *linkStream) deliver(c *consumer, f *wire.Frame) error {
 			return
 		}
 		c.head = message[min(len(dataSection)+4, len(message)):]
+		if c.stampInHeader {
+			c.head = findStamp(&c.headRoom, message)
+		}
 		c.message()
 	})
 }

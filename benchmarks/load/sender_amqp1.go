@@ -68,6 +68,11 @@ func (w *Workload) sections(r route, anonymous bool) []byte {
 	if anonymous {
 		b = (&amqp1.Properties{amqp1.To: amqp1.Encode(amqp1client.Address(w.exchangeName(), r.key))}).Append(b)
 	}
+	return appendApplicationProperties(b, r)
+}
+
+// appendApplicationProperties appends a section with the route's headers, if it has any.
+func appendApplicationProperties(b []byte, r route) []byte {
 	if len(r.headers) == 0 {
 		return b
 	}

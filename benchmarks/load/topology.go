@@ -14,6 +14,9 @@ const pipelined = 64
 
 // declare makes a workload's exchange, queues and bindings anew.
 func declare(ctx context.Context, a client.Address, w *Workload) error {
+	if w.keepsQueues() {
+		return w.Kept.declare(ctx, a, *w)
+	}
 	if w.Recording != nil {
 		return declareRecording(ctx, a, w)
 	}
@@ -111,6 +114,10 @@ func undeclare(ctx context.Context, a client.Address, w *Workload) (left uint64,
 		if w.playsStream(queue) {
 			counts[queue] = 0
 		}
+	}
+	if w.keepsQueues() && sum(counts) == 0 {
+		w.Kept.workload, w.Kept.address = w, a
+		return 0, c.Close()
 	}
 	return sum(counts), closeAfter(c, remove(c, w))
 }

@@ -79,6 +79,8 @@ type Workload struct {
 	IdleBindings int
 	// IdleQueues are declared and not used.
 	IdleQueues int
+	// Kept, unless nil, lets runs reuse the queues. Its owner must call Remove.
+	Kept *KeptQueues
 
 	AutoAck  bool
 	Prefetch int // 0 is no limit

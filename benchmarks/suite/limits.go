@@ -87,7 +87,7 @@ func inMilliseconds(d time.Duration) string {
 
 func (r *LimitReport) steps() string {
 	var outages strings.Builder
-	t := newTable(2, "broker", "verdict", "messages/s", "p99, ms", "generator CPUs", "broker CPUs", "faults")
+	t := newTable(2, "broker", "verdict", "messages/s", "published/s", "p99, ms", "generator CPUs", "broker CPUs", "faults")
 	for _, l := range r.Limits {
 		for _, s := range l.Steps {
 			cpus := func(d time.Duration) string { return thousands(d.Seconds() / s.Result.Elapsed.Seconds()) }
@@ -95,7 +95,7 @@ func (r *LimitReport) steps() string {
 			if s.Result.Broker != nil {
 				broker = cpus(s.Result.Broker.CPU)
 			}
-			t.row(l.Broker, string(s.Verdict), count(s.Rate), inMilliseconds(s.P99), cpus(s.Result.GeneratorCPU), broker, s.Result.Trouble())
+			t.row(l.Broker, string(s.Verdict), count(s.Rate), thousands(s.Result.PublishRate()), inMilliseconds(s.P99), cpus(s.Result.GeneratorCPU), broker, s.Result.Trouble())
 			if len(s.Result.Outages) > 0 {
 				fmt.Fprintf(&outages, "\n%s at %s/s: %s\n", l.Broker, count(s.Rate), strings.Join(s.Result.Account(), "; "))
 			}

@@ -19,7 +19,7 @@ func measureConnections(b *bench, ctx context.Context) (err error) {
 		step = b.runTime
 	}
 	args := []string{
-		"bench", "--workload", "W12", "--find-limit", "100ms", "--rate", "2000", "--warm-up", "1s", "--duration", step.String(),
+		"bench", "--workload", "W12", "--find-limit", "100ms", "--rate", "1500", "--warm-up", "1s", "--duration", step.String(),
 		"--data", b.data, "--json", "--against", "millrace",
 	}
 	if home := proc.RabbitMQ4Home(); b.withRabbitMQ && home != "" {

@@ -50,6 +50,7 @@ func (s Search) Run(ctx context.Context) (o Outcome, err error) {
 	for _, name := range s.Brokers {
 		o.Limits = append(o.Limits, Limit{Broker: name, Steps: []Step{}})
 	}
+	kept := make([]load.KeptQueues, len(s.Brokers))
 	for searching := true; searching; {
 		searching = false
 		for i := range o.Limits {
@@ -57,11 +58,14 @@ func (s Search) Run(ctx context.Context) (o Outcome, err error) {
 			if l.Complete || l.Error != "" || ctx.Err() != nil {
 				continue
 			}
-			searching = true
+			searching, s.Workload.Kept = true, &kept[i]
 			if stepErr := s.step(ctx, i, l); stepErr != nil {
 				l.Error, err = stepErr.Error(), errors.Join(err, fmt.Errorf("%s: %w", l.Broker, stepErr))
 			}
 		}
+	}
+	for i := range kept {
+		err = errors.Join(err, kept[i].Remove(ctx))
 	}
 	return o, errors.Join(err, context.Cause(ctx))
 }
@@ -76,7 +80,8 @@ func (s Search) step(parent context.Context, broker int, l *Limit) error {
 	defer stop(nil)
 	watch := overload{bound: s.Bound, warmUp: w.WarmUp, duration: w.Duration}
 	results, err := s.Measure(ctx, broker, w, func(t load.Tick) {
-		if watch.observe(t) {
+		// A stopped step must delete its queues and declare new ones, which may take longer than letting it finish.
+		if watch.observe(t) && watch.late > 2*w.Kept.DeclareTime {
 			stop(errOverloaded)
 		}
 	})
