@@ -21,10 +21,10 @@ func TestScheduleSetsTheTotal(t *testing.T) {
 		{"a number", timing{start: second, measured: second}, pacer{start: second}, 100},
 		{"a time, unpaced", timing{start: second, measured: second, until: 3 * second}, pacer{start: second}, unlimited},
 		{"a warm-up, unpaced", timing{start: second, measured: 2 * second}, pacer{start: second}, unlimited},
-		{"a time at a rate", timing{start: second, measured: second, until: 3 * second}, pacer{second, 10 * time.Millisecond}, 200},
-		{"a warm-up at a rate", timing{start: second, measured: 2 * second}, pacer{second, 10 * time.Millisecond}, 200},
-		{"its turn comes later", timing{start: second, measured: second, until: 3 * second}, pacer{second + 5*time.Millisecond, 10 * time.Millisecond}, 200},
-		{"its turn never comes", timing{start: second, measured: second, until: 3 * second}, pacer{4 * second, 10 * time.Millisecond}, 0},
+		{"a time at a rate", timing{start: second, measured: second, until: 3 * second}, pacer{start: second, interval: 10 * time.Millisecond}, 200},
+		{"a warm-up at a rate", timing{start: second, measured: 2 * second}, pacer{start: second, interval: 10 * time.Millisecond}, 200},
+		{"its turn comes later", timing{start: second, measured: second, until: 3 * second}, pacer{start: second + 5*time.Millisecond, interval: 10 * time.Millisecond}, 200},
+		{"its turn never comes", timing{start: second, measured: second, until: 3 * second}, pacer{start: 4 * second, interval: 10 * time.Millisecond}, 0},
 	}
 	for _, test := range tests {
 		p := producer{share: 100}
