@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -13,13 +14,18 @@ import (
 )
 
 // benchRides returns the flags of the loads that ride through the same fail-overs.
-func benchRides(c *brokertest.Cluster) map[string]string {
-	var urls []string
+func benchRides(t *testing.T, c *brokertest.Cluster) map[string]string {
+	var urls, mqttURLs []string
 	for _, n := range c.Active() {
-		urls = append(urls, n.URL)
+		urls, mqttURLs = append(urls, n.URL), append(mqttURLs, "mqtt://"+n.MQTT)
 	}
 	amqp := "--url " + strings.Join(urls, ",")
+	mqtt := "--protocol mqtt --consumers 2 --url " + strings.Join(mqttURLs, ",")
 	return map[string]string{
+		"stream":    amqp + " --protocol stream --consumers 2 --stream-address " + streamAddresses(t, c),
+		"QoS 0":     mqtt,
+		"QoS 1":     mqtt + " --qos 1",
+		"QoS 2":     mqtt + " --qos 2",
 		"one queue": amqp + " --persistent --queue-name one --producers 3 --consumers 3",
 		"fanout":    amqp + " --persistent --queue-name fanout --exchange fanout --queues 2 --connections 1",
 	}
@@ -27,10 +33,14 @@ func benchRides(c *brokertest.Cluster) map[string]string {
 
 func TestBenchLosesNothingThroughKillsOfTheLeader(t *testing.T) {
 	t.Parallel()
-	c := brokertest.StartCluster(t)
+	c := brokertest.NewCluster(t)
+	for _, n := range c.Nodes {
+		n.Flags = append(slices.Clone(n.Flags), "--stream", brokertest.FreeAddress(t, "127.0.0.1"))
+	}
+	c.Start(t)
 	const kills = 2
 	var progress, checks []func()
-	for name, flags := range benchRides(c) {
+	for name, flags := range benchRides(t, c) {
 		var stdout, stderr brokertest.LockedBuffer
 		args := strings.Fields("bench --json --reconnect --window 100 --rate 300 --duration 7s " + flags)
 		seconds := filepath.Join(t.TempDir(), "seconds.csv")
