@@ -15,7 +15,7 @@ func TestSearchFindsTheLimitOfASlowConsumer(t *testing.T) {
 	t.Parallel()
 	var out, errOut bytes.Buffer
 	url := "amqp://" + startServer(t)
-	args := strings.Fields("--find-limit 200ms --consumer-time 10ms --rate 200 --duration 200ms --json --url " + url)
+	args := strings.Fields("--find-limit 50ms --consumer-time 10ms --rate 200 --duration 200ms --json --url " + url)
 	if code := bench(t.Context(), args, &out, &errOut); code != command.ExitOK {
 		t.Fatalf("exit code %d: %s", code, &errOut)
 	}

@@ -29,7 +29,7 @@ func TestGuideRehearsesProduction(t *testing.T) {
 		product = "RabbitMQ 4"
 	} else {
 		other.serve("millrace serve --segment-size 16MiB --listen " + m.reserve("localhost:5672") + " --http " + m.reserve("localhost:15672"))
-		m.swap("--duration 5s", "--duration 50ms --rate 32000")
+		m.swap("--duration 5s", "--duration 50ms --rate 64000")
 	}
 	m.env = []string{"MILLRACE_SEGMENT_SIZE=16MiB"}
 	m.run(next(), "rabbitmq is "+product)

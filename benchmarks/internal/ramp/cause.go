@@ -39,6 +39,9 @@ func explain(w *load.Workload, cpus int, held, failed Step) (Cause, string) {
 	if l := held.Result.Confirm; l != nil && float64(failed.Rate)*l.P50.Seconds() >= saturated*float64(w.Window*w.Producers) {
 		return ByWindow, "Producers were waiting for confirms. A larger --window may reach more."
 	}
+	if m := r.Machine; m != nil && m.Broker && m.Busy() {
+		return ByBroker, "Other processes were busy on this machine. To tell the broker from unrelated work, give its process id with --server-pid or ,pid=N."
+	}
 	return ByBroker, ""
 }
 

@@ -13,7 +13,7 @@ import (
 	"github.com/millrace-mq/millrace/benchmarks/processors"
 )
 
-const bound = 50 * time.Millisecond
+const bound = 500 * time.Millisecond
 
 var fast, slow = &load.Latency{P50: time.Millisecond, P99: bound}, &load.Latency{P50: 2 * bound, P99: 3 * bound}
 
@@ -60,13 +60,15 @@ func TestVerdicts(t *testing.T) {
 		stopped bool
 		want    Verdict
 	}{
-		"at the bound":    {load.Result{Confirm: fast, EndToEnd: fast}, false, Held},
-		"no consumers":    {load.Result{Confirm: fast, Pace: &load.Pace{Published: true}}, false, Held},
-		"slow confirms":   {load.Result{Confirm: slow, EndToEnd: fast}, false, TooSlow},
-		"slow deliveries": {load.Result{Confirm: fast, EndToEnd: slow}, false, TooSlow},
-		"growing backlog": {load.Result{EndToEnd: fast, Pace: &load.Pace{Published: true}}, false, Behind},
-		"stopped":         {load.Result{}, true, Overloaded},
-		"reordered":       {load.Result{Faults: load.Faults{Reordered: 1}}, true, Faulty},
+		"at the bound":      {load.Result{Confirm: fast, EndToEnd: fast}, false, Held},
+		"no consumers":      {load.Result{Confirm: fast, Pace: &load.Pace{Published: true}}, false, Held},
+		"slow confirms":     {load.Result{Confirm: slow, EndToEnd: fast}, false, TooSlow},
+		"slow deliveries":   {load.Result{Confirm: fast, EndToEnd: slow}, false, TooSlow},
+		"growing backlog":   {load.Result{EndToEnd: fast, Pace: &load.Pace{Published: true}}, false, Behind},
+		"jitter at the end": {load.Result{EndToEnd: &load.Latency{P99: jitter}, Pace: &load.Pace{}}, false, Held},
+		"dropped":           {load.Result{Published: 10, Delivered: 5, EndToEnd: &load.Latency{P99: 1}, Pace: &load.Pace{}}, false, Behind},
+		"stopped":           {load.Result{}, true, Overloaded},
+		"reordered":         {load.Result{Faults: load.Faults{Reordered: 1}}, true, Faulty},
 	} {
 		if got := judge(1, bound, c.result, c.stopped).Verdict; got != c.want {
 			t.Errorf("%s: %q, want %q", name, got, c.want)

@@ -12,6 +12,8 @@ const (
 	tries = 2
 	// precision is the ratio of the lowest failed rate to the limit at which a search ends.
 	precision = 1.1
+	// jitter is the latency up to which a late end of a step is no sign of a growing backlog.
+	jitter = 100 * time.Millisecond
 	// maxRate is the highest rate that a workload accepts.
 	maxRate = 1_000_000_000
 )
@@ -23,7 +25,7 @@ type Verdict string
 const (
 	Held       Verdict = "held"
 	TooSlow    Verdict = "over the bound"
-	Behind     Verdict = "fell behind" // within the bound, but a longer step would not be
+	Behind     Verdict = "fell behind" // within the bound, but a backlog grew or messages were dropped
 	Overloaded Verdict = "overloaded"  // stopped early
 	Faulty     Verdict = "faults"
 )
@@ -53,7 +55,9 @@ func judge(rate int, bound time.Duration, r load.Result, stopped bool) Step {
 		s.Verdict = Overloaded
 	case s.P99 > bound:
 		s.Verdict = TooSlow
-	case !published || !delivered:
+	case (!published || !delivered) && s.P99 > max(r.Elapsed/20, jitter):
+		s.Verdict = Behind
+	case !delivered && r.Delivered < r.Published*9/10: // QoS 0 and queues with a limit drop messages instead
 		s.Verdict = Behind
 	}
 	return s
