@@ -44,6 +44,7 @@ func TestRecordingKeepsItsTiming(t *testing.T) {
 		"faster":                  {func(w *Workload) { w.Speed = 10 }, []time.Duration{0, 10, 20, 300}},
 		"one of two producers":    {func(w *Workload) { w.Speed, w.Producers = 1, 2 }, []time.Duration{0, 200, 4000}},
 		"at a mean rate":          {func(w *Workload) { w.Rate = 2 }, []time.Duration{0, 50, 100, 1500, 2000}},
+		"after a warm-up":         {func(w *Workload) { w.Rate, w.WarmUp = 2, time.Second }, []time.Duration{0, 500, 1000, 2400, 2900, 2950, 3000}},
 		"the mean of a short run": {func(w *Workload) { w.Rate, w.Messages, w.Duration = 2, 0, time.Second }, []time.Duration{0, 500, 1000}},
 	} {
 		w := recorded(t, 5000, 5200, 5100, 8000) // as from two shards

@@ -12,6 +12,11 @@ type timetable struct {
 	workload *Workload
 	producer int
 	stretch  float64 // multiplies the recorded times
+
+	// With a Rate, the warm-up is scaled on its own, so that the measured part has that rate too.
+	warmUp      uint64 // its messages
+	warmStretch float64
+	shift       float64 // is added to the later times
 }
 
 // keepsTiming reports whether the workload is a recording that keeps its timing.
@@ -22,8 +27,10 @@ func (w *Workload) keepsTiming() bool { return w.Recording != nil && (w.Rate > 0
 func (w *Workload) recordedPacer(start time.Duration, producer int) pacer {
 	t := &timetable{workload: w, producer: producer, stretch: 1 / w.Speed}
 	if rate := float64(w.Rate); rate > 0 {
-		messages := math.Ceil(float64(w.Messages) + rate*(w.WarmUp+w.Duration).Seconds())
-		t.stretch = messages / rate * float64(time.Second) / max(w.Recording.At(uint64(messages)), 1)
+		warm, measured := math.Ceil(rate*w.WarmUp.Seconds()), math.Ceil(float64(w.Messages)+rate*w.Duration.Seconds())
+		gap, from, to := float64(time.Second)/rate, w.Recording.At(uint64(warm)), w.Recording.At(uint64(warm+measured))
+		t.stretch = measured * gap / max(to-from, 1)
+		t.warmUp, t.warmStretch, t.shift = uint64(warm), warm*gap/max(from, 1), warm*gap-t.stretch*from
 	}
 	mean := t.stretch * float64(w.Producers) * float64(time.Second) / w.Recording.Rate()
 	return pacer{start: start, interval: max(saturated(mean), 1), times: t}
@@ -33,7 +40,12 @@ func (w *Workload) recordedPacer(start time.Duration, producer int) pacer {
 func saturated(ns float64) time.Duration { return time.Duration(min(math.Round(ns), 1<<62)) }
 
 func (t *timetable) due(sequence uint64) time.Duration {
-	return saturated(t.stretch * t.workload.Recording.At(t.workload.recordedNumber(t.producer, sequence)))
+	n := t.workload.recordedNumber(t.producer, sequence)
+	at := t.workload.Recording.At(n)
+	if n < t.warmUp {
+		return saturated(t.warmStretch * at)
+	}
+	return saturated(t.stretch*at + t.shift)
 }
 
 // ready returns how many messages are due by a time.
