@@ -40,7 +40,7 @@ func explain(w *load.Workload, cpus int, held, failed Step) (Cause, string) {
 		return ByWindow, "Producers were waiting for confirms. A larger --window may reach more."
 	}
 	if m := r.Machine; m != nil && m.Broker && m.Busy() {
-		return ByBroker, "Other processes were busy on this machine. To tell the broker from unrelated work, give its process id with --server-pid or ,pid=N."
+		return ByBroker, "Other processes were busy on this machine. To separate the broker from unrelated work, give its process id with --server-pid or ,pid=N."
 	}
 	return ByBroker, ""
 }
