@@ -132,6 +132,12 @@ func (l *linkMQTT) frames() (done bool, err error) {
 	c, _ := l.ends[0].(*consumer)
 	p, _ := l.ends[0].(*producer)
 	for !done {
+		if p != nil {
+			err = l.confirmInOrder(p)
+		}
+		if err != nil {
+			return false, err
+		}
 		packet, size, err := mqtt.ParsePacket(l.conn.Unread(), mqttVersion, mqtt.MaxPacket)
 		if size == 0 || err != nil {
 			return false, err
@@ -166,6 +172,25 @@ func (l *linkMQTT) pong(p *producer) (done bool) {
 		close(p.moved)
 	}
 	return l.closing
+}
+
+// confirmInOrder takes the confirms of the next publishes in one step. It is the fast path of confirm.
+func (l *linkMQTT) confirmInOrder(p *producer) error {
+	const size = 4 // the type, the remaining length 2, and the identifier
+	head := uint32(mqtt.PUBACK)<<28 | 2<<16
+	if l.qos == 2 {
+		head = uint32(mqtt.PUBCOMP)<<28 | 2<<16
+	}
+	floor := p.confirms.Floor()
+	last := floor
+	for in := l.conn.Unread(); len(in) >= size && binary.BigEndian.Uint32(in) == head|uint32(last%packetIDs+1); in = in[size:] {
+		last++
+	}
+	if last == floor {
+		return nil
+	}
+	l.conn.Discard(size * int(last-floor))
+	return p.settle(last, true)
 }
 
 // confirm takes an answer to a publish. At QoS 2 only PUBCOMP confirms it, since a broker may hold a message until its PUBREL.
