@@ -3,6 +3,7 @@ package benchmarks
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"os/signal"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace-mq/millrace/benchmarks/load"
 	"github.com/millrace-mq/millrace/benchmarks/scratch"
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
@@ -47,6 +49,9 @@ func tidily(data *string, run func(ctx context.Context, c *cobra.Command, args [
 		err := run(ctx, c, args)
 		if errors.Is(context.Cause(ctx), errUnread) {
 			return errUnread
+		}
+		if left, ok := errors.AsType[load.Leftovers](err); ok && errors.Is(err, context.Canceled) { // the caller prints only "interrupted"
+			fmt.Fprintf(c.ErrOrStderr(), "%s: %v\n", c.CommandPath(), left)
 		}
 		return err
 	}

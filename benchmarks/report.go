@@ -62,7 +62,8 @@ func (r *report) add(result load.Result) {
 	if _, reached := result.EndToEndAtRate(); reached || reconnected {
 		r.latency("end to end", result.EndToEnd)
 	} else {
-		r.missed("end to end", result.Pace, rate(result.DeliverRate())+" were delivered")
+		copies := max(float64(result.Delivered)/float64(max(result.Published, 1)), 1) // the target counts each message once
+		r.missed("end to end", result.Pace, rate(result.DeliverRate()/copies)+" were delivered")
 	}
 	r.details(&result)
 }

@@ -15,6 +15,10 @@ func (c *consumer) work() {
 	defer c.progress.working.Add(-1)
 	// One read may bring minutes of work, so earlier messages are acked and counted now. The next read reports a broken connection.
 	_ = l.send()
+	if l.watchdog != nil { // the consumer's time is not the broker's silence
+		l.watchdog.Stop()
+		defer l.listen()
+	}
 	c.progress.add(c.fresh)
 	c.fresh = 0
 	done := l.clock.now() + c.workTime - c.overslept

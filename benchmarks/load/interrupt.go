@@ -32,6 +32,12 @@ func (m *Measurement) interrupted(ctx context.Context, results []Result) ([]Resu
 // checked says whether what was consumed is compared with what was published.
 func (w *Workload) checked() bool { return w.produces() && w.consumes() && !w.StopReading }
 
+// Leftovers is the error of a run that could not remove its queues or sessions from the broker.
+type Leftovers struct{ error }
+
+// Unwrap returns the cause.
+func (l Leftovers) Unwrap() error { return l.error }
+
 // tidy deletes what a workload declares, and what is in it.
 func (m *Measurement) tidy(ctx context.Context) error {
 	if m.Workload.mqtt && !m.Workload.Reconnect {
@@ -42,7 +48,7 @@ func (m *Measurement) tidy(ctx context.Context) error {
 	case err == nil:
 		return nil
 	case m.Workload.mqtt:
-		return fmt.Errorf("the sessions %s-consumer-* were not removed: %w", m.sessions.name, err)
+		return Leftovers{fmt.Errorf("the sessions %s-consumer-* were not removed: %w", m.sessions.name, err)}
 	}
-	return fmt.Errorf("queues were not deleted: %w", err)
+	return Leftovers{fmt.Errorf("queues were not deleted: %w", err)}
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	wire "github.com/millrace-mq/millrace/internal/streamwire"
+	"github.com/millrace-mq/millrace/server/amqp"
 )
 
 func TestStreamWorkloadsDeliverEachMessageToEachReader(t *testing.T) {
@@ -106,5 +107,27 @@ func TestInterruptedRunDeletesItsSuperStream(t *testing.T) {
 	interruptSoon(t, m)
 	if _, err := m.manager.count(t.Context(), m.nodes[0]); !errors.Is(err, wire.NoStream) {
 		t.Errorf("after the run: %v", err)
+	}
+}
+
+func TestASuperStreamDoesNotReplaceAnOrdinaryExchange(t *testing.T) {
+	t.Parallel()
+	m := smallRun(false)
+	m.Workload.QueueName = "shop"
+	m.Workload.OverSuperStream(2)
+	m.Address, m.StreamHost = startStreamServer(t, smallSegment)
+	c, err := dial(t.Context(), m.Address, 1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.HangUp()
+	if _, err := call(c, &amqp.ExchangeDeclare{Exchange: "shop", Type: "topic", Durable: true}, amqp.ExchangeDeclareOkID); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := m.Run(t.Context()); !errors.Is(err, errNameInUse) {
+		t.Errorf("the run gave %v", err)
+	}
+	if _, err := call(c, &amqp.ExchangeDeclare{Exchange: "shop", Passive: true}, amqp.ExchangeDeclareOkID); err != nil {
+		t.Error(err)
 	}
 }

@@ -194,7 +194,7 @@ func TestContradictionsAreNamed(t *testing.T) {
 		"channels":               func(w *Workload) { w.Producers, w.Connections = 3000, 1 },
 		"bindings: 0":            func(w *Workload) { w.Exchange, w.Bindings = ExchangeDirect, 0 },
 		"messages: 0":            func(w *Workload) { w.Messages = 0 },
-		"consumers: 1 is not be": func(w *Workload) { w.Queues = 2 },
+		"needs one): 1 is not":   func(w *Workload) { w.Queues = 2 },
 	} {
 		w := Base()
 		w.Messages = 10

@@ -36,13 +36,10 @@ func (m *Measurement) copies() float64 {
 // more, so half of the messages waited for at least a quarter of what it is late by in the end. One that merely paused
 // towards the end is late, too, but most messages did not feel it.
 func kept(n uint64, rate float64, took time.Duration, latency *Latency) bool {
-	const (
-		pause     = 250 * time.Millisecond // no broker that keeps up ends later than this and a twentieth of the run
-		precision = 2 * time.Millisecond
-	)
+	const precision = 2 * time.Millisecond
 	due := time.Duration(float64(n) / rate * float64(time.Second))
 	late := took - due
-	if late > max(due/20, pause) {
+	if farBehind(due, took) {
 		return false
 	}
 	if latency == nil {
@@ -50,6 +47,9 @@ func kept(n uint64, rate float64, took time.Duration, latency *Latency) bool {
 	}
 	return late-latency.P50 <= max(due/200, precision) || latency.P50 < late/4
 }
+
+// farBehind reports whether a run took longer than a pause of the broker explains.
+func farBehind(due, took time.Duration) bool { return took-due > max(due/20, 250*time.Millisecond) }
 
 // ConfirmAtRate is the latency of confirms. Of a workload whose rate was not reached it is nil, and reached is false.
 func (r *Result) ConfirmAtRate() (l *Latency, reached bool) {

@@ -269,3 +269,12 @@ func TestAuditTellsTheFatesApart(t *testing.T) {
 		}
 	}
 }
+
+func TestAConsumersTimeIsNoOutage(t *testing.T) {
+	t.Parallel()
+	m := ride(t, startServer(t, smallSegment))
+	m.Workload.Messages, m.Workload.ConsumerTime = 1, silenceLimit+quietTime
+	if r, err := lastResult(t, m); err != nil || brokenConnections(r) > 0 || r.Redelivered > 0 {
+		t.Errorf("outages %v, error %v", r.Outages, err)
+	}
+}

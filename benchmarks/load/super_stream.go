@@ -76,6 +76,9 @@ func (s superStream) declare(ctx context.Context, a client.Address) error {
 			}
 		}
 		_, err := conn.Call(wire.CreateSuperStream, s.w.superStreamName(), streams, keys, arguments)
+		if errors.Is(err, wire.PreconditionFailed) {
+			return fmt.Errorf("%w: an argument is invalid, or a queue has the name of a partition, such as %s", err, streams[0])
+		}
 		for i := 0; i < len(streams) && err == nil; i++ {
 			err = retry(ctx, reachTimeout, func(int) error { // its leader may still have to be elected
 				_, err := conn.NodesOf(streams[i])
@@ -87,6 +90,9 @@ func (s superStream) declare(ctx context.Context, a client.Address) error {
 }
 
 func (s superStream) remove(ctx context.Context, a client.Address) error {
+	if _, err := s.existing(ctx, a); err != nil {
+		return unlessMissing(err)
+	}
 	return s.visit(ctx, a, func(conn *streamclient.Conn) error {
 		_, err := conn.Call(wire.DeleteSuperStream, s.w.superStreamName())
 		return unlessMissing(err)
@@ -100,12 +106,22 @@ func unlessMissing(err error) error {
 	return err
 }
 
-// existing returns the partitions that the super stream has at the broker.
+var errNameInUse = errors.New("an ordinary exchange has this name; choose another --queue-name")
+
+// existing returns the partitions that the super stream has at the broker. Brokers take any exchange for a super stream, and would delete it
+// with all its streams. So the partitions must have the usual names.
 func (s superStream) existing(ctx context.Context, a client.Address) (streams []string, err error) {
 	err = s.visit(ctx, a, func(conn *streamclient.Conn) error {
 		f, err := conn.Call(wire.Partitions, s.w.superStreamName())
 		streams = f.Texts()
-		return cmp.Or(err, f.Err())
+		if err := cmp.Or(err, f.Err()); err != nil {
+			return err
+		}
+		foreign := func(stream string) bool { return !strings.HasPrefix(stream, s.w.QueueName+"-") }
+		if s.w.QueueName != "" && (len(streams) == 0 || slices.ContainsFunc(streams, foreign)) {
+			return errNameInUse
+		}
+		return nil
 	})
 	return streams, err
 }

@@ -88,14 +88,12 @@ func recordedPace(producers []*producer, r *running, result *Result) *Pace {
 			planned = max(planned, p.pace.due(sent-1)-r.timing.measured)
 		}
 	}
-	inTime := func(n uint64, took time.Duration, l *Latency) bool {
-		return n > 0 && kept(n, perSecond(n, planned), took, l)
-	}
+	// Messages wait in a burst, so their latency does not show whether the broker keeps up.
 	pace := &Pace{Rate: r.workload.Rate}
 	if pace.Rate == 0 {
 		pace.Rate = int(math.Ceil(perSecond(result.Published, planned)))
 	}
-	pace.Published = inTime(result.Published, result.PublishTime, result.Confirm)
-	pace.Delivered = inTime(result.Delivered, result.Elapsed, result.EndToEnd)
+	pace.Published = result.Published > 0 && !farBehind(planned, result.PublishTime)
+	pace.Delivered = result.Delivered > 0 && !farBehind(planned, result.Elapsed)
 	return pace
 }

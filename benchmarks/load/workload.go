@@ -160,7 +160,7 @@ func (w *Workload) Validate() error {
 		w.validateProducing(between)
 	}
 	if w.consumes() {
-		between("consumers", w.Consumers, w.Queues, 1<<20)
+		between("consumers (each queue needs one)", w.Consumers, w.Queues, 1<<20)
 		between("prefetch", w.Prefetch, 0, math.MaxUint16)
 		between("consumer rate", w.ConsumerRate, 0, 1e9)
 		if !w.AutoAck {
@@ -269,7 +269,7 @@ func (w *Workload) Unchecked() []string {
 		return []string{"messages are only counted, because this run did not publish them"}
 	case !w.stamped():
 		reasons = append(reasons, fmt.Sprintf("messages are only counted: bodies under %d bytes have no room for a sequence number", stampSize))
-	case w.Consumers > w.Queues && !w.broadcasts():
+	case w.Consumers > w.Queues && !w.broadcasts() && !w.Unordered:
 		reasons = append(reasons, "order is checked per consumer, not across the consumers of a queue")
 	}
 	if w.Recording != nil {
