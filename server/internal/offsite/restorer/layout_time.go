@@ -128,7 +128,7 @@ func (l *layout) compactedTime(p *piece) (time.Time, error) {
 
 // endAfter drops the pieces that are not wanted.
 func (l *layout) endAfter(wanted restoring.Extent) error {
-	last := len(l.pieces) - 1
+	var last int
 	switch {
 	case wanted.Last != 0:
 		last = max(l.indexOf(wanted.Last), 0)
