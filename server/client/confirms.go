@@ -5,9 +5,10 @@ import "fmt"
 // Confirms keeps account of a channel's publishes that wait for their confirm, which are numbered from 1. Brokers may
 // confirm them in any order and several at once.
 type Confirms struct {
-	floor uint64   // all up to here are settled
-	early []uint64 // bit n%window: publish n, above the floor, is settled
-	size  uint64   // of the window
+	floor  uint64   // all up to here are settled
+	early  []uint64 // bit n%window: publish n, above the floor, is settled
+	marked int      // the bits that are set in early
+	size   uint64   // of the window
 	// Each is told every publish that is settled, in order of the floor or early; it may be nil.
 	Each func(publish uint64)
 }
@@ -34,6 +35,7 @@ func (c *Confirms) Settle(tag uint64, multiple bool, sent uint64) error {
 			return fmt.Errorf("the broker confirmed publish %d twice", tag)
 		}
 		*word |= bit
+		c.marked++
 		c.tell(tag)
 		return nil
 	}
@@ -54,10 +56,16 @@ func (c *Confirms) tell(publish uint64) {
 
 // pop reports whether the publish was settled early, and forgets it.
 func (c *Confirms) pop(publish uint64) bool {
+	if c.marked == 0 { // confirms mostly come in order, and at divides
+		return false
+	}
 	word, bit := c.at(publish)
-	early := *word&bit != 0
+	if *word&bit == 0 {
+		return false
+	}
 	*word &^= bit
-	return early
+	c.marked--
+	return true
 }
 
 func (c *Confirms) at(publish uint64) (word *uint64, bit uint64) {
