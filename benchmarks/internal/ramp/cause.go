@@ -47,6 +47,9 @@ func explain(w *load.Workload, cpus int, held, failed Step) (Cause, string) {
 
 // explainCPU returns "" unless the generator lacked CPU time or took it from the broker. Each of the clients can use only one CPU.
 func explainCPU(r *load.Result, cpus, clients int) (Cause, string) {
+	if r.Elapsed < 100*time.Millisecond { // the kernel counts CPU time in ticks of 10 ms
+		return "", ""
+	}
 	used := func(d time.Duration) float64 { return float64(d) / float64(max(r.Elapsed, 1)) }
 	generator, broker := used(r.GeneratorCPU), 0.0
 	if r.Broker != nil {
