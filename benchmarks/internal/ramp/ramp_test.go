@@ -114,7 +114,11 @@ func TestCauses(t *testing.T) {
 		"small window":      {load.Workload{Window: 1}, 2, 5, 5, 0, ByWindow},
 	} {
 		c.w.Producers, c.w.Consumers = 1, 1
-		r := load.Result{Elapsed: 100, GeneratorCPU: c.generator, Broker: &load.Cost{CPU: c.broker}, Machine: &processors.Shared{CPUs: c.cpus, Others: c.others}}
+		const percent = time.Second / 100
+		r := load.Result{
+			Elapsed: time.Second, GeneratorCPU: c.generator * percent, Broker: &load.Cost{CPU: c.broker * percent},
+			Machine: &processors.Shared{CPUs: c.cpus, Others: c.others * percent},
+		}
 		if got, reason := explain(&c.w, c.cpus, Step{Result: load.Result{Confirm: fast}}, Step{Rate: 1000, Result: r}); got != c.want {
 			t.Errorf("%s: %s (%s), want %s", name, got, reason, c.want)
 		}
