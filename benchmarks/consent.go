@@ -87,7 +87,7 @@ func (k *consent) endangered(ctx context.Context, brokers []contender.Contender,
 func (k *consent) endangeredPartitions(ctx context.Context, b contender.Contender, workloads []load.Workload) (lines []string, err error) {
 	running, err := b.Start(ctx, contender.Settings{})
 	for i := 0; i < len(workloads) && err == nil; i++ {
-		m := load.Measurement{Workload: workloads[i], Address: running.Address, Others: running.Others, StreamHost: cmp.Or(k.streamHost, running.StreamHost)}
+		m := load.Measurement{Workload: workloads[i], Address: running.Address, Others: running.Others(), StreamHost: cmp.Or(k.streamHost, running.StreamHost)}
 		var streams []load.QueueAtRisk
 		streams, err = m.PartitionsAtRisk(ctx)
 		for _, s := range streams {
@@ -103,7 +103,7 @@ func onAnyNode(ctx context.Context, b contender.Contender, ask func(client.Addre
 	if err != nil {
 		return err
 	}
-	for _, a := range append([]client.Address{running.Address}, running.Others...) {
+	for _, a := range append([]client.Address{running.Address}, running.Others()...) {
 		err = ask(a)
 		if _, down := errors.AsType[*load.Unreachable](err); !down {
 			break

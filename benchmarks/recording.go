@@ -154,7 +154,7 @@ func (o *options) checkEmpty(ctx context.Context, w *load.Workload, broker *cont
 	if w.Recording == nil || o.broker.Started() {
 		return nil
 	}
-	for _, a := range append([]client.Address{broker.Address}, broker.Others...) {
+	for _, a := range append([]client.Address{broker.Address}, broker.Others()...) {
 		if _, err = load.Reach(ctx, a, o.patience); err == nil {
 			return recording.CheckEmpty(ctx, a, cmp.Or(o.recording.api, o.broker.API))
 		}

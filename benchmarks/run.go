@@ -148,7 +148,7 @@ func measureOne(ctx context.Context, o *options, w load.Workload, ticks func(loa
 	if broker.Meter != nil {
 		meter = broker.Meter
 	}
-	m := load.Measurement{Workload: w, Address: broker.Address, Others: broker.Others, Meter: meter, Patience: o.patience, Ticks: ticks}
+	m := load.Measurement{Workload: w, Address: broker.Address, Others: broker.Others(), Meter: meter, Patience: o.patience, Ticks: ticks}
 	m.StreamHost = cmp.Or(o.protocol.streamHost, broker.StreamHost)
 	return m.Run(ctx)
 }

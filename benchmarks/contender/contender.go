@@ -213,13 +213,21 @@ func (c *Contender) Started() bool { return c.executable != "" }
 // Running is a broker that can be connected to.
 type Running struct {
 	Address client.Address
-	Others  []client.Address // more nodes of its cluster
-	Meter   *Meter           // nil if its processes are unknown, or the system has no /proc
-	Version string           // of one that was started; "": ask it
+	Meter   *Meter // nil if its processes are unknown, or the system has no /proc
+	Version string // of one that was started; "": ask it
 	// StreamHost is HOST:PORT of the stream protocol, or several with commas for a cluster.
 	StreamHost string
 
-	child *child // nil: it was there before
+	child  *child            // nil: it was there before
+	others *[]client.Address // a pointer keeps Running comparable, as it was released
+}
+
+// Others returns the addresses of more nodes of the broker's cluster.
+func (r *Running) Others() []client.Address {
+	if r.others == nil {
+		return nil
+	}
+	return *r.others
 }
 
 // Start starts the broker if it is one to start.
@@ -228,9 +236,9 @@ func (c *Contender) Start(ctx context.Context, s Settings) (*Running, error) {
 		return nil, ErrNoTLS
 	}
 	if !c.Started() {
-		r := &Running{Address: c.address, Others: c.others}
+		r := &Running{Address: c.address, others: &c.others}
 		if s.TLS && c.tlsAddress.TLS != nil {
-			r.Address, r.Others = c.tlsAddress, nil
+			r.Address, r.others = c.tlsAddress, nil
 		}
 		r.StreamHost = cmp.Or(c.streamHost, r.standardStreamHosts())
 		if len(c.pids) > 0 && !platform.Portable {
@@ -253,7 +261,7 @@ func (c *Contender) Start(ctx context.Context, s Settings) (*Running, error) {
 
 func (r *Running) standardStreamHosts() string {
 	var hosts []string
-	for _, a := range append([]client.Address{r.Address}, r.Others...) {
+	for _, a := range append([]client.Address{r.Address}, r.Others()...) {
 		hosts = append(hosts, streamclient.StandardAddress(a.Host, a.TLS != nil))
 	}
 	return strings.Join(hosts, ",")

@@ -198,7 +198,7 @@ func (cfg *Config) identify(ctx context.Context, o *Outcome) error {
 		running, err := c.Start(ctx, cfg.Settings)
 		if err == nil {
 			o.Versions[i], err = load.Reach(ctx, running.Address, cfg.Patience)
-			for _, other := range running.Others {
+			for _, other := range running.Others() {
 				if err != nil {
 					o.Versions[i], err = load.Reach(ctx, other, cfg.Patience)
 				}
@@ -268,7 +268,7 @@ func (cfg *Config) measure(ctx context.Context, c Case, broker *contender.Conten
 	}
 	defer func() { err = errors.Join(err, running.Stop()) }()
 	*version = cmp.Or(*version, running.Version)
-	m := load.Measurement{Workload: c.Workload, Address: running.Address, Others: running.Others, StreamHost: running.StreamHost, Patience: cfg.Patience, Ticks: cfg.Ticks}
+	m := load.Measurement{Workload: c.Workload, Address: running.Address, Others: running.Others(), StreamHost: running.StreamHost, Patience: cfg.Patience, Ticks: cfg.Ticks}
 	m.Workload.Reconnect = cfg.Reconnect
 	if c.Beside != nil {
 		return cfg.measureBeside(ctx, m, running.Meter, c.Beside)
