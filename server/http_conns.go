@@ -69,8 +69,9 @@ type httpConn struct {
 	// Guarded by the lock of anonymousConns.
 	place  *list.Element // nil while the connection is admitted, and once it is closed
 	since  time.Time
-	input  int // bytes of the current request; those after maxHeaderBytes are not counted
-	memory int // estimated from them
+	served bool // it has been admitted before
+	input  int  // bytes of the current request; those after maxHeaderBytes are not counted
+	memory int  // estimated from them
 }
 
 // httpPort is a port whose connections begin as anonymous ones.
@@ -99,7 +100,8 @@ func (p httpPort) Accept() (net.Conn, error) {
 	return c, nil
 }
 
-// oldestIfFull returns the connection that must make room for another, if any, and what is left of its grace.
+// oldestIfFull returns the connection that must make room for another, if any, and what is left of its grace. Within the older half,
+// it prefers one that has never been admitted: the next request of a user may be on its way, and clients do not retry a POST.
 func (a *anonymousConns) oldestIfFull() (*httpConn, time.Duration) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -107,6 +109,12 @@ func (a *anonymousConns) oldestIfFull() (*httpConn, time.Duration) {
 		return nil, 0
 	}
 	oldest := a.mu.order.Front().Value.(*httpConn)
+	for e, n := a.mu.order.Front(), 0; n < a.limit/2; e, n = e.Next(), n+1 {
+		if c := e.Value.(*httpConn); !c.served {
+			oldest = c
+			break
+		}
+	}
 	return oldest, anonymousGrace - time.Since(oldest.since)
 }
 
@@ -174,6 +182,7 @@ func (c *httpConn) admit() {
 	defer c.of.mu.Unlock()
 	c.of.removeLocked(c)
 	c.admitted.Store(true)
+	c.served = true
 }
 
 // Read implements net.Conn.
