@@ -122,7 +122,7 @@ func TestMQTTReportsExactlyWhatAProxyDid(t *testing.T) {
 				r, err := runMQTTThrough(t, uint8(qos), reconnect, func(packet []byte, toBroker bool, _ net.Conn) []byte {
 					switch n := mqttSequence(packet); {
 					case toBroker && (n == 3 || n == smallCount-1):
-						return bytes.Replace(packet, []byte("/0"), []byte("/x"), 1) // nobody subscribes to this topic
+						return bytes.Replace(packet, []byte("/0"), []byte("/x"), 1) // this topic has no subscriber
 					case toBroker:
 					case n == 5:
 						return slices.Concat(packet, packet)

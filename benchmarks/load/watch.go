@@ -92,7 +92,7 @@ func (m *Measurement) setGoals(ctx context.Context, r *running) error {
 	before := m.deliveries()
 	for _, p := range m.producers {
 		m.published.sent[p.number] += p.sent.Load()
-		m.excused += p.excused // its channel has ended, nobody counts any more
+		m.excused += p.excused // the producer's channel has closed, so the count is final
 	}
 	all := m.deliveries()
 	if r.consume {

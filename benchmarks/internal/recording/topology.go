@@ -31,7 +31,7 @@ var keptArguments = []string{
 type topology struct {
 	recording *Recording
 
-	// What the source says.
+	// The recorded topology and routes.
 	logs     []*history.Topology
 	declared []archive.Declaration
 	seen     map[[2]string]bool // exchanges and keys
@@ -39,7 +39,7 @@ type topology struct {
 	active   map[string]int     // the indexes of the queues that get messages
 	routes   map[string]uint16  // by their encoded queues
 
-	// What is played.
+	// The topology that the run declares.
 	router   *router.Router[string]
 	queues   map[string]amqp.Table // with their arguments
 	bound    map[string]bool       // the exchanges whose bindings the source has
