@@ -175,7 +175,8 @@ func TestOnlyChunksThatAreDueArePagedIn(t *testing.T) {
 		}
 		wantNextDeadline(t, q, 5000)
 		before = q.clock
-		if q.Due(4999); q.clock != before {
+		q.Due(4999)
+		if q.clock != before {
 			t.Errorf("%s: a chunk was looked at though nothing is due", name)
 		}
 	}

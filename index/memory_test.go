@@ -12,11 +12,13 @@ func TestPageOutFreesOnlyStoredEntries(t *testing.T) {
 	q := checked(t, s.NewQueue(1))
 	fill(q, 1, 100)
 	full := q.Memory()
-	if q.PageOut(); full < 8*100 || q.Memory() != full {
+	q.PageOut()
+	if full < 8*100 || q.Memory() != full {
 		t.Errorf("before a checkpoint: %d bytes became %d", full, q.Memory())
 	}
 	checkpoint(t, s, 100, q)
-	if q.PageOut(); q.Memory() > 128 {
+	q.PageOut()
+	if q.Memory() > 128 {
 		t.Errorf("after a checkpoint: %d bytes", q.Memory())
 	}
 	fill(q, 101, 1)

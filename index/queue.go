@@ -324,7 +324,8 @@ func (q *Queue) read(e *Entry, c *chunk, slot int) {
 	e.Redelivered = e.LSN <= q.redeliveredTo && (q.gaps == nil || !contain(q.gaps.inRedelivered, e.LSN, e.LSN)) || testBit(p.redelivered, slot)
 	e.Transient = testBit(p.transient, slot)
 	if p.optional != nil {
-		if p.optional.read(e, slot); e.Redelivered && q.neverDelivered(e.Wait) {
+		p.optional.read(e, slot)
+		if e.Redelivered && q.neverDelivered(e.Wait) {
 			e.Redelivered = testBit(p.redelivered, slot)
 		}
 	}

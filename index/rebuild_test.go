@@ -95,7 +95,8 @@ func TestDamagedViewIsRebuiltBesideItsQueue(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if r.Queue(q); r.Pending() == 0 {
+	r.Queue(q)
+	if r.Pending() == 0 {
 		t.Fatal("nothing is stored")
 	}
 	if err := r.Copy(); err != nil {

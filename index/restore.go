@@ -20,7 +20,8 @@ func (q *Queue) Items(from, to segment.LSN) ([]Item, error) {
 		for w, rest := range c.page.live {
 			for ; rest != 0; rest &= rest - 1 {
 				var e Entry
-				if q.read(&e, c, w<<6+bits.TrailingZeros64(rest)); from <= e.LSN && e.LSN <= to {
+				q.read(&e, c, w<<6+bits.TrailingZeros64(rest))
+				if from <= e.LSN && e.LSN <= to {
 					more := c.page.more(int(e.Position & chunkMask))
 					items = append(items, Item{LSN: e.LSN, Deadline: e.Deadline, Wait: e.Wait, Size: e.Size, Transient: e.Transient, more: more})
 				}

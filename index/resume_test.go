@@ -74,7 +74,8 @@ func TestCheckpointsResumeAfterFailedWrites(t *testing.T) {
 				return nil
 			}
 			err = play(s, (*pebble.DB).Flush, commit)
-			if f.set(nil, nil); err != nil {
+			f.set(nil, nil)
+			if err != nil {
 				t.Fatalf("%v from write %d on: %v", errno, n, err)
 			}
 			if got, err := contents(mem.CrashClone(vfs.CrashCloneCfg{})); err != nil || got != want {

@@ -40,7 +40,8 @@ func (q *Queue) Returned(from, to segment.LSN) iter.Seq[Entry] {
 					continue
 				}
 				var e Entry
-				if q.read(&e, c, slot); !yield(e) {
+				q.read(&e, c, slot)
+				if !yield(e) {
 					return
 				}
 			}

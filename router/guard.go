@@ -74,7 +74,8 @@ func (b *binding[Q]) removeGuard() int64 {
 	g := b.source.guards
 	size := guardBytes + g.list[b.guard-1].selector.Size()
 	g.list[b.guard-1] = guard[Q]{}
-	if g.ids.give(b.guard - 1); len(g.ids.free) == len(g.list) {
+	g.ids.give(b.guard - 1)
+	if len(g.ids.free) == len(g.list) {
 		b.source.guards = nil
 	}
 	return size

@@ -249,7 +249,8 @@ func (m *headersModel) check(t *rapid.T) {
 	for _, b := range explained.Steps[0].Matched {
 		matched = append(matched, b.Destination)
 	}
-	if slices.Sort(matched); !slices.Equal(matched, destinations) {
+	slices.Sort(matched)
+	if !slices.Equal(matched, destinations) {
 		t.Fatalf("headers %v: explained by %+v, want %q", headers, explained.Steps[0].Matched, destinations)
 	}
 }

@@ -139,7 +139,8 @@ func (r *Router[Q]) Route(dst []Q, m *Message, s *Scratch[Q]) ([]Q, Outcome, err
 
 // match takes the targets of one exchange.
 func (s *Scratch[Q]) match(x *exchange[Q]) {
-	if x.matcher.match(s); len(s.guarded) > 0 {
+	x.matcher.match(s)
+	if len(s.guarded) > 0 {
 		s.testGuards(x)
 	}
 }

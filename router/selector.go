@@ -97,7 +97,8 @@ func (m *selectorMatcher[Q]) match(s *Scratch[Q]) {
 			s.found = append(s.found, i)
 			s.take(m.targets[i : i+1])
 		}
-		if s.work(1 + s.content.Work()/stepsPerNode); s.err != nil {
+		s.work(1 + s.content.Work()/stepsPerNode)
+		if s.err != nil {
 			return
 		}
 	}

@@ -89,7 +89,8 @@ func (s *Scratch[Q]) follow(n *topicNode[Q], used int) {
 
 // followSet goes on from a node that is reached by any of a set of numbers of words, and whose own targets are taken.
 func (s *Scratch[Q]) followSet(n *topicNode[Q], set int) {
-	if s.work(1); s.err != nil {
+	s.work(1)
+	if s.err != nil {
 		return
 	}
 	w := &s.walk

@@ -20,7 +20,8 @@ func (s *Server) serveAPI(w http.ResponseWriter, r *http.Request) {
 	}
 	plain, answer := r.Clone(r.Context()), &refusalWriter{ResponseWriter: w}
 	plain.Header.Del("Upgrade")
-	if s.node.ServeAPI(answer, plain); answer.status != http.StatusOK {
+	s.node.ServeAPI(answer, plain)
+	if answer.status != http.StatusOK {
 		return
 	}
 	clear(w.Header())

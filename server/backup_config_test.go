@@ -38,13 +38,15 @@ func awaitLine(t *testing.T, catalog *offsite.Catalog, count, groups int) (id st
 	t.Helper()
 	nodetest.Eventually(t, func() error {
 		lines, err := catalog.Lines(t.Context())
-		if nodetest.Must(t, err); len(lines) != count || count > 1 && (lines[count-1].Parent != lines[count-2].ID || !lines[count-1].EndsParent) {
+		nodetest.Must(t, err)
+		if len(lines) != count || count > 1 && (lines[count-1].Parent != lines[count-2].ID || !lines[count-1].EndsParent) {
 			return fmt.Errorf("the lines are %+v, want a chain of %d", lines, count)
 		}
 		id = lines[count-1].ID
 		for group := range groups {
 			report, err := catalog.Group(id, group).Verify(t.Context(), nil)
-			if nodetest.Must(t, err); len(report.Faults) > 0 || len(report.Spans) != 1 {
+			nodetest.Must(t, err)
+			if len(report.Faults) > 0 || len(report.Spans) != 1 {
 				return fmt.Errorf("group %d: %+v", group, report)
 			}
 		}
@@ -94,7 +96,8 @@ func TestContinuousBackupFollowsRepairGrowthLeaderChangeAndRecovery(t *testing.T
 	}
 
 	for _, n := range all {
-		if n.Stop(); n != follower {
+		n.Stop()
+		if n != follower {
 			nodetest.Must(t, os.RemoveAll(groupdir.Path(n.Config.Data, 1)))
 		}
 	}

@@ -171,7 +171,8 @@ func (c *httpConn) awaitRequest() {
 	c.of.mu.Lock()
 	defer c.of.mu.Unlock()
 	c.of.removeLocked(c)
-	if c.admitted.Store(false); c.open.Err() == nil {
+	c.admitted.Store(false)
+	if c.open.Err() == nil {
 		c.place, c.since = c.of.mu.order.PushBack(c), time.Now()
 	}
 }

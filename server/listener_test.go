@@ -135,7 +135,8 @@ func TestAMQPWorksOverEveryTransport(t *testing.T) {
 					var listed []struct {
 						Host string `json:"peer_host"`
 					}
-					if getAsAnn(t, s, "/api/connections", &listed); len(listed) == 0 || listed[0].Host != want {
+					getAsAnn(t, s, "/api/connections", &listed)
+					if len(listed) == 0 || listed[0].Host != want {
 						t.Errorf("the API lists connections from %v, want %s", listed, want)
 					}
 				})

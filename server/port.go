@@ -43,7 +43,8 @@ func (p *port) Accept() (net.Conn, error) {
 		case errors.Is(err, net.ErrClosed):
 			return nil, err
 		case err != nil:
-			if p.warn(err); !p.pause() {
+			p.warn(err)
+			if !p.pause() {
 				return nil, net.ErrClosed
 			}
 		case p.awaitDescriptors(conn):
@@ -67,7 +68,8 @@ func (p *port) awaitDescriptors(conn net.Conn) bool {
 		if free {
 			return true
 		}
-		if p.warn(errors.New("out of file descriptors")); !p.pause() {
+		p.warn(errors.New("out of file descriptors"))
+		if !p.pause() {
 			return false
 		}
 	}

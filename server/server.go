@@ -56,7 +56,8 @@ func Open(cfg Config) (*Server, error) {
 		return nil, err
 	}
 	err = s.listen(&cfg)
-	if s.openHTTP(); err == nil {
+	s.openHTTP()
+	if err == nil {
 		err = s.node.Open(role.Ports{
 			Listeners: s.openPorts, Certificates: s.shownCertificates, ProxiesListed: s.proxiesListed(),
 			AdmitRequest: admitRequest, NewHTTPServer: s.httpServer, ReserveUsed: reserveUsed,

@@ -188,7 +188,8 @@ func TestFollowerGoesOnAfterAFullDisk(t *testing.T) {
 		for writes := int64(0); ; writes++ {
 			room.Store(writes)
 			err := follower.Adopt(e)
-			if room.Store(plenty); err == nil {
+			room.Store(plenty)
+			if err == nil {
 				break
 			} else if !errors.Is(err, ErrFull) {
 				t.Fatal(err)

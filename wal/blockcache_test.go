@@ -25,10 +25,12 @@ func TestBlockCacheGrowsWithItsReadersAndShrinksAgain(t *testing.T) {
 		if n := takeTurns(100); n > 200 {
 			t.Errorf("100 readers of a block each have caused %d decompressions", n)
 		}
-		if takeTurns(200); size() > cachedBytes+c.maxGrowth {
+		takeTurns(200)
+		if size() > cachedBytes+c.maxGrowth {
 			t.Errorf("%d bytes for 200 readers", size())
 		}
-		if time.Sleep(2 * growthLasts); size() > cachedBytes {
+		time.Sleep(2 * growthLasts)
+		if size() > cachedBytes {
 			t.Errorf("%d bytes without readers", size())
 		}
 	})

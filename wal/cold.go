@@ -87,7 +87,8 @@ func (s *segmentFile) warmPart(part int64, shift int) {
 	again := s.demand.brought.has(part) // asked first, because another reader may be bringing it in too
 	// The gap before the footer was never written, so it means nothing that it is not cached.
 	if end := (part + 1) << shift; s.mapping.BringIn(part<<shift, end) && end <= s.end.Load() {
-		if s.coldFor.Store(coldRounds); again {
+		s.coldFor.Store(coldRounds)
+		if again {
 			s.demand.rereads.Add(1)
 		}
 	}

@@ -28,7 +28,8 @@ func TestAViewTellsWhatComesFromDisk(t *testing.T) {
 	if cachedPages(t, s) > 0 {
 		t.Skip("the temporary folder is in memory, from which nothing can be dropped")
 	}
-	if l.releaseRead(); !cold() {
+	l.releaseRead()
+	if !cold() {
 		t.Error("what the kernel has forgotten is not cold")
 	}
 	for range coldRounds {

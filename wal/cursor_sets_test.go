@@ -29,7 +29,8 @@ func TestClosedCursorKeepsNoLargeRouteSets(t *testing.T) {
 		if queues, err := c.Queues(nil); err != nil || !slices.Equal(queues, wide.Queues) {
 			t.Errorf("record %d has %d queues: %v", c.LSN(), len(queues), err)
 		}
-		if c.Close(); len(c.sets) > 0 {
+		c.Close()
+		if len(c.sets) > 0 {
 			t.Error("the closed cursor keeps the set")
 		}
 	}

@@ -249,7 +249,8 @@ func (d *direct) flush(deleteSpare func() bool) error {
 	}
 	for {
 		n, err := b.flush()
-		if d.written.Add(n); !noSpace(err) || !deleteSpare() {
+		d.written.Add(n)
+		if !noSpace(err) || !deleteSpare() {
 			return err
 		}
 	}

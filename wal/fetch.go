@@ -132,7 +132,8 @@ func (v *View) planParts(b *fetchBatch) {
 		if v.want(pages, now) {
 			break
 		}
-		if s.coldFor.Store(coldRounds); !extends {
+		s.coldFor.Store(coldRounds)
+		if !extends {
 			b.parts, partFrom, partTo = append(b.parts, aio.Part{Path: s.path, Offset: from, Into: space[used:used]}), from, from
 		}
 		part := &b.parts[len(b.parts)-1]

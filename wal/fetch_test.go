@@ -113,12 +113,14 @@ func TestScatteredReadersStopBulkReadsThatAreEvicted(t *testing.T) {
 	s, now := l.list()[0], time.Now()
 	scattered, sequential := l.NewView(), l.NewView()
 	scattered.run = scatteredRun
-	if scattered.want(s.pages(0, s.size), now); !scattered.want(s.pages(0, 1), now) {
+	scattered.want(s.pages(0, s.size), now)
+	if !scattered.want(s.pages(0, 1), now) {
 		t.Fatal("a file that is wanted whole is not read in bulk")
 	}
 	await(t, "the scattered reader to give up bulk reads", func() bool {
 		s.warm(0, s.size)
-		if s.forgetWarm(); s.dropPages(s.size) != nil {
+		s.forgetWarm()
+		if s.dropPages(s.size) != nil {
 			t.Fatal("pages were not dropped")
 		}
 		return !scattered.want(s.pages(0, 1), now)

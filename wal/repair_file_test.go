@@ -12,7 +12,8 @@ import (
 )
 
 func succeed(t testing.TB, err error) {
-	if t.Helper(); err != nil {
+	t.Helper()
+	if err != nil {
 		t.Fatal(err)
 	}
 }
@@ -21,7 +22,8 @@ func succeed(t testing.TB, err error) {
 func twoMembers(t *testing.T) (leader, follower *Log) {
 	leader, follower = leaderWithSets(t), openLog(t, followerConfig(t))
 	for _, e := range entriesOf(t, leader.cfg.Dir) {
-		if adopt(t, follower, e); e.Begins { // a start would distrust the snapshot
+		adopt(t, follower, e)
+		if e.Begins { // a start would distrust the snapshot
 			continue
 		}
 		succeed(t, follower.Close())

@@ -122,7 +122,8 @@ func (sp *sparePool) checkInvariants(t testing.TB) {
 		paths = append(paths, s.path)
 	}
 	paths = append(paths, sp.log.file(spareName(sp.next)))
-	if slices.Sort(paths); len(slices.Compact(slices.Clone(paths))) != len(paths) {
+	slices.Sort(paths)
+	if len(slices.Compact(slices.Clone(paths))) != len(paths) {
 		t.Errorf("a file is in two places, or has the next spare's name: %q", paths)
 	}
 }

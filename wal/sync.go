@@ -196,7 +196,8 @@ func (sy *syncer) run() {
 		if runtime.GOMAXPROCS(0) == 1 {
 			runtime.Gosched()
 		}
-		if sy.stopTimer(); broken {
+		sy.stopTimer()
+		if broken {
 			continue
 		}
 		if err := sy.syncOnce(final); err != nil {

@@ -35,7 +35,8 @@ func TestSyncThatWasPutOffComesByTheEarliestWish(t *testing.T) {
 			}
 			for _, synced := range []bool{false, fault == nil} {
 				time.Sleep(time.Millisecond)
-				if synctest.Wait(); (l.Synced() == l.Last()) != synced {
+				synctest.Wait()
+				if (l.Synced() == l.Last()) != synced {
 					t.Errorf("with fault %v: synced to %d of %d", fault, l.Synced(), l.Last())
 				}
 			}

@@ -108,7 +108,8 @@ func (l *loop) read(fd int) error {
 }
 
 func (l *loop) write() error {
-	if l.deliver(); len(l.unsynced) > 0 {
+	l.deliver()
+	if len(l.unsynced) > 0 {
 		n, err := l.file.WriteAt(l.unsynced, l.offset)
 		if err := errors.Join(err, unix.Fdatasync(int(l.file.Fd()))); err != nil {
 			return err

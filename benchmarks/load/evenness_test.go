@@ -68,11 +68,13 @@ func TestQueuesAreEmptyWhenTheirProducersHaveEnded(t *testing.T) {
 func TestNothingIsComparedWithoutWork(t *testing.T) {
 	t.Parallel()
 	y := tallied(1, 1)
-	if y.end(); y.evenness([]uint64{1, 1}) != nil {
+	y.end()
+	if y.evenness([]uint64{1, 1}) != nil {
 		t.Error("before it began")
 	}
 	y.begin()
-	if y.end(); y.evenness([]uint64{1, 1}) != nil {
+	y.end()
+	if y.evenness([]uint64{1, 1}) != nil {
 		t.Error("nothing was delivered")
 	}
 }

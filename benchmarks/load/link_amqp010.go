@@ -105,7 +105,8 @@ func (l *link010) stage(channel uint16, methods ...amqp010.Method) {
 func (l *link010) next() (*amqp010.Assembly, error) {
 	for {
 		a, n, err := l.assembler.Next(l.conn.Unread())
-		if l.conn.Discard(n); a != nil || n == 0 || err != nil {
+		l.conn.Discard(n)
+		if a != nil || n == 0 || err != nil {
 			return a, err
 		}
 	}

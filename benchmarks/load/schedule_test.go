@@ -40,15 +40,18 @@ func TestUnpacedProducerStopsWhenTheTimeIsUp(t *testing.T) {
 	p := producer{share: 100}
 	p.schedule(timing{until: time.Second}, pacer{})
 	p.now = time.Second - 1
-	if p.fixTotal(7); p.total != unlimited {
+	p.fixTotal(7)
+	if p.total != unlimited {
 		t.Errorf("before its time the total is %d", p.total)
 	}
 	p.now = time.Second
-	if p.fixTotal(9); p.total != 9 {
+	p.fixTotal(9)
+	if p.total != 9 {
 		t.Errorf("total %d", p.total)
 	}
 	p.schedule(timing{measured: time.Second}, pacer{})
-	if p.fixTotal(5); p.total != 105 {
+	p.fixTotal(5)
+	if p.total != 105 {
 		t.Errorf("after the warm-up the total is %d", p.total)
 	}
 }

@@ -151,7 +151,8 @@ func TestAPunctualThreadIsGivenBackAsItWas(t *testing.T) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	before := platform.TimerSlack()
-	if punctual()(); platform.TimerSlack() != before {
+	punctual()()
+	if platform.TimerSlack() != before {
 		t.Errorf("timer slack %d ns, was %d", platform.TimerSlack(), before)
 	}
 }

@@ -115,7 +115,8 @@ func Run(ctx context.Context, cfg Config) (*Outcome, error) {
 		if !slices.Contains(gone, false) {
 			return o, errors.New("no broker is left to measure")
 		}
-		if cfg.runInTurns(ctx, cases, gone, o); ctx.Err() != nil {
+		cfg.runInTurns(ctx, cases, gone, o)
+		if ctx.Err() != nil {
 			return o, context.Cause(ctx)
 		}
 	}

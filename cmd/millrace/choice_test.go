@@ -244,14 +244,16 @@ func (w *world) enter(t *testing.T, s setting) {
 	t.Setenv("HOME", empty)
 	t.Setenv("XDG_CONFIG_HOME", empty)
 	for way, name := range map[int]string{byURLVariable: "MILLRACE_URL", byDataVariable: "MILLRACE_DATA"} {
-		if t.Setenv(name, ""); s.has(way) {
+		t.Setenv(name, "")
+		if s.has(way) {
 			t.Setenv(name, w.addresses[way])
 		}
 	}
 	if s.has(byContext) {
 		runAll(t, "context add saved "+w.addresses[byContext])
 	}
-	if t.Chdir(empty); s.has(byLeftover) {
+	t.Chdir(empty)
+	if s.has(byLeftover) {
 		t.Chdir(w.home)
 	}
 }

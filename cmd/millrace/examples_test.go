@@ -37,7 +37,8 @@ func TestExamplesInTheManualAreValidCommands(t *testing.T) {
 			}
 		}
 	}
-	if t.Logf("%d examples", count); count < 100 {
+	t.Logf("%d examples", count)
+	if count < 100 {
 		t.Error("too few examples: this test looks for the wrong thing")
 	}
 }

@@ -129,7 +129,8 @@ func TestLogCommandsAnswerTheQueriesOfTheAPI(t *testing.T) {
 		check(t, err)
 		defer response.Body.Close()
 		answer, err := io.ReadAll(response.Body)
-		if check(t, err); response.StatusCode != http.StatusOK || !bytes.Contains(answer, []byte(want)) {
+		check(t, err)
+		if response.StatusCode != http.StatusOK || !bytes.Contains(answer, []byte(want)) {
 			t.Errorf("%s %s: %s, %s; want %s", path, body, response.Status, answer, want)
 		}
 	}

@@ -107,7 +107,8 @@ func until(ts *testscript.TestScript, neg bool, args []string) {
 	ts.Check(err)
 	again, timeout := time.Tick(50*time.Millisecond), time.After(30*time.Second)
 	for {
-		if ts.Check(ts.Exec(args[1], args[2:]...)); want.MatchString(ts.ReadFile("stdout")) {
+		ts.Check(ts.Exec(args[1], args[2:]...))
+		if want.MatchString(ts.ReadFile("stdout")) {
 			return
 		}
 		select {

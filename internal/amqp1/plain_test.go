@@ -36,7 +36,8 @@ func TestPlainTransfersAgreeWithTheGeneralCode(t *testing.T) {
 		}
 		plain++
 		f := fieldsOf(CodeTransfer, list)
-		if general.decode(&f); f.end() != nil || !reflect.DeepEqual(quick, general) {
+		general.decode(&f)
+		if f.end() != nil || !reflect.DeepEqual(quick, general) {
 			t.Fatalf("%x is decoded as %+v, but the general code gives %+v, %v", list, quick, general, f.end())
 		}
 	}

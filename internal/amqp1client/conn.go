@@ -157,7 +157,8 @@ func (c *Conn) Send(channel uint16, p amqp1.Performative) error {
 func (c *Conn) Next() (f amqp1.Frame, ok bool, err error) {
 	for {
 		f, n, err := amqp1.ParseFrame(c.Unread(), maxFrame)
-		if c.Discard(n); n == 0 || len(f.Body) > 0 {
+		c.Discard(n)
+		if n == 0 || len(f.Body) > 0 {
 			return f, n > 0, err
 		}
 	}

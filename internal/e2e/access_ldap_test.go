@@ -103,7 +103,8 @@ func TestSilentLDAPServerHoldsUpOnlyItsOwnLogins(t *testing.T) {
 	asked, err := silent.Accept()
 	check(t, err)
 	defer asked.Close()
-	if b.Connect(t); len(result) > 0 {
+	b.Connect(t)
+	if len(result) > 0 {
 		t.Error("another user logged in only after the timeout")
 	}
 	if brokertest.Await(t, "the end of the login", result).Value == nil {

@@ -246,7 +246,8 @@ func (m *migration) play() {
 	publishOrders(producer.Chan, 100, 150)
 	wantOrders(t, orders["orders"], 10, 150)
 	wantOrders(t, orders["quorum"], 0, 150)
-	if device.next(); !present || !slices.Equal(device.received, []mqttMessage{{"plant/pump/set", "on"}}) {
+	device.next()
+	if !present || !slices.Equal(device.received, []mqttMessage{{"plant/pump/set", "on"}}) {
 		t.Errorf("the MQTT session is present: %v, and has %v", present, device.received)
 	}
 	device.DisconnectWithWill()

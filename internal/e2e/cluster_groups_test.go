@@ -171,7 +171,8 @@ func TestSingleFolderGrowsIntoGroupsThatFollowTheNodes(t *testing.T) {
 		hosts = append(hosts, hostOfGroup(group))
 		untilAnswered(t, nodes[0], http.MethodPut, "/api/vhosts/"+hostOfGroup(group), nil, nil)
 		untilAnswered(t, nodes[0], http.MethodPut, "/api/permissions/"+hostOfGroup(group)+"/guest", fullAccess, nil)
-		if untilAnswered(t, nodes[2], http.MethodGet, "/api/vhosts/"+hostOfGroup(group), nil, &shown); shown.Group != group {
+		untilAnswered(t, nodes[2], http.MethodGet, "/api/vhosts/"+hostOfGroup(group), nil, &shown)
+		if shown.Group != group {
 			t.Errorf("%s went to group %d, which was not the emptiest", hostOfGroup(group), shown.Group)
 		}
 		storeInHost(t, nodes[group%3], hostOfGroup(group))
@@ -280,7 +281,8 @@ func TestRightsDefinitionsAndEventsCoverAllGroups(t *testing.T) {
 	first := cluster.Nodes[0]
 	for group := 1; group < count; group++ {
 		var shown struct{ Group int }
-		if untilAnswered(t, first, http.MethodGet, "/api/vhosts/"+hostOfGroup(group), nil, &shown); shown.Group != group {
+		untilAnswered(t, first, http.MethodGet, "/api/vhosts/"+hostOfGroup(group), nil, &shown)
+		if shown.Group != group {
 			t.Errorf("the definitions put %s into group %d", hostOfGroup(group), shown.Group)
 		}
 		untilAnswered(t, first, http.MethodGet, "/api/queues/"+hostOfGroup(group)+"/defined", nil, nil)

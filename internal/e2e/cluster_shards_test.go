@@ -137,7 +137,8 @@ func TestSingleActiveConsumerFailsOverInEachShard(t *testing.T) {
 			f, err := conn.Expect(wire.ConsumerUpdate)
 			conn.Check(errors.Join(err, conn.Send(wire.ConsumerUpdate|wire.Response, f.Uint32(), wire.OK, wire.Start{Kind: wire.StartOffset, Value: 4})))
 			var got string
-			if conn.Check(streamtest.ReadChunk(conn.Conn, 4, func(_ uint64, body string) { got = body })); got != "m4" {
+			conn.Check(streamtest.ReadChunk(conn.Conn, 4, func(_ uint64, body string) { got = body }))
+			if got != "m4" {
 				t.Errorf("partition %d delivered %q, want m4", i, got)
 			}
 			conn.HangUp()
@@ -232,7 +233,8 @@ func TestOperatorsSeeOneShardedHost(t *testing.T) {
 		t.Errorf("explain does not name the partition:\n%s", out)
 	}
 	var host struct{ Shards, Messages int }
-	if untilAnswered(t, n, http.MethodGet, "/api/vhosts/events", nil, &host); host.Shards != shardCount || host.Messages != 10*partitionCount {
+	untilAnswered(t, n, http.MethodGet, "/api/vhosts/events", nil, &host)
+	if host.Shards != shardCount || host.Messages != 10*partitionCount {
 		t.Errorf("the host is %+v", host)
 	}
 	brokertest.Run(t, "vhost", "add", "events.2", "--data", n.Dir).WantRefusal(t, 1, "shard")
@@ -250,7 +252,8 @@ func TestOperatorsSeeOneShardedHost(t *testing.T) {
 		Name, Policy    string
 		Shard, Messages int
 	}
-	if untilAnswered(t, n, http.MethodGet, "/api/queues/events", nil, &queues); len(queues) != partitionCount {
+	untilAnswered(t, n, http.MethodGet, "/api/queues/events", nil, &queues)
+	if len(queues) != partitionCount {
 		t.Fatalf("the queues are %+v", queues)
 	}
 	for i, q := range queues {

@@ -258,7 +258,8 @@ func (l *branchLedger) checkTokens(t *testing.T, s *amqp010test.Session) error {
 		k, bad := tokenOf(d)
 		missing[k], err = missing[k]-1, cmp.Or(err, bad)
 	}
-	if maps.DeleteFunc(missing, func(_ token, n int) bool { return n == 0 }); err == nil && len(missing) > 0 {
+	maps.DeleteFunc(missing, func(_ token, n int) bool { return n == 0 })
+	if err == nil && len(missing) > 0 {
 		l.faultf(t, "HALF DONE: tokens are missing (1) or should not be there (-1): %v", missing)
 	}
 	return err

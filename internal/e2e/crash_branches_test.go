@@ -82,7 +82,8 @@ func (n *killedNode) address() string { return n.Address(n.t) }
 func (n *killedNode) strike()         { _ = n.Cmd.Process.Kill() }
 
 func (n *killedNode) heal() {
-	if n.Kill(); brokertest.ProcessFault(n.Stderr.String()) != "" {
+	n.Kill()
+	if brokertest.ProcessFault(n.Stderr.String()) != "" {
 		n.t.Fatalf("the broker has failed:\n%s", &n.Stderr)
 	}
 	if rand.IntN(8) == 0 { // recover from the log alone
@@ -115,7 +116,8 @@ func (c *changingCluster) strike() {
 }
 
 func (c *changingCluster) heal() {
-	if c.transfer.Wait(); !c.handsOver() {
+	c.transfer.Wait()
+	if !c.handsOver() {
 		c.leader.Kill()
 		c.Leader(c.t) // one of the others
 		c.leader.Start(c.t)
@@ -171,7 +173,8 @@ func playBranchRound(t *testing.T, target branchTarget, l *branchLedger, write b
 	clients.Wait()
 	cut.fire() // in case an unplanned election has ended the clients
 	target.heal()
-	if checkBranches(t, target, l); t.Failed() {
+	checkBranches(t, target, l)
+	if t.Failed() {
 		t.Fatalf("round %d has cut %s %s", l.rounds, moment, write)
 	}
 }
@@ -265,7 +268,8 @@ func (c *branchCut) around(write branchWrite, send, wait func() error) error {
 	if err == nil {
 		err = wait()
 	}
-	if c.latency.Store(int64(min(time.Since(sent), 20*time.Millisecond))); aimed {
+	c.latency.Store(int64(min(time.Since(sent), 20*time.Millisecond)))
+	if aimed {
 		c.fire()
 	}
 	return err

@@ -44,7 +44,8 @@ func TestKillWhileAQueueIsDeletedLosesNoMessage(t *testing.T) {
 		must(err)
 		for moved, asked := uint32(0), 0; moved <= uint32(round*1700%messages); asked++ {
 			r, err := amqp010test.Call[*amqp010.QueueQueryResult](watcher, &amqp010.QueueQuery{Queue: "orphans"})
-			if must(err); asked == 1_000_000 {
+			must(err)
+			if asked == 1_000_000 {
 				t.Fatal("the deletion does not advance")
 			}
 			moved = r.MessageCount

@@ -146,7 +146,8 @@ func (v *victim) wantEachOnce(t *testing.T, queue string, n int) {
 	for _, count := range copies {
 		lost, doubled = lost+max(1-count, 0), doubled+max(count-1, 0)
 	}
-	if t.Logf("%s: %d messages, %d lost, %d duplicates", queue, n, lost, doubled); lost+doubled > 0 {
+	t.Logf("%s: %d messages, %d lost, %d duplicates", queue, n, lost, doubled)
+	if lost+doubled > 0 {
 		t.Fail()
 	}
 }

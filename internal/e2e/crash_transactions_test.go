@@ -78,7 +78,8 @@ func TestShopExampleAnnouncesExactlyItsRowsDespiteKills(t *testing.T) {
 		announced = append(announced, consumer.Next().MessageId)
 	}
 	consumer.WantNothing()
-	if slices.Sort(announced); !slices.Equal(announced, rows) {
+	slices.Sort(announced)
+	if !slices.Equal(announced, rows) {
 		t.Errorf("the messages are not those of the rows\nmessages: %v\nrows: %v", announced, rows)
 	}
 	t.Logf("%d kills, %d orders, %d rollbacks", kills, len(rows), len(queryShop(t, database, "SELECT id FROM outcomes WHERE outcome = 'rollback'")))

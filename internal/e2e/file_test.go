@@ -74,7 +74,8 @@ func TestFileArrivesThroughKills(t *testing.T) {
 		}
 	}
 	wantSameFile(t, filepath.Join(folder, "large.bin"), source)
-	if wantNoPieces(t, b); len(filesIn(folder)) != 1 {
+	wantNoPieces(t, b)
+	if len(filesIn(folder)) != 1 {
 		t.Errorf("the folder has %q", filesIn(folder))
 	}
 }

@@ -93,7 +93,8 @@ func TestRemoteLogShowsOnlyWhatTheUserMayRead(t *testing.T) {
 	for _, query := range []string{"export?output=" + archive + "2", "cat?data=" + t.TempDir(), "cat?url=http://" + address, "cat?queue-ids=5", "verify", "import"} {
 		response, err := http.Get("http://guest:guest@" + address + "/api/log-commands/" + query)
 		c.Must(err)
-		if response.Body.Close(); response.StatusCode != http.StatusBadRequest && response.StatusCode != http.StatusNotFound {
+		response.Body.Close()
+		if response.StatusCode != http.StatusBadRequest && response.StatusCode != http.StatusNotFound {
 			t.Errorf("%s: %s", query, response.Status)
 		}
 	}

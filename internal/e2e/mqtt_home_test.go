@@ -100,7 +100,8 @@ func TestHomeWithAHundredDevicesFitsIn64MiB(t *testing.T) {
 		hub.awaitAll(m)
 	}
 	perDay := (written() - before) * 86400 / int64(seconds) / 1e6
-	if t.Logf("%v; %d MB written per day", residentOf(t, b.PID()), perDay); perDay > 500 {
+	t.Logf("%v; %d MB written per day", residentOf(t, b.PID()), perDay)
+	if perDay > 500 {
 		t.Error("the broker wears out the card")
 	}
 	if strings.Contains(b.Stderr.String(), "alarm") {

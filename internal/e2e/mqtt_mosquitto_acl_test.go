@@ -220,7 +220,8 @@ func TestConvertedUsersStayApart(t *testing.T) {
 	b.Operate(t, "definitions", "import", current)
 	b = b.Restart(t, flags...)
 	t.Run("converted again", func(t *testing.T) { checkConvertedUsers(t, b, address, api) })
-	if b.Stop(); strings.Contains(b.Stderr.String(), "Mosquitto") {
+	b.Stop()
+	if strings.Contains(b.Stderr.String(), "Mosquitto") {
 		t.Error("the start still warns")
 	}
 }

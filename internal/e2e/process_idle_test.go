@@ -41,7 +41,8 @@ func TestIdleBrokerSleeps(t *testing.T) {
 		before := wakesOf(t, b)
 		brokertest.LetRealTimePass(window)
 		least = float64(wakesOf(t, b)-before) / window.Seconds()
-		if t.Logf("%.1f wakes a second", least); least < idleWakes {
+		t.Logf("%.1f wakes a second", least)
+		if least < idleWakes {
 			return
 		}
 	}

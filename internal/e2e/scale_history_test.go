@@ -46,7 +46,8 @@ func record(t *testing.T, kind string, cells ...string) {
 
 // missed fails the test, except with -figures: a slow result is still a result.
 func missed(t *testing.T, format string, values ...any) {
-	if record(t, "missed", fmt.Sprintf(format, values...)); *figuresFile == "" {
+	record(t, "missed", fmt.Sprintf(format, values...))
+	if *figuresFile == "" {
 		t.Fail()
 	}
 }

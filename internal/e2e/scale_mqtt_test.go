@@ -79,7 +79,8 @@ func sideBySide(t *testing.T, measure func(*mqttBroker) []float64, rows ...strin
 	for i, row := range rows {
 		cells := []string{row, "", ""}
 		for who, all := range values[i] {
-			if slices.Sort(all); len(all) > 0 {
+			slices.Sort(all)
+			if len(all) > 0 {
 				cells[1+who] = fmt.Sprintf("%.1f", all[len(all)/2])
 			}
 		}
@@ -160,7 +161,8 @@ func TestScaleOfMQTTSessions(t *testing.T) {
 		b.run()
 		conn, present := b.device(n-1, true)
 		took := time.Since(began)
-		if conn.Close(); !present {
+		conn.Close()
+		if !present {
 			b.t.Error("the last session is gone")
 		}
 		return []float64{took.Seconds(), (b.settled() - before) / float64(n)}

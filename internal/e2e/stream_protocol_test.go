@@ -120,7 +120,8 @@ func TestNamedPublisherStoresEachIDOnceThroughKills(t *testing.T) {
 		if !publishUntilKilled(t, b.StreamAddress(t), round) {
 			t.Fatal("not confirmed")
 		}
-		if b.Kill(); round == 1 {
+		b.Kill()
+		if round == 1 {
 			b.Operate(t, "log", "compact")
 			check(t, os.RemoveAll(filepath.Join(b.Dir, "index")))
 		}

@@ -188,7 +188,8 @@ func TestTransactionalMessagesOverAMQP010(t *testing.T) {
 	c.WantReady("orders", 0)
 	c.Must(s.Publish(amqp010test.Transient(decisionExchange, "commit", "").WithHeaders(id)))
 	got, err := s.Fetch("orders", 2)
-	if c.Must(err); len(got) != 1 || !bytes.Equal(got[0].Header.Message.ApplicationHeaders, amqp010.MapOf(map[string]any{"CC": "b"})) {
+	c.Must(err)
+	if len(got) != 1 || !bytes.Equal(got[0].Header.Message.ApplicationHeaders, amqp010.MapOf(map[string]any{"CC": "b"})) {
 		t.Errorf("received %+v", got)
 	}
 	err = s.Publish(amqp010test.Transient(decisionExchange, "rollback", "").WithHeaders(id))

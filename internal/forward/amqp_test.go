@@ -150,7 +150,8 @@ func (s *site) want(queue string, n, size int) {
 	defer c.Close()
 	var m forward.Message
 	for i := range uint64(n) {
-		if s.check(c.Receive(&m)); len(m.Body) != size || binary.BigEndian.Uint64(m.Body) != i {
+		s.check(c.Receive(&m))
+		if len(m.Body) != size || binary.BigEndian.Uint64(m.Body) != i {
 			s.t.Fatalf("message %d has number %d and %d bytes", i, binary.BigEndian.Uint64(m.Body), len(m.Body))
 		}
 	}

@@ -92,7 +92,8 @@ func (a *AMQP010) readProperties(h *amqp010.Header, stored *amqp.Header, keys am
 	if name := stored.Shortstr(amqp.PropertyType); name != nil && value != wire.KindString && value != wire.KindBinary {
 		w.addProperty(table, annotationType, name)
 	}
-	if keep(&a.entries, w.entries); len(w.entries) > 4 || hasTable && !HasHidden(flags) || rest.Message.ApplicationHeaders != nil {
+	keep(&a.entries, w.entries)
+	if len(w.entries) > 4 || hasTable && !HasHidden(flags) || rest.Message.ApplicationHeaders != nil {
 		m.ApplicationHeaders = w.entries
 	}
 	overlay(h, &rest, hasDied(stored, flags))
@@ -158,7 +159,8 @@ func (w *entryWriter) addTable(table amqp.RawTable, originals amqp010.Map) {
 	sorted := w.originals[:0]
 	for name, v := range originals.All() {
 		field, stored := appendField010(w.value[:0], name, v)
-		if keep(&w.value, field); stored {
+		keep(&w.value, field)
+		if stored {
 			sorted = append(sorted, original{name, v})
 		} else {
 			w.entries = w.entries.Add(name, v)
@@ -177,7 +179,8 @@ func (w *entryWriter) addTable(table amqp.RawTable, originals amqp010.Map) {
 			w.add(name, s.Value())
 		}
 	}
-	if clear(sorted); cap(sorted) <= 64 {
+	clear(sorted)
+	if cap(sorted) <= 64 {
 		w.originals = sorted
 	}
 }
@@ -198,7 +201,8 @@ func (w *entryWriter) hides(name []byte) bool {
 func (w *entryWriter) isUnchanged(o *original, stored amqp.Value) bool {
 	field, _ := appendField010(w.value[:0], o.name, o.value)
 	s := amqp.RawTable(field).Scan()
-	if s.Next(); s.Value().Type != stored.Type {
+	s.Next()
+	if s.Value().Type != stored.Type {
 		return false
 	}
 	if w.flags&segment.FlagDeadLettered != 0 && (stored.Type == 'F' || stored.Type == 'A') { // its tables have been sorted since

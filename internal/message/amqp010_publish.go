@@ -166,7 +166,8 @@ func (a *AMQP010) appendTable(dst []byte, headers amqp010.Map) (_ []byte, rest a
 			dst = field
 		}
 	}
-	if keep(&a.entries, rest); len(rest) == 0 {
+	keep(&a.entries, rest)
+	if len(rest) == 0 {
 		rest = nil
 	}
 	return endSize(dst, start), rest, hasCopies

@@ -139,7 +139,8 @@ func TestAMQP010ConsumerGetsWhatWasPublished(t *testing.T) {
 				t.Errorf("x-native: %t, from MQTT: %t", native, m.FromMQTT())
 			}
 			got, body := delivered010(t, m, 0)
-			if wantSame010(t, got, *c.header); body != "abcdefgh" || string(got.Delivery.Exchange) != "x" {
+			wantSame010(t, got, *c.header)
+			if body != "abcdefgh" || string(got.Delivery.Exchange) != "x" {
 				t.Errorf("body %q from exchange %q", body, got.Delivery.Exchange)
 			}
 		})

@@ -31,7 +31,8 @@ func TestEditedBodyLeavesTheRestOfOtherProtocolsMessages(t *testing.T) {
 			t.Fatal(err)
 		}
 		got, err := (&message.Edit{Body: []byte("longer")}).Apply(stored.Clone(), stored.Keys)
-		if got.ScanHeaders(); err != nil || got.Flags != want.Flags || !reflect.DeepEqual(got.ExtraKeys, want.ExtraKeys) ||
+		got.ScanHeaders()
+		if err != nil || got.Flags != want.Flags || !reflect.DeepEqual(got.ExtraKeys, want.ExtraKeys) ||
 			!bytes.Equal(got.Header.Raw, want.Header.Raw) || !bytes.Equal(got.Body[0], slices.Concat(want.Body...)) {
 			t.Errorf("%s: %v\n got %+v\nwant %+v", name, err, got, want)
 		}

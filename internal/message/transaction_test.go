@@ -56,7 +56,8 @@ func TestOnlyAnIDOutsideMQTTMakesAMessageTransactional(t *testing.T) {
 	}
 	m := publish(t, amqp.Properties{Headers: amqp.Table{"x-transaction-id": "t"}}, nil)
 	m.Flags |= segment.FlagNative // without the mark of AMQP 0-10
-	if m.ScanHeaders(); m.Transactional {
+	m.ScanHeaders()
+	if m.Transactional {
 		t.Error("a message of MQTT is transactional")
 	}
 }
@@ -82,7 +83,8 @@ func TestUnmarkEditsTheSectionsOfAMQP1(t *testing.T) {
 		"application properties": {annotations("x-a", "1"), application(append(marks, "b", "2")...)},
 	} {
 		m := store(t, append(parts, section(wire.CodeValue, "tea"))...)
-		if m.ScanHeaders(); !m.Transactional {
+		m.ScanHeaders()
+		if !m.Transactional {
 			t.Errorf("%s: not transactional", name)
 		}
 		if err := new(message.Unmarker).Unmark(m); err != nil || bytes.Contains(m.Header.Raw, []byte("x-transaction")) {

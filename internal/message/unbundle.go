@@ -91,7 +91,8 @@ func (u *Unbundler) At(offset uint64) (segment.Record, error) {
 	for _, piece := range m.Body {
 		b.AppendBody(piece)
 	}
-	if b.EndPublish(); b.Err() != nil {
+	b.EndPublish()
+	if b.Err() != nil {
 		return nil, fmt.Errorf("%w: %w", segment.ErrCorrupt, b.Err())
 	}
 	b.SetStreamOffsets(0, []uint64{offset})

@@ -23,7 +23,8 @@ func ParseErlang(text string) (*Selector, error) {
 	p := termParser{scanner: scanner{text: text}}
 	root := p.expression()
 	p.expect(".")
-	if p.skip(unicode.IsSpace); p.pos < len(text) {
+	p.skip(unicode.IsSpace)
+	if p.pos < len(text) {
 		p.fail(p.pos, "expected the end of the term")
 	}
 	if p.err != nil {

@@ -27,7 +27,8 @@ func parse(text string, d dialect) (*Selector, error) {
 		return nil, errorAt(text, MaxLength, "the selector has %d bytes; the limit is %d", len(text), MaxLength)
 	}
 	p := parser{scanner: scanner{text: text, dialect: d}}
-	if p.next(); p.tok.kind == tokenEnd && p.err == nil {
+	p.next()
+	if p.tok.kind == tokenEnd && p.err == nil {
 		return nil, nil
 	}
 	root := p.typed(kindBool, p.or)
@@ -152,7 +153,8 @@ func (p *parser) predicate() *node {
 	n := left
 	switch {
 	case is:
-		if p.expect("NULL"); p.dialect == dialectSQL && left.op != opField {
+		p.expect("NULL")
+		if p.dialect == dialectSQL && left.op != opField {
 			p.fail(from, "IS NULL works only on names")
 		}
 		n = apply(opIsNull, left)
@@ -278,7 +280,8 @@ func (p *parser) operand() *node {
 	case t.kind != tokenLiteral:
 		p.expected("a name, a number or a string in single quotes")
 	}
-	if p.next(); t.kind == tokenName && p.tok.symbol == "(" {
+	p.next()
+	if t.kind == tokenName && p.tok.symbol == "(" {
 		return p.call(t)
 	}
 	return n

@@ -299,7 +299,8 @@ func TestWorkIsLimited(t *testing.T) {
 			t.Errorf("%.40s: %v after %d steps, want %v after at most %d", c.text, got, e.Work(), c.want, c.mostWork)
 		}
 	}
-	if e.Reset(sample); e.Matches(mustParse(t, "body.first = 1")) {
+	e.Reset(sample)
+	if e.Matches(mustParse(t, "body.first = 1")) {
 		t.Error("a field of the previous message matched")
 	}
 }

@@ -36,7 +36,10 @@ func (s *scanner) sqlToken(t *token) bool {
 		t.kind, t.name = tokenName, []step{{key: s.skip(continuesName)}}
 		if s.consume(".") {
 			t.name = append(t.name, step{key: s.sqlFieldName()})
-		} else if s.markKeyword(t); t.symbol == "BETWEEN" {
+			break
+		}
+		s.markKeyword(t)
+		if t.symbol == "BETWEEN" {
 			t.kind, t.symbol = tokenName, ""
 		}
 	case s.consume("0x"):
@@ -141,7 +144,8 @@ func (p *parser) call(t token) *node {
 		p.next()
 		n = &node{op: opField, field: &field{property: Now}}
 	case name == "EXISTS":
-		if p.next(); p.tok.kind != tokenName {
+		p.next()
+		if p.tok.kind != tokenName {
 			p.expected("a name")
 			return n
 		}

@@ -39,7 +39,8 @@ func TestMemoryIsReleasedOnceARushIsOver(t *testing.T) {
 					})
 				})
 				for _, bytes := range c.allocates {
-					if total.Add(bytes); len(collected) == 0 {
+					total.Add(bytes)
+					if len(collected) == 0 {
 						collected <- struct{}{}
 					}
 					time.Sleep(s + time.Microsecond) // never at the same moment as a look

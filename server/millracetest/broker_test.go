@@ -66,7 +66,8 @@ func wantOverview(t *testing.T, b *millracetest.Broker) {
 	t.Helper()
 	response, err := http.Get(b.HTTPURL + "/api/overview")
 	check(t, err)
-	if response.Body.Close(); response.StatusCode != http.StatusOK {
+	response.Body.Close()
+	if response.StatusCode != http.StatusOK {
 		t.Errorf("the API answers %s", response.Status)
 	}
 }
@@ -97,7 +98,8 @@ func TestBrokerTakesUnder10MB(t *testing.T) {
 	ch := connect(t, b)
 	small := func() bool { return diskUse(b.Data) < 10e6 }
 	for i := range 100 {
-		if carry(t, ch, fmt.Sprint("orders-", i), 40, 1000); !small() {
+		carry(t, ch, fmt.Sprint("orders-", i), 40, 1000)
+		if !small() {
 			t.Fatalf("%d bytes after %d queues", diskUse(b.Data), i+1)
 		}
 	}
@@ -118,7 +120,8 @@ func TestNearlyFullDiskBlocksNoPublisher(t *testing.T) {
 	blocked := conn.NotifyBlocked(make(chan amqp.Blocking, 1000))
 	ch, err := conn.Channel()
 	check(t, err)
-	if carry(t, ch, "orders", 400, 10_000); len(blocked) > 0 {
+	carry(t, ch, "orders", 400, 10_000)
+	if len(blocked) > 0 {
 		t.Error("the publisher was blocked")
 	}
 	carry(t, ch, "more than the disk holds", 1500, 10_000)

@@ -49,7 +49,8 @@ func (a *admin) patchPolicy() error {
 		return failed(codeData, "--definition must be a JSON object")
 	}
 	return a.editPolicies(func(p, definition object) {
-		if maps.Copy(definition, patch); a.verb == "declare_override" {
+		maps.Copy(definition, patch)
+		if a.verb == "declare_override" {
 			p["name"], p["priority"] = cmp.Or(a.fields.text("override_name"), "overrides."+p.text("name")), p.number("priority")+100
 		}
 	})

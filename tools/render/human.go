@@ -228,7 +228,8 @@ func (r *Renderer) humanSettle(e *Entry) error {
 			r.print(", ")
 		}
 		first = false
-		if r.printf("%d", at.From); at.To > at.From {
+		r.printf("%d", at.From)
+		if at.To > at.From {
 			r.printf("-%d", at.To)
 		}
 	}
@@ -322,7 +323,8 @@ func (r *Renderer) hex(e *Entry) {
 	if most := r.cfg.MaxShown; most > 0 && len(octets) > most {
 		octets, left = octets[:most], len(octets)-most
 	}
-	if r.dump(octets, ""); left > 0 {
+	r.dump(octets, "")
+	if left > 0 {
 		r.printf("… %s more\n", units.Count(left, "byte"))
 	}
 }

@@ -50,7 +50,8 @@ func (r *Renderer) branchFields(o *object, e *Entry) error {
 			return err
 		}
 	}
-	if o.text("step", b.Kind.String()); b.Kind != 0 {
+	o.text("step", b.Kind.String())
+	if b.Kind != 0 {
 		o.text("transaction", b.ID.Text())
 	}
 	for _, field := range [][2]string{{"user", b.User.Name}, {"check_queue", b.CheckQueue}, {"by", b.Operator}, {"from", b.Peer}} {

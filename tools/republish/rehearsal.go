@@ -90,7 +90,8 @@ func (s *Sender) tryOut(ctx context.Context, p client.Publishing) error {
 		all.seen = make(map[probe]bool)
 	}
 	all.seen[kind], all.last = true, amqp.BasicPublish{Keys: p.Keys, Ticket: p.Ticket}
-	if s.addProbe(kind.userID, 0); len(all.frames) < probeBytes {
+	s.addProbe(kind.userID, 0)
+	if len(all.frames) < probeBytes {
 		return nil
 	}
 	return s.explain(s.sendProbes(ctx))

@@ -121,7 +121,8 @@ func (b *bench) runSuite(ctx context.Context, p plan, name, only string, trust c
 	if err != nil {
 		return err
 	}
-	if fmt.Fprint(b.Out, r.Markdown(false)); r.Failed() {
+	fmt.Fprint(b.Out, r.Markdown(false))
+	if r.Failed() {
 		return errors.New("a run failed; see the faults in the report")
 	}
 	if !b.store {

@@ -80,7 +80,8 @@ func TestAPanicEndsTheProcessWhoeverReadsIt(t *testing.T) {
 			}
 			timer := time.AfterFunc(20*time.Second, func() { cmd.Process.Kill() })
 			defer timer.Stop()
-			if cmd.Wait(); cmd.ProcessState.ExitCode() != 2 {
+			cmd.Wait()
+			if cmd.ProcessState.ExitCode() != 2 {
 				t.Errorf("%v, want exit status 2", cmd.ProcessState)
 			}
 		})

@@ -17,7 +17,8 @@ func StartProcess(t testing.TB, cmd *exec.Cmd) *proc.Process {
 	p, err := proc.Start(cmd)
 	check(t, err)
 	t.Cleanup(func() {
-		if p.Kill(); t.Failed() {
+		p.Kill()
+		if t.Failed() {
 			t.Logf("output of %s:\n%.20000s", cmd.Path, &p.Output)
 		}
 	})

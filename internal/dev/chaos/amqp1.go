@@ -91,7 +91,8 @@ func (l *load) publisher1(f *flow, queue string) session {
 		collect := func() {
 			for id, s := range pending {
 				if d := c.Answered(id); d != nil {
-					if delete(pending, id); d.State.Code == amqp1.CodeAccepted {
+					delete(pending, id)
+					if d.State.Code == amqp1.CodeAccepted {
 						l.confirm(s)
 					}
 				}
@@ -170,7 +171,8 @@ func (l *load) consumer1(queue string, transacted bool) session {
 func (l *load) record1(link *amqp1test.Link) (messages []message) {
 	for _, d := range link.Deliveries {
 		m, err := parseMessage([]byte(d.Body()))
-		if l.check(err); err == nil {
+		l.check(err)
+		if err == nil {
 			l.deliver(m, !d.Header.FirstAcquirer)
 			messages = append(messages, m)
 		}

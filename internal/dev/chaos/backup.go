@@ -151,7 +151,8 @@ func (r *run) endBackup() (digests []digest) {
 		if s := overview.Backup; !s.UpToDate() {
 			return fmt.Errorf("the status is %+v", s)
 		}
-		if r.setOutage(seaweed.Disconnected); r.backupFolder {
+		r.setOutage(seaweed.Disconnected)
+		if r.backupFolder {
 			r.backupTo = filepath.Join(r.work, "backup.final")
 			if err := errors.Join(os.RemoveAll(r.backupTo), os.CopyFS(r.backupTo, os.DirFS(r.disks.point))); err != nil {
 				return err

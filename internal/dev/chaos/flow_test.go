@@ -105,7 +105,8 @@ func TestStreamOffsetsMayNotChangeOrSkip(t *testing.T) {
 		err    string
 	}{{0, 1, true, ""}, {1, 2, true, ""}, {0, 1, false, ""}, {1, 3, false, "is now"}, {3, 4, false, "want one from 0 to 2"}} {
 		isNew, err := s.deliver(c.offset, message{number: c.number})
-		if wantError(t, err, c.err); isNew != c.isNew {
+		wantError(t, err, c.err)
+		if isNew != c.isNew {
 			t.Errorf("delivery %d is new: %v, want %v", i, isNew, c.isNew)
 		}
 	}

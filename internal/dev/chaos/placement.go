@@ -136,7 +136,8 @@ func checkEven(members []*node, placed []placement, holders func(placement) []*n
 // awaitEven waits until the cluster is healthy, the leaders are spread evenly, and no node keeps the log of a replica that has moved away.
 func (r *run) awaitEven() {
 	r.await("even leaders and no leftover logs", func(context.Context) error {
-		if r.awaitHealthy(); !r.ok() {
+		r.awaitHealthy()
+		if !r.ok() {
 			return nil
 		}
 		err := checkEven(r.members, r.placed, func(p placement) []*node { return []*node{p.leader} })

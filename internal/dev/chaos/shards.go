@@ -101,7 +101,8 @@ func (l *load) partitionReader(name string) session {
 				m, err := parseMessage([]byte(body))
 				l.check(err)
 				isNew, err := ledger.deliver(int64(offset), m)
-				if l.check(err); isNew {
+				l.check(err)
+				if isNew {
 					l.deliver(m, false)
 				}
 			})

@@ -84,7 +84,8 @@ func (r *run) terminate(nodes ...*node) {
 func (r *run) transfer(to *node) {
 	r.note("transfer to node %s", to)
 	r.await("node "+to.Name+" to take over", func(ctx context.Context) error {
-		if r.awaitHealthy(); r.leader(r.target) == to {
+		r.awaitHealthy()
+		if r.leader(r.target) == to {
 			return nil
 		}
 		body := fmt.Sprintf(`{"node": %q}`, to)

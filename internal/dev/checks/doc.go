@@ -2,7 +2,7 @@
 //
 //	imports_test.go   packages import only what ../packages.md allows
 //	borders_test.go   who may take a host's locks, touch a part's fields or write a test client; the size of the central types
-//	layout_test.go    package comments, and clocks
+//	layout_test.go    package comments, clocks, and no bare call inside an if
 //	docs_test.go      links and names in the docs resolve, and the contributors' pages stay short
 //	manual_test.go    the guides stay short and name no tests, and the index lists every page
 //	clauses_test.go   each clause of a protocol that code cites is explained and tested

@@ -71,3 +71,21 @@ func TestNothingNamesAFolderBesideTheRepository(t *testing.T) {
 		}
 	}
 }
+
+// In "if f(); err != nil", a reader expects f to set err.
+func TestNoBareCallInsideCondition(t *testing.T) {
+	for _, f := range goFiles(t) {
+		for n := range ast.Preorder(f.syntax) {
+			var init ast.Stmt
+			switch n := n.(type) {
+			case *ast.IfStmt:
+				init = n.Init
+			case *ast.SwitchStmt:
+				init = n.Init
+			}
+			if _, bare := init.(*ast.ExprStmt); bare {
+				t.Errorf("%s: write the call as a statement of its own", f.fset.Position(init.Pos()))
+			}
+		}
+	}
+}

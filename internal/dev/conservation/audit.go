@@ -121,8 +121,11 @@ func (l *Ledger) judge() (map[Fate]int, error) {
 		if a.surplus != "" {
 			a.faults = []string{a.surplus}
 			looping = append(looping, a)
-		} else if a.balance(l.consumed[name], l.republished[name]); len(a.faults) > 0 {
-			lost = append(lost, a)
+		} else {
+			a.balance(l.consumed[name], l.republished[name])
+			if len(a.faults) > 0 {
+				lost = append(lost, a)
+			}
 		}
 		for _, fate := range a.fates {
 			fates[fate]++

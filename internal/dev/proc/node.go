@@ -86,7 +86,8 @@ func (n *Node) Signal(s syscall.Signal) {
 
 // Kill sends SIGKILL if the node is running, and waits for the process to exit.
 func (n *Node) Kill() {
-	if n.Signal(syscall.SIGKILL); n.Process != nil {
+	n.Signal(syscall.SIGKILL)
+	if n.Process != nil {
 		<-n.Process.Exited
 	}
 }

@@ -79,7 +79,8 @@ func TestConvertedACLAgreesWithAModelOfMosquitto(t *testing.T) {
 			}
 		}
 	}
-	if t.Logf("%d of %d operations allowed", allowed, asked); allowed < asked/10 || allowed > asked*9/10 {
+	t.Logf("%d of %d operations allowed", allowed, asked)
+	if allowed < asked/10 || allowed > asked*9/10 {
 		t.Error("the cases are too one-sided")
 	}
 }

@@ -127,7 +127,8 @@ func TestClientMemoryCoversWhatAConnectionCompiles(t *testing.T) {
 				c.RestrictsTopics("x")
 			}
 			used, estimate := (heap()-before)/len(caches), control.State().ClientMemory(who)
-			if runtime.KeepAlive(caches); used > 2*estimate || estimate == 0 {
+			runtime.KeepAlive(caches)
+			if used > 2*estimate || estimate == 0 {
 				t.Errorf("%.30s for %.10s takes %d bytes, but the estimate is %d", expression, id, used, estimate)
 			}
 		}

@@ -17,7 +17,8 @@ func TestHTTPLoginsFromAnAddressWaitAfterFailures(t *testing.T) {
 			t.Helper()
 			f.peer, f.user = peer, user
 			start := time.Now()
-			if f.want(status, "GET", "/api/whoami", ""); time.Since(start) != want {
+			f.want(status, "GET", "/api/whoami", "")
+			if time.Since(start) != want {
 				t.Errorf("%s from %s is answered after %v, want %v", user, peer, time.Since(start), want)
 			}
 		}
@@ -34,7 +35,8 @@ func TestHTTPLoginsFromAnAddressWaitAfterFailures(t *testing.T) {
 		r.RemoteAddr = guesser
 		r.SetBasicAuth("ann", "ann")
 		start := time.Now()
-		if f.api.ServeHTTP(httptest.NewRecorder(), r); time.Since(start) != 100*time.Millisecond {
+		f.api.ServeHTTP(httptest.NewRecorder(), r)
+		if time.Since(start) != 100*time.Millisecond {
 			t.Errorf("a request whose client has gone ends after %v", time.Since(start))
 		}
 		ask(guesser, "ann", http.StatusOK, time.Second)

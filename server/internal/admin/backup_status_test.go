@@ -87,7 +87,8 @@ func TestBackupIsNotUpToDateWhileAGroupIsMissing(t *testing.T) {
 	if !upToDate() || checks.Load() != 3 {
 		t.Errorf("not up to date, or %d groups have checked their backup", checks.Load())
 	}
-	if g.down[2].Store(true); upToDate() {
+	g.down[2].Store(true)
+	if upToDate() {
 		t.Error("up to date without group 2")
 	}
 }
@@ -98,7 +99,8 @@ func TestLeaderWithoutTheBackupOfItsFollowersIsUrgent(t *testing.T) {
 	if found := f.api.Monitor.MissingBackupFindings(members); len(found) != 1 || !found[0].Urgent {
 		t.Errorf("got %+v", found)
 	}
-	if f.setBackup(api.BackupStatus{}); len(f.api.Monitor.MissingBackupFindings(members)) > 0 {
+	f.setBackup(api.BackupStatus{})
+	if len(f.api.Monitor.MissingBackupFindings(members)) > 0 {
 		t.Error("a leader with a backup is reported")
 	}
 }
@@ -109,7 +111,8 @@ func TestBridgesAreResumedInEveryGroup(t *testing.T) {
 	for _, f := range g.of {
 		f.api.ResumeBridges = func() (int, error) { calls.Add(1); return 0, nil }
 	}
-	if g.of[1].want(http.StatusNoContent, "POST", "/api/bridges/resume", ""); calls.Load() != 3 {
+	g.of[1].want(http.StatusNoContent, "POST", "/api/bridges/resume", "")
+	if calls.Load() != 3 {
 		t.Errorf("%d groups have resumed", calls.Load())
 	}
 	g.down[2].Store(true)

@@ -24,7 +24,8 @@ func putBridgeParameter(r *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if b.need("value"); b.fault != nil {
+	b.need("value")
+	if b.fault != nil {
 		return nil, b.fault
 	}
 	value, err := json.Marshal(b.fields["value"])

@@ -82,7 +82,8 @@ func TestRestartsReachOnlyTheNamedLinks(t *testing.T) {
 			status = http.StatusNotFound
 		}
 		method, path, _ := strings.Cut(request, " ")
-		if f.want(status, method, path, ""); !slices.Equal(*restarted, want) {
+		f.want(status, method, path, "")
+		if !slices.Equal(*restarted, want) {
 			t.Errorf("%s has restarted %v", request, *restarted)
 		}
 	}

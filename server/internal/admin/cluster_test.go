@@ -113,14 +113,16 @@ func TestADeferredTransferRunsAfterItsRequest(t *testing.T) {
 		return w, finish
 	}
 	w, finish := send("watcher")
-	if finish(); w.Code != http.StatusUnauthorized || c.asked != nil {
+	finish()
+	if w.Code != http.StatusUnauthorized || c.asked != nil {
 		t.Fatalf("without the tag administrator: status %d, asked for %q", w.Code, c.asked)
 	}
 	w, finish = send("guest")
 	if c.asked != nil || w.Body.Len() > 0 {
 		t.Fatalf("before finish: asked for %q, answered %q", c.asked, w.Body)
 	}
-	if finish(); w.Code != http.StatusOK || w.Body.String() != `{"leader":"c"}`+"\n" {
+	finish()
+	if w.Code != http.StatusOK || w.Body.String() != `{"leader":"c"}`+"\n" {
 		t.Errorf("after finish: %d %s", w.Code, w.Body)
 	}
 }

@@ -181,7 +181,8 @@ func (f *fetch) take(c *connection) error {
 		if !stays {
 			f.taken++
 		}
-		if out.Finish(); stays && f.written > 0 {
+		out.Finish()
+		if stays && f.written > 0 {
 			return nil // as above
 		}
 		if err != nil {
@@ -364,7 +365,8 @@ func showSections(p *amqp.Properties, stored *amqp.Header, decoded bool) {
 	if p.Headers == nil {
 		p.Headers = amqp.Table{}
 	}
-	if sections.Replace(p.Headers, stored); len(p.Headers) == 0 {
+	sections.Replace(p.Headers, stored)
+	if len(p.Headers) == 0 {
 		p.Headers = nil
 	}
 }

@@ -176,7 +176,8 @@ func TestSeveralGroups(t *testing.T) {
 		f.user = "nobody"
 		f.wantText(401, "/api/queues")
 		f.user = "guest"
-		if f.wantText(200, "/api/queues"); attempts() != before+2 {
+		f.wantText(200, "/api/queues")
+		if attempts() != before+2 {
 			t.Errorf("two requests count as %d logins", attempts()-before)
 		}
 	})

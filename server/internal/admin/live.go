@@ -81,7 +81,8 @@ func (s stream) write(w http.ResponseWriter, r *request) error {
 			if sum := maphash.Bytes(seed, e.Body) + maphash.String(seed, groupList(e.Missing)) + uint64(e.Status); first || sent[i] != sum {
 				sent[i], err = sum, e.send(w)
 			}
-			if memory.release(); err != nil {
+			memory.release()
+			if err != nil {
 				return err
 			}
 		}

@@ -43,7 +43,8 @@ func TestForwardedAndReboundRequestsAreNotLocal(t *testing.T) {
 		if test.header != "" {
 			r.Header.Set(test.header, "127.0.0.1")
 		}
-		if api.ServeHTTP(w, r); (w.Code == http.StatusOK) != test.local {
+		api.ServeHTTP(w, r)
+		if (w.Code == http.StatusOK) != test.local {
 			t.Errorf("%s with header %q: status %d", test.site, test.header, w.Code)
 		}
 	}

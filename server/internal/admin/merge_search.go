@@ -145,7 +145,8 @@ func (s *mergedSearch) write(w http.ResponseWriter, r *request) error {
 		group, known := line.part.group, &line.known
 		switch {
 		case line.fields == nil:
-			if delete(s.reached, group); !ended[group] {
+			delete(s.reached, group)
+			if !ended[group] {
 				r.missing = append(r.missing, group)
 			}
 		case line.part.status == http.StatusBadRequest && !out.begun:
@@ -176,7 +177,8 @@ func (s *mergedSearch) write(w http.ResponseWriter, r *request) error {
 		s.sendResults(out)
 	}
 	out.tell(s.summary("end"))
-	if slices.Sort(r.missing); len(faults) > 0 {
+	slices.Sort(r.missing)
+	if len(faults) > 0 {
 		out.tell(object{"kind": "error", "reason": strings.Join(faults, "; "), "missing_groups": r.missing})
 	} else if len(r.missing) > 0 {
 		out.tell(object{"kind": "error", "reason": "the search is incomplete: " + unavailable(r.missing), "missing_groups": r.missing})
@@ -196,8 +198,11 @@ func (s *mergedSearch) sendResults(out *lines) {
 		s.found++
 		if s.inRecord = line.known.More; s.inRecord {
 			s.continueAt(group, int64(line.known.LSN))
-		} else if s.continueAt(group, int64(line.known.LSN)-1); line.known.LSN <= 1 {
-			delete(s.next, group)
+		} else {
+			s.continueAt(group, int64(line.known.LSN)-1)
+			if line.known.LSN <= 1 {
+				delete(s.next, group)
+			}
 		}
 		line.fields["group"], _ = json.Marshal(group) // a number
 		line.fields["resume"], _ = json.Marshal(s.resume())
@@ -214,7 +219,8 @@ func (s *mergedSearch) newest() (group int, ok bool) {
 		}
 		if first := &waiting[0]; first.known.Kind == "end" {
 			delete(s.waiting, g)
-			if s.continueAt(g, first.known.Next); first.known.Next == 0 {
+			s.continueAt(g, first.known.Next)
+			if first.known.Next == 0 {
 				delete(s.next, g)
 			}
 		} else if !ok || first.time.After(when) || first.time.Equal(when) && g < group {

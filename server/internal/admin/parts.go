@@ -198,7 +198,8 @@ func (p *part) decode(memory *claim, into any) error {
 		return err
 	}
 	d := json.NewDecoder(bytes.NewReader(line))
-	if d.UseNumber(); d.Decode(into) != nil {
+	d.UseNumber()
+	if d.Decode(into) != nil {
 		return errCutOff
 	}
 	return nil

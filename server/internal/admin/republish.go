@@ -59,7 +59,8 @@ func republishMessage(r *request) (any, error) {
 
 // edit reads the changes to a message.
 func (b *body) edit() (e message.Edit) {
-	if b.properties(); len(b.nested("properties").fields) > 0 { // reports a wrong one now
+	b.properties()
+	if len(b.nested("properties").fields) > 0 { // reports a wrong one now
 		e.Set = b.setProperties
 	}
 	for _, name := range b.list("remove_properties") {

@@ -20,7 +20,8 @@ func (r *request) streamConnections() ([]monitor.Connection, error) {
 	all := slices.DeleteFunc(r.connections(), func(c monitor.Connection) bool {
 		return c.CountedAs() != queue.StreamProtocol || named && c.Name != name
 	})
-	if sortConnections(all); named && len(all) == 0 {
+	sortConnections(all)
+	if named && len(all) == 0 {
 		return nil, notFound
 	}
 	return all, nil

@@ -226,7 +226,8 @@ func TestUnreadInputDoesNotKeepTheMemoryAlarmOn(t *testing.T) {
 	sources.Unread = func() uint64 { return 500 }
 	watch := New(Config{Memory: Limit{Bytes: 100}, Sources: sources})
 	for _, want := range []Set{Memory, 0} {
-		if watch.Check(); watch.Active() != want {
+		watch.Check()
+		if watch.Active() != want {
 			t.Errorf("with %d bytes held: %q, want %q", w.held, watch.Active(), want)
 		}
 		w.held -= 150

@@ -68,7 +68,8 @@ func (r *runner) cleanUpRemoved(ctx context.Context) {
 		j.store(r.recordKey(), nil)
 		r.last = nil
 	}
-	if wait(); j != nil && r.last == nil && len(r.former) == 0 {
+	wait()
+	if j != nil && r.last == nil && len(r.former) == 0 {
 		r.finishShovel(j)
 	}
 }
@@ -132,7 +133,8 @@ func (a *Attempt) Siblings(yield func(*Attempt) bool) {
 		}
 		if sibling, err := newAttempt(a.lasting, a.supervisor, r.newJob(j.Plan)); err == nil {
 			more := yield(sibling)
-			if sibling.end(); !more {
+			sibling.end()
+			if !more {
 				return
 			}
 		}

@@ -78,7 +78,8 @@ func (a *Attempt) Connect(ctx context.Context, side Side, u spec.URI) (nc net.Co
 	if err != nil {
 		return nil, err
 	}
-	if a.job.connected(side, u); side == Destination {
+	a.job.connected(side, u)
+	if side == Destination {
 		a.localDestination.Store(u.IsLocal() && remote == nil)
 	}
 	return &attemptConn{Conn: nc, release: context.AfterFunc(a.lasting, func() { hangUp(nc) })}, nil
@@ -141,7 +142,8 @@ func (a *Attempt) connectInside(side Side, u spec.URI, remote *frontend.RemoteHo
 		return nil, err
 	}
 	inside.UnixConn = theirs
-	if s.cfg.Serve(inside); remote != nil {
+	s.cfg.Serve(inside)
+	if remote != nil {
 		return &groupConn{Conn: ours, group: remote.Group}, nil
 	}
 	return ours, nil
@@ -173,7 +175,8 @@ func socketPair() (a, b *net.UnixConn, err error) {
 	for _, fd := range fds {
 		f := os.NewFile(uintptr(fd), "bridge")
 		nc, failed := net.FileConn(f)
-		if f.Close(); failed == nil {
+		f.Close()
+		if failed == nil {
 			ends = append(ends, nc.(*net.UnixConn))
 		}
 		err = cmp.Or(err, failed)
@@ -214,7 +217,8 @@ func (a *Attempt) connectOutside(ctx context.Context, side Side, u spec.URI) (ne
 		deadline, _ := ctx.Deadline()
 		share, cancel := context.WithTimeout(ctx, time.Until(deadline)/time.Duration(len(ips)-i))
 		nc, err := client.Connect(share, client.Address{Host: t.address.String(), TLS: secure})
-		if cancel(); err == nil {
+		cancel()
+		if err == nil {
 			return nc, nil
 		}
 		failed = cmp.Or(failed, err)

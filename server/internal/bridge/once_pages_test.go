@@ -13,7 +13,8 @@ import (
 func TestSequenceNumbersLastAsLongAsTheirLink(t *testing.T) {
 	b, err := broker.Open(broker.Config{Data: t.TempDir(), SegmentSize: 1 << 20})
 	must := func(err error) {
-		if t.Helper(); err != nil {
+		t.Helper()
+		if err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -66,7 +66,8 @@ func (s *shovel) Run(ctx context.Context, a *Attempt) error {
 	}
 	if !finished(a.Meter()) {
 		expired, err := s.forwardUntilExpiry(ctx, a, progress)
-		if progress.store(); !expired && !finished(a.Meter()) {
+		progress.store()
+		if !expired && !finished(a.Meter()) {
 			return err
 		}
 	}

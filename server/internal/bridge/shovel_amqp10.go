@@ -70,7 +70,8 @@ func (s *shovel) receive(ctx context.Context, a *Attempt, u spec.URI, config amq
 	}
 	subscription, subscribed := amqp10.SubscriptionOf(source)
 	s.fromExchange.Store(subscribed)
-	if s.volatile.Store(subscribed); !subscribed || !s.broker.KeepsShovelQueues() {
+	s.volatile.Store(subscribed)
+	if !subscribed || !s.broker.KeepsShovelQueues() {
 		return source, nil
 	}
 	queue, err := s.replaceSubscription(ctx, a, u, subscription)
@@ -78,7 +79,8 @@ func (s *shovel) receive(ctx context.Context, a *Attempt, u spec.URI, config amq
 		a.Warn(fmt.Sprintf("scheduled messages will not survive a reconnect, because the shovel may not have a durable queue: %v", err))
 		return source, nil
 	}
-	if source.Close(); err != nil {
+	source.Close()
+	if err != nil {
 		return nil, at(u, err)
 	}
 	s.volatile.Store(false)

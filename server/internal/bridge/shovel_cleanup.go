@@ -108,7 +108,8 @@ func (q sourceQueue) remove(ctx context.Context, a *Attempt, u spec.URI, keepMes
 	conn, err := a.DialOne(ctx, Source, u)
 	if err == nil {
 		defer conn.Close()
-		if conn.SetTimeout(client.CallTimeout); a.job.resumed {
+		conn.SetTimeout(client.CallTimeout)
+		if a.job.resumed {
 			err = q.checkUnused(conn)
 		}
 	}

@@ -240,7 +240,8 @@ func (s *Supervisor) beginHosts(present map[*broker.VHost]bool, planned map[stri
 				s.cfg.Logger.Warn("bridges are paused after a restore; 'millrace bridge resume' starts them", "vhost", vh.Name)
 			}
 		default:
-			if delete(s.paused, vh); done { // otherwise its links would pass for removed
+			delete(s.paused, vh)
+			if done { // otherwise its links would pass for removed
 				s.resume(vh, resumed)
 			}
 		}

@@ -183,7 +183,8 @@ func TestTornBatchLeavesNoPartOfAPrepareOrACommit(t *testing.T) {
 			c.Send(c.Durable("in"), "a")
 			w := c.AcceptNext(c.WorkOf("out", "first", "second message"), "in", 1)
 			f.Broker.StopWorkers()
-			if c.PrepareAs("x", w); torn == "commit" {
+			c.PrepareAs("x", w)
+			if torn == "commit" {
 				c.CommitEach("x")
 			}
 			f.Crash(func(folder string) { tearLast(t, folder, "second message") })

@@ -164,7 +164,8 @@ func TestConcurrentDecisionsAgreeOnOneOutcome(t *testing.T) {
 				agreed[i] = err == nil
 			})
 		}
-		if deciders.Wait(); agreed[0] == agreed[1] || agreed[0] != agreed[2] || agreed[1] != agreed[3] {
+		deciders.Wait()
+		if agreed[0] == agreed[1] || agreed[0] != agreed[2] || agreed[1] != agreed[3] {
 			t.Fatalf("%s: commit, rollback, commit and rollback were accepted: %v", name, agreed)
 		}
 		if agreed[0] {
@@ -231,7 +232,8 @@ func TestLifetimesAndDelaysCountFromTheCommit(t *testing.T) {
 				c.StageHeldAs("m", "", c.Durable("expiring"), amqp.Properties{Expiration: "60000"}, "m"),
 				c.StageHeldAs("m", "later", "", coretest.Delay(60_000, nil), "m"),
 				c.StageHeldAs("m", "", c.Durable("scheduled"), amqp.Properties{Headers: coretest.DelayedBy(time.Minute)}, "m"), c.Flush())
-			if time.Sleep(10 * time.Minute); restarts {
+			time.Sleep(10 * time.Minute)
+			if restarts {
 				f.Restart()
 				c = f.Client()
 			}
@@ -306,7 +308,8 @@ func TestUndoOfADeletionRespectsTheOutcome(t *testing.T) {
 		c.PrepareAs("x1", c.AcceptNext(c.WorkOf("q"), "q", 1))
 		c.PrepareAs("x2", c.AcceptNext(c.WorkOf("q"), "q", 1))
 		_, err := c.DeleteQueue("q", false, false)
-		if f.Succeeds(err); restarts {
+		f.Succeeds(err)
+		if restarts {
 			f.Restart()
 			c = f.Client()
 		}
@@ -493,12 +496,14 @@ func TestOpenBranchesFitTheirAccount(t *testing.T) {
 	n, body := int64(testsize.Pick(20_000, 20_000, 100_000)), strings.Repeat("x", 256)
 	heap, charged := coretest.LiveHeap(), f.ObjectMemory()
 	for i := range n {
-		if f.Succeeds(c.StageHeldAs(fmt.Sprintf("order-%030d", i), "", "q", coretest.Persistent, body)); i%100 == 99 {
+		f.Succeeds(c.StageHeldAs(fmt.Sprintf("order-%030d", i), "", "q", coretest.Persistent, body))
+		if i%100 == 99 {
 			c.MustFlush()
 		}
 	}
 	heap, charged = (coretest.LiveHeap()-heap)/n, (f.ObjectMemory()-charged)/n
-	if t.Logf("%d bytes each, %d charged", heap, charged); heap > charged || charged > 200<<20/100_000/4 {
+	t.Logf("%d bytes each, %d charged", heap, charged)
+	if heap > charged || charged > 200<<20/100_000/4 {
 		t.Errorf("an open transactional message takes %d bytes, and is charged %d", heap, charged)
 	}
 }

@@ -401,7 +401,8 @@ func (b *Broker) Stop() {
 //
 // In a cluster it only closes the folder, and ends the term if that has not happened yet. [Broker.Drain] is what logs settlements there.
 func (b *Broker) Close() error {
-	if b.Stop(); b.cfg.Cluster != nil {
+	b.Stop()
+	if b.cfg.Cluster != nil {
 		b.term.End()
 		b.workers.Wait()
 		return b.closeStore()

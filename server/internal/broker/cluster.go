@@ -65,7 +65,8 @@ func (b *Broker) mayDeliver() bool { return !b.handover.paused.Load() && b.term.
 // lease resigns within seconds.
 func (c *Connection) awaitLease() error {
 	term := c.vhost.broker.term
-	if c.pollInTerm(func() bool { return term.Leased() || c.paused() }); term.Ended() {
+	c.pollInTerm(func() bool { return term.Leased() || c.paused() })
+	if term.Ended() {
 		return ErrNotLeader
 	}
 	return nil

@@ -21,7 +21,8 @@ func (c *Connection) ChangeCredit(consumer *queue.Consumer, report bool, change 
 	vh := c.vhost
 	vh.LockQueues()
 	credit := consumer.Credit()
-	if change(&credit); credit.Drain { // a drain must find every message that has been confirmed
+	change(&credit)
+	if credit.Drain { // a drain must find every message that has been confirmed
 		vh.Queues.Agenda.SyncedTo(vh.broker.term.Safe())
 	}
 	consumer.SetCredit(credit)

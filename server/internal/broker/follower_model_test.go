@@ -94,7 +94,8 @@ func (m *mixedLoad) consume() {
 		_, _ = m.c.Take(name, m.c.Ch, false)
 	}
 	for _, d := range m.c.Sink.Take() {
-		if m.c.Outlet.Sent(1, int64(d.Size)); m.IntN(6) > 0 {
+		m.c.Outlet.Sent(1, int64(d.Size))
+		if m.IntN(6) > 0 {
 			m.c.Ch.Settle(0, d.Tag, false, oneOf(m, queue.Acked, queue.Acked, queue.Rejected, queue.Returned, queue.Failed))
 		}
 	}

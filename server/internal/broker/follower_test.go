@@ -243,7 +243,8 @@ func TestFeedRunsBesideTheLeader(t *testing.T) {
 	go func() { ended <- r.feed.Run(ctx, time.Millisecond) }()
 	c.Durable("q")
 	for i := range 300 {
-		if c.Send("q", strings.Repeat("x", 1000)); i%100 == 0 {
+		c.Send("q", strings.Repeat("x", 1000))
+		if i%100 == 0 {
 			r.compare()
 		}
 	}

@@ -99,7 +99,8 @@ func (p *logged) explain(r segment.Record, queues []segment.QueueID) {
 	for _, q := range e.Queues {
 		got = append(got, q.ID)
 	}
-	if slices.Sort(want); !slices.Equal(slices.Sorted(slices.Values(got)), want) {
+	slices.Sort(want)
+	if !slices.Equal(slices.Sorted(slices.Values(got)), want) {
 		p.t.Errorf("record %d went to %v, and is explained as %v: %+v", r.LSN(), want, got, e.Steps)
 	}
 }

@@ -136,7 +136,8 @@ func bridgeAll(c *coretest.Client, p amqp.Properties, bodies []string, confirmed
 		_, err := c.Ch.PublishBridged(coretest.Publication("", "q", p, body), 0, amqp.Token{}, confirmed)
 		c.F.Succeeds(err)
 	}
-	if c.MustFlush(); confirmed {
+	c.MustFlush()
+	if confirmed {
 		coretest.Want(c.F, "nacks", awaitAnswers(c, uint64(len(bodies))), "")
 	}
 }
@@ -204,7 +205,8 @@ func TestConsumerTakesOnlyWhatItsLimitsAllow(t *testing.T) { // LEN-03, LEN-05
 			withFakeTime(t, func(t *testing.T, f *coretest.Fixture, c *coretest.Client) {
 				worker := f.Client()
 				c.Refusing("q", 2)
-				if worker.MustConsume("q", row.consumer); row.prepare != nil {
+				worker.MustConsume("q", row.consumer)
+				if row.prepare != nil {
 					row.prepare(worker)
 				}
 				for i, body := range firstNumbers(8) {
@@ -347,7 +349,8 @@ func TestDroppedDeadLettersAreReportedAndComeBack(t *testing.T) {
 					c.UndoLast("source", past.Deletion)
 					c.DiscardQueue("source")
 				default:
-					if c.UndoLast("source", past.DroppedLetters); way == "reject" {
+					c.UndoLast("source", past.DroppedLetters)
+					if way == "reject" {
 						rejectAll(c, "source")
 					}
 				}

@@ -42,7 +42,8 @@ func (m *Memory) Recount(counted *int, bytes int) (ok bool) {
 		return true
 	}
 	*counted = bytes
-	if m.charge(grown); grown < 0 {
+	m.charge(grown)
+	if grown < 0 {
 		return true
 	}
 	err := m.conn.host.Memory.Clients.CheckMargin()

@@ -124,7 +124,8 @@ func (o *Outlet) passOn() {
 // Sent records that the connection has sent deliveries with the given total body size. Consumers that were skipped
 // because the outlet was full are resumed once it is half empty.
 func (o *Outlet) Sent(messages int, bytes int64) {
-	if o.Sending(messages); o.SentSome(messages, bytes) {
+	o.Sending(messages)
+	if o.SentSome(messages, bytes) {
 		o.Resume()
 	}
 }

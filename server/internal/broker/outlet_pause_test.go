@@ -23,7 +23,8 @@ func TestWhoSettlesNothingIsHeldBackWhileMemoryIsLow(t *testing.T) {
 	c := f.Client()
 	c.Durable("q")
 	for range n {
-		if c.Stage(c.Ch, "", "q", coretest.Persistent, "x"); c.Full() {
+		c.Stage(c.Ch, "", "q", coretest.Persistent, "x")
+		if c.Full() {
 			c.MustFlush()
 		}
 	}

@@ -71,7 +71,8 @@ func (q *Quota) StorageFull() bool { return q.headroom.atLimit && q.checkStored(
 func (q *Quota) checkStored() (full bool) {
 	c := q.conn
 	bytes := c.vhost.storedBytes()
-	if q.Limited(); q.stored == nil || bytes < q.stored.rate {
+	q.Limited()
+	if q.stored == nil || bytes < q.stored.rate {
 		q.headroom = headroom{}
 		return false
 	}

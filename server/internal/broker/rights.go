@@ -211,7 +211,8 @@ func (r *Rights) revoke(consumer *queue.Consumer, why *refusal.Error, tell bool)
 		return
 	}
 	vh.emitCancelled(nil, []*queue.Consumer{consumer})
-	if consumer.Withdraw(); !tell {
+	consumer.Withdraw()
+	if !tell {
 		return
 	}
 	vh.broker.logger.Warn("consumer cancelled", "vhost", vh.Name, "queue", consumer.QueueName(), "consumer", consumer.Tag, "error", why.Text)

@@ -154,7 +154,8 @@ func (s *service) Allows(string, access.Operation, access.Resource) bool {
 }
 
 func (s *service) AllowsTopic(_ string, _ access.Operation, _, key string) bool {
-	if s.asked.Add(1); s.down.Load() {
+	s.asked.Add(1)
+	if s.down.Load() {
 		s.unanswered.Add(1)
 		return false
 	}

@@ -81,7 +81,8 @@ func (r *Rights) askForTopic(a *topicAnswers, queue, topic string) (bool, error)
 	if !allowed && unanswered(a.login) != failures {
 		return false, refusal.Errorf(refusal.Forbidden, "the authentication backend did not respond for user '%s'", r.conn.user.Name)
 	}
-	if a.add(topic, allowed); len(a.allowed) >= fewTopics {
+	a.add(topic, allowed)
+	if len(a.allowed) >= fewTopics {
 		a.permits = permits
 	}
 	return allowed, nil

@@ -108,7 +108,8 @@ func (s *Session) stageBorrowed(p *message.Message, route *state.Route, from *le
 		p.Link.Original = entry.LSN()
 	}
 	b.from, b.entries, b.tags = from, append(b.entries, entry), append(b.tags, tag)
-	if s.stageLetters(&a); len(a.Open.Queues) > 0 {
+	s.stageLetters(&a)
+	if len(a.Open.Queues) > 0 {
 		s.stage(p, a.Open)
 	}
 }

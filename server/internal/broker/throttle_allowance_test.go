@@ -35,7 +35,8 @@ func TestHeavyPublishersGetWhatLatencyAllows(t *testing.T) {
 				t.Fatalf("%s: %d times the lowest rate after %v, want %d to %d", name, got, now-start, c.least, c.most)
 			}
 		}
-		if a.review(now + allowanceGap); a.scale(1) != 1 {
+		a.review(now + allowanceGap)
+		if a.scale(1) != 1 {
 			t.Errorf("%s: the next heavy publisher starts at %d times the lowest rate", name, a.scale(1))
 		}
 	}

@@ -27,7 +27,8 @@ type transaction struct {
 // stage keeps a message until the commit.
 func (tx *transaction) stage(h *state.Host, p *message.Message, r *state.Route) {
 	tx.batch.HeldSince(p, p.Time)
-	if tx.batch.Publish(h, p, r); p.Mandatory && r.Reached() {
+	tx.batch.Publish(h, p, r)
+	if p.Mandatory && r.Reached() {
 		tx.mandatory = append(tx.mandatory, tx.batch.Messages()-1)
 	}
 }
@@ -57,7 +58,8 @@ func (tx *transaction) reply(p *message.Message) {
 
 func (tx *transaction) reset() {
 	const keepBytes = 8 << 10 // a connection may have thousands of idle channels
-	if tx.batch.Reset(); tx.batch.Memory() > keepBytes {
+	tx.batch.Reset()
+	if tx.batch.Memory() > keepBytes {
 		tx.batch = state.Batch{}
 	}
 	tx.replies, tx.replyBytes, tx.mandatory, tx.logged = nil, 0, nil, false

@@ -138,7 +138,8 @@ func (u heldUnder) hold(s *Session, p *message.Message, r *state.Route, _ [][]by
 	if !ok {
 		return err
 	}
-	if s.Confirms.number(); s.Confirms.isEnabled() {
+	s.Confirms.number()
+	if s.Confirms.isEnabled() {
 		s.Confirms.refuse(string(full))
 	}
 	return nil
@@ -171,7 +172,8 @@ type numberedStep struct {
 
 // numberStep has the batch's last step confirmed when its records are safe.
 func (t *transactional) numberStep(s *Session) {
-	if s.Confirms.number(); s.Confirms.isEnabled() {
+	s.Confirms.number()
+	if s.Confirms.isEnabled() {
 		s.Confirms.awaitSync(t.conn.batch.Messages())
 		t.steps = append(t.steps, numberedStep{s, s.Confirms.Numbered(), t.conn.batch.BranchSteps() - 1})
 	}

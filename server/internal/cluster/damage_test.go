@@ -89,7 +89,8 @@ func TestNodeGetsACopyIfTheOthersHaveCompressedItsDamagedSegment(t *testing.T) {
 				m.awaitSetAside()
 				s.awaitHealthy()
 				s.awaitEqual()
-				if m.verify(); m.id() == id {
+				m.verify()
+				if m.id() == id {
 					t.Error("the node has its old id")
 				}
 				s.must(s.leader().node.Load().Transfer(s.Context(), m.name))

@@ -85,7 +85,8 @@ func TestStoppingLeaderHandsOverWithoutAnElectionTimeout(t *testing.T) {
 		leader, start := s.leader(), time.Now()
 		leader.send("m")
 		leader.stop()
-		if s.leader(); time.Since(start) >= cluster.DefaultElectionTimeout {
+		s.leader()
+		if time.Since(start) >= cluster.DefaultElectionTimeout {
 			t.Errorf("the handover took %v", time.Since(start))
 		}
 		s.wantContents("m")

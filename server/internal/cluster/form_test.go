@@ -53,7 +53,8 @@ func TestTwoFoldersWithDataAreRefused(t *testing.T) {
 			m.start()
 		}
 		for _, m := range s.machines[1:] {
-			if s.wantError(m.failure(), "b and c both have data"); groupdir.IsMember(m.data) {
+			s.wantError(m.failure(), "b and c both have data")
+			if groupdir.IsMember(m.data) {
 				t.Errorf("%s is a member", m.name)
 			}
 		}
@@ -110,7 +111,8 @@ func TestRemovedNodeEndsAndStaysOut(t *testing.T) {
 			if err := node.Remove(s.Context(), leader.name); !errors.Is(err, cluster.ErrRefused) {
 				t.Errorf("the removal of the leader: %v", err)
 			}
-			if s.must(node.Remove(s.Context(), m.name)); !up {
+			s.must(node.Remove(s.Context(), m.name))
+			if !up {
 				m.start()
 			}
 			s.wantError(m.failure(), "was removed")
@@ -131,18 +133,21 @@ func TestRecoverFoundsANewCluster(t *testing.T) {
 		old := survivor.status().Cluster
 		s.wantError(cluster.Recover(survivor.data), "in use")
 		for _, m := range s.machines {
-			if m.kill(); m != survivor {
+			m.kill()
+			if m != survivor {
 				m.empty()
 			}
 		}
-		if s.must(cluster.Recover(survivor.data)); !groupdir.IsRewound(survivor.data) {
+		s.must(cluster.Recover(survivor.data))
+		if !groupdir.IsRewound(survivor.data) {
 			t.Error("the next start will not know that records may be lost")
 		}
 		s.startAll()
 		s.leader().send("n")
 		s.awaitEqual()
 		survivor.kill()
-		if s.wantContents("m", "n"); s.leader().status().Cluster == old {
+		s.wantContents("m", "n")
+		if s.leader().status().Cluster == old {
 			t.Error("the cluster has its old id")
 		}
 	})
@@ -175,7 +180,8 @@ func TestClusterGrowsToFiveNodes(t *testing.T) {
 func TestFeatureLevelRisesWithTheLastUpgrade(t *testing.T) {
 	running(t, func(s *sim) {
 		for _, m := range s.machines {
-			if pass(2 * time.Second); s.leader().status().FeatureLevel != group.LevelLayouts {
+			pass(2 * time.Second)
+			if s.leader().status().FeatureLevel != group.LevelLayouts {
 				t.Fatalf("the level has risen before the upgrade of %s", m.name)
 			}
 			m.stop()

@@ -40,7 +40,8 @@ func TestLeaderThatCannotCommitGivesWay(t *testing.T) {
 		start := time.Now()
 		old.try(large, time.Second)
 		s.await("another leader", func() bool { return s.leader() != old })
-		if s.leader().send(large); time.Since(start) > 5*time.Second {
+		s.leader().send(large)
+		if time.Since(start) > 5*time.Second {
 			t.Errorf("service has returned after %v", time.Since(start))
 		}
 		s.awaitEqual()
@@ -94,11 +95,13 @@ func TestLeaderGivesWayIfAMajorityCannotRelayToIt(t *testing.T) {
 	running(t, func(s *sim) {
 		old := s.leader()
 		s.others(old)[0].cannotRelayTo.Store(old)
-		if pass(5 * time.Second); s.leader() != old || old.status().MayFail != 0 {
+		pass(5 * time.Second)
+		if s.leader() != old || old.status().MayFail != 0 {
 			t.Errorf("with one node that cannot relay: %+v", old.status())
 		}
 		s.others(old)[1].cannotRelayTo.Store(old)
-		if pass(3 * time.Second); s.leader() == old {
+		pass(3 * time.Second)
+		if s.leader() == old {
 			t.Error("the leader has stayed")
 		}
 	})
@@ -110,12 +113,14 @@ func TestLeaderGivesWayToFollowersThatHearEachOther(t *testing.T) {
 		apart := s.others(old)[0]
 		s.block(old, apart)
 		s.block(apart, old)
-		if pass(10 * time.Second); s.leader() != old {
+		pass(10 * time.Second)
+		if s.leader() != old {
 			t.Fatal("a leader that commits has given way")
 		}
 		old.dropsLarge.Store(true)
 		old.try(large, time.Second)
-		if pass(5 * time.Second); s.leader() == old {
+		pass(5 * time.Second)
+		if s.leader() == old {
 			t.Fatal("the leader has stayed")
 		}
 		s.leader().send(large)
@@ -130,7 +135,8 @@ func TestEarlierFaultsOfOtherNodesDoNotProlongAnOutage(t *testing.T) {
 			old := s.leader()
 			old.dropsLarge.Store(true)
 			old.try(large, time.Second)
-			if pass(5 * time.Second); s.leader() == old {
+			pass(5 * time.Second)
+			if s.leader() == old {
 				t.Fatalf("round %d: the leader has stayed", round)
 			}
 			old.dropsLarge.Store(false)

@@ -34,7 +34,8 @@ func TestRollingRestartChangesTheLeaderTwiceOnlyIfItBeginsThere(t *testing.T) {
 			for _, m := range slices.Insert(s.others(leader), place, leader) {
 				m.stop()
 				m.start()
-				if pass(3 * time.Second); s.leader() != leader {
+				pass(3 * time.Second)
+				if s.leader() != leader {
 					leader, changes = s.leader(), changes+1
 				}
 			}

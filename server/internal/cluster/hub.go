@@ -70,7 +70,8 @@ func (h *Hub) attach(r *replica) {
 func (h *Hub) detach(r *replica) {
 	h.mu.Lock()
 	rest := slices.DeleteFunc(slices.Clone(h.all()), func(x *replica) bool { return x == r })
-	if h.replicas.Store(&rest); len(rest) == 0 {
+	h.replicas.Store(&rest)
+	if len(rest) == 0 {
 		h.running = nil
 	}
 	h.mu.Unlock()

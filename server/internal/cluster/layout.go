@@ -208,7 +208,8 @@ func (r *replica) favour() {
 		if due {
 			r.raft.Campaign()
 		}
-		if r.unlock(); !due {
+		r.unlock()
+		if !due {
 			return
 		}
 		wait = r.tickLength()

@@ -181,7 +181,8 @@ func (c *conn) watchEnd(holder *atomic.Pointer[conn]) <-chan struct{} {
 	go func() {
 		defer close(broken)
 		_, _ = c.in.ReadByte()
-		if c.close(); holder != nil {
+		c.close()
+		if holder != nil {
 			holder.Store(nil)
 		}
 	}()

@@ -54,7 +54,8 @@ func (p *pieceClient) fetch(want wal.Piece) iter.Seq[[]byte] {
 			if piece == nil {
 				piece = p.ask(m.Name, want)
 			}
-			if p.cache.add(key, piece); len(piece) > 0 && !yield(piece) {
+			p.cache.add(key, piece)
+			if len(piece) > 0 && !yield(piece) {
 				return
 			}
 		}

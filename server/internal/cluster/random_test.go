@@ -67,7 +67,8 @@ func playFaults(s *sim, random *rand.Rand) {
 				if body := m.name + strconv.Itoa(1e6+n); m.try(body, 2*time.Second) {
 					confirmed[i] = append(confirmed[i], body)
 				}
-				if pass(40 * time.Millisecond); n%25 == 0 {
+				pass(40 * time.Millisecond)
+				if n%25 == 0 {
 					_ = m.churn(1) // it only fills the log
 				}
 			}
@@ -85,7 +86,8 @@ func playFaults(s *sim, random *rand.Rand) {
 		s.heal()
 		for _, m := range s.machines {
 			m.resume()
-			if m.full.Store(false); m.node.Load() == nil {
+			m.full.Store(false)
+			if m.node.Load() == nil {
 				m.start()
 			}
 		}

@@ -157,7 +157,8 @@ func (r *replica) receiveEntries(p *peer, c *conn) error {
 		}
 		m.From, m.To = new(uint64(p.id)), new(uint64(r.id))
 		r.mu.Lock()
-		if r.stepLocked(m, input{frame: f}); !f.taken {
+		r.stepLocked(m, input{frame: f})
+		if !f.taken {
 			f.release()
 		}
 		r.unlock()

@@ -182,7 +182,8 @@ func TestNodesThatEachLackAnotherFileRepairEachOther(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			running(t, func(s *sim) {
-				if s.leader().sendBacklog(); c.compacted {
+				s.leader().sendBacklog()
+				if c.compacted {
 					s.leader().outrun()
 				}
 				want := s.contents()

@@ -110,7 +110,8 @@ func TestUnfinishedWriteDelaysNoElection(t *testing.T) {
 		torn.start()
 		behind.start()
 		start := time.Now()
-		if s.leader(); time.Since(start) >= 5*time.Second || strings.Contains(s.logged(), lostRecords) {
+		s.leader()
+		if time.Since(start) >= 5*time.Second || strings.Contains(s.logged(), lostRecords) {
 			s.Errorf("the write was taken for a loss, and the election took %v", time.Since(start))
 		}
 	})

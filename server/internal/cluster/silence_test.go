@@ -61,12 +61,14 @@ func TestPausedFollowerStaysReady(t *testing.T) {
 		paused.hang()
 		leader.send("m")
 		for range 20 {
-			if pass(100 * time.Millisecond); !paused.status().Ready {
+			pass(100 * time.Millisecond)
+			if !paused.status().Ready {
 				t.Error("a short pause of its disk has made a follower unready")
 				break
 			}
 		}
-		if pass(6 * time.Second); paused.status().Ready {
+		pass(6 * time.Second)
+		if paused.status().Ready {
 			t.Error("a follower that stays behind is ready")
 		}
 		paused.resume()

@@ -133,7 +133,8 @@ func (s *sim) logged() string {
 }
 
 func (s *sim) must(err error) {
-	if s.Helper(); err != nil {
+	s.Helper()
+	if err != nil {
 		s.Fatal(err)
 	}
 }

@@ -11,7 +11,8 @@ func (s *sim) wantTime(after, want time.Duration) {
 	broker := s.leader().serving.Load()
 	for end := time.Now().Add(after); time.Now().Before(end); {
 		before := broker.Now()
-		if pass(10 * time.Millisecond); broker.Now() < before {
+		pass(10 * time.Millisecond)
+		if broker.Now() < before {
 			s.Fatal("the time has gone backwards")
 		}
 	}

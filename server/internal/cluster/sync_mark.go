@@ -96,7 +96,8 @@ func (m *syncMark) writeLocked(to position) {
 	if err == nil {
 		err = crcfile.Write(m.mu.file, &m.mu.storedMark)
 	}
-	if m.warn(err); !m.mu.dirty {
+	m.warn(err)
+	if !m.mu.dirty {
 		m.mu.dirty = true
 		chans.Signal(m.changed)
 	}
@@ -117,7 +118,8 @@ func (m *syncMark) sync() {
 	if file == nil {
 		return
 	}
-	if m.warn(m.folder.sync(file)); isNew {
+	m.warn(m.folder.sync(file))
+	if isNew {
 		m.warn(groupdir.Sync(m.folder.path))
 	}
 }

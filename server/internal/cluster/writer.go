@@ -71,7 +71,8 @@ func (r *replica) writeAll() (err error) {
 // save changes the member file. A node without data has none: it is a new member again after a restart.
 func (r *replica) save(change func(*memberState)) error {
 	next := r.state
-	if change(&next); next.Origin != 0 {
+	change(&next)
+	if next.Origin != 0 {
 		if err := r.node.folder.save(&next); err != nil {
 			return err
 		}
@@ -348,7 +349,8 @@ func (r *replica) closeOpening(checkpoint bool) error {
 		return nil
 	}
 	err := o.close(checkpoint)
-	if r.setOpening(nil); err == nil {
+	r.setOpening(nil)
+	if err == nil {
 		r.noteSynced(r.written.Last)
 	}
 	return err

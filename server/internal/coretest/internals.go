@@ -111,7 +111,8 @@ func (f *Fixture) TopologyEntries() (entries []string) {
 	v.Payloads(func(payload []byte) {
 		err := state.EachChange(payload, func(entry []byte) error {
 			t, _, err := state.DecodeRecord(entry)
-			if delete(t, "holds"); t["op"] == schema.RaiseFloor && t["record"] == int64(0) {
+			delete(t, "holds")
+			if t["op"] == schema.RaiseFloor && t["record"] == int64(0) {
 				return err
 			}
 			delete(t, "horizon")

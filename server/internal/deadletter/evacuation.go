@@ -50,7 +50,8 @@ func (w *Worker) evacuateSome() (more, waits bool) {
 			return false
 		}
 		over, err := w.evacuate(v)
-		if v.host.Transfers.RUnlock(); over {
+		v.host.Transfers.RUnlock()
+		if over {
 			v.then(err)
 		} else {
 			more, started[v.Queue] = true, true
@@ -77,7 +78,8 @@ func (w *Worker) evacuate(v *evacuation) (over bool, err error) {
 			drop(h, d)
 			continue
 		}
-		if w.stage(h, d, now); d.Refused() {
+		w.stage(h, d, now)
+		if d.Refused() {
 			err = ErrNotEvacuated
 		}
 		if err != nil || i == len(w.deaths)-1 || w.batch.Len() >= batchBytes || w.batch.Wide() {

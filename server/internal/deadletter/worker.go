@@ -135,7 +135,8 @@ func (w *Worker) carryAll(stop <-chan struct{}) (refused bool) {
 			now := time.UnixMilli(w.cfg.Now())
 			w.take(h, now)
 			err := w.carry(h, now)
-			if h.Transfers.RUnlock(); errors.Is(err, group.ErrNotLeader) {
+			h.Transfers.RUnlock()
+			if errors.Is(err, group.ErrNotLeader) {
 				return false // the next leader decides again
 			} else if err != nil {
 				w.cfg.Logger.Error("dead-lettering failed; the messages will be dead-lettered after the next start",
@@ -372,7 +373,8 @@ func (w *Worker) flush(h *state.Host, now time.Time) error {
 	defer w.view.Release()
 	defer func() {
 		w.batch.Reset()
-		if w.intake.Park(); cap(w.memory) > batchBytes {
+		w.intake.Park()
+		if cap(w.memory) > batchBytes {
 			w.memory, w.dead, w.next = nil, message.Message{}, message.DeadLetter{}
 		}
 		clear(w.carried)

@@ -46,7 +46,8 @@ func (s *sequences) receive(added Span, at int64) {
 
 // add adds numbers, and closes the lowest gap if there are too many.
 func (s *sequences) add(added Span, at int64) {
-	if s.spans.add(added); len(s.spans) > MaxGaps+1 {
+	s.spans.add(added)
+	if len(s.spans) > MaxGaps+1 {
 		s.close(Span{s.spans[0].To + 1, s.spans[1].From - 1}, at)
 		s.spans[1].From = s.spans[0].From
 		s.spans = s.spans[1:]

@@ -58,7 +58,8 @@ func (r *rig) add(now, lifetime int64, keys ...Key) (first segment.LSN) {
 	}
 	r.last++
 	record := Record{Rule: r.rule, Scope: 7, Lifetime: lifetime, Keys: keys}
-	if Consolidate(r.Window, &record, now); record.Logged() {
+	Consolidate(r.Window, &record, now)
+	if record.Logged() {
 		r.kept[r.last] = logged{record.AppendTo(nil), now}
 	}
 	r.Add(&record, r.last, now)
@@ -201,7 +202,8 @@ func TestTransientKeysEndWithARestart(t *testing.T) {
 			}
 			r.restart()
 		}
-		if r.Close(); r.sweep(start) != 0 || len(r.kept) > 0 {
+		r.Close()
+		if r.sweep(start) != 0 || len(r.kept) > 0 {
 			t.Errorf("%s: a closed window keeps %d records", rule, len(r.kept))
 		}
 	}
@@ -213,7 +215,8 @@ func TestOneQueuedMessageDoesNotKeepLaterKeys(t *testing.T) {
 	for i := 1; i <= 3*sweepStep; i++ {
 		delete(r.queued, r.add(start, 0, key(i)))
 	}
-	if r.sweep(start); len(r.kept) != 1 || !r.Has(key(0), start, 0) {
+	r.sweep(start)
+	if len(r.kept) != 1 || !r.Has(key(0), start, 0) {
 		t.Errorf("%d records are kept for one message", len(r.kept))
 	}
 }

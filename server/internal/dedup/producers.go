@@ -82,7 +82,8 @@ func (w *producers) Add(r *Record, lsn segment.LSN, at int64) {
 			p.kept.receive(Span{k.Value, k.Value}, at)
 		}
 	}
-	if w.releaseUpTo(p, r.Replaces); r.Logged() {
+	w.releaseUpTo(p, r.Replaces)
+	if r.Logged() {
 		p.records = append(p.records, lsn)
 	}
 	w.bytes += p.bytes()

@@ -17,7 +17,8 @@ func (d *Definitions) readGlobalParameters(r *record) {
 			continue
 		}
 		p.Value = m.json()
-		if item.checkAccess(access.SetParameter{Parameter: p}); item.hasNoFaults() {
+		item.checkAccess(access.SetParameter{Parameter: p})
+		if item.hasNoFaults() {
 			d.Parameters = append(d.Parameters, Parameter{item.where(), p})
 		}
 	}

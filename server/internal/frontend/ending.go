@@ -83,7 +83,8 @@ func (c *AMQPConn) CloseWith(ending Ending, err, why error) error {
 	if c.Phase = Closing; wait == 0 || ending == Idle {
 		return ErrEnd
 	}
-	if c.BeginClose(); c.Stopping() {
+	c.BeginClose()
+	if c.Stopping() {
 		wait = LingerTimeout
 	}
 	c.SetReadDeadline(time.Now().Add(wait))
@@ -102,7 +103,8 @@ func (c *AMQPConn) EndOutput(err error) (written <-chan struct{}) {
 // HangUp calls EndOutput and closes the socket. It lingers if the client may have a close or a refusal to read.
 func (c *AMQPConn) HangUp(err error) {
 	<-c.EndOutput(err)
-	if c.CloseWrite(); c.Phase == Running {
+	c.CloseWrite()
+	if c.Phase == Running {
 		c.Close()
 	} else {
 		c.Linger(LingerTimeout, nil)

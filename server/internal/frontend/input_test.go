@@ -5,11 +5,13 @@ import "testing"
 func TestIdleInputKeepsALargeBufferOnlyForUnreadBytes(t *testing.T) {
 	in := Input{buf: make([]byte, maxInput), size: maxInput}
 	in.end = copy(in.Room(), "half a frame")
-	if in.Idle(); string(in.Unread()) != "half a frame" {
+	in.Idle()
+	if string(in.Unread()) != "half a frame" {
 		t.Errorf("the unread bytes are %q", in.Unread())
 	}
 	in.end = 0
-	if in.Idle(); in.buf != nil {
+	in.Idle()
+	if in.buf != nil {
 		t.Error("the buffer is kept")
 	}
 	if room := len(in.Room()); room != maxInput || in.Size() != maxInput {

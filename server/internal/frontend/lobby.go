@@ -51,7 +51,8 @@ type interruptFunc func()
 func (f interruptFunc) Interrupt(error) { f() }
 
 func (w *waiting) close() {
-	if w.base.Close(); w.owner != nil {
+	w.base.Close()
+	if w.owner != nil {
 		w.owner.Interrupt(ErrEnd) // it may be waiting without reading
 	}
 }

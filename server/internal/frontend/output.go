@@ -218,7 +218,8 @@ func (o *Output) Finish() {
 	clear(o.splices)
 	o.Body = wal.Body{}
 	o.Buf, o.splices, o.spliced = o.Buf[:0], o.splices[:0], 0
-	if o.View.Release(); o.messages > 0 {
+	o.View.Release()
+	if o.messages > 0 {
 		o.conn.Client.Outlet.Sent(o.messages, o.bytes)
 	}
 	o.messages, o.bytes, o.traceKnown = 0, 0, false

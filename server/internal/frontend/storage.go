@@ -167,7 +167,8 @@ func (c *Conn) MayPostpone(bytes int) bool {
 // PollStorage shows the connection as throttled, and wakes the reader when it should check the limit again.
 func (c *Conn) PollStorage() {
 	c.waited = true
-	if c.noteHeldBack(RetryInterval); !c.polling.Swap(true) {
+	c.noteHeldBack(RetryInterval)
+	if !c.polling.Swap(true) {
 		time.AfterFunc(RetryInterval, func() {
 			c.polling.Store(false)
 			c.Wake()

@@ -48,7 +48,8 @@ func (c *Conn) awaitTurn(bytes int) {
 	}
 	yielded := time.Now()
 	transport.Yield()
-	if c.Client.Throttle.WaitedForCPU(time.Since(yielded)); held {
+	c.Client.Throttle.WaitedForCPU(time.Since(yielded))
+	if held {
 		c.Client.Throttle.NotePause(time.Since(began))
 	}
 }
@@ -116,7 +117,8 @@ func (c *Conn) Leaving() bool { return c.leaving }
 func (c *Conn) AwaitAlarms() error {
 	for {
 		active, changed := c.Config.Alarms.Look()
-		if c.SetBlocked(active); active == 0 {
+		c.SetBlocked(active)
+		if active == 0 {
 			return nil
 		}
 		if err := c.Wait(changed, alarmInterval); err != nil {

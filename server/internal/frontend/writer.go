@@ -183,7 +183,8 @@ func (w *Writer) sendInline(deliveries bool) bool {
 	w.inline = false
 	debug.SetPanicOnFault(before)
 	w.out.View.Release()
-	if w.out.TryWrite(); !w.out.Pending() && w.out.messages > 0 {
+	w.out.TryWrite()
+	if !w.out.Pending() && w.out.messages > 0 {
 		w.resume = w.out.conn.Client.Outlet.SentSome(w.out.messages, w.out.bytes) || w.resume
 		w.out.messages, w.out.bytes, w.out.traceKnown = 0, 0, false
 	}
@@ -277,7 +278,8 @@ func (w *Writer) upcoming(yield func(segment.LSN) bool) {
 }
 
 func (w *Writer) finishDelivery(d *queue.Delivery, err error) {
-	if w.out.Count(d); err != nil {
+	w.out.Count(d)
+	if err != nil {
 		w.out.Undeliverable(d, err)
 		w.out.Buf = w.encoder.AppendUndelivered(w.out.Buf, d)
 	}

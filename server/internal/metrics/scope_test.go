@@ -20,7 +20,8 @@ func TestTenantSeesOnlyItsVirtualHosts(t *testing.T) {
 	page := func(user, path string) string {
 		w, r := httptest.NewRecorder(), httptest.NewRequest("GET", "http://broker"+path, nil)
 		r.SetBasicAuth(user, user)
-		if f.api.ServeHTTP(w, r); w.Code != http.StatusOK {
+		f.api.ServeHTTP(w, r)
+		if w.Code != http.StatusOK {
 			t.Fatalf("%s as %s: %d %s", path, user, w.Code, w.Body)
 		}
 		return w.Body.String()

@@ -19,7 +19,8 @@ func putHost(r *run) {
 
 func (r *run) putHost(name string, defaultType model.Type) {
 	isNew, settings := r.m.Hosts[name] == nil, object{"default_queue_type": defaultType}
-	if r.m.PutHost(name, defaultType); isNew && r.groups != nil {
+	r.m.PutHost(name, defaultType)
+	if isNew && r.groups != nil {
 		r.place(r.m.Hosts[name], settings)
 	}
 	r.sendHost(r.m.Hosts[name], settings, isNew)
@@ -92,7 +93,8 @@ func actAsUser(r *run) {
 		act = r.planTakeAs(h, user, q, model.Permits(p.Read, q.Name))
 	}
 	c, err := r.dial(h.Name, user, r.m.Users[user].Password)
-	if r.expectAccepted(r.refusal(err, amqp.NotAllowed), mayEnter); mayEnter {
+	r.expectAccepted(r.refusal(err, amqp.NotAllowed), mayEnter)
+	if mayEnter {
 		act(c)
 		r.must(c.Close())
 	}

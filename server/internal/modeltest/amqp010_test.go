@@ -178,7 +178,8 @@ func (r *run) findBrowsed(got []*amqp010test.Delivery, ready []model.Entry, want
 	r.expect("browsed messages", len(got), len(ready))
 	for _, e := range ready {
 		at := max(0, slices.IndexFunc(got, func(d *amqp010test.Delivery) bool { return describe(r.receivedAMQP010(d)) == describe(e.Message) }))
-		if r.expect("browsed message", describe(r.receivedAMQP010(got[at])), describe(e.Message)); e.Seq == wanted.Seq {
+		r.expect("browsed message", describe(r.receivedAMQP010(got[at])), describe(e.Message))
+		if e.Seq == wanted.Seq {
 			id = got[at].ID
 			r.ledger.Consume(label(string(got[at].Body)))
 		}

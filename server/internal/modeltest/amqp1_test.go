@@ -278,7 +278,8 @@ func transactAMQP1(r *run) {
 	}
 	r.expectOutcome(coordinator.Discharge(state.TxnID, !commit), model.Outcome{Routed: true})
 	link.Detach(true)
-	if coordinator.Detach(true); t.Channel == nil {
+	coordinator.Detach(true)
+	if t.Channel == nil {
 		r.close(s)
 	}
 }

@@ -106,7 +106,8 @@ func completeBranch(r *run) {
 		r.ledger.Ask(h.Name, "*", conservation.Rollback)
 	}
 	r.inSession(h, func(s *amqp010test.Session) {
-		if r.expectStatus(s, command, want); want != amqp010.XAOK {
+		r.expectStatus(s, command, want)
+		if want != amqp010.XAOK {
 			r.must(s.Run(&amqp010.DtxForget{Xid: xidOf(b)}))
 		}
 		r.expect("exception for a branch that has ended", amqp010test.ErrorCode(s.Run(command)), amqp010.NotFound)
@@ -183,7 +184,8 @@ func decideHeld(r *run) {
 	confirm, err := ch.PublishWithDeferredConfirm("amq.transaction", key, false, false, amqp.Publishing{Headers: amqp.Table{transactionHeader: nameOf(b)}})
 	r.must(err)
 	agrees := (key == "commit") == (b.State == model.Committed)
-	if r.expect("confirm of the decision", confirm.Wait(), agrees); agrees {
+	r.expect("confirm of the decision", confirm.Wait(), agrees)
+	if agrees {
 		r.must(ch.Close())
 	} else {
 		r.expect("reply code for a contradiction", await(r, "the end of the channel", closed).Code, amqp.PreconditionFailed)

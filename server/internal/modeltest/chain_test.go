@@ -45,7 +45,8 @@ func chainQueues(r *run) {
 			d.Arguments["x-dead-letter-exchange"], d.Arguments["x-dead-letter-routing-key"] = "", pick(r, names...)
 		}
 		first = r.declareAs(h, d)
-		if r.check(); i > 0 && r.oneIn(3) {
+		r.check()
+		if i > 0 && r.oneIn(3) {
 			r.consume(h, first)
 			r.check()
 		}
@@ -90,7 +91,8 @@ func (r *run) rejectBatch(h *model.Host, q *model.Queue) {
 // unreportedDrop returns "" if the operator is told of dropped dead letters.
 func (r *run) unreportedDrop() string {
 	var findings json.RawMessage
-	if r.call("GET", "attention", nil, &findings); !bytes.Contains(findings, []byte(`"dropped-dead-letters"`)) {
+	r.call("GET", "attention", nil, &findings)
+	if !bytes.Contains(findings, []byte(`"dropped-dead-letters"`)) {
 		return fmt.Sprintf("the model has dropped a dead letter, but attention says only %s", findings)
 	}
 	return ""

@@ -58,7 +58,8 @@ func (r *run) startCluster() {
 	}
 	r.cluster.Start(t)
 	r.cluster.spare = r.cluster.Nodes[0]
-	if r.findLeader(); r.groups != nil {
+	r.findLeader()
+	if r.groups != nil {
 		r.startGroups()
 	}
 }
@@ -191,7 +192,8 @@ func startMissingNode(r *run) {
 	c := r.cluster
 	r.skipUnless(!c.spare.Running())
 	r.plan("start the missing node")
-	if c.Start(c.t); r.groups != nil {
+	c.Start(c.t)
+	if r.groups != nil {
 		r.awaitGroups()
 	}
 }
@@ -264,7 +266,8 @@ func (r *run) killAllNodes(withoutIndexes bool) {
 	r.plan("kill -9 all nodes, delete their indexes %v, start them", withoutIndexes)
 	r.giveUpLeader()
 	c.Kill()
-	if r.ended(); withoutIndexes {
+	r.ended()
+	if withoutIndexes {
 		for _, n := range c.Nodes {
 			r.deleteIndexes(n)
 		}

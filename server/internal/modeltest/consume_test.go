@@ -50,7 +50,8 @@ func (r *run) receiveAMQP(deliveries []model.Delivery) {
 func (r *run) getOne(ch *amqp.Channel, queue string, noAck bool, want model.Entry, found bool) uint64 {
 	got, ok, err := ch.Get(queue, noAck)
 	r.must(err)
-	if r.expect("a message for basic.get", ok, found); found {
+	r.expect("a message for basic.get", ok, found)
+	if found {
 		r.expectDelivery(got, want)
 	}
 	return got.DeliveryTag

@@ -33,7 +33,8 @@ func damageFollower(r *run) {
 		}
 		return "the node has not repaired " + path
 	})
-	if c.AwaitReady(c.t); r.groups != nil {
+	c.AwaitReady(c.t)
+	if r.groups != nil {
 		r.awaitGroups()
 	}
 	c.repairLog += c.spare.Stderr.String()
@@ -46,7 +47,8 @@ func (r *run) oldestSegment(n *brokertest.Node) string {
 	var most []string
 	for group := range max(r.groupCount, 1) {
 		paths, err := filepath.Glob(filepath.Join(groupFolder(n, group), "log", "*.seg"))
-		if r.must(err); len(paths) > len(most) {
+		r.must(err)
+		if len(paths) > len(most) {
 			most = paths
 		}
 	}

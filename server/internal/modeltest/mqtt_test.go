@@ -149,7 +149,8 @@ func (r *run) publishMQTT(h *model.Host, s *model.Session, topic string) {
 	case m.QoS == 1:
 		r.expect("PUBACK", d.ExpectAck(mqtt.PUBACK, id).Code, want)
 	default:
-		if r.expect("PUBREC", d.ExpectAck(mqtt.PUBREC, id).Code, want); id == publishID && !want.Failed() {
+		r.expect("PUBREC", d.ExpectAck(mqtt.PUBREC, id).Code, want)
+		if id == publishID && !want.Failed() {
 			d.release(id)
 		}
 	}

@@ -98,7 +98,8 @@ func (w *worker) catchUp() {
 
 func (w *worker) get(ch *amqp.Channel) (job amqp.Delivery, found bool) {
 	job, found, err := ch.Get(jobQueue, false)
-	if w.must(err); !found {
+	w.must(err)
+	if !found {
 		return job, false
 	}
 	name := string(job.Body)
@@ -364,7 +365,8 @@ func (e *endpoint) await(missing func() string) {
 
 func (e *endpoint) handle(p mqtt.Packet) bool {
 	result, err := e.session.Handle(p)
-	if e.must(err); e.stalls {
+	e.must(err)
+	if e.stalls {
 		e.withheld = append(e.withheld, result.Reply...)
 	} else {
 		e.device.Send(result.Reply)

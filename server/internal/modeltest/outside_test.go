@@ -113,10 +113,12 @@ func playOutside(r *run) {
 
 	var b backup
 	for round := range pick(r, 1, 1, 2) {
-		if o.work(); round == 0 || b.onlyOnce || r.oneIn(2) {
+		o.work()
+		if round == 0 || b.onlyOnce || r.oneIn(2) {
 			b, o.backedUp = o.backUpNear(), true
 		}
-		if o.work(); r.oneIn(4) {
+		o.work()
+		if r.oneIn(4) {
 			o.rehearse(b)
 		}
 		o.work()
@@ -128,7 +130,8 @@ func playOutside(r *run) {
 	far.closeClients(func(string) bool { return true })
 	r.plan("drain both brokers")
 	_, err := r.ledger.Check(context.Background(), r.underTest(), far.underTest())
-	if r.must(err); far.reportedError() {
+	r.must(err)
+	if far.reportedError() {
 		r.failf("the far broker has reported an error:\n%s", far.output())
 	}
 }
@@ -136,7 +139,8 @@ func playOutside(r *run) {
 func (o *outside) work() {
 	o.plan("work")
 	for _, p := range o.parties {
-		if p.work(); !o.paused && o.oneIn(2) {
+		p.work()
+		if !o.paused && o.oneIn(2) {
 			p.catchUp()
 		}
 	}

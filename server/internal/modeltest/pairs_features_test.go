@@ -166,7 +166,8 @@ func (a *app) declare() {
 	} else if a.has(deadLettering) || a.has(moving) {
 		a.must(a.declareQueue(nearHost, a.sideQueue(), nil))
 	}
-	if a.declareExchange(); a.has(shovelled) || a.has(federated) {
+	a.declareExchange()
+	if a.has(shovelled) || a.has(federated) {
 		a.must(a.declareQueue(farHost, a.queue, nil))
 	}
 	if a.has(federated) {
@@ -233,7 +234,8 @@ func (a *app) federate() {
 		a.bridges = append(a.bridges, "from "+from)
 	}
 	a.policy["federation-upstream"] = a.id
-	if pull(nearHost, farHost); !a.has(shovelled) && !a.oneIn(4) {
+	pull(nearHost, farHost)
+	if !a.has(shovelled) && !a.oneIn(4) {
 		pull(farHost, nearHost)
 		a.putPolicy(farHost, object{"federation-upstream": a.id})
 	}
@@ -258,7 +260,8 @@ func (a *app) bridgeExchange() {
 func (r *run) awaitBindingFrom(host, exchange string) {
 	r.eventually(func() string {
 		var bindings []object
-		if r.call("GET", path("exchanges", host, exchange, "bindings", "source"), nil, &bindings); len(bindings) == 0 {
+		r.call("GET", path("exchanges", host, exchange, "bindings", "source"), nil, &bindings)
+		if len(bindings) == 0 {
 			return "the bridge has not bound its queue"
 		}
 		return ""

@@ -56,7 +56,8 @@ func (a *app) workWhileFull() {
 	}
 	ch := a.beginTransaction(&model.Host{Name: nearHost}, nil)
 	job, found, err := ch.Get(a.queue, false)
-	if a.must(err); found {
+	a.must(err)
+	if found {
 		a.ledger.Consume(label(string(job.Body)))
 		a.must(job.Ack(false))
 	}
@@ -127,7 +128,10 @@ func (a *app) sendSome() {
 		a.awaits = append(a.awaits, func() {
 			if !confirm.Wait() {
 				a.expect("a nack without a length limit", !a.has(limited), false)
-			} else if a.ledger.Confirm(name, keys...); p.Headers[transactionHeader] != nil {
+				return
+			}
+			a.ledger.Confirm(name, keys...)
+			if p.Headers[transactionHeader] != nil {
 				a.open = append(a.open, name)
 			}
 		})

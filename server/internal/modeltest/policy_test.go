@@ -28,7 +28,8 @@ func setPolicy(r *run) {
 	case r.oneIn(5):
 		p.ApplyTo, p.Definition["max-length-bytes"] = "streams", pick(r, 600, 5000)
 	default:
-		if r.addLimits(p.Definition, "", model.Classic); r.oneIn(2) {
+		r.addLimits(p.Definition, "", model.Classic)
+		if r.oneIn(2) {
 			r.addWorkSettings(p.Definition, "", "")
 		}
 	}

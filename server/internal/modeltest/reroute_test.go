@@ -133,7 +133,8 @@ func (r *run) republish(h *model.Host, q *model.Queue) {
 	request["record"] = messages[at].Record
 	var reply struct{ Routed bool }
 	exchange := cmp.Or(again.Exchange, "amq.default")
-	if r.expectAccepted(r.request("POST", path("exchanges", h.Name, exchange, "republish"), request, &reply), !want.Refused); want.Refused {
+	r.expectAccepted(r.request("POST", path("exchanges", h.Name, exchange, "republish"), request, &reply), !want.Refused)
+	if want.Refused {
 		return
 	}
 	r.expect("routed", reply.Routed, want.Routed)

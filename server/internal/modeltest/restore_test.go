@@ -51,13 +51,15 @@ func (r *run) restoreCluster(b backup) (dir string) {
 		n.Empty(c.t)
 	}
 	dir = pick(r, c.Nodes...).Dir
-	if r.restoreTo(dir, b); r.groups == nil && r.oneIn(2) { // the tool must not treat the folder as a single node's start would
+	r.restoreTo(dir, b)
+	if r.groups == nil && r.oneIn(2) { // the tool must not treat the folder as a single node's start would
 		r.log[len(r.log)-1] += ", log compact before the start"
 		r.forgetHistory()
 		r.copyLog(0, dir)
 		r.command("log", "compact", "--data", dir)
 	}
-	if c.Start(c.t); r.groups != nil {
+	c.Start(c.t)
+	if r.groups != nil {
 		r.awaitPreferredLeaders()
 	}
 	return dir
@@ -91,7 +93,8 @@ func seeEverything(r *run) {
 		r.attempt(func(r *run) {
 			h := r.m.Hosts[host]
 			q := h.Queues[name]
-			if r.skipUnless(q != nil && ofAMQP(q)); !isStream(q) {
+			r.skipUnless(q != nil && ofAMQP(q))
+			if !isStream(q) {
 				r.skipUnless(len(q.Ready()) > 0)
 				r.take(h, q)
 				return

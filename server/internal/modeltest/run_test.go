@@ -133,7 +133,8 @@ func (r *run) play() (err error) {
 		}
 	})
 	defer r.watchdog.Stop()
-	if r.startFirst(); r.script != nil {
+	r.startFirst()
+	if r.script != nil {
 		r.script(r)
 	} else {
 		r.playOperations()

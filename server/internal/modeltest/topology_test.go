@@ -53,7 +53,8 @@ func (r *run) declareQueue(h *model.Host, name string) {
 		d.Durable, d.Exclusive = false, true
 	}
 	if d.Type != model.Stream && !d.Exclusive {
-		if r.addLimits(d.Arguments, "x-", d.Type); r.oneIn(2) {
+		r.addLimits(d.Arguments, "x-", d.Type)
+		if r.oneIn(2) {
 			r.addWorkSettings(d.Arguments, "x-", d.Type)
 		}
 		if r.oneIn(8) {

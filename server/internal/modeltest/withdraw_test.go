@@ -46,7 +46,8 @@ func withdrawFromConsumer(r *run) {
 		r.expectDelivery(await(r, "a delivery", deliveries), want)
 	}
 	withdraw()
-	if await(r, "basic.cancel", cancelled); found {
+	await(r, "basic.cancel", cancelled)
+	if found {
 		r.must(ch.Ack(1, false))
 	}
 	r.must(conn.Close())

@@ -68,7 +68,8 @@ func TestBridgeRatesComeFromRecentSamples(t *testing.T) {
 			t.Errorf("%+v: got %s", step, got)
 		}
 	}
-	if samples.look(602_000, func() []bridge.Status { return nil }); len(samples.of) != 0 {
+	samples.look(602_000, func() []bridge.Status { return nil })
+	if len(samples.of) != 0 {
 		t.Error("the samples of a deleted link are kept")
 	}
 }

@@ -146,7 +146,8 @@ func (all Nodes) WantNames(t *testing.T, path string, want ...string) {
 	for _, item := range list {
 		got = append(got, item.Name)
 	}
-	if slices.Sort(got); !slices.Equal(got, want) {
+	slices.Sort(got)
+	if !slices.Equal(got, want) {
 		t.Errorf("%s lists %q, want %q", path, got, want)
 	}
 }

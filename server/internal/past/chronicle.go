@@ -135,7 +135,8 @@ func (c *chronicle) apply(change *state.Change, r segment.Record) {
 	b := &change.Binding
 	switch change.Op {
 	case schema.DeclareExchange:
-		if delete(c.autoDelete, change.Exchange.Name); change.Exchange.AutoDelete {
+		delete(c.autoDelete, change.Exchange.Name)
+		if change.Exchange.AutoDelete {
 			c.autoDelete[change.Exchange.Name] = change.Exchange
 		}
 	case schema.DeleteExchange:
@@ -145,7 +146,8 @@ func (c *chronicle) apply(change *state.Change, r segment.Record) {
 			return
 		}
 		key := bindingKey(b)
-		if delete(c.bindings, key); change.Op == schema.Bind {
+		delete(c.bindings, key)
+		if change.Op == schema.Bind {
 			c.bindings[key] = *b
 		}
 	case schema.NoteRemoval:

@@ -203,7 +203,8 @@ func (m *restoreModel) consume(q *modelQueue) {
 		if m.IntN(4) == 0 {
 			return false
 		}
-		if m.c.Ch.Settle(0, d.Tag, false, outcome); outcome != queue.Returned {
+		m.c.Ch.Settle(0, d.Tag, false, outcome)
+		if outcome != queue.Returned {
 			delete(q.holds, d.LSN)
 		}
 		if outcome == queue.Rejected {
@@ -216,7 +217,8 @@ func (m *restoreModel) consume(q *modelQueue) {
 
 func (m *restoreModel) purge(q *modelQueue) {
 	n, err := m.c.Purge(q.name)
-	if m.Succeeds(err); n == 0 {
+	m.Succeeds(err)
+	if n == 0 {
 		return
 	}
 	q.purged, q.holds = q.holds, lsnSet{}
@@ -274,7 +276,8 @@ func (m *restoreModel) deleteAndUndo(q *modelQueue) {
 		m.tidy(nil)
 	}
 	undone := m.IntN(3) > 0 && m.undo(q, past.Deletion, before.holds, snapshot)
-	if m.declare(q); undone {
+	m.declare(q)
+	if undone {
 		q.keys, q.had, q.routed = before.keys, before.had, before.routed
 		q.gets(before.holds)
 	}
@@ -326,7 +329,8 @@ func (m *restoreModel) run() {
 	for i := 1; i <= 120; i++ {
 		n := m.IntN(len(steps))
 		steps[n](m.queues[m.IntN(len(m.queues))])
-		if m.compare(fmt.Sprintf("step %d, of kind %d", i, n)); i%60 == 0 {
+		m.compare(fmt.Sprintf("step %d, of kind %d", i, n))
+		if i%60 == 0 {
 			m.kill(nil)
 			m.compare(fmt.Sprintf("the crash behind step %d", i))
 		}

@@ -200,7 +200,8 @@ func TestBackfillKeepsToTheMemoryOfItsHost(t *testing.T) {
 	c := coretest.WithHistory(t)
 	const messages = 20_000
 	for range messages {
-		if c.Stage(c.Ch, "amq.fanout", "", coretest.Persistent, "m"); c.Full() {
+		c.Stage(c.Ch, "amq.fanout", "", coretest.Persistent, "m")
+		if c.Full() {
 			c.MustFlush()
 		}
 	}

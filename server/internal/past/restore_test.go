@@ -94,11 +94,13 @@ func BenchmarkRestore(b *testing.B) {
 			for range b.N {
 				b.StopTimer()
 				c := coretest.OpenWith(b, broker.Config{SegmentSize: 8 << 20, RetainBytes: 1 << 30, KeepUnroutable: true}).Client()
-				if c.Durable("q"); cause == "undo" {
+				c.Durable("q")
+				if cause == "undo" {
 					c.Bind("amq.topic", "q", "order.*")
 				}
 				for range messages {
-					if c.Stage(c.Ch, "amq.topic", "order.new", coretest.Persistent, strings.Repeat("x", 256)); c.Full() {
+					c.Stage(c.Ch, "amq.topic", "order.new", coretest.Persistent, strings.Repeat("x", 256))
+					if c.Full() {
 						c.MustFlush()
 					}
 				}

@@ -130,7 +130,8 @@ func (c *routeChronicle) apply(change *state.Change, r segment.Record) {
 		}
 	case schema.Unbind:
 		// An MQTT client has unsubscribed, which is no accident.
-		if delete(c.bindings[to], bindingKey(&b)); b.Source == c.name && (c.record != 0 || !schema.IsMQTTQueue(b.Destination)) {
+		delete(c.bindings[to], bindingKey(&b))
+		if b.Source == c.name && (c.record != 0 || !schema.IsMQTTQueue(b.Destination)) {
 			c.add(Unbinding, r, []router.Binding{b})
 		}
 	case schema.DeleteQueue:

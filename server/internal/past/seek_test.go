@@ -388,7 +388,8 @@ func BenchmarkSeek(b *testing.B) {
 	c := coretest.OpenWith(b, broker.Config{SegmentSize: 8 << 20, RetainBytes: 1 << 30}).Client()
 	names := []string{c.Durable("q"), c.Durable("other")}
 	for i := range 2 * messages {
-		if c.Stage(c.Ch, "", names[i%2], coretest.Persistent, "m"); c.Full() {
+		c.Stage(c.Ch, "", names[i%2], coretest.Persistent, "m")
+		if c.Full() {
 			c.MustFlush()
 		}
 	}

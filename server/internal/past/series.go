@@ -77,7 +77,8 @@ func (l *Loss) Narrow(to segment.Range) bool {
 	}
 	left := l.series.Clone()
 	left.RemoveRange(0, uint64(to.From))
-	if left.RemoveRange(uint64(to.To)+1, uint64(l.Records.To)+1); left.IsEmpty() {
+	left.RemoveRange(uint64(to.To)+1, uint64(l.Records.To)+1)
+	if left.IsEmpty() {
 		return false
 	}
 	l.series, l.Records = left, segment.Range{From: segment.LSN(left.Minimum()), To: segment.LSN(left.Maximum())}

@@ -46,7 +46,8 @@ func TestCommitReachesAQueueThatWasDeleted(t *testing.T) {
 						f.Restart()
 						c = f.Client()
 					case "commit":
-						if c.CommitEach("held", "xa"); !strings.Contains(story, "restart") {
+						c.CommitEach("held", "xa")
+						if !strings.Contains(story, "restart") {
 							f.Succeeds(work.Commit(), tx.Commit())
 							all += " one-phase tx"
 						}

@@ -46,7 +46,8 @@ func (c *amqp010Client) do(step func() error) {
 		return
 	}
 	err := step()
-	if c.tap.moveTo(c.transcript); err == nil {
+	c.tap.moveTo(c.transcript)
+	if err == nil {
 		return
 	}
 	closed, _ := errors.AsType[*amqp010test.CloseError](err)

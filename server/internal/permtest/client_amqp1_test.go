@@ -90,7 +90,8 @@ func (c *amqp1Client) do(steps func()) {
 
 func (c *amqp1Client) note(err error) {
 	c.tenant.t.Helper()
-	if c.tap.moveTo(c.transcript); err == nil {
+	c.tap.moveTo(c.transcript)
+	if err == nil {
 		return
 	}
 	if why, ok := errors.AsType[*amqp1.Error](err); !(ok && slices.Contains(denials, why.Condition)) && !errors.Is(err, amqp1test.ErrHungUp) {

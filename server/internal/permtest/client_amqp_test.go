@@ -76,7 +76,8 @@ func (c *amqpClient) answer() amqp.Method {
 // read reads one frame, and returns its method if it has one.
 func (c *amqpClient) read() amqp.Method {
 	frame, err := c.frames.ReadFrame()
-	if c.record(frame.Payload, err); c.ended {
+	c.record(frame.Payload, err)
+	if c.ended {
 		return nil
 	}
 	var m amqp.Method

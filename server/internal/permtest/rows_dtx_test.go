@@ -55,7 +55,8 @@ func leaveBranch(more ...amqp010.Method) func(*tenant) {
 		conn.run(&amqp010.DtxSelect{}, &amqp010.DtxStart{Xid: ownersXid})
 		conn.publish(forged010("", "orders"))
 		conn.run(&amqp010.DtxEnd{Xid: ownersXid})
-		if conn.run(more...); conn.refused {
+		conn.run(more...)
+		if conn.refused {
 			v.t.Fatalf("the owner was refused: %s", conn.refusal)
 		}
 	}

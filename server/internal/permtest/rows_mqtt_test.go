@@ -198,7 +198,8 @@ func publishMQTT(name string, v mqtt.Version, m mqtt.Publish) row {
 func publishByAlias(c *cell) {
 	conn := c.mqtt(mqtt.Connect{Version: mqtt.V5, Clean: true})
 	m := mqtt.Publish{Topic: []byte(deviceTopic), Payload: []byte("forged"), QoS: 1, Properties: mqtt.Properties{}.AppendNumber(mqtt.TopicAlias, 1)}
-	if conn.publish(m); c.allowed() {
+	conn.publish(m)
+	if c.allowed() {
 		c.changed()
 	}
 	c.begin()
@@ -261,7 +262,8 @@ func followSys(c *cell) {
 	witness := c.dialMQTT(&transcript{}, "mqtt", root, password, mqtt.Connect{Version: mqtt.V5, Clean: true})
 	witness.subscribe(filter)
 	witness.await(topic)
-	if conn.roundTrip(); c.kind.revoke != nil {
+	conn.roundTrip()
+	if c.kind.revoke != nil {
 		c.received = nil // updates that were sent before the user lost its rights
 	}
 	for range 2 {

@@ -34,7 +34,8 @@ func (c *stompClient) read() bool {
 		c.end("disconnected")
 		return false
 	}
-	if c.record(fmt.Append(nil, f.Headers, f.Body), nil); f.Command == "ERROR" {
+	c.record(fmt.Append(nil, f.Headers, f.Body), nil)
+	if f.Command == "ERROR" {
 		c.end(f.Error())
 	}
 	return f.Command == "MESSAGE"

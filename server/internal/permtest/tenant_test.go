@@ -243,7 +243,8 @@ func (v *tenant) snapshot(global bool) *snapshot {
 	add("transactions", openTransactions(get("/api/transactions/{vhost}")))
 	add("retained", get("/api/mqtt-retained/{vhost}?columns=topic,record"))
 	add("subscriptions", get("/api/mqtt-subscriptions/{vhost}"))
-	if v.owner.roundTrip(); !v.owner.ended {
+	v.owner.roundTrip()
+	if !v.owner.ended {
 		s.lines = append(s.lines, "the owner is connected")
 	}
 	slices.Sort(s.lines)

@@ -26,7 +26,8 @@ type Accepted struct {
 // Accept takes a delivery away from the session and gives its credit back. The Queue of the result is nil for a delivery that does not
 // remove its message, such as that of a stream. Errors are ErrUnknownTag and ErrTakenBack.
 func (s *Session) Accept(tag Tag) (a Accepted, err error) {
-	if s.Reclaim(tag); s.TakenBack(tag) {
+	s.Reclaim(tag)
+	if s.TakenBack(tag) {
 		_ = s.Settle(tag, false, Untouched) // not an ack, because the branch cannot commit
 		return a, ErrTakenBack
 	}

@@ -122,7 +122,8 @@ func (a *Agenda) Dispatch(now int64) {
 		q := a.dispatch[i]
 		q.scheduled = false
 		a.othersWait = i+1 < len(a.dispatch)
-		if q.deliver(now); q.demand != nil {
+		q.deliver(now)
+		if q.demand != nil {
 			q.demand.review()
 		}
 	}

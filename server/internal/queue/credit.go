@@ -60,7 +60,8 @@ func (c *Consumer) SetCredit(credit Credit) {
 	} else if drained && !credit.Drain {
 		q.stopDraining(func(other *Consumer) bool { return other == c })
 	}
-	if c.wake(); credit.Drain {
+	c.wake()
+	if credit.Drain {
 		q.agenda.schedule(q)
 	}
 }

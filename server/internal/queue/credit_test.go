@@ -86,7 +86,8 @@ func TestByteCreditIsNeverExceededAndSkipsNothing(t *testing.T) {
 			f.push(q, 5)
 			c := f.consumeOnCredit(q, consumer)
 			grant := func(bytes int64, drain bool) string {
-				if f.grant(c, 10, bytes, drain); c.Browses {
+				f.grant(c, 10, bytes, drain)
+				if c.Browses {
 					f.follow()
 				} else {
 					f.testSelectors()

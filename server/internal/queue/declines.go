@@ -130,7 +130,8 @@ func (q *Queue) OfferAgain(c *Consumer) {
 		q.line.rewind(func(other *Consumer) bool { return other == c || other.Federates }) // see mayBounce
 		q.wake()
 	}
-	if q.declines.restoreAside(); len(q.declines.blocks) == 0 {
+	q.declines.restoreAside()
+	if len(q.declines.blocks) == 0 {
 		q.declines = nil
 	}
 }

@@ -46,7 +46,8 @@ func (q *Queue) deliver(now int64) {
 	if len(q.observers) > 0 {
 		q.observers.serve(q, now)
 	}
-	if q.finishDrains(waits); q.demand != nil {
+	q.finishDrains(waits)
+	if q.demand != nil {
 		q.demand.setServed(!waits)
 	}
 	q.horizon.watch(now)

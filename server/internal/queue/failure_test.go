@@ -42,7 +42,8 @@ func TestOnlyTheDeliveryInProgressFails(t *testing.T) { // QQ-04
 	} {
 		f, s := newFixture(t), queue.NewSession(1, newOutlet())
 		q := f.counting()
-		if f.consume(q, queue.Consumer{Session: s}); c.tag != 0 {
+		f.consume(q, queue.Consumer{Session: s})
+		if c.tag != 0 {
 			f.settle(s, c.tag, false, c.outcome)
 		}
 		s.CloseSome(c.end, math.MaxInt)

@@ -95,7 +95,8 @@ func TestDrainingPrioritiesRarelyWaitsForAGap(t *testing.T) {
 		f.agenda.Tick(f.now)
 		f.settleDown()
 	}
-	if t.Logf("%d waits", waits); waits > 10 {
+	t.Logf("%d waits", waits)
+	if waits > 10 {
 		t.Errorf("%d deliveries waited %d times for the log", messages, waits)
 	}
 }

@@ -201,7 +201,8 @@ func TestSteadyConsumerDoesNotWaitForTheHorizon(t *testing.T) {
 		for interval := range 10 {
 			for range perInterval {
 				last := s.Last()
-				if f.settle(s, last, false, queue.Acked); s.Last() == last && interval > 0 {
+				f.settle(s, last, false, queue.Acked)
+				if s.Last() == last && interval > 0 {
 					t.Fatalf("at %d messages per interval, delivery %d waits for a sync", perInterval, last+1)
 				} else if s.Last() == last {
 					f.settleDown()

@@ -117,7 +117,8 @@ func (q *Queue) GroupIsFree(key Key) bool {
 // ready is called for a message that has become ready.
 func (gs *groups) ready(e entry) {
 	key := gs.keys.of(e)
-	if gs.endKeeping(key, e.lsn); key == 0 && e.lsn < gs.keys.next { // the index has lost the key
+	gs.endKeeping(key, e.lsn)
+	if key == 0 && e.lsn < gs.keys.next { // the index has lost the key
 		gs.q.rescan()
 	} else if e.lsn < gs.keys.next || gs.byKey[key].head == e.lsn {
 		gs.join(key, e.lsn, false)
@@ -278,7 +279,8 @@ func (gs *groups) takeHead(now int64, accept func(Key, segment.LSN) bool) (group
 			return groupHead{}, err
 		}
 		if accept(head.key, head.entry.LSN) {
-			if head.lane.Take(head.entry.Position); !gs.q.diesAtItsTurn(head.lane, &head.entry, now) {
+			head.lane.Take(head.entry.Position)
+			if !gs.q.diesAtItsTurn(head.lane, &head.entry, now) {
 				return head, nil
 			}
 		}

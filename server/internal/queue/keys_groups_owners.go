@@ -114,7 +114,8 @@ func (gs *groups) rebalance() {
 	if gs == nil {
 		return
 	}
-	if gs.resumeOwners(); gs.owners == nil {
+	gs.resumeOwners()
+	if gs.owners == nil {
 		return
 	}
 	o := gs.owners

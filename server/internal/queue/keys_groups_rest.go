@@ -121,7 +121,8 @@ func (gs *groups) leaveRest(key Key, g messageGroup, lsn segment.LSN) {
 
 // storeShortened stores a group whose rest has lost n messages.
 func (gs *groups) storeShortened(key Key, g messageGroup, n int) {
-	if gs.keys.charge(-n * memberBytes); g.rest.size == 0 {
+	gs.keys.charge(-n * memberBytes)
+	if g.rest.size == 0 {
 		gs.incomplete = gs.incomplete || g.rest.cut
 		g.rest = nil
 		gs.keys.charge(-groupRestBytes)
@@ -174,12 +175,16 @@ func (gs *groups) replaceHead(key Key, head *index.Entry) bool {
 	if !wasScheduled(head) {
 		g.head = r.popDue()
 		r.add(head.LSN, g.head)
-	} else if r.addDue(head); gs.deferMembers(r) {
-		g.head = r.pop()
 	} else {
-		g.head = r.popDue()
+		r.addDue(head)
+		if gs.deferMembers(r) {
+			g.head = r.pop()
+		} else {
+			g.head = r.popDue()
+		}
 	}
-	if gs.storeShortened(key, g, before-r.size); g.head != head.LSN {
+	gs.storeShortened(key, g, before-r.size)
+	if g.head != head.LSN {
 		gs.heads.push(g.head, key)
 	}
 	return g.head != head.LSN

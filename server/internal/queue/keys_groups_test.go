@@ -172,7 +172,8 @@ func TestNewNoAckConsumerGetsOnlyNewGroups(t *testing.T) {
 	f.consume(q, queue.Consumer{Tag: "second", Session: queue.NewSession(2, second), NoAck: true})
 	push(2, 3000)
 	want(t, "groups that have moved", len(second.take()), 0)
-	if push(4000, 3000); len(second.deliveries) < 600 {
+	push(4000, 3000)
+	if len(second.deliveries) < 600 {
 		t.Errorf("the new consumer got %d of 3000 new groups", len(second.deliveries))
 	}
 }

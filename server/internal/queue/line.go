@@ -84,7 +84,8 @@ func (n *line) handOut(now, expiry int64) (reserved segment.LSN, waits bool) {
 		if c == nil {
 			break
 		}
-		if l.Take(e.Position); n.q.diesAtItsTurn(l, &e, expiry) {
+		l.Take(e.Position)
+		if n.q.diesAtItsTurn(l, &e, expiry) {
 			if !n.q.spendBudget() {
 				return 0, true
 			}

@@ -52,7 +52,8 @@ func (s *selection) in(level byte) *place {
 func (n *line) offer(e entry) {
 	for _, c := range n.selecting {
 		if p := c.selection.in(e.level); e.lsn < p.next {
-			if p.retest.push(e.lsn, 0); len(p.retest) > maxRetests {
+			p.retest.push(e.lsn, 0)
+			if len(p.retest) > maxRetests {
 				*p = place{next: p.oldest(), testing: p.testing}
 			}
 		}

@@ -55,7 +55,8 @@ func TestMessageCostsLinearTimeInTheNumberOfSelectors(t *testing.T) {
 		}
 		out.asked = 0
 		f.push(q, 1)
-		if f.testSelectors(); len(out.deliveries) != 1 || out.asked > 4*consumers {
+		f.testSelectors()
+		if len(out.deliveries) != 1 || out.asked > 4*consumers {
 			t.Errorf("%d deliveries took %d steps", len(out.deliveries), out.asked)
 		}
 	}

@@ -240,7 +240,8 @@ func (q *Queue) Browse(dst []segment.LSN, b *Browsing) ([]segment.LSN, error) {
 			case state == index.StateScheduled:
 				dst = append(dst, lsn)
 			case wasScheduled(&e):
-				if b.due.add(&e, 0); b.due.full() {
+				b.due.add(&e, 0)
+				if b.due.full() {
 					dst = append(dst, b.due.pop().lsn)
 				}
 			default:

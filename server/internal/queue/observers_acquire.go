@@ -69,7 +69,8 @@ func (q *Queue) acquire(c *Consumer, lsn segment.LSN, noAck bool, now int64) (Ta
 			return 0, err
 		}
 	}
-	if l.take(e.Position, state); q.diesAtItsTurn(l, &e, now) {
+	l.take(e.Position, state)
+	if q.diesAtItsTurn(l, &e, now) {
 		return 0, nil
 	}
 	c.acquiring.hasAcquired = true

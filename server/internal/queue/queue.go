@@ -333,7 +333,8 @@ func (q *Queue) requeue(u *unsettled, o Outcome, by *ConsumerRef, logged *Settle
 		what = q.waits.afterReturn(u, returns, failed)
 		q.log(e, what, by)
 	}
-	if q.annotated.forgetDue(e.lsn); what.Wait != 0 {
+	q.annotated.forgetDue(e.lsn)
+	if what.Wait != 0 {
 		q.waits.start(e, what.Wait)
 		return
 	}
@@ -363,7 +364,8 @@ func (q *Queue) wake() {
 // makeReady returns an entry that is in flight, waits or is due to its place. seen sets its redelivered flag.
 func (q *Queue) makeReady(e entry, seen bool) {
 	lane := q.lanes.of(e.level)
-	if q.waits.retractDue(lane); seen {
+	q.waits.retractDue(lane)
+	if seen {
 		lane.Requeue(e.position)
 		q.observers.offerReturned(e)
 	} else {

@@ -45,7 +45,8 @@ func TestByteCreditCountsWhatIsSent(t *testing.T) {
 			grant := func(bytes int64, drain bool) string {
 				f.grant(c, 10, bytes, drain)
 				for range 4 {
-					if f.measure(); c.Browses {
+					f.measure()
+					if c.Browses {
 						f.follow()
 					} else {
 						f.testSelectors()

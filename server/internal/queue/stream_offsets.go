@@ -166,7 +166,8 @@ func (s *Stream) ReplayMessage(m Message, more uint16, offset uint64, stated boo
 		s.tail = Mark{m.LSN, next + 1 + uint64(more)}
 	}
 	isNew := m.LSN > s.entries.Last()
-	if s.q.Push(m); isNew {
+	s.q.Push(m)
+	if isNew {
 		s.Bundled(m.LSN, more)
 	}
 	return nil

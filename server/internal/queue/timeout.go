@@ -65,7 +65,8 @@ func (a *Agenda) CheckTimeouts(now int64, channels iter.Seq[*Session], late func
 // checkTimeouts handles overdue deliveries until limit is used up. It returns the earliest time at which another can be overdue.
 func (s *Session) checkTimeouts(now, shortest int64, late func(Overdue), limit *int) (next int64) {
 	for {
-		if s.requeueTimedOut(limit); *limit <= 0 {
+		s.requeueTimedOut(limit)
+		if *limit <= 0 {
 			return now
 		}
 		if next = s.findOverdue(now, shortest, late, limit); *limit <= 0 {
@@ -251,7 +252,8 @@ func (u *unsettled) endLateness() {
 
 // forgetLateAck is called for an entry that leaves the queue.
 func (q *Queue) forgetLateAck(lsn segment.LSN) {
-	if delete(q.ackedLate, lsn); len(q.ackedLate) == 0 {
+	delete(q.ackedLate, lsn)
+	if len(q.ackedLate) == 0 {
 		q.ackedLate = nil
 	}
 }

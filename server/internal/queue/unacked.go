@@ -109,7 +109,8 @@ func (l *unackedList) one(tag Tag, reserved bool, do func(*unsettled)) bool {
 
 // changeRecent calls do, which may settle the delivery by setting its queue to nil.
 func (l *unackedList) changeRecent(u *unsettled, do func(*unsettled)) {
-	if do(u); u.queue == nil {
+	do(u)
+	if u.queue == nil {
 		l.recent.live--
 	}
 }
@@ -117,7 +118,8 @@ func (l *unackedList) changeRecent(u *unsettled, do func(*unsettled)) {
 // change is like changeRecent for a packed delivery.
 func (l *unackedList) change(p *packed, i int, do func(*unsettled)) {
 	l.unpacked = p.unpack(i)
-	if do(&l.unpacked); l.unpacked.queue == nil {
+	do(&l.unpacked)
+	if l.unpacked.queue == nil {
 		l.packed--
 	}
 	p.store(i, &l.unpacked)

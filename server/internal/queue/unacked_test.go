@@ -66,7 +66,8 @@ func TestUnackedListAgainstASlice(t *testing.T) {
 					compare(u, model[i])
 					u.queue = nil
 				})
-				if h.trim(); found != (i >= 0) {
+				h.trim()
+				if found != (i >= 0) {
 					t.Fatalf("settling %d: %v, want %v", tag, found, i >= 0)
 				}
 				if found {
@@ -96,7 +97,8 @@ func TestUnackedListAgainstASlice(t *testing.T) {
 					next = next[1:]
 					u.queue = nil
 				})
-				if h.trim(); got != more {
+				h.trim()
+				if got != more {
 					t.Fatalf("more: %v, want %v", got, more)
 				}
 				model = append(rest, model[i:]...)

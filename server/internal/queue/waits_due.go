@@ -180,7 +180,8 @@ func (ws *Waits) admitDue() {
 			if state == 0 {
 				break
 			}
-			if from.pop(e.LSN); state == index.StateDue {
+			from.pop(e.LSN)
+			if state == index.StateDue {
 				ws.q.makeReady(l.entry(&e), false)
 			} else {
 				ws.retractDue(l)
@@ -191,7 +192,8 @@ func (ws *Waits) admitDue() {
 			l.admitFirstDue()
 		}
 		d.pending.compact(l)
-		if d.ready.compact(l); d.pending.empty() && (d.ready.empty() || l.Ready() == 0) {
+		d.ready.compact(l)
+		if d.pending.empty() && (d.ready.empty() || l.Ready() == 0) {
 			l.due = nil
 		}
 	}

@@ -148,7 +148,8 @@ func (ws *Waits) noteWaiter(lsn segment.LSN) {
 	}
 	_, _, state := ws.q.lanes.lookup(lsn)
 	ws.ids.records.add(keyedRecord{Key(state), lsn})
-	if ws.chargeIDs(); ws.q.Err() != nil || !ws.q.agenda.withinKeyLimit(ws.q.agenda.idBytes) {
+	ws.chargeIDs()
+	if ws.q.Err() != nil || !ws.q.agenda.withinKeyLimit(ws.q.agenda.idBytes) {
 		ws.discardIDs()
 	}
 }

@@ -142,7 +142,8 @@ func (m *workModel) get() string {
 		m.advance()
 	}
 	j := m.next()
-	if want(m, "found", found, j != nil); !found || j == nil {
+	want(m, "found", found, j != nil)
+	if !found || j == nil {
 		return "get"
 	}
 	d := m.out.take()[0]

@@ -70,7 +70,8 @@ func (r *fileVersion) hash() string {
 // ReadDefinitions reads a definitions file or folder. The path is empty if there is none.
 func ReadDefinitions(path string, strict, skipUnchanged bool, logger *slog.Logger) (f *DefinitionsFile, err error) {
 	f = &DefinitionsFile{logger: logger, atStart: path != "", skipUnchanged: skipUnchanged}
-	if f.SetPath(path, strict); path == "" {
+	f.SetPath(path, strict)
+	if path == "" {
 		return f, nil
 	}
 	if f.mu.first, err = f.readLocked(); err != nil {

@@ -338,7 +338,8 @@ func (m *member) serveBackup(w http.ResponseWriter, r *http.Request) {
 		defer os.RemoveAll(dir)
 		done, err = m.backupReplica(r.Context(), group, dir)
 	}
-	if extend(); err != nil {
+	extend()
+	if err != nil {
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 		return
 	}

@@ -75,7 +75,8 @@ func (m *member) offerToAny(ctx context.Context, w http.ResponseWriter, r *http.
 		}
 		once, cancel := context.WithTimeout(ctx, groupWait)
 		taken, err = m.offerRequest(once, w, r, client, group, cancel)
-		if cancel(); taken {
+		cancel()
+		if taken {
 			return true, err
 		}
 	}

@@ -40,7 +40,8 @@ func (m *member) SetPeers(peers []peer.Address) error {
 func (m *member) watchRoster() {
 	for {
 		names, changed := m.roster.Watch()
-		if m.directory.SetPeers(m.withoutSelf(names)); !chans.Await(m.running, changed) {
+		m.directory.SetPeers(m.withoutSelf(names))
+		if !chans.Await(m.running, changed) {
 			return
 		}
 	}

@@ -172,7 +172,8 @@ func (r *room) holdsGroup(h *Host, key queue.Key) bool {
 	if !known {
 		h.LockQueues()
 		held = !r.queue.GroupIsFree(key)
-		if h.UnlockQuiet(); r.groups == nil {
+		h.UnlockQuiet()
+		if r.groups == nil {
 			r.groups = make(map[queue.Key]bool)
 		}
 		r.groups[key] = held

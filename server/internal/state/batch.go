@@ -301,12 +301,14 @@ func (b *Batch) Reset() {
 	b.loads.reset()
 	b.counted, b.indexBytes, b.Rerouted, b.refused, b.keepable = 0, 0, false, false, false
 	if b.claims != nil {
-		if b.claims.reset(); cap(b.claims.staged) > keepPublishes {
+		b.claims.reset()
+		if cap(b.claims.staged) > keepPublishes {
 			b.claims = nil
 		}
 	}
 	if b.branches != nil {
-		if b.branches.reset(); cap(b.branches.steps)+cap(b.branches.messages) > keepSteps {
+		b.branches.reset()
+		if cap(b.branches.steps)+cap(b.branches.messages) > keepSteps {
 			b.branches = nil
 		}
 	}

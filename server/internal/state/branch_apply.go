@@ -147,7 +147,8 @@ func (t *Branches) end(br *branch, c *branchChange, lsn segment.LSN) {
 		id: br.id, record: record, began: c.began, xa: c.xa, bytes: c.bytes, messages: c.messages, acks: c.acks, checks: c.checks,
 		outcome: outcome, last: lsn, at: c.at, operator: c.operator,
 	}
-	if t.charge(br, branchBytes+int64(br.id.Len())); br.xa == nil {
+	t.charge(br, branchBytes+int64(br.id.Len()))
+	if br.xa == nil {
 		t.decided.add(br)
 	} else {
 		t.xa.put(br)

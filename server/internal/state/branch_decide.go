@@ -120,7 +120,8 @@ func (b *Batch) Decide(h *Host, d *Decision, store Store) error {
 	}
 	s.exact = s.exact || d.Exact
 	b.describeOutcome(&c, &v, d.By.Peer)
-	if b.addStep(h, &c, &v, from, nil); d.Commit && len(accepted) > 0 {
+	b.addStep(h, &c, &v, from, nil)
+	if d.Commit && len(accepted) > 0 {
 		b.FreeKeysOf(accepted)
 		b.SettleAccepted(h, accepted, d.Now)
 	}

@@ -156,7 +156,8 @@ func (m *branchMap) put(br *branch) {
 // remove removes a branch. A map never shrinks, so remove lets go of a large one once it is empty.
 func (m *branchMap) remove(id BranchID) {
 	const small = 8 << 10
-	if delete(m.byID, id); len(m.byID) == 0 && m.peak > small {
+	delete(m.byID, id)
+	if len(m.byID) == 0 && m.peak > small {
 		*m = branchMap{}
 	}
 }

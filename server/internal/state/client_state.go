@@ -44,7 +44,8 @@ func KeyBytes(length int) int64 { return 112 + int64(length) }
 func (s *ClientKeys) remove(key string) {
 	const small = 1024
 	s.peak = max(s.peak, len(s.byKey))
-	if delete(s.byKey, key); s.peak > small && len(s.byKey) < s.peak/4 {
+	delete(s.byKey, key)
+	if s.peak > small && len(s.byKey) < s.peak/4 {
 		s.byKey, s.peak = maps.Collect(maps.All(s.byKey)), 0
 	}
 }

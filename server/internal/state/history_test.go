@@ -49,7 +49,8 @@ func TestHoldsCoverWhatWasRemovedAboveTheFloor(t *testing.T) {
 			t.Fatalf("%+v is decoded as %+v: %v", h, decoded, err)
 		}
 	}
-	if h.Raise(Floor{Record: 3000}); h.Oldest() != 3000 {
+	h.Raise(Floor{Record: 3000})
+	if h.Oldest() != 3000 {
 		t.Errorf("the floor has passed all removals, but holds are left: %v", h.Holds)
 	}
 }

@@ -98,7 +98,8 @@ func (im *IndexMemory) Check() (full bool) {
 		im.measuredAt = im.host.of.cfg.Now()
 	}
 	im.checkAt.Store(im.estimate.Load() + limitEvery)
-	if im.full.Store(full); full {
+	im.full.Store(full)
+	if full {
 		im.checkAt.Store(0)
 		im.host.of.CheckpointWanted.Store(true)
 	}

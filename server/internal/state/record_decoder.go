@@ -21,7 +21,8 @@ type decodedField struct {
 
 // decode is like [DecodeRecord]. The table is valid until the next call, and its values must not be modified.
 func (d *recordDecoder) decode(payload []byte) (t amqp.Table, op string, err error) {
-	if clear(d.table); d.table == nil {
+	clear(d.table)
+	if d.table == nil {
 		d.table, d.last = amqp.Table{}, map[string]*decodedField{}
 	}
 	s := amqp.RawTable(payload).Scan()

@@ -431,7 +431,8 @@ func (b *Batch) spareDuplicatesLocked(h *Host, p *message.Message) map[*queue.Qu
 		return nil
 	}
 	now := h.of.cfg.Now()
-	if b.decideLocked(h, now); p != nil && b.identified(p) {
+	b.decideLocked(h, now)
+	if p != nil && b.identified(p) {
 		if gone := b.claims.check(h, slices.Clone(b.claims.next), now); gone != nil {
 			return gone.queues
 		}

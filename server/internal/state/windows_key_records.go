@@ -256,7 +256,8 @@ func (b *Batch) checkClaims(h *Host) error {
 	for i := range cs.staged {
 		c := &cs.staged[i]
 		if w := h.Windows.byID[c.windowID]; w != nil && !c.void && w.Has(c.key, cs.at, 0) {
-			if cs.undecide(); b.decideLocked(h, cs.at) { // earlier keys of the batch may have evicted it
+			cs.undecide()
+			if b.decideLocked(h, cs.at) { // earlier keys of the batch may have evicted it
 				return errDuplicate
 			}
 			break

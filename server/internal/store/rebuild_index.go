@@ -186,7 +186,8 @@ func (s *Store) Reread() {
 			if err == nil {
 				continue
 			}
-			if q.Reread(); q.Err() != nil {
+			q.Reread()
+			if q.Err() != nil {
 				s.MarkIndexDamaged(err)
 			} else if !errors.Is(err, index.ErrCorrupt) {
 				s.cfg.Logger.Warn("queue could not read its index", "queue", q.Name, "vhost", h.Name, "error", err)

@@ -112,7 +112,8 @@ func TestCrowdOfQuietQueuesLeavesABusyOneItsDetail(t *testing.T) {
 	if spans, _ := s.spans(busy, 0); len(spans) != rounds || s.pendingBytes > 1000 {
 		t.Errorf("the busy queue has %d spans, and all together have %d bytes", len(spans), s.pendingBytes)
 	}
-	if s.store(storedAtOnce, epoch, minShare); len(s.unsaved) != storedAtOnce {
+	s.store(storedAtOnce, epoch, minShare)
+	if len(s.unsaved) != storedAtOnce {
 		t.Errorf("a checkpoint stores %d values", len(s.unsaved))
 	}
 	if spans, _ := s.spans(queueOwner(0), 0); len(spans) != 1 || spans[0].Events[Entered] != rounds {

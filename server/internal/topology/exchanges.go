@@ -138,7 +138,8 @@ func (c *Caller) bind(b router.Binding) error {
 		source, _ := h.Topology.Router.Exchange(b.Source)
 		h.Topology.Unlock()
 		err = c.bindWithPast(&b, q, &source)
-		if h.Topology.Lock(); err == nil {
+		h.Topology.Lock()
+		if err == nil {
 			exists, err = c.checkBindLocked(&b)
 		}
 	}

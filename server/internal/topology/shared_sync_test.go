@@ -23,7 +23,8 @@ func TestBindingsOfOneRequestShareTheirSync(t *testing.T) { // MQTT-SUB-06
 	if err := c.AwaitSyncs(); err != nil || f.Broker.Synced() != f.Broker.Log().Last() {
 		t.Errorf("synced to %d of %d, %v", f.Broker.Synced(), f.Broker.Log().Last(), err)
 	}
-	if c.Bind("amq.topic", "q", "alone"); f.Broker.Synced() != f.Broker.Log().Last() {
+	c.Bind("amq.topic", "q", "alone")
+	if f.Broker.Synced() != f.Broker.Log().Last() {
 		t.Error("a later binding is not synced")
 	}
 }

@@ -33,7 +33,8 @@ type wire struct {
 }
 
 func (w *wire) Write(p []byte) (int, error) {
-	if w.writes.Add(1); w.held != nil {
+	w.writes.Add(1)
+	if w.held != nil {
 		return w.held.Write(p)
 	}
 	return w.TCPConn.Write(p)
@@ -318,7 +319,8 @@ func TestKeyUpdateKeepsItsPlaceAmongGatheredRecords(t *testing.T) {
 	must(p.Write([]byte("old key, ")))
 	before := len(p.records.out.unsent)
 	p.arrive(p.keyUpdate())
-	if p.expectReady(nil, ErrWouldBlock); len(p.records.out.unsent) == before {
+	p.expectReady(nil, ErrWouldBlock)
+	if len(p.records.out.unsent) == before {
 		t.Error("the key update was not answered")
 	}
 	must(p.Write([]byte("new key")))

@@ -124,7 +124,8 @@ func (e *explanation) print(c *cobra.Command, asJSON bool) error {
 		e.describeMessage(&b, out)
 		e.describeRouting(&b, out)
 	}
-	if e.describeTransaction(&b, out); !e.held && !e.onlyTransaction {
+	e.describeTransaction(&b, out)
+	if !e.held && !e.onlyTransaction {
 		e.describeEvents(&b, out)
 	}
 	for _, note := range e.notes() {

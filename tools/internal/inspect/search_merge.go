@@ -104,7 +104,8 @@ func mergeSearches(out *searchOutput, limit uint64, run logSearch) error {
 		}
 		// The next page begins before this record, so a caller that pages gets all of the record's matches.
 		for out.flags.progress && newest.head.message != nil && newest.head.message.More {
-			if newest.advance(); !newest.running {
+			newest.advance()
+			if !newest.running {
 				break
 			}
 			if err := out.event(newest); err != nil {

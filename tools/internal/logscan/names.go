@@ -162,7 +162,8 @@ func (r *Reader) CheckNamesFromEnd(s *selection.Selection) error {
 		k.addRecord(r)
 		if r.LSN()-checked >= CheckEvery*CheckEvery || r.backup != nil && r.Record().Kind() == segment.KindTopologySnapshot {
 			checked = r.LSN()
-			if k.addTopology(r.Topology); k.Check(s) == nil {
+			k.addTopology(r.Topology)
+			if k.Check(s) == nil {
 				return nil
 			}
 		}

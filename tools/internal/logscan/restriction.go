@@ -81,7 +81,8 @@ func (x *restriction) clean(r segment.Record, queues []segment.QueueID) error {
 		Header: message.ForReader(p.Header, private), BodySize: len(p.Body), Link: link, Due: p.Due(),
 	})
 	x.batch.AppendBody(p.Body)
-	if x.batch.EndPublish(); x.batch.Err() != nil {
+	x.batch.EndPublish()
+	if x.batch.Err() != nil {
 		return x.batch.Err()
 	}
 	x.cleaned, err = segment.RecordAt(x.batch.Seal(r.LSN(), 0, r.Time(), 0), segment.BatchHeaderSize)

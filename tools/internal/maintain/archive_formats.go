@@ -126,7 +126,8 @@ func zipFiles(in io.ReaderAt, size int64) archiveFiles {
 				return
 			}
 			more := yield(archiveFile{name: cleanName(f.Name), contents: contents}, nil)
-			if contents.Close(); !more {
+			contents.Close()
+			if !more {
 				return
 			}
 		}

@@ -26,7 +26,8 @@ var errNoStream = errors.New("the broker cannot send a backup")
 func (b *backup) connect() (err error) {
 	c := b.command
 	chosen := choice.ToReadFiles(c.Flags())
-	if chosen.Warn(c.ErrOrStderr()); chosen.Remote {
+	chosen.Warn(c.ErrOrStderr())
+	if chosen.Remote {
 		b.source, err = chosen.Connect()
 		return err
 	}

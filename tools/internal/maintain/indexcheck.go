@@ -156,7 +156,8 @@ func loadView(store *index.Store) (*indexView, error) {
 					return nil, err
 				}
 				for _, item := range items {
-					if q.lsns.Add(uint64(item.LSN)); item.Transient {
+					q.lsns.Add(uint64(item.LSN))
+					if item.Transient {
 						q.transient.Add(uint64(item.LSN))
 					}
 				}

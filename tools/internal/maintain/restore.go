@@ -71,7 +71,8 @@ folder has data, or if there is no backup in SRC yet. It fails if the backup is 
 				m.Time.Format(render.TimeFormat), m.bytes())
 			err = errors.Join(err, m.showGroups(out))
 		}
-		if display.Warn(c, nextStartNote); err != nil || options.ifNeeded { // then the log was verified before it was installed
+		display.Warn(c, nextStartNote)
+		if err != nil || options.ifNeeded { // then the log was verified before it was installed
 			return err
 		}
 		faults, err := verifyLogs(c, *data, m.Groups) // the log had these at the time of the backup

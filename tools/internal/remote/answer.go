@@ -62,7 +62,8 @@ func Answer(c *cobra.Command) {
 		err := run(c, args)
 		interrupted := ctx.Err() // for example by a service manager that stops the broker
 		stop()
-		if beating.Wait(); interrupted != nil {
+		beating.Wait()
+		if interrupted != nil {
 			return interrupted
 		}
 		if failed, ok := errors.AsType[*fs.PathError](err); ok {

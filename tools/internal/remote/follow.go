@@ -41,7 +41,8 @@ func (b *Broker) Follow(c *cobra.Command, groups []int, call Call, print func(gr
 			}
 		})
 	}
-	if running.Wait(); c.Context().Err() != nil {
+	running.Wait()
+	if c.Context().Err() != nil {
 		return nil
 	}
 	return display.IgnoreClosedPipe(context.Cause(ctx))

@@ -126,7 +126,8 @@ func (b *fileBroker) lock(conn fileConn, a *announcement) error {
 		if err := conn.tryLock(a.Stream); !client.ClosedWith(err, amqp.ResourceLocked) {
 			return err
 		}
-		if time.Sleep(fileRetryPause); attempt == 10 {
+		time.Sleep(fileRetryPause)
+		if attempt == 10 {
 			display.Warn(b.command, "waiting for another command that sends or receives %s", display.Name(a.Name))
 		}
 	}

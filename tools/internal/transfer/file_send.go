@@ -69,7 +69,8 @@ func (b *fileBroker) checksum(file *os.File, a *announcement) (string, error) {
 	for at := int64(0); b.command.Context().Err() == nil; at += policy.FilePiece {
 		n, err := file.ReadAt(buffer, at)
 		sum.Write(buffer[:n])
-		if progress.Add(int64(n)); errors.Is(err, io.EOF) {
+		progress.Add(int64(n))
+		if errors.Is(err, io.EOF) {
 			break
 		} else if err != nil {
 			return "", err

@@ -238,7 +238,8 @@ func (m *move) run(ctx context.Context, all []vhostMove) error {
 				stop(err)
 			}
 			checking.Done()
-			if checking.Wait(); ctx.Err() == nil {
+			checking.Wait()
+			if ctx.Err() == nil {
 				err = mover.runWhileQueuesVanish(ctx, work, config)
 			}
 			if errs[i] = mover.close(work, err); errs[i] != nil {

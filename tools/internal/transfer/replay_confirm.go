@@ -170,7 +170,8 @@ func (f *forecast) confirm(c *cobra.Command) error {
 	for _, warning := range f.warnings(false) {
 		fmt.Fprintf(&text, "Note: %s.\n", warning)
 	}
-	if text.WriteString(f.basis); len(f.messages) > 1 {
+	text.WriteString(f.basis)
+	if len(f.messages) > 1 {
 		text.WriteString("Use --to-queue to reach only one queue.\n")
 	}
 	return command.Confirm(c.Context(), c, text.String()+"A replay cannot be undone. Send the messages?", errors.New("nothing was sent"))

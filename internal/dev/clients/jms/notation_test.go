@@ -304,7 +304,8 @@ func (p *parser) typedNumber(kind string) []byte {
 		p.check(err == nil)
 		text = strconv.FormatInt(p.start+n, 10)
 	}
-	if p.check(numbers[kind] != nil && p.skip(")")); p.err != nil {
+	p.check(numbers[kind] != nil && p.skip(")"))
+	if p.err != nil {
 		return nil
 	}
 	return numbers[kind](p, text)

@@ -42,7 +42,8 @@ func EditsOf(d *spec.Destination, shovel, cluster string) Edits {
 		e.Application = append(e.Application, wire.Entry{Key: key, Value: d.ApplicationProperties[key]})
 	}
 	annotations := amqp.Table{}
-	if maps.Copy(annotations, d.MessageAnnotations); d.AddForwardHeaders {
+	maps.Copy(annotations, d.MessageAnnotations)
+	if d.AddForwardHeaders {
 		maps.Copy(annotations, amqp.Table{"x-opt-shovelled-by": cluster, "x-opt-shovel-name": shovel, "x-opt-shovel-type": "dynamic"})
 	}
 	for _, key := range slices.Sorted(maps.Keys(annotations)) {

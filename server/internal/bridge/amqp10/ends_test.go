@@ -116,7 +116,8 @@ func TestDestinationWaitsForCreditAndWindow(t *testing.T) {
 		reports.expect(t, "blocked: the broker grants no credit")
 		for _, step := range []struct{ window, credit, frames uint32 }{{2, 0, 0}, {2, 1, 2}, {100, 1, 3}, {100, 2, 6}} {
 			p.grant(step.window, step.credit)
-			if synctest.Wait(); len(p.frames) != int(step.frames) {
+			synctest.Wait()
+			if len(p.frames) != int(step.frames) {
 				t.Fatalf("%d frames were sent at %+v", len(p.frames), step)
 			}
 		}

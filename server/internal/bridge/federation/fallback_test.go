@@ -59,7 +59,8 @@ func TestTheLinkStopsLoopsIfTheUpstreamLacksTheExchangeType(t *testing.T) {
 	up.wantBound("down B k")
 	down.wantBound("up B k")
 	var internal struct{ Type string }
-	if up.API(t, "GET", "exchanges/%2F/"+url.PathEscape("federation: x -> down B"), nil, &internal); internal.Type != router.Fanout {
+	up.API(t, "GET", "exchanges/%2F/"+url.PathEscape("federation: x -> down B"), nil, &internal)
+	if internal.Type != router.Fanout {
 		t.Errorf("the internal exchange has the type %q", internal.Type)
 	}
 

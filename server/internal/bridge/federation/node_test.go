@@ -152,7 +152,8 @@ func (n *node) wantLeft(want ...string) {
 func (n *node) wantOnly(queue string, bodies ...string) []amqp.Delivery {
 	n.T.Helper()
 	got := n.WantBodies(queue, bodies...)
-	if n.Must(got[len(got)-1].Ack(true)); n.Ready(queue) > 0 {
+	n.Must(got[len(got)-1].Ack(true))
+	if n.Ready(queue) > 0 {
 		n.T.Fatalf("queue %q also has %q", queue, n.Fetch(queue).Body)
 	}
 	return got

@@ -41,7 +41,8 @@ func TestPoliciesChooseUpstreams(t *testing.T) {
 		for _, l := range links {
 			got = append(got, l.Upstream+" "+l.Remote)
 		}
-		if slices.Sort(got); strings.Join(got, ", ") != c.want {
+		slices.Sort(got)
+		if strings.Join(got, ", ") != c.want {
 			t.Errorf("%s %s: links %q, want %s", c.key, c.value, got, c.want)
 		}
 	}

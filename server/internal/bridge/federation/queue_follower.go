@@ -41,7 +41,8 @@ func (f *demandFollower) start(l link, consumer *forward.Consumer, r requester) 
 
 // noteArrival is called for each message, with the number of times that it has crossed the link. It must not follow stop.
 func (f *demandFollower) noteArrival(visits int64) {
-	if chans.Signal(f.arrived); visits > 2 && !f.bounces.Swap(true) {
+	chans.Signal(f.arrived)
+	if visits > 2 && !f.bounces.Swap(true) {
 		chans.Signal(f.changed)
 	}
 }

@@ -124,7 +124,8 @@ func TestUpstreamQueueIsDeclaredLikeTheLocalOne(t *testing.T) {
 		down.work(queue, 1)(1)
 	}
 	var links []struct{ Queue string }
-	if down.API(t, "GET", "federation-links", nil, &links); len(links) != 2 {
+	down.API(t, "GET", "federation-links", nil, &links)
+	if len(links) != 2 {
 		t.Errorf("the links are %v, want none for the stream and for %s", links, unnamed.Name)
 	}
 }

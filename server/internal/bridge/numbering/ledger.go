@@ -179,7 +179,8 @@ func (l *Ledger) Settled(tag uint64) {
 	for ; n < l.asked && l.deliveries[n].tag <= tag; n++ {
 		at := l.deliveries[n].place
 		at.page.inFlight--
-		if l.forget(at); at.page.open == 0 && !at.page.removed {
+		l.forget(at)
+		if at.page.open == 0 && !at.page.removed {
 			l.remove(at.page)
 		}
 	}

@@ -217,7 +217,8 @@ func TestBackupsAndForgettingLoseNothing(t *testing.T) {
 		w.reconnect()
 		backup := maps.Clone(w.pages)
 		for range 400 {
-			switch w.step(); w.random.IntN(60) {
+			w.step()
+			switch w.random.IntN(60) {
 			case 0:
 				backup = maps.Clone(w.pages)
 			case 1: // the bridge's broker returns to a backup
@@ -262,7 +263,8 @@ func TestASourceThatSettlesNothingFillsTheLedger(t *testing.T) {
 	w.reconnect()
 	w.publish(maxDeliveries + 1)
 	w.deliver(maxDeliveries+1, false)
-	if w.ledger.Acked(w.tag); !w.ledger.Full() {
+	w.ledger.Acked(w.tag)
+	if !w.ledger.Full() {
 		t.Error("the ledger is not full")
 	}
 }

@@ -172,7 +172,8 @@ func TestUnroutableAndRejectedMessagesWaitAtNoCostToTheDeliveryLimit(t *testing.
 	out := s.session.Receiver(target)
 	for _, want := range []string{"a", "b"} {
 		d := out.Take()
-		if d.Accept(); d.Body() != want {
+		d.Accept()
+		if d.Body() != want {
 			t.Errorf("got %q, want %q", d.Body(), want)
 		}
 	}
@@ -236,7 +237,8 @@ func TestRefusalsAreShownWithoutThePassword(t *testing.T) {
 		s.addShovel(t, "s", end("src", "amqp10", c.uri, c.queue), end("dest", "amqp10", "amqp://", "q"))
 		s.AwaitText(t, "bridges", c.cause)
 		var status any
-		if s.API(t, http.MethodGet, "bridges", nil, &status); strings.Contains(fmt.Sprint(status), "hunter2") {
+		s.API(t, http.MethodGet, "bridges", nil, &status)
+		if strings.Contains(fmt.Sprint(status), "hunter2") {
 			t.Errorf("the status shows the password: %v", status)
 		}
 	}

@@ -23,7 +23,8 @@ func (s *site) wantPaused(want bool) {
 	s.t.Helper()
 	type finding struct{ Kind string }
 	var found []finding
-	if s.API(s.t, "GET", "attention", nil, &found); slices.Contains(found, finding{"bridge-paused"}) != want {
+	s.API(s.t, "GET", "attention", nil, &found)
+	if slices.Contains(found, finding{"bridge-paused"}) != want {
 		s.t.Fatalf("findings are %v; want a pause: %v", found, want)
 	}
 }
@@ -71,7 +72,8 @@ func TestRestoredBrokerLeavesItsSourcesAlone(t *testing.T) {
 	near.awaitGone()
 	near = near.restart()
 	near.wantPaused(true)
-	if far.awaitOwnQueues(1); proxy.Accepted() != before {
+	far.awaitOwnQueues(1)
+	if proxy.Accepted() != before {
 		t.Error("a paused broker has connected to its source")
 	}
 	near.API(t, "POST", "bridges/resume", nil, nil)

@@ -129,7 +129,8 @@ func TestShovelFromAnExchangeKeepsScheduledMessages(t *testing.T) {
 			(*source).release((*source).awaitOwnQueues(1)[0])
 			near.take("to", "reminder")
 			var exported object
-			if (*source).API(t, "GET", "definitions", nil, &exported); strings.Contains(fmt.Sprint(exported), "amq.gen") {
+			(*source).API(t, "GET", "definitions", nil, &exported)
+			if strings.Contains(fmt.Sprint(exported), "amq.gen") {
 				t.Errorf("the shovel's queue is exported: %v", exported)
 			}
 			near.API(t, "DELETE", "parameters/shovel/%2F/s", nil, nil)

@@ -45,7 +45,8 @@ func TestShovelDeclaresOnlyWhatIsMissing(t *testing.T) {
 		Type    string
 		Durable bool
 	}
-	if s.API(t, "GET", "queues/%2F/to", nil, &to); to.Type != "quorum" || !to.Durable {
+	s.API(t, "GET", "queues/%2F/to", nil, &to)
+	if to.Type != "quorum" || !to.Durable {
 		t.Errorf("the destination is %+v", to)
 	}
 }
@@ -204,7 +205,8 @@ func TestShovelGoesOnInAStream(t *testing.T) {
 			s.Must(err)
 			s.publish("", "from", "before")
 			s.setShovel("guest", object{"src-consumer-args": arguments})
-			if s.awaitRunning(); arguments != nil {
+			s.awaitRunning()
+			if arguments != nil {
 				s.take("to", "before")
 			}
 			s.publish("", "from", "one")

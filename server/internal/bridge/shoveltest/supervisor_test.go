@@ -124,7 +124,8 @@ func TestLinksFollowTheirPlans(t *testing.T) {
 	}
 	b.want("stop b", "retire b")
 	b.Stop(t.Context())
-	if b.want("stop x"); len(b.events) > 0 {
+	b.want("stop x")
+	if len(b.events) > 0 {
 		t.Errorf("after the stop: %s", <-b.events)
 	}
 }
@@ -153,7 +154,8 @@ func TestALinkWithoutADelayWaitsForARestart(t *testing.T) {
 	brokertest.Eventually(t, "the failure", func() bool { return b.Links()[0].State == bridge.Down })
 	b.Restart(keyOf("one"))
 	b.want("failed")
-	if b.Stop(t.Context()); len(b.events) > 0 {
+	b.Stop(t.Context())
+	if len(b.events) > 0 {
 		t.Error("the link has tried again by itself")
 	}
 }

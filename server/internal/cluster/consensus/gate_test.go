@@ -183,7 +183,8 @@ func (n *node) play(t *testing.T, input string) {
 func (n *node) sync(t *testing.T) {
 	for ; len(n.writes) > 0; n.writes = n.writes[1:] {
 		w := n.writes[0]
-		if check(t, n.storage.Append(w.Entries)); w.GetTerm() != 0 {
+		check(t, n.storage.Append(w.Entries))
+		if w.GetTerm() != 0 {
 			n.term, n.vote = w.GetTerm(), w.GetVote()
 		}
 		n.Emit(consensus.Output{Messages: w.Responses})

@@ -214,7 +214,8 @@ func (v *View) Spread(ctx context.Context, s *access.State, leads func(node stri
 	for {
 		round, cancel := context.WithTimeout(ctx, upCheckEvery)
 		done := v.await(round, held)
-		if cancel(); done {
+		cancel()
+		if done {
 			return nil
 		}
 		if ctx.Err() != nil {

@@ -150,7 +150,8 @@ func slowGroup(t *testing.T, v *View) (holds func() uint64) {
 		record = s.Revision().Record
 		return nil
 	})
-	if t.Cleanup(wait); err != nil {
+	t.Cleanup(wait)
+	if err != nil {
 		t.Fatal(err)
 	}
 	return func() uint64 {
@@ -229,7 +230,8 @@ func TestSpreadFailsIfAGroupCannotStoreTheChange(t *testing.T) {
 			}
 			return nil
 		})
-		if t.Cleanup(wait); err != nil {
+		t.Cleanup(wait)
+		if err != nil {
 			t.Fatal(err)
 		}
 		if err := n.spread(revision("id", 2)); !errors.Is(err, ErrNotHeld) {

@@ -173,7 +173,8 @@ func (f *Follower) Take(e wal.Entry) error {
 	if errors.Is(err, wal.ErrStopped) {
 		f.fail(err) // the log reports it later
 	}
-	if f.full.Store(errors.Is(err, wal.ErrFull)); err != nil {
+	f.full.Store(errors.Is(err, wal.ErrFull))
+	if err != nil {
 		f.store.Checkpoints.Notice() // on a full disk a checkpoint may make room
 		return err
 	}

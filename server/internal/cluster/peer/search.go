@@ -123,7 +123,8 @@ func (n *Network) lookUp(h *host) <-chan struct{} {
 			ctx, cancel := context.WithTimeout(n.closed, resolveTimeout)
 			defer cancel()
 			ips, err := n.resolve(ctx, h.name)
-			if h.endLookup(ips, err); err != nil && n.closed.Err() == nil {
+			h.endLookup(ips, err)
+			if err != nil && n.closed.Err() == nil {
 				n.failures.report("cannot look up a node's host name", h.name, err)
 			}
 		})

@@ -40,7 +40,8 @@ func TestPlansAreEvenAndMoveLittle(t *testing.T) {
 	for n := 2; n < len(names); n++ {
 		for groups := 2; groups <= 64; groups += 1 + groups/12 {
 			seats := Plan([][]string{{"b"}}, names[:n], groups)
-			if checkBalance(t, seats, names[:n]); seats[0][0] != "b" {
+			checkBalance(t, seats, names[:n])
+			if seats[0][0] != "b" {
 				t.Fatalf("group 0 has the seats %v", seats[0])
 			}
 			checkBalance(t, Plan(seats, names[:n], groups+3), names[:n])

@@ -41,7 +41,8 @@ func simulate(t *testing.T, peers string, groups int, test func(*sim)) {
 		s := &sim{T: t, dir: t.TempDir(), peers: strings.Split(peers, ""), groups: groups, sets: make(map[string]*Set), pipes: make(map[net.Conn][2]string)}
 		defer func() {
 			s.stop(s.peers...)
-			if s.conns.Wait(); t.Failed() {
+			s.conns.Wait()
+			if t.Failed() {
 				t.Log(s.log.String())
 			}
 		}()
@@ -63,7 +64,8 @@ func (s *sim) set(name string) *Set {
 }
 
 func (s *sim) must(err error) {
-	if s.Helper(); err != nil {
+	s.Helper()
+	if err != nil {
 		s.Fatal(err)
 	}
 }

@@ -95,7 +95,8 @@ func (s *Set) groupStatus(group int, seats []string) (view api.GroupStatus, mayS
 	}
 	switch voters := voterNames(view.Members); {
 	case view.Leader == "":
-		if s.listCopies(&view, seats); !g.known && time.Since(s.started) < firstNews {
+		s.listCopies(&view, seats)
+		if !g.known && time.Since(s.started) < firstNews {
 			notReady = "there is no leader"
 		}
 	case slices.Contains(seats, name) && !own.Ready && (len(voters) < len(seats) || slices.Contains(voters, name)):

@@ -31,7 +31,8 @@ func TestReadyNeedsCommitsAndAPathToTheLeaders(t *testing.T) {
 		for group := range c.stalled {
 			s.Groups[group].Members[group].Stalled = "why"
 		}
-		if judgeService(s, map[string]string{c.noPath: "refused"}); s.Waiting != c.waiting || s.Ready != (c.waiting == "") {
+		judgeService(s, map[string]string{c.noPath: "refused"})
+		if s.Waiting != c.waiting || s.Ready != (c.waiting == "") {
 			t.Errorf("%+v: ready %v, %q", c, s.Ready, s.Waiting)
 		}
 	}

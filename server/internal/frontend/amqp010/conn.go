@@ -93,7 +93,8 @@ func (c *conn) HandleInput() error {
 			c.In.Expect(uint64(wire.FrameSize(c.In.Unread())))
 			return nil
 		}
-		if in.Advance(n); a != nil {
+		in.Advance(n)
+		if a != nil {
 			err = c.assembly(a)
 		} else {
 			c.checked = false

@@ -87,7 +87,8 @@ func (x xaClient) wantReady(queue string, want ...string) {
 func (x xaClient) wantInDoubt(want ...wire.Xid) {
 	x.t.Helper()
 	got, err := amqp010test.Call[*wire.RecoverResult](x.Session, &wire.DtxRecover{})
-	if x.must(err); !slices.Equal(got.InDoubt, want) {
+	x.must(err)
+	if !slices.Equal(got.InDoubt, want) {
 		x.t.Fatalf("recover lists %+v, want %+v", got.InDoubt, want)
 	}
 }
@@ -103,7 +104,8 @@ func (x xaClient) process() {
 func (x xaClient) acceptOrder() {
 	x.t.Helper()
 	orders, err := x.Fetch("in", 1)
-	if x.must(err); len(orders) != 1 {
+	x.must(err)
+	if len(orders) != 1 {
 		x.t.Fatal("the order is not ready")
 	}
 	x.must(x.Accept(orders[0].ID))
@@ -185,7 +187,8 @@ func TestLostSessionMakesItsBranchRollbackOnly(t *testing.T) {
 	for name, suspends := range map[string]bool{"active": false, "suspended": true} {
 		t.Run(name, func(t *testing.T) {
 			srv, x := startXA(t)
-			if x.process(); suspends {
+			x.process()
+			if suspends {
 				x.wantStatus(wire.XAOK, &wire.DtxEnd{Xid: someXid, Suspend: true})
 			}
 			x.must(x.Detach())
@@ -203,7 +206,8 @@ func TestTimeoutUndoesABranchWithoutACommand(t *testing.T) {
 	x.must(x.Subscribe("in", "again", 1))
 	x.must(x.Run(&wire.DtxSetTimeout{Xid: someXid, Timeout: 1}))
 	d, err := x.Receive()
-	if x.must(err); !d.Header.Delivery.Redelivered {
+	x.must(err)
+	if !d.Header.Delivery.Redelivered {
 		t.Error("the order is not marked as redelivered")
 	}
 	x.must(x.Accept(d.ID)) // work after the timeout has no effect either
@@ -252,7 +256,8 @@ func TestOperatorsOutcomeIsReportedUntilForget(t *testing.T) {
 			x.prepare()
 			x.wantException(wire.IllegalState, &wire.DtxForget{Xid: someXid})
 			var list struct{ Items []struct{ Record int64 } }
-			if srv.API(t, "GET", "transactions", nil, &list); len(list.Items) != 1 {
+			srv.API(t, "GET", "transactions", nil, &list)
+			if len(list.Items) != 1 {
 				t.Fatalf("the API lists %+v", list.Items)
 			}
 			srv.API(t, "POST", fmt.Sprintf("transactions/%%2F/%d/%s", list.Items[0].Record, name), nil, nil)
@@ -324,7 +329,8 @@ func TestRefusedWorkIsRolledBack(t *testing.T) {
 			srv.API(t, "PUT", "policies/%2F/full", map[string]any{"pattern": "^out$", "definition": full}, nil)
 			x.wantStatus(wire.XARolledBack, command)
 			x.wantOutcome(false)
-			if x.wantInDoubt(); name == "prepare" {
+			x.wantInDoubt()
+			if name == "prepare" {
 				x.wantStatus(wire.XAOK, &wire.DtxRollback{Xid: someXid})
 			}
 		})

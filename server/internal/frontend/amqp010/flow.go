@@ -21,7 +21,8 @@ const flushTimeout = 10 * time.Second
 // changeCredit calls change with the subscription's credit, and sends what the result allows.
 func (u *subscription) changeCredit(change func(*queue.Credit)) {
 	u.session.conn.Client.ChangeCredit(u.consumer, false, func(credit *queue.Credit) {
-		switch change(credit); {
+		change(credit)
+		switch {
 		case u.mode == wire.FlowCredit || credit.Messages == queue.Unlimited && credit.Bytes == queue.Unlimited:
 			u.returns.Store(returnsNothing)
 		case credit.Bytes == queue.Unlimited:
@@ -58,7 +59,8 @@ func (u *subscription) grant(unit wire.CreditUnit, value uint32) error {
 		if unit == wire.UnitByte {
 			balance = &credit.Bytes
 		}
-		if add(balance, int64(value)); value == wire.Unlimited {
+		add(balance, int64(value))
+		if value == wire.Unlimited {
 			*balance = queue.Unlimited
 		}
 	})

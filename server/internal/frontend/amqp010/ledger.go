@@ -123,7 +123,8 @@ func (l *ledger) replace(first, end int, runs []run) {
 
 // dropFirst forgets the oldest transfer.
 func (l *ledger) dropFirst() {
-	if (*l)[0].cut(1); (*l)[0].n == 0 {
+	(*l)[0].cut(1)
+	if (*l)[0].n == 0 {
 		*l = (*l)[1:]
 	}
 }

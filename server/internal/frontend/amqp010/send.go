@@ -74,7 +74,8 @@ func (s *session) take(from *ledger, set wire.SequenceSet) []run {
 	}
 	var few [4]span
 	runs := from.take(c.runs[:0], g.spansLocked(few[:0], set))
-	if g.recountLocked(c.Client); cap(runs) <= keep {
+	g.recountLocked(c.Client)
+	if cap(runs) <= keep {
 		c.runs = runs
 	}
 	return runs
@@ -164,7 +165,8 @@ func (u *subscription) sent(d *queue.Delivery, size int) {
 	switch {
 	case u.forgotten:
 	case u.consumer.Browses:
-		if g.browsed.add(run{id: id, ref: uint64(d.LSN), of: u, n: 1}); g.browses < browsedMax {
+		g.browsed.add(run{id: id, ref: uint64(d.LSN), of: u, n: 1})
+		if g.browses < browsedMax {
 			g.browses++
 		} else {
 			g.browsed.dropFirst()

@@ -109,7 +109,8 @@ func (s *session) control(m wire.Method) error {
 			return s.fail(wire.Errorf(wire.NotImplemented, "commands cannot be skipped, repeated or sent in fragments"))
 		}
 	case *wire.SessionCompleted:
-		if s.completedByClient(m.Commands); m.TimelyReply {
+		s.completedByClient(m.Commands)
+		if m.TimelyReply {
 			c.send(s.Number, &wire.SessionKnownCompleted{Commands: m.Commands})
 		}
 	case *wire.SessionFlush:

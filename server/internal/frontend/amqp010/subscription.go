@@ -100,7 +100,8 @@ func (u *subscription) cancel() error {
 	s := u.session
 	delete(s.subscriptions, u.consumer.Tag)
 	s.conn.Client.CancelConsumer(u.consumer)
-	if s.sending.cancel(u); !u.consumer.Browses {
+	s.sending.cancel(u)
+	if !u.consumer.Browses {
 		s.conn.Unreserve(&s.reserved, u.memory)
 		return nil
 	}

@@ -95,7 +95,8 @@ func Serve(cfg *Config, front *frontend.AMQPConn) {
 		c.Linger(hangUpTimeout, written)
 		return
 	}
-	if <-written; c.Phase == frontend.Closing && !c.gotCloseOk {
+	<-written
+	if c.Phase == frontend.Closing && !c.gotCloseOk {
 		c.Reset()
 	} else {
 		c.Close()

@@ -15,7 +15,8 @@ func TestBodyInOneFrameIsNotCopiedWhenItsHeaderCameInAnEarlierRead(t *testing.T)
 		t.Fatalf("done is %t, error %v", done, err)
 	}
 	var p message.Message
-	if c.publication(&p, 0); len(p.Body) != 1 || &p.Body[0][0] != &body[0] {
+	c.publication(&p, 0)
+	if len(p.Body) != 1 || &p.Body[0][0] != &body[0] {
 		t.Errorf("the body is %q, want the frame's own bytes", p.Body)
 	}
 }

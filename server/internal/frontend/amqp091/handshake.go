@@ -21,7 +21,8 @@ func (c *conn) protocolHeader() (done bool, err error) {
 	case amqp.ProtocolAMQP091, amqp.ProtocolAMQP09, amqp.ProtocolAMQP08:
 		c.In.Advance(n)
 		c.old = protocol == amqp.ProtocolAMQP08
-		if c.holdNotices(); c.MustAnswer() {
+		c.holdNotices()
+		if c.MustAnswer() {
 			start := c.greeting().frame()
 			c.Out.Add(func(dst []byte) []byte { return append(dst, start...) })
 		}

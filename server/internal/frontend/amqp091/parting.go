@@ -73,7 +73,8 @@ func (c *conn) frameWhileParting(f amqp.Frame) error {
 
 // endParting is called when any connection has stored its last publishes.
 func (c *conn) endParting() {
-	if c.parting.needed.Store(false); c.parting.begun() {
+	c.parting.needed.Store(false)
+	if c.parting.begun() {
 		c.parting.timer.Stop()
 		c.Phase = frontend.Closing
 	}

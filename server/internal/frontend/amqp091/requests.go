@@ -61,7 +61,8 @@ func (c *conn) checkStalls() error {
 		if ch.checked = (progress{ch.content.stage, ch.content.missing, ch.CountPublished()}); ch.content.stage == noContent {
 			continue
 		}
-		if c.ExpectMore(); ch.checked == last && !check.Waited {
+		c.ExpectMore()
+		if ch.checked == last && !check.Waited {
 			return amqp.Errorf(amqp.ResourceError, amqp.BasicPublishID, "the rest of a message on channel %d did not arrive within %v", number, units.Duration(timeout))
 		}
 	}

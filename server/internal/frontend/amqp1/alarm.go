@@ -46,7 +46,8 @@ func (c *conn) noticeAlarms() {
 
 // checkAlarms is noticeAlarms, and stops reading a client that goes on publishing.
 func (c *conn) checkAlarms() error {
-	if c.noticeAlarms(); c.inAlarm <= alarmTolerance {
+	c.noticeAlarms()
+	if c.inAlarm <= alarmTolerance {
 		return nil
 	}
 	if err := c.flush(); err != nil { // deferred publishes keep an alarm of their own
@@ -81,7 +82,8 @@ func (s *Server) watchAlarms(c *conn, watch bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !watch {
-		if delete(s.mu.publishers, c); len(s.mu.publishers) == 0 {
+		delete(s.mu.publishers, c)
+		if len(s.mu.publishers) == 0 {
 			close(s.mu.unwatch)
 		}
 		return

@@ -33,10 +33,12 @@ func (s *session) hold(w waiting) {
 	g.backlog = append(g.backlog, w)
 	s.conn.unqueued.Add(int64(w.unqueued))
 	g.bytes += waitingBytes + len(w.message)
-	if s.recountBacklog(); g.stalled.Swap(true) {
+	s.recountBacklog()
+	if g.stalled.Swap(true) {
 		return
 	}
-	if s.SetStalled(true); g.room() > 0 {
+	s.SetStalled(true)
+	if g.room() > 0 {
 		s.conn.Out.AddCall(s.sendBacklog)
 	}
 }
@@ -71,7 +73,8 @@ func (s *session) sendBacklog(out *output) {
 		g.backlog[0] = waiting{}
 		g.backlog = g.backlog[1:]
 	}
-	if s.recountBacklog(); len(g.backlog) == 0 && g.stalled.Swap(false) {
+	s.recountBacklog()
+	if len(g.backlog) == 0 && g.stalled.Swap(false) {
 		g.backlog = nil
 		s.SetStalled(false)
 		s.conn.Client.Outlet.Resume()
@@ -116,9 +119,13 @@ func (s *session) dropBacklog(out *output, l *link) {
 func (s *session) dropWaiting(out *output, drop func(*waiting) bool) (messages int) {
 	kept := s.sending.backlog[:0]
 	for i := range s.sending.backlog {
-		if w := &s.sending.backlog[i]; !drop(w) {
+		w := &s.sending.backlog[i]
+		if !drop(w) {
 			kept = append(kept, *w)
-		} else if s.uncount(w); w.then == nil {
+			continue
+		}
+		s.uncount(w)
+		if w.then == nil {
 			messages++
 		}
 	}

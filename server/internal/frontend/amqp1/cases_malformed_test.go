@@ -170,7 +170,8 @@ func TestArraysWithoutDataAreNotExpanded(t *testing.T) { // A1-TYPE-32
 	}
 	status, _ := m.Request("PUT", "/queues/new", peer.Strings("arguments", many))
 	f.want("the status", status, 400)
-	if runtime.ReadMemStats(&after); after.TotalAlloc-before.TotalAlloc > 64<<20 {
+	runtime.ReadMemStats(&after)
+	if after.TotalAlloc-before.TotalAlloc > 64<<20 {
 		t.Errorf("%d MiB were allocated", (after.TotalAlloc-before.TotalAlloc)>>20)
 	}
 }

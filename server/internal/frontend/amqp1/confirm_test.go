@@ -17,7 +17,8 @@ func TestLateRefusalRejectsOnlyItsOwnPublish(t *testing.T) {
 	} {
 		var f confirms
 		f.mu.waiting = slices.Clone(c.before)
-		if f.reject(5); !slices.Equal(f.mu.waiting, c.after) {
+		f.reject(5)
+		if !slices.Equal(f.mu.waiting, c.after) {
 			t.Errorf("%v became %v, want %v", c.before, f.mu.waiting, c.after)
 		}
 	}

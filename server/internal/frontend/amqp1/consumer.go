@@ -187,7 +187,8 @@ func (l *link) consumerFlow(f *wire.Flow) {
 		})
 		return
 	}
-	if l.limit.Store(limit); report || f.Drain { // nothing is waiting for such a link
+	l.limit.Store(limit)
+	if report || f.Drain { // nothing is waiting for such a link
 		l.report(&queue.CreditReport{Drained: f.Drain})
 	}
 }

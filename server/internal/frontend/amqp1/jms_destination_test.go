@@ -34,7 +34,8 @@ func TestOnlyJMSDestinationsAmongClassicQueuesHaveADeliveryLimit(t *testing.T) {
 				l.Take().Settle(wire.State{Code: wire.CodeAccepted, TxnID: id})
 				coordinator.Discharge(id, true)
 			}
-			if f.want("the message has left", len(l.Drain(1)) == 0, c.ended); c.ended {
+			f.want("the message has left", len(l.Drain(1)) == 0, c.ended)
+			if c.ended {
 				f.wantContents(q, "poison")
 			}
 		})

@@ -185,7 +185,8 @@ func (l *link) stop() {
 
 // close releases the node of a link that has been stopped.
 func (l *link) close(unsubscribe bool) (err error) {
-	switch l.cancel(); {
+	l.cancel()
+	switch {
 	case l.closed:
 	case l.publisher != nil && l.publisher.target != nil:
 		l.publisher.target.Close()

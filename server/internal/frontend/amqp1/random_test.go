@@ -138,7 +138,8 @@ func (p *player) play(f *fixture) error {
 	p.onAccept, p.staged, p.taken = map[uint32]func(wire.State){}, map[string][]string{}, map[string][]string{}
 	err := p.conn.Try(func() {
 		for step := 0; step < 400 && p.conn.Closed == nil; step++ {
-			if p.step(); p.IntN(6) == 0 {
+			p.step()
+			if p.IntN(6) == 0 {
 				p.catchUp()
 			}
 		}

@@ -34,7 +34,8 @@ func TestDirectRepliesOfOneSession(t *testing.T) { // A1-DYN-04
 		id := asker.Send(amqp1test.Message{Header: &wire.Header{Durable: true}, Data: "request"}.Encode())
 		requests.Receive().Accept()
 		answerer.Publish(amqp1test.Data("reply"))
-		if replies.Receive(); session.Answered(id) == nil {
+		replies.Receive()
+		if session.Answered(id) == nil {
 			t.Fatal("the reply came before the outcome of its request")
 		}
 	}

@@ -46,7 +46,8 @@ func (s *session) setRemoteWindow(next, window uint32) bool {
 	}
 	end := sent + uint64(window)
 	end -= min(uint64(behind), end)
-	if s.extendWindow(int64(end - g.limit.Swap(end))); g.stalled.Load() { // hold checks the limit after it has set the flag
+	s.extendWindow(int64(end - g.limit.Swap(end)))
+	if g.stalled.Load() { // hold checks the limit after it has set the flag
 		s.conn.Out.AddCall(s.sendBacklog)
 	}
 	return true

@@ -242,7 +242,8 @@ func (s *session) flow(f *wire.Flow) error {
 	if !s.setRemoteWindow(f.NextIncomingID.Value, f.IncomingWindow) { // A1-SESS-07
 		return s.fail(wire.Errorf(wire.WindowViolation, "next-incoming-id %d is ahead of the transfers that were sent", f.NextIncomingID.Value))
 	}
-	if s.remoteOutgoing.Store(f.OutgoingWindow); !f.Handle.Set {
+	s.remoteOutgoing.Store(f.OutgoingWindow)
+	if !f.Handle.Set {
 		if f.Echo {
 			s.sendFlow(wire.Flow{})
 		}

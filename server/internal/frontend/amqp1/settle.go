@@ -96,7 +96,8 @@ func (s *session) eachPending(first, last queue.Tag, do func(queue.Pending)) {
 			do(held)
 			first = held.Tag + 1
 		}
-		if clear(c.pending); len(c.pending) < most {
+		clear(c.pending)
+		if len(c.pending) < most {
 			return
 		}
 	}

@@ -87,7 +87,8 @@ func TestToolsShowAndKeepMessages(t *testing.T) { // A1-MSG-01
 		to.wantReady(q, len(sent))
 		for _, bare := range sent {
 			d := receiver.Take()
-			if d.Accept(); !bytes.Equal(d.Bare(), bare) {
+			d.Accept()
+			if !bytes.Equal(d.Bare(), bare) {
 				t.Errorf("%s: received %x, want %x", args, d.Bare(), bare)
 			}
 		}

@@ -228,7 +228,8 @@ func (l *link) discharge(request *wire.Control) error {
 	if why != nil || request.Fail {
 		s.undo(t)
 	}
-	if s.forget(t); why != nil && (!request.Fail || why.Condition == wire.TransactionTimeout) {
+	s.forget(t)
+	if why != nil && (!request.Fail || why.Condition == wire.TransactionTimeout) {
 		return l.reject(nil, why)
 	}
 	// After a commit this is a promise. It stands on the sync of the transaction's batch, for which CommitTransaction has waited.
@@ -286,7 +287,8 @@ func (s *session) empty(t *transaction) {
 }
 
 func (s *session) forget(t *transaction) {
-	if s.empty(t); t.timer != nil {
+	s.empty(t)
+	if t.timer != nil {
 		t.timer.Stop()
 	}
 	delete(s.transactions.byID, t.id)

@@ -89,7 +89,8 @@ func TestAMQP1ConnectionEmptiesTheQueueThatTookItsCredit(t *testing.T) {
 
 func TestAMQP010SessionAcceptsWhileAnotherWaitsForStorage(t *testing.T) {
 	must := func(err error) {
-		if t.Helper(); err != nil {
+		t.Helper()
+		if err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -116,7 +117,8 @@ func TestAMQP010SessionAcceptsWhileAnotherWaitsForStorage(t *testing.T) {
 
 func TestAMQP010AcceptsAndCreditOvertakeTransfersOfTheirSession(t *testing.T) {
 	must := func(err error) {
-		if t.Helper(); err != nil {
+		t.Helper()
+		if err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -134,7 +136,8 @@ func TestAMQP010AcceptsAndCreditOvertakeTransfersOfTheirSession(t *testing.T) {
 	for i := range 3 {
 		must(s.Run(&amqp010.MessageFlow{Destination: "q", Unit: amqp010.UnitMessage, Value: 1}))
 		m, err := s.Receive()
-		if must(err); i == 0 && s.Completed(last) {
+		must(err)
+		if i == 0 && s.Completed(last) {
 			t.Error("a postponed transfer is complete")
 		}
 		must(s.Accept(m.ID))
@@ -166,7 +169,8 @@ func TestShovelledMessageWithLargePropertiesWaitsForStorage(t *testing.T) {
 	to.API(t, "DELETE", "vhost-limits/%2F/max-stored-bytes", nil, nil)
 	(&brokertest.Broker{URL: "amqp://guest:guest@" + to.AMQP}).Connect(t).WantReady("q", 2)
 	var links []object
-	if from.API(t, "GET", "bridges", nil, &links); links[0]["failures"] != 0.0 {
+	from.API(t, "GET", "bridges", nil, &links)
+	if links[0]["failures"] != 0.0 {
 		t.Errorf("the shovel has lost its connection: %v", links)
 	}
 }

@@ -68,7 +68,8 @@ func TestTsharkDecodesAMQP010(t *testing.T) {
 	wire := &capture{Conn: s.Dial(t)}
 	c := amqp010test.New(wire, amqp010test.Options{Heartbeat: 1, MaxFrameSize: amqp010.MinMaxFrameSize})
 	err = converse(c, s)
-	if c.Abort(); err != nil {
+	c.Abort()
+	if err != nil {
 		t.Fatal(err)
 	}
 

@@ -109,7 +109,8 @@ func (c *conn) startSearches(n *newSearches) {
 	defer c.out.mu.Unlock()
 	b := c.backlogLocked()
 	b.searches = append(b.searches, n.list...)
-	if b.count(n.bytes); !c.out.mu.stuck {
+	b.count(n.bytes)
+	if !c.out.mu.stuck {
 		c.out.writeLocked(c)
 	}
 }

@@ -149,7 +149,8 @@ func (c *conn) read() error {
 		}
 		c.noteInput()
 		rest, err := c.handle(data)
-		if c.in.keep(rest); len(rest) > 0 && c.Client != nil {
+		c.in.keep(rest)
+		if len(rest) > 0 && c.Client != nil {
 			c.ExpectMore()
 		}
 		err = cmp.Or(err, c.flush())
@@ -347,7 +348,8 @@ func (c *conn) finish(why error) {
 		d := mqtt.Disconnect{Code: code, Properties: c.reasonString(c.textFor(why), 0)}
 		last = func(dst []byte) []byte { return mqtt.AppendDisconnect(dst, c.version, &d) }
 	}
-	if c.out.addLast(c, last); c.Client != nil {
+	c.out.addLast(c, last)
+	if c.Client != nil {
 		if err := c.Client.Flush(); err != nil { // publishes before the error still take effect
 			c.Client.Drop()
 		}

@@ -36,7 +36,8 @@ func (c *conn) mayDeferMore() bool {
 // pollDeferred shows why publishes are deferred, and makes the reader try them again soon.
 func (c *conn) pollDeferred() {
 	active := c.Config.Alarms.Active()
-	if c.SetBlocked(active); active == 0 && c.Client.Quota.StorageFull() {
+	c.SetBlocked(active)
+	if active == 0 && c.Client.Quota.StorageFull() {
 		c.PollStorage()
 	}
 	c.SetReadDeadline(time.Now().Add(pollInterval))

@@ -257,7 +257,8 @@ func (s *Server) end(one *session) error {
 			if q == nil {
 				continue
 			}
-			if vh.DeleteIf(q, func() bool { return true }); storedQueue(vh, q.Name) == q {
+			vh.DeleteIf(q, func() bool { return true })
+			if storedQueue(vh, q.Name) == q {
 				return fmt.Errorf("queue %q has not been deleted yet", q.Name)
 			}
 		}

@@ -244,7 +244,8 @@ func TestUndoBringsASessionBack(t *testing.T) {
 		s.lists("mqtt-sessions", "client_id", "meter")
 		s.restart()
 		c = s.resume("meter", true)
-		if c.expect("own=x/1"); len(filters) > 1 {
+		c.expect("own=x/1")
+		if len(filters) > 1 {
 			s.send("jobs")
 			c.expect("jobs=x/1")
 		}
@@ -279,7 +280,8 @@ func TestRemovedBindingEndsItsSubscription(t *testing.T) {
 		if away {
 			c.Disconnect()
 		}
-		if unbind(); away {
+		unbind()
+		if away {
 			c = s.resume("meter", true)
 		}
 		c.subscribe("t:1")
@@ -322,7 +324,8 @@ func TestLostSharedQueueIsDeclaredAgain(t *testing.T) {
 	for _, restarts := range []bool{false, true} {
 		c.Disconnect()
 		s.deleteQueue("mqtt-shared-g/jobs")
-		if s.send("own"); restarts {
+		s.send("own")
+		if restarts {
 			s.restart()
 		}
 		c = s.resume("worker", true)

@@ -142,7 +142,8 @@ func TestLargePacketNeedsClientMemory(t *testing.T) {
 	c.subscribe("a:0")
 	for i := range 4 { // together more than the limit
 		m := mqtt.Publish{Topic: []byte("a"), Payload: bytes.Repeat([]byte{'a' + byte(i)}, 600_000)}
-		if c.Publish(m); !bytes.Equal(c.Message().Payload, m.Payload) {
+		c.Publish(m)
+		if !bytes.Equal(c.Message().Payload, m.Payload) {
 			t.Fatalf("message %d has changed", i)
 		}
 	}
@@ -276,7 +277,8 @@ func TestEstimatesMatchTheHeap(t *testing.T) {
 				s.deleteAll("")
 				heapAfter, countedAfter := measure(s)
 				heap, counted = heap-heapAfter, counted-countedAfter
-				if t.Logf("%d bytes counted, %d in the heap", counted, heap); heap <= 2*counted && counted <= 2*heap {
+				t.Logf("%d bytes counted, %d in the heap", counted, heap)
+				if heap <= 2*counted && counted <= 2*heap {
 					return
 				}
 			}

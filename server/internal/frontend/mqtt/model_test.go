@@ -40,7 +40,8 @@ func TestStoredStateFollowsAModelThroughCrashes(t *testing.T) {
 			f.fillFiles()
 		}
 		<-time.After(time.Duration(f.random.IntN(400)) * time.Millisecond) // pause: the kill comes at a random time, after up to four checkpoints
-		if f.Kill(); f.random.IntN(3) == 0 {
+		f.Kill()
+		if f.random.IntN(3) == 0 {
 			if err := os.RemoveAll(filepath.Join(f.dir, "index")); err != nil {
 				t.Fatal(err)
 			}
@@ -117,7 +118,8 @@ func (f *fleet) visit(id string) *peer {
 	var got []string
 	for f.publish(id, last, false); !s.seen[last]; {
 		m := c.Message()
-		if c.Ack(mqtt.PUBACK, m.ID); !s.seen[string(m.Payload)] {
+		c.Ack(mqtt.PUBACK, m.ID)
+		if !s.seen[string(m.Payload)] {
 			got, s.seen[string(m.Payload)] = append(got, string(m.Payload)), true
 		}
 	}
@@ -146,7 +148,8 @@ func (f *fleet) checkRetained() {
 		m := c.Message()
 		got[string(m.Topic)] = string(m.Payload)
 	}
-	if c.Disconnect(); !maps.Equal(got, f.retained) {
+	c.Disconnect()
+	if !maps.Equal(got, f.retained) {
 		f.t.Fatalf("retained are %v, want %v", got, f.retained)
 	}
 }

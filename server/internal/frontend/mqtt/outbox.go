@@ -132,7 +132,8 @@ func (o *outbox) ack(c *conn, a mqtt.Ack) {
 }
 
 func (o *outbox) ackLocked(c *conn, a mqtt.Ack) {
-	if o.noteAckLocked(c, a); !o.mu.closed {
+	o.noteAckLocked(c, a)
+	if !o.mu.closed {
 		o.writeLocked(c)
 	}
 }

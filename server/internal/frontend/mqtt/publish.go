@@ -22,7 +22,8 @@ func (c *conn) publish(p mqtt.Packet) error {
 	if err != nil {
 		return err
 	}
-	if c.server.received.message(len(m.Payload)); m.QoS == 0 {
+	c.server.received.message(len(m.Payload))
+	if m.QoS == 0 {
 		return c.publishOnce(&m)
 	}
 	if c.addPendingAcks(1) > c.server.cfg.ReceiveMaximum && c.version == mqtt.V5 {
@@ -257,7 +258,8 @@ func (c *conn) refusePublish(m *mqtt.Publish, fault *mqtt.Error) error {
 		}
 	}
 	if !hasCode && rule == neverClose {
-		if c.drop(fault.Text, m.Topic); m.QoS > 0 {
+		c.drop(fault.Text, m.Topic)
+		if m.QoS > 0 {
 			c.ackInTurn(mqtt.Ack{Type: ackType(m), ID: m.ID})
 		}
 		return nil

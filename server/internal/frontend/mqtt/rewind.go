@@ -98,7 +98,8 @@ func (w *writer) releaseStaleLocked(m *mqtt.Publish) bool {
 func (c *conn) forgetStale(id uint16) {
 	s, o := c.session, &c.out
 	o.mu.Lock()
-	if s.staleIDs.remove(id); *s.staleIDs == (staleIDs{}) {
+	s.staleIDs.remove(id)
+	if *s.staleIDs == (staleIDs{}) {
 		s.staleIDs = nil
 	}
 	o.mu.Unlock()

@@ -37,7 +37,8 @@ func (c *conn) SendNow(syncer bool) {
 	w.takeLocked()
 	o.mu.Unlock()
 	w.encode(math.MaxInt) // properties may be long
-	switch w.sendNow(); {
+	w.sendNow()
+	switch {
 	case w.Pending(): // in the TLS layer
 		go func() {
 			w.flush(w.Flush)

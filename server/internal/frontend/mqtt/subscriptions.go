@@ -60,7 +60,8 @@ func (s *subscriptions) keep(wanted func(*subscription) bool) {
 	all := s.list
 	s.list, s.index = nil, nil
 	for _, sub := range all {
-		if s.count(sub, -1); wanted(sub) {
+		s.count(sub, -1)
+		if wanted(sub) {
 			s.addLocked(sub)
 		}
 	}
@@ -82,7 +83,8 @@ func (s *subscriptions) removeLocked(name string) *subscription {
 	s.list[place] = s.list[last]
 	if s.index != nil {
 		s.index.places[s.list[place].name()] = place
-		if delete(s.index.places, name); sub.group == "" {
+		delete(s.index.places, name)
+		if sub.group == "" {
 			s.index.root.remove(sub.filter)
 		}
 	}

@@ -73,7 +73,8 @@ func (c *conn) leaveSys() {
 	sys := &c.server.sys
 	sys.Lock()
 	defer sys.Unlock()
-	if delete(sys.listeners, c); len(sys.listeners) == 0 {
+	delete(sys.listeners, c)
+	if len(sys.listeners) == 0 {
 		sys.timer.Stop()
 		sys.timer = nil
 	}

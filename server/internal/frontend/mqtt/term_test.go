@@ -211,7 +211,8 @@ func TestFormerLeaderGivesNoFinalAnswer(t *testing.T) {
 	for _, v := range []mqtt.Version{mqtt.V311, mqtt.V5} {
 		for _, connect := range [][]byte{hello(v, "late"), hello(v, "late", login("elsewhere:guest", "guest"))} {
 			p := dial(t, g.address, v)
-			if p.Send(connect); p.Connack().Code != mqtt.ServerUnavailable {
+			p.Send(connect)
+			if p.Connack().Code != mqtt.ServerUnavailable {
 				t.Errorf("% x is not answered with server unavailable", connect)
 			}
 		}

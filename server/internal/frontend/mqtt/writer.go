@@ -139,7 +139,8 @@ func (w *writer) takeLocked() bool {
 		if len(o.mu.deliveries) == 0 && cap(o.mu.deliveries) > 1 {
 			o.mu.deliveries = nil
 		}
-		if o.recountLocked(w.conn); o.mu.ended != nil {
+		o.recountLocked(w.conn)
+		if o.mu.ended != nil {
 			close(o.mu.ended)
 			o.mu.ended = nil
 		}

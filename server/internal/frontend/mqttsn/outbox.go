@@ -119,7 +119,8 @@ func (c *client) deliver() time.Duration {
 			return never
 		}
 		o.sent, o.attempts, o.due = c.packetFor(o.items[0]), o.attempts+1, time.Now().Add(retryAfter)
-		if c.send(o.sent); o.sent.Type == wire.Register {
+		c.send(o.sent)
+		if o.sent.Type == wire.Register {
 			continue
 		}
 		if o.items[0].Flags |= wire.Dup; !o.items[0].needsAck() {
@@ -150,7 +151,8 @@ func (c *client) packetFor(i item) wire.Packet {
 func (c *client) acknowledged(p wire.Packet) {
 	o := &c.outbox
 	if p.Type == wire.PubAck && p.Code == wire.InvalidTopic { // the next attempt registers it
-		if c.topics.setKnown(p.Topic, false); o.sent.Type == wire.Publish && o.sent.ID == p.ID {
+		c.topics.setKnown(p.Topic, false)
+		if o.sent.Type == wire.Publish && o.sent.ID == p.ID {
 			c.topics.assign(o.items[0].name, c.gateway.cfg.Topics)
 		}
 		return

@@ -93,7 +93,8 @@ func (c *conn) Explain(e frontend.Ending, err error) error {
 
 // SendClose implements [frontend.Protocol]. The receipts for earlier frames come first, or the client would repeat stored messages.
 func (c *conn) SendClose(why error) time.Duration {
-	if c.Leave(); c.session != nil && !c.Stopping() {
+	c.Leave()
+	if c.session != nil && !c.Stopping() {
 		_ = c.awaitReceipts() // after a failure they are not sent
 	}
 	c.release()
@@ -114,7 +115,8 @@ func (c *conn) disconnect() error {
 	}
 	c.session.ClosedByClient = true
 	c.release()
-	if c.Out.StopHeartbeats(); id != nil {
+	c.Out.StopHeartbeats()
+	if id != nil {
 		c.reply(c.appendReceipt(nil, id))
 	}
 	c.Phase = frontend.Closed

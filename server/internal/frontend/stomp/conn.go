@@ -102,7 +102,8 @@ func (c *conn) nextFrame() (frame []byte, err error) {
 	c.In.Advance(wire.Heartbeats(c.In.Unread()))
 	input := c.In.Unread()
 	size, err := c.frames.Measure(input)
-	if c.In.Advance(size); size > 0 || err != nil {
+	c.In.Advance(size)
+	if size > 0 || err != nil {
 		return input[:size], err
 	}
 	if size = c.frames.Announced(); size == 0 {

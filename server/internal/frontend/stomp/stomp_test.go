@@ -65,7 +65,8 @@ func (c client) want(bodies ...string) (headers map[string]string) {
 	c.t.Helper()
 	for _, body := range bodies {
 		f, err := c.Receive()
-		if c.must(err); f.Body != body {
+		c.must(err)
+		if f.Body != body {
 			c.t.Fatalf("got %q, want %q", f.Body, body)
 		}
 		headers = f.Headers

@@ -172,7 +172,8 @@ func (c *conn) unsubscribe() error {
 	}
 	delete(c.subscriptions, tag)
 	c.Client.Memory.Release(u.memory())
-	if c.Client.CancelConsumer(u.consumer); u.ownsQueue && c.isDurable() && u.givenName == c.frame.Text("x-queue-name") {
+	c.Client.CancelConsumer(u.consumer)
+	if u.ownsQueue && c.isDurable() && u.givenName == c.frame.Text("x-queue-name") {
 		_, err = c.Client.DeleteQueue(u.queue, false, false)
 	}
 	return err

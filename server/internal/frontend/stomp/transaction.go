@@ -109,7 +109,8 @@ func (c *conn) commit() error {
 			c.reply(tx.receipts) // the commit has waited for the sync of its batch
 			return nil
 		}
-		if c.session.Unreserve(); errors.Is(err, broker.ErrTransactionOverflows) {
+		c.session.Unreserve()
+		if errors.Is(err, broker.ErrTransactionOverflows) {
 			return fatal(preconditionFailed, "a queue has no room for the transaction, so none of it was committed")
 		}
 		return err

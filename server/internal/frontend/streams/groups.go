@@ -83,7 +83,8 @@ func (gs *groups) answered(m *member) (active bool) {
 	gs.mu.Lock()
 	defer gs.mu.Unlock()
 	g := m.group
-	if g.stopWaiting(); g.leaving {
+	g.stopWaiting()
+	if g.leaving {
 		g.holder = nil
 	}
 	g.rebalance()

@@ -53,7 +53,8 @@ func TestNextMemberStartsOnlyAfterTheLastHasSteppedDown(t *testing.T) {
 		gs.leave(a)
 		gs.leave(c)
 		<-time.After(answerTimeout)
-		if want(); len(gs.all) != 0 {
+		want()
+		if len(gs.all) != 0 {
 			t.Error("an empty group is kept")
 		}
 	})

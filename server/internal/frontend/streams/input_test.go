@@ -33,7 +33,8 @@ func TestMalformedFramesCloseOnlyTheirConnection(t *testing.T) {
 		p := s.publisher("")
 		p.Check(p.Write(c.frame))
 		f, err := p.Expect(wire.Close)
-		if f.Uint32(); err != nil || wire.Code(f.Uint16()) != c.code {
+		f.Uint32()
+		if err != nil || wire.Code(f.Uint16()) != c.code {
 			t.Errorf("%s: no Close with %v: %v", name, c.code, err)
 		}
 	}

@@ -49,7 +49,8 @@ func (c *Cluster) Member() *wal.Member {
 	return &wal.Member{
 		Term: c.terms.Add(1), Next: max(c.index.Load()+1, 2),
 		Appended: func(s wal.Stored) {
-			if c.index.Store(s.Index); c.OnAppend != nil {
+			c.index.Store(s.Index)
+			if c.OnAppend != nil {
 				c.OnAppend(s)
 			}
 		},
@@ -119,7 +120,8 @@ func (c *Cluster) LowOnDisk() { c.HandOver("its disk is full") }
 
 // SetLease gives or takes the lease.
 func (c *Cluster) SetLease(leased bool) {
-	if c.unleased.Store(!leased); leased {
+	c.unleased.Store(!leased)
+	if leased {
 		c.term.Load().LeaseRenewed()
 	}
 }

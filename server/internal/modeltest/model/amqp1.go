@@ -37,7 +37,8 @@ func (c *Channel) decline(messages []Seq) Verdict {
 
 // Detach ends an AMQP 1.0 consumer in order (A1-OUT-18). Closing its link also ends a subscription.
 func (c *Channel) Detach(closed bool) {
-	if c.Close(); closed && c.Link.Subscribed {
+	c.Close()
+	if closed && c.Link.Subscribed {
 		c.Queue.Delete()
 	}
 }

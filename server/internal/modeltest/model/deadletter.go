@@ -89,7 +89,8 @@ func (h *Host) deadLetter(d death) []*Queue {
 	if len(takers) == 0 {
 		h.unspecifiedIf(d.protected, "a dead letter that goes nowhere is parked, and its counts start over if its death is in the log")
 		if d.series != nil {
-			if d.queue.noteRemoval(DroppedLetter, d.Entry); d.reason != "maxlen" {
+			d.queue.noteRemoval(DroppedLetter, d.Entry)
+			if d.reason != "maxlen" {
 				return routed
 			}
 		}

@@ -154,7 +154,8 @@ func (q *Queue) insert(e Entry) {
 	if c := q.consumer(); c != nil {
 		c.declined = slices.DeleteFunc(c.declined, func(seq Seq) bool { return seq == e.Seq })
 	}
-	if q.recallDelivery(&e); q.scheduled(e.Message) {
+	q.recallDelivery(&e)
+	if q.scheduled(e.Message) {
 		q.wait(e, Scheduled)
 	} else {
 		q.place(e)

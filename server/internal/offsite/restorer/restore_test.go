@@ -93,7 +93,8 @@ func (h history) write(t *testing.T) (data string) {
 	var now atomic.Int64
 	return logtest.WriteWith(t, wal.Config{SegmentSize: 64 << 10, Now: now.Load}, func(w *logtest.Writer) {
 		for n := 1; n <= h.records; n++ {
-			switch now.Store(at(h.start + n).UnixMilli()); {
+			now.Store(at(h.start + n).UnixMilli())
+			switch {
 			case n == 1:
 				w.Change(access.Encode(access.PutVHost{VHost: access.VHost{Name: "/"}}))
 			case n == 2:
@@ -119,7 +120,8 @@ func (f *fixture) upload(h history) {
 	for n, entries := 1, log.Entries(1); n <= h.records; n++ {
 		e, err := entries.Next()
 		f.must(err, replica.Take(e))
-		if chunk.Add(e); n%2 == 0 {
+		chunk.Add(e)
+		if n%2 == 0 {
 			f.must(group.PutChunk(ctx, &chunk))
 			chunk.Reset()
 		}
@@ -408,7 +410,8 @@ func TestARestoreWaitsForABusyStoreAndKeepsWhatItHas(t *testing.T) {
 	f.restores(0, 8)
 	f.says(f.warnings, "503 Service Unavailable", "retrying")
 	withOutage := parts.Swap(0)
-	if f.restores(0, 8); parts.Load() != withOutage {
+	f.restores(0, 8)
+	if parts.Load() != withOutage {
 		t.Errorf("%d parts were read instead of %d", withOutage, parts.Load())
 	}
 }
@@ -442,7 +445,8 @@ func TestAGroupThatLaggedIsNotTakenForAnIdleOne(t *testing.T) {
 	f.restores(0, 4, 4)
 	f.says(f.warnings, "group 1: its uploads stopped at 2020-01-01T00:00:30.000Z")
 	f.mark(1, 580, offsite.Mark{Last: 4, Complete: at(580)})
-	if f.restores(0, 4, 4); f.warnings != "" {
+	f.restores(0, 4, 4)
+	if f.warnings != "" {
 		t.Errorf("an idle group drew the warning %q", f.warnings)
 	}
 }

@@ -71,7 +71,8 @@ func (w *lineWriter) sendBase(ctx context.Context) error {
 	base.Groups = w.groups()
 	for w.progress.get().uploaded < base.Last { // after that, the record is safe and synced
 		w.awaited.Store(uint64(base.Last))
-		if chans.Signal(w.wake); !chans.Await(ctx, w.moved) {
+		chans.Signal(w.wake)
+		if !chans.Await(ctx, w.moved) {
 			return ctx.Err()
 		}
 	}

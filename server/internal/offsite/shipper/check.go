@@ -132,7 +132,8 @@ func (c *checker) checkAndReport(ctx context.Context) {
 	if err == nil {
 		err = c.renewMark(ctx)
 	}
-	if hung.Stop(); ctx.Err() != nil {
+	hung.Stop()
+	if ctx.Err() != nil {
 		return
 	}
 	if errors.Is(err, context.Canceled) { // the term is about to end

@@ -101,7 +101,8 @@ func TestLostObjectsAreNoticedAndReplaced(t *testing.T) {
 				n.writeChunks(4)
 				strike()
 				pass(15 * time.Second) // the log is idle, and no status is requested
-				if n.wantRepaired(); n.errors.Load() != 1 {
+				n.wantRepaired()
+				if n.errors.Load() != 1 {
 					t.Errorf("%d errors were logged, want 1", n.errors.Load())
 				}
 
@@ -117,7 +118,8 @@ func TestLostObjectsAreNoticedAndReplaced(t *testing.T) {
 				n.writeChunks(4)
 				n.stop()
 				strike()
-				if n.start(); !n.upToDate() {
+				n.start()
+				if !n.upToDate() {
 					t.Fatalf("the status is %+v", n.Status())
 				}
 				n.wantRestorable()
@@ -135,10 +137,12 @@ func TestStatusIsNeverUpToDateAfterALoss(t *testing.T) {
 				strike := prepare(n)
 				n.writeChunks(4)
 				n.bucket.readOnly.Store(true)
-				if strike(); n.upToDate() {
+				strike()
+				if n.upToDate() {
 					t.Fatal("the first answer after the loss is up to date")
 				}
-				if pass(time.Minute); n.upToDate() || n.Status().Problem == "" {
+				pass(time.Minute)
+				if n.upToDate() || n.Status().Problem == "" {
 					t.Fatalf("without a repair, the status is %+v", n.Status())
 				}
 				n.bucket.readOnly.Store(false)
@@ -186,7 +190,8 @@ func TestMarkSparesTheNextTermFromReadingChunks(t *testing.T) {
 		n.writeChunks(70)
 		n.stop()
 		before := n.bucket.gets.Load()
-		if n.start(); len(n.bases()) != 1 || n.bucket.gets.Load()-before > 25 || len(n.objects("0/alive/*")) != 1 {
+		n.start()
+		if len(n.bases()) != 1 || n.bucket.gets.Load()-before > 25 || len(n.objects("0/alive/*")) != 1 {
 			t.Errorf("%d bases, %d downloads and the marks %q", len(n.bases()), n.bucket.gets.Load()-before, n.objects("0/alive/*"))
 		}
 		n.stop()
@@ -202,7 +207,8 @@ func TestLargeBackupIsListedWholeLessOften(t *testing.T) {
 		n.start()
 		n.writeChunks(10)
 		before := n.bucket.lists.Load()
-		if pass(time.Minute); n.bucket.lists.Load()-before > 7 {
+		pass(time.Minute)
+		if n.bucket.lists.Load()-before > 7 {
 			t.Errorf("%d listings in a minute", n.bucket.lists.Load()-before)
 		}
 		must(t, os.Remove(n.objects("0/log/*")[3]))
@@ -214,7 +220,8 @@ func TestLargeBackupIsListedWholeLessOften(t *testing.T) {
 		n.writeChunks(1)
 		n.bucket.stallsBases.Store(true)
 		revert()
-		if n.writeChunks(1); n.upToDate() && n.Status().Lost.Before(time.Now().Add(-10*time.Second)) {
+		n.writeChunks(1)
+		if n.upToDate() && n.Status().Lost.Before(time.Now().Add(-10*time.Second)) {
 			t.Errorf("the status is %+v", n.Status())
 		}
 		n.bucket.stallsBases.Store(false)
@@ -233,7 +240,8 @@ func TestSwapForAnotherBrokersTargetRaisesAnAlarm(t *testing.T) {
 		n.start()
 		swap()
 		pass(15 * time.Second)
-		if n.wantProblem("another broker"); !n.Status().NewestBase.IsZero() {
+		n.wantProblem("another broker")
+		if !n.Status().NewestBase.IsZero() {
 			t.Errorf("the status is %+v", n.Status())
 		}
 	})
@@ -249,7 +257,8 @@ func TestIdleBrokerNoticesThatItsCloneWritesToTheLine(t *testing.T) {
 		_, err := groupdir.OwnLine(clone.cfg.Data, n.Status().Line)
 		must(t, err)
 		clone.start()
-		if pass(15 * time.Second); !n.Status().Stopped {
+		pass(15 * time.Second)
+		if !n.Status().Stopped {
 			t.Errorf("the status is %+v", n.Status())
 		}
 	})
@@ -262,19 +271,23 @@ func TestUnreachableTargetIsNotUpToDate(t *testing.T) {
 		if began := time.Now(); n.upToDate() || time.Since(began) > 2*time.Second {
 			t.Errorf("after %v, the status is %+v", time.Since(began), n.Status())
 		}
-		if pass(2 * time.Minute); n.Status().Problem == "" {
+		pass(2 * time.Minute)
+		if n.Status().Problem == "" {
 			t.Errorf("a hanging target has the status %+v", n.Status())
 		}
 		n.bucket.stallsLists.Store(false)
 		n.bucket.down.Store(true)
-		if pass(15 * time.Second); n.Status().Problem != errDown.Error() {
+		pass(15 * time.Second)
+		if n.Status().Problem != errDown.Error() {
 			t.Errorf("a failing target has the status %+v", n.Status())
 		}
 		n.bucket.down.Store(false)
-		if pass(15 * time.Second); !n.upToDate() || !n.Status().Lost.IsZero() || len(n.bases()) != 1 {
+		pass(15 * time.Second)
+		if !n.upToDate() || !n.Status().Lost.IsZero() || len(n.bases()) != 1 {
 			t.Errorf("after the outage, the status is %+v", n.Status())
 		}
-		if must(t, n.write(1)); n.upToDate() {
+		must(t, n.write(1))
+		if n.upToDate() {
 			t.Error("a record that was just logged counts as uploaded")
 		}
 	})

@@ -68,7 +68,8 @@ func (f *faulty) Put(ctx context.Context, name string, data []byte) error {
 }
 
 func (f *faulty) Get(ctx context.Context, name string) ([]byte, error) {
-	if f.gets.Add(1); f.down.Load() {
+	f.gets.Add(1)
+	if f.down.Load() {
 		return nil, errDown
 	}
 	return f.Bucket.Get(ctx, name)
@@ -78,7 +79,8 @@ func (f *faulty) List(ctx context.Context, prefix, after string) iter.Seq2[bucke
 	for f.stallsLists.Load() && ctx.Err() == nil {
 		time.Sleep(time.Second) // pause: the time is fake
 	}
-	if f.lists.Add(1); f.down.Load() {
+	f.lists.Add(1)
+	if f.down.Load() {
 		return func(yield func(bucket.Object, error) bool) { yield(bucket.Object{}, errDown) }
 	}
 	return f.Bucket.List(ctx, prefix, after)
@@ -199,7 +201,8 @@ func (n *node) wantRestorable() {
 	})
 	must(n.t, err)
 	result, err := source.Restore(n.t.Context(), n.t.TempDir(), time.Time{}, time.Time{})
-	if must(n.t, err); result.Groups[0].Last != uint64(n.broker.Log().Last()) {
+	must(n.t, err)
+	if result.Groups[0].Last != uint64(n.broker.Log().Last()) {
 		n.t.Errorf("restored %+v, want record %d", result, n.broker.Log().Last())
 	}
 }

@@ -143,7 +143,8 @@ func (w *lineWriter) trace(ctx context.Context) (offsite.Chain, error) {
 	if err != nil {
 		return nil, err
 	}
-	if w.progress.noteLoss(found.Loss); len(found.Chain) > 0 {
+	w.progress.noteLoss(found.Loss)
+	if len(found.Chain) > 0 {
 		w.progress.noteGap(found.Chain[0].First - 1)
 	}
 	for _, next := range found.Holes {
@@ -184,7 +185,8 @@ func (w *lineWriter) skipToEnd(ctx context.Context, known segment.LSN) error {
 	if next <= known || next == 0 {
 		next = last + 1
 	}
-	if w.progress.noteGap(next - 1); known > 0 {
+	w.progress.noteGap(next - 1)
+	if known > 0 {
 		if err := w.group.MarkGap(ctx, next); err != nil {
 			return err
 		}

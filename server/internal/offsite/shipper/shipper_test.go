@@ -46,7 +46,8 @@ func TestUncommittedRecordsAreNotUploaded(t *testing.T) {
 		pass(5 * time.Minute)
 		written := make(chan error, 1)
 		go func() { written <- n.write(1) }()
-		if pass(30 * time.Second); n.lastUploaded() != n.broker.Synced() || n.Status().OldestUnsent.IsZero() {
+		pass(30 * time.Second)
+		if n.lastUploaded() != n.broker.Synced() || n.Status().OldestUnsent.IsZero() {
 			t.Errorf("record %d is uploaded, and %d is safe", n.lastUploaded(), n.broker.Synced())
 		}
 		must(t, <-written)
@@ -60,7 +61,8 @@ func TestStopUploadsTheTailButDoesNotWaitLong(t *testing.T) {
 		n.start()
 		must(t, n.write(1))
 		last := n.broker.Log().Last()
-		if n.stop(); n.lastUploaded() < last {
+		n.stop()
+		if n.lastUploaded() < last {
 			t.Error("the backup lacks the tail")
 		}
 		if mark, err := n.group().NewestMark(t.Context()); mark.Last != n.lastUploaded() {
@@ -69,11 +71,13 @@ func TestStopUploadsTheTailButDoesNotWaitLong(t *testing.T) {
 		n.bucket.stallsChunks.Store(true)
 		n.start()
 		must(t, n.write(1))
-		if pass(10 * time.Second); n.lastUploaded() >= n.broker.Log().Last() {
+		pass(10 * time.Second)
+		if n.lastUploaded() >= n.broker.Log().Last() {
 			t.Fatal("the upload has not stalled")
 		}
 		began := time.Now()
-		if n.stop(); time.Since(began) > 4*time.Second {
+		n.stop()
+		if time.Since(began) > 4*time.Second {
 			t.Errorf("the stop took %v", time.Since(began))
 		}
 	})
@@ -84,7 +88,8 @@ func TestOutageAcrossRestartAndLostRepliesLeaveNoGap(t *testing.T) {
 		n.start()
 		n.bucket.down.Store(true)
 		n.fill(7)
-		if n.wantProblem(errDown.Error()); n.errors.Load() != 1 {
+		n.wantProblem(errDown.Error())
+		if n.errors.Load() != 1 {
 			t.Errorf("%d errors were logged, want 1", n.errors.Load())
 		}
 		n.start()
@@ -163,7 +168,8 @@ func TestOnlyLinesThatThisBrokerHasEndedExpire(t *testing.T) {
 					must(t, err)
 					counts = append(counts, len(lines))
 				}
-				if n.wantComplete(1); fmt.Sprint(counts) != c.want || counts[1] > 1 && len(original.bases()) == 0 {
+				n.wantComplete(1)
+				if fmt.Sprint(counts) != c.want || counts[1] > 1 && len(original.bases()) == 0 {
 					t.Errorf("got %v lines, want %s; the first has %d bases", counts, c.want, len(original.bases()))
 				}
 			})
@@ -176,13 +182,15 @@ func TestGapIsFollowedByBaseEvenAfterRestart(t *testing.T) {
 		n.used.Store(diskBytes - 2<<20)
 		n.start()
 		n.bucket.down.Store(true)
-		if n.fill(4); !n.Status().Gap {
+		n.fill(4)
+		if !n.Status().Gap {
 			t.Fatalf("no gap in %+v", n.Status())
 		}
 		n.bucket.stallsBases.Store(true)
 		n.bucket.down.Store(false)
 		pass(20 * time.Second)
-		if n.start(); !n.Status().Gap {
+		n.start()
+		if !n.Status().Gap {
 			t.Fatalf("no gap after a restart in %+v", n.Status())
 		}
 		n.bucket.stallsBases.Store(false)
@@ -199,7 +207,8 @@ func TestSlowBaseDelaysNoChunkAndYieldsDiskSpace(t *testing.T) {
 		n.bucket.stallsBases.Store(true)
 		n.bucket.down.Store(false)
 		pass(20 * time.Second)
-		if n.fill(1); n.lastUploaded() != n.broker.Log().Last() {
+		n.fill(1)
+		if n.lastUploaded() != n.broker.Log().Last() {
 			t.Error("the chunks wait for the base")
 		}
 		pending, _ := filepath.Glob(filepath.Join(n.cfg.Data, groupdir.Outgoing, "*"))
@@ -238,7 +247,8 @@ func TestDamagedLastChunkIsFollowedByBase(t *testing.T) {
 		n.stop()
 		chunks, _ := filepath.Glob(filepath.Join(n.bucket.String(), "*/0/log/*"))
 		must(t, os.Truncate(chunks[len(chunks)-1], 40))
-		if n.start(); len(n.bases()) != 2 || n.Status().Gap {
+		n.start()
+		if len(n.bases()) != 2 || n.Status().Gap {
 			t.Errorf("%d bases, and the status %+v", len(n.bases()), n.Status())
 		}
 	})
@@ -289,7 +299,8 @@ func TestAdviceMendsADamagedPart(t *testing.T) {
 		part := filepath.Join(n.bucket.String(), n.Status().Line, "0/files", sealed.Parts[0])
 		must(t, os.Truncate(part, 40))
 		report, err := n.group().Verify(t.Context(), nil)
-		if must(t, err); !strings.Contains(fmt.Sprint(report.Faults), "delete this object") {
+		must(t, err)
+		if !strings.Contains(fmt.Sprint(report.Faults), "delete this object") {
 			t.Errorf("no advice in %v", report.Faults)
 		}
 		must(t, os.Remove(part))
@@ -305,7 +316,8 @@ func TestStartDeletesWhatHasExpired(t *testing.T) {
 			n.stop()
 			pass(hours * time.Hour)
 		}
-		if n.start(); len(n.bases()) != 2 {
+		n.start()
+		if len(n.bases()) != 2 {
 			t.Errorf("%d bases are left, want 2", len(n.bases()))
 		}
 		n.wantComplete(1)
@@ -334,7 +346,8 @@ func TestClonedFolderStopsUntilTheAdviceIsFollowed(t *testing.T) {
 
 				clone.used.Store(diskBytes)
 				clone.fill(4) // the records that differ are retired
-				if clone.start(); !clone.Status().Stopped {
+				clone.start()
+				if !clone.Status().Stopped {
 					t.Fatalf("after a restart, the status is %+v", clone.Status())
 				}
 				clone.wantProblem("rename the file backup-line in the data folder to backup-parent")
@@ -355,7 +368,8 @@ func TestAnotherBrokersBackupIsLeftAlone(t *testing.T) {
 		n.stop()
 		other, puts := newNode(t, n.bucket), n.bucket.puts.Load()
 		other.start()
-		if other.wantProblem("another broker"); n.bucket.puts.Load() != puts {
+		other.wantProblem("another broker")
+		if n.bucket.puts.Load() != puts {
 			t.Error("something was written")
 		}
 		other.wantProblem("write " + n.Status().Line + " to the file backup-parent")
@@ -383,7 +397,8 @@ func TestOtherKeysWriteNothing(t *testing.T) {
 				n.keys = keys[change[1]]
 				puts := n.bucket.puts.Load()
 				n.start()
-				if n.wantProblem("--backup-key-file"); n.bucket.puts.Load() != puts {
+				n.wantProblem("--backup-key-file")
+				if n.bucket.puts.Load() != puts {
 					t.Error("something was written")
 				}
 			})

@@ -178,7 +178,8 @@ func (p *pump) run(abort func()) (ended bool) {
 		}
 		p.writing.Store(true)
 		err = p.to.Write(data)
-		if p.writing.Store(false); err != nil {
+		p.writing.Store(false)
+		if err != nil {
 			return false
 		}
 		if p.quickAck && len(data) < smallRead {

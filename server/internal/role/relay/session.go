@@ -118,7 +118,8 @@ func (s *session) find(id uint32) *stream {
 func (s *session) forget(closed *stream) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if delete(s.mu.streams, closed.raw.StreamID()); len(s.mu.streams) == 0 {
+	delete(s.mu.streams, closed.raw.StreamID())
+	if len(s.mu.streams) == 0 {
 		chans.Signal(s.emptied)
 	}
 }

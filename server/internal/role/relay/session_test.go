@@ -34,7 +34,8 @@ type wiredConn struct {
 
 func (c wiredConn) Write(p []byte) (int, error) {
 	const jumboFrame = 9000
-	if c.writes.Add(1); len(p) > jumboFrame && c.dropsLarge.Load() {
+	c.writes.Add(1)
+	if len(p) > jumboFrame && c.dropsLarge.Load() {
 		return len(p), nil
 	}
 	return c.Conn.Write(p)
@@ -178,7 +179,8 @@ func TestADrainWaitsForAcksAndThenForTheClose(t *testing.T) {
 			leader.Close()
 		})
 		began := time.Now()
-		if p.Drain(time.Minute); time.Since(began) != job || !leader.Interrupted() {
+		p.Drain(time.Minute)
+		if time.Since(began) != job || !leader.Interrupted() {
 			t.Errorf("drained after %v, interrupted %v", time.Since(began), leader.Interrupted())
 		}
 	})
@@ -206,7 +208,8 @@ func TestADrainClosesAClientThatReachesTheBrokerLate(t *testing.T) {
 		close(p.acked)
 		time.AfterFunc(time.Second, func() { p.stoppable.Store(leader.(*stream)) })
 		began := time.Now()
-		if p.Drain(time.Minute); time.Since(began) > 2*time.Second {
+		p.Drain(time.Minute)
+		if time.Since(began) > 2*time.Second {
 			t.Errorf("drained after %v", time.Since(began))
 		}
 	})
@@ -227,7 +230,8 @@ func TestAStormOfClientsIsNotLimitedByTheBacklog(t *testing.T) {
 				}
 			})
 		}
-		if clients.Wait(); p.dials.Load() != 1 {
+		clients.Wait()
+		if p.dials.Load() != 1 {
 			t.Errorf("%d connections", p.dials.Load())
 		}
 	})
@@ -246,7 +250,8 @@ func TestACheckTakesOneWriteEachWayAndFindsDroppedLargePackets(t *testing.T) {
 			if writes := p.wires[way].writes.Load(); writes != 1 {
 				t.Errorf("a check took %d writes", writes)
 			}
-			if p.wires[way].dropsLarge.Store(true); p.Check(ctx, "a") == nil {
+			p.wires[way].dropsLarge.Store(true)
+			if p.Check(ctx, "a") == nil {
 				t.Error("the check passes without large packets")
 			}
 		})

@@ -178,7 +178,8 @@ func TestPersistentMessageIsNoDuplicateOfATransientOne(t *testing.T) {
 					p.Headers = amqp.Table{"x-producer": key, "x-sequence": int64(1)}
 				}
 				for _, p.DeliveryMode = range []uint8{1, 1, amqp.Persistent, amqp.Persistent, 1} {
-					if c.Stage(c.Ch, "", name, p, fmt.Sprint(p.DeliveryMode)); key == "several" {
+					c.Stage(c.Ch, "", name, p, fmt.Sprint(p.DeliveryMode))
+					if key == "several" {
 						c.MustFlush()
 					}
 				}

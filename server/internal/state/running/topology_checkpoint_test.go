@@ -34,7 +34,8 @@ func TestCheckpointStoresEachChangeOfTheTopology(t *testing.T) {
 			t.Fatal(err)
 		}
 		want := f.TopologyEntries()
-		if f.Crash(); !slices.Equal(f.TopologyEntries(), want) {
+		f.Crash()
+		if !slices.Equal(f.TopologyEntries(), want) {
 			t.Errorf("change %d is lost", i)
 		}
 	}
@@ -54,7 +55,8 @@ func TestCheckpointsOfALargeTopologyStoreWhatHasChanged(t *testing.T) {
 			wantStoredChanges(f, 3*round+step+1, "as clients come and go")
 		}
 		topology, contents := f.TopologyEntries(), queueContents(f)
-		if f.Crash(); f.Broker.Recovery().Rebuilt {
+		f.Crash()
+		if f.Broker.Recovery().Rebuilt {
 			t.Fatalf("round %d: the index is of no use", round)
 		}
 		if !slices.Equal(f.TopologyEntries(), topology) || !maps.EqualFunc(queueContents(f), contents, slices.Equal) {

@@ -261,7 +261,8 @@ func TestHugeTopologySnapshotIsLeftToTheGarbageCollector(t *testing.T) {
 	first := f.NextSnapshot(false)[0]
 	size, kept := first.Len(), weak.Make(first)
 	first = nil
-	if runtime.GC(); kept.Value() != nil {
+	runtime.GC()
+	if kept.Value() != nil {
 		t.Error("the snapshot stays in memory")
 	}
 	f.Client().Durable("later")

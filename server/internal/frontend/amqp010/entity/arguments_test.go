@@ -81,7 +81,8 @@ func TestQpidsArgumentsWorkWithAnyDefaultQueueType(t *testing.T) {
 		s.run(durable("plain", nil), &wire.QueueDeclare{Queue: "own", Durable: true, Exclusive: true})
 		for name, want := range map[string]string{"plain": kind, "own": "classic", "levels": "classic"} {
 			var shown struct{ Type string }
-			if f.API(t, "GET", "queues/"+kind+"/"+name, nil, &shown); shown.Type != want {
+			f.API(t, "GET", "queues/"+kind+"/"+name, nil, &shown)
+			if shown.Type != want {
 				t.Errorf("queue %s has the type %s, want %s", name, shown.Type, want)
 			}
 		}

@@ -28,7 +28,8 @@ func TestAnExclusiveQueueBelongsToItsSession(t *testing.T) {
 		}
 	}
 	var shown struct{ Exclusive bool }
-	if f.API(t, "GET", "queues/%2F/kept", nil, &shown); !shown.Exclusive || !stranger.query("kept").Exclusive {
+	f.API(t, "GET", "queues/%2F/kept", nil, &shown)
+	if !shown.Exclusive || !stranger.query("kept").Exclusive {
 		t.Error("the queue is not shown as exclusive")
 	}
 	stranger.publish("kept", "m")

@@ -158,7 +158,8 @@ func (r *Registry) watchQueue(w *watch) bool {
 func (r *Registry) unwatchQueue(w *watch) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if delete(r.mu.queues[w.of], w); len(r.mu.queues[w.of]) == 0 {
+	delete(r.mu.queues[w.of], w)
+	if len(r.mu.queues[w.of]) == 0 {
 		delete(r.mu.queues, w.of)
 	}
 }
