@@ -75,7 +75,7 @@ LATER = /benchmarks /internal/dev/ $(addprefix /server/internal/,permtest cluste
 .PHONY: test
 test: export MILLRACE_QUICK = 1
 test: export RAPID_CHECKS = 20
-test: plain-build ## the tests of a single broker and its tools at their smallest sizes, and one end-to-end path for each protocol; needs only Go
+test: plain-build ## the tests of a single broker and its tools at their smallest sizes, and end to end: each protocol, a fail-over, a bridge and a restore; needs only Go
 	$(PREBUILT) go test $(OVERLAP) -short -skip '^TestReleased' $$(echo "$(PACKAGES)" | grep -v $(addprefix -e ,$(LATER)))
 	$(PREBUILT) go test $(OVERLAP) -run '^TestSmoke' ./internal/e2e
 

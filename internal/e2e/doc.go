@@ -18,7 +18,8 @@
 //
 // The tests of flags, configuration, printed output and released names are in cmd/millrace.
 //
-// Give each protocol one test named TestSmoke…. `make test` runs only those, so they must not depend on the machine's speed.
+// Protocols, clusters, bridges and backups have tests named TestSmoke…. `make test` runs only those, so they must not
+// depend on the machine's speed.
 //
 // Go's test cache cannot see the binary, so pass -count=1:
 //

@@ -134,7 +134,7 @@ func TestMQTTSNDeliversQoS2OnceOverABadNetwork(t *testing.T) {
 	}
 }
 
-func TestSleepingSensorKeepsItsMessagesThroughAKill(t *testing.T) {
+func TestSmokeSleepingSensorKeepsItsMessagesThroughAKill(t *testing.T) {
 	b, hub := startGateway(t)
 	hub.publish("plant/state", "retained", true)
 	newSensor(t, b).connect("sleeper", sn.Clean).subscribeAndSleep("plant/door")

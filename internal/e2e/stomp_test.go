@@ -28,7 +28,7 @@ func dialSTOMP(t *testing.T, b *brokertest.Broker, vhost string) *stomptest.Conn
 	return c
 }
 
-func TestSTOMPMessageWithAReceiptSurvivesAKill(t *testing.T) {
+func TestSmokeSTOMPMessageSurvivesAKill(t *testing.T) {
 	t.Parallel()
 	b := brokertest.Start(t, t.TempDir(), withSTOMP...)
 	check(t, dialSTOMP(t, b, "/").Call("SEND", "kept", "destination", "/queue/q", "persistent", "true"))
