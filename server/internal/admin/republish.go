@@ -59,8 +59,8 @@ func republishMessage(r *request) (any, error) {
 
 // edit reads the changes to a message.
 func (b *body) edit() (e message.Edit) {
-	b.properties()
-	if len(b.nested("properties").fields) > 0 { // reports a wrong one now
+	b.properties() // reports an invalid property now
+	if len(b.nested("properties").fields) > 0 {
 		e.Set = b.setProperties
 	}
 	for _, name := range b.list("remove_properties") {

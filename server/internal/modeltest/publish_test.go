@@ -77,8 +77,8 @@ func (r *run) sendConfirmed(c *connection, m *model.Message, p amqp.Publishing, 
 	r.must(err)
 	r.expect("nack", !confirm.Wait(), want.Refused)
 	r.confirmedIf(confirm.Acked() && len(c.returns) == 0 && m.Key != fillerQueue, *m)
-	r.expect("routed", len(c.returns) == 0, want.Routed)
-	if !want.Routed { // PUB-05: a return comes before its confirm
+	r.expect("routed", len(c.returns) == 0, want.Routed) // PUB-05: a return comes before its confirm
+	if !want.Routed {
 		r.expect("returned message", label(string((<-c.returns).Body)), label(m.Body))
 	}
 }

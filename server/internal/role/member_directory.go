@@ -142,8 +142,8 @@ func (m *member) revisionAt(s *access.State, lsn segment.LSN) *access.State {
 func (g ownGroup) Spread(s *access.State, lsn segment.LSN) error {
 	m := g.member
 	s = m.revisionAt(s, lsn)
-	m.directory.Offer(s)
-	if m.groups.Count() == 1 { // in this order, so that a group that is formed meanwhile gets the change
+	m.directory.Offer(s) // before counting the groups, so that a group that is formed meanwhile gets the change
+	if m.groups.Count() == 1 {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(g.ctx, spreadTimeout)
