@@ -52,7 +52,8 @@ func TestHelpGoesToStdout(t *testing.T) {
 	t.Parallel()
 	brokertest.NeedsProcess(t)
 	for command, word := range map[string]string{
-		"--help": "serve", "help": "serve", "-h": "serve", "serve --help": "--segment-size", "serve -h": "--segment-size",
+		"--help": "serve", "help": "serve", "-h": "serve", "serve --help": "--data", "serve -h": "--data",
+		"serve --help all": "--segment-size", "serve -h storage": "--segment-size",
 		"log --help": "verify", "version": "millrace", "--version": "millrace",
 	} {
 		got := brokertest.Run(t, strings.Fields(command)...)

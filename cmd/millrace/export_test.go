@@ -15,8 +15,8 @@ func Main() { main() }
 // RootCommand is the tree of commands, for the list of what was released.
 var RootCommand = rootCommand
 
-// FlagGroups are the groups of the flags of serve.
-var FlagGroups = flagGroups
+// Subjects are the groups of the flags of serve.
+var Subjects = subjects
 
 // VersionOf words a version that Go recorded.
 var VersionOf = versionOf

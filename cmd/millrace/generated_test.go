@@ -86,7 +86,11 @@ func TestGeneratedSampleConfiguration(t *testing.T) {
 func TestGeneratedFlagTables(t *testing.T) {
 	serve, _, err := commandTree(t).Find([]string{"serve"})
 	check(t, err)
-	groups, rest := command.SplitFlags(serve.Flags(), main.FlagGroups)
+	var subjects []command.FlagGroup
+	for _, s := range main.Subjects {
+		subjects = append(subjects, command.FlagGroup{Title: s.Title, Flags: s.Flags})
+	}
+	groups, rest := command.SplitFlags(serve.Flags(), subjects)
 	if rest.HasFlags() {
 		t.Errorf("these flags have no group in serve_help.go:\n%s", rest.FlagUsages())
 	}

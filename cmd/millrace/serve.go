@@ -51,7 +51,7 @@ func serveCommand() *cobra.Command {
 	from.declare(c)
 	given.declare(c.Flags())
 	given.complete(c)
-	command.GroupFlags(c, append([]command.FlagGroup{commonFlags}, flagGroups...)...)
+	command.HelpBySubject(c, commonFlags, subjects)
 	c.RunE = func(c *cobra.Command, _ []string) (err error) {
 		config, err := configure(c.Flags(), from.file)
 		if from.asJSON && !from.print && !config.Temporary {

@@ -17,31 +17,44 @@ const helpWidth = 100
 
 // help formats a command's description, usage line, subcommands, examples and flags. The first group of flags comes before the examples.
 func help(c *cobra.Command, groups ...FlagGroup) string {
-	var b strings.Builder
-	width := min(cmp.Or(terminal.Of(c.OutOrStdout()).Width(), helpWidth), helpWidth)
-	text := cmp.Or(c.Long, sentence(c.Short))
-	fmt.Fprintf(&b, "%s\n\nUsage: %s\n", filled(strings.TrimSpace(text), width), usageLine(c))
-	children(&b, c, width)
 	grouped, rest := SplitFlags(c.LocalFlags(), groups)
-	list := func(flags ...*pflag.FlagSet) {
-		for _, set := range flags {
-			if set.HasAvailableFlags() {
-				fmt.Fprintf(&b, "\n%s:\n%s", set.Name(), set.FlagUsagesWrapped(width))
-			}
+	first := min(1, len(grouped))
+	text := introduction(c) + flagList(c, grouped[:first]...) + exampleList(c) + flagList(c, grouped[first:]...) + flagList(c, rest)
+	if c.HasAvailableSubCommands() {
+		text += fmt.Sprintf("\nRun '%s COMMAND --help' for more about a command.\n", c.CommandPath())
+	}
+	return text
+}
+
+func widthOf(c *cobra.Command) int {
+	return min(cmp.Or(terminal.Of(c.OutOrStdout()).Width(), helpWidth), helpWidth)
+}
+
+// introduction formats a command's description, usage line and subcommands.
+func introduction(c *cobra.Command) string {
+	var b strings.Builder
+	text := cmp.Or(c.Long, sentence(c.Short))
+	fmt.Fprintf(&b, "%s\n\nUsage: %s\n", filled(strings.TrimSpace(text), widthOf(c)), usageLine(c))
+	children(&b, c, widthOf(c))
+	return b.String()
+}
+
+// flagList formats each set of flags under its name.
+func flagList(c *cobra.Command, sets ...*pflag.FlagSet) string {
+	var b strings.Builder
+	for _, set := range sets {
+		if set.HasAvailableFlags() {
+			fmt.Fprintf(&b, "\n%s:\n%s", set.Name(), set.FlagUsagesWrapped(widthOf(c)))
 		}
 	}
-	if len(grouped) > 0 {
-		list(grouped[0])
-		grouped = grouped[1:]
-	}
-	if c.Example != "" {
-		fmt.Fprintf(&b, "\nExamples:\n%s\n", continued(strings.Trim(c.Example, "\n"), width))
-	}
-	list(append(grouped, rest)...)
-	if c.HasAvailableSubCommands() {
-		fmt.Fprintf(&b, "\nRun '%s COMMAND --help' for more about a command.\n", c.CommandPath())
-	}
 	return b.String()
+}
+
+func exampleList(c *cobra.Command) string {
+	if c.Example == "" {
+		return ""
+	}
+	return fmt.Sprintf("\nExamples:\n%s\n", continued(strings.Trim(c.Example, "\n"), widthOf(c)))
 }
 
 // listItem matches an indented line up to its last column.

@@ -69,13 +69,19 @@ func notOurs(c *cobra.Command, dir string) string {
 // helpCommand is 'millrace help', which is equivalent to --help.
 func helpCommand() *cobra.Command {
 	return &cobra.Command{
-		Use:               "help [COMMAND…]",
-		Short:             "show help for a command",
-		Example:           "  millrace help log ls",
-		Args:              Args("[COMMAND…]"),
-		ValidArgsFunction: commandNames,
+		Use:     "help [COMMAND…]",
+		Short:   "show help for a command",
+		Example: "  millrace help log ls\n  millrace help serve tls",
+		Args:    Args("[COMMAND…]"),
+		ValidArgsFunction: func(c *cobra.Command, args []string, begun string) ([]string, cobra.ShellCompDirective) {
+			names, directive := commandNames(c, args, begun)
+			if described, err := find(c, args); err == nil {
+				names = append(names, subjectsOf(described)...)
+			}
+			return names, directive
+		},
 		RunE: func(c *cobra.Command, args []string) error {
-			described, err := find(c, args)
+			described, err := findWithSubjects(c, args)
 			if err != nil {
 				return err
 			}
@@ -83,6 +89,18 @@ func helpCommand() *cobra.Command {
 			return described.Help()
 		},
 	}
+}
+
+// findWithSubjects is find for words that may end with subjects. These become the command's arguments, as they do after --help.
+func findWithSubjects(c *cobra.Command, words []string) (*cobra.Command, error) {
+	found, rest, err := c.Root().Find(words)
+	if err != nil || len(subjectsOf(found)) == 0 {
+		return find(c, words)
+	}
+	if err := checkSubjects(found, rest); err != nil {
+		return nil, err
+	}
+	return found, found.ParseFlags(rest)
 }
 
 // find returns the command that words name, the root for none.

@@ -2,7 +2,7 @@ package operate
 
 const (
 	howToJoin = "Millrace nodes join a cluster when they start: give each node its own --node-name, and the same --cluster-peers and " +
-		"--cluster-secret-file. See 'millrace serve --help' and 'millrace cluster status'."
+		"--cluster-secret-file. See 'millrace serve --help cluster' and 'millrace cluster status'."
 	howToDrain = "Millrace has no maintenance mode. Run 'millrace cluster transfer' to move leadership off a node, " +
 		"or just stop the node: on SIGTERM, a leader hands over first."
 	howToReplicate = "Millrace replicates every queue to all nodes, so queues have no members of their own. " +
