@@ -18,6 +18,9 @@ var RootCommand = rootCommand
 // Subjects are the groups of the flags of serve.
 var Subjects = subjects
 
+// Release is the version number in the source.
+const Release = release
+
 // VersionOf words a version that Go recorded.
 var VersionOf = versionOf
 

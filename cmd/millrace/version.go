@@ -9,6 +9,9 @@ import (
 	"github.com/spf13/cobra"
 )
 
+// release is the version number of this source. tools/packaging/version reads it, and refuses a tag that disagrees.
+const release = "0.1.0"
+
 // version is shown on the command line, to clients, in the log and in backups. A
 // packager may set it with -ldflags "-X main.version=1.2.3"; otherwise it comes from the build information.
 var version string
@@ -24,23 +27,19 @@ func init() {
 	version = versionOf(built)
 }
 
-// untagged is the version of a build with no tag in its history. The commit is appended if it is known.
-const untagged = "0.1.0-dev"
-
-// noTag matches Go's version of such a build: a time, a commit, and whether files were modified.
+// noTag matches Go's version of a build with no tag in its history: a time, a commit, and whether files were modified.
 var noTag = regexp.MustCompile(`^v0\.0\.0-\d{14}-([0-9a-f]{12})(\+dirty)?$`)
 
-// versionOf formats the version of the main module as Go has recorded it: v1.2.3 of 'go install …@v1.2.3' and of a
-// checkout of that tag, one made of the commit for other checkouts, (devel) or nothing for tests. What it returns
-// begins with a number, as it always has, and is a semantic version.
+// versionOf turns the version that Go has recorded for the main module into a semantic version. Only an unmodified build of a tag
+// gets a bare number. Other builds name their commit, or end in +dev if Go does not know it.
 func versionOf(built string) string {
 	if found := noTag.FindStringSubmatch(built); found != nil {
-		return untagged + "+" + found[1] + strings.Replace(found[2], "+", ".", 1)
+		return release + "+" + found[1] + strings.Replace(found[2], "+", ".", 1)
 	}
 	if number, ok := strings.CutPrefix(built, "v"); ok {
 		return number
 	}
-	return untagged
+	return release + "+dev"
 }
 
 // versionCommand is 'millrace version', the same as --version.

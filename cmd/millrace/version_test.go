@@ -3,6 +3,7 @@ package main_test
 import (
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -14,16 +15,36 @@ import (
 func TestVersionIsThatOfTheBuild(t *testing.T) {
 	for built, want := range map[string]string{
 		"v1.2.3":                                     "1.2.3",
+		"v1.2.3+dirty":                               "1.2.3+dirty",
 		"v1.2.3-rc.1":                                "1.2.3-rc.1",
 		"v1.2.4-0.20261217213000-ade636aabcde":       "1.2.4-0.20261217213000-ade636aabcde",
-		"v0.0.0-20261217213000-ade636aabcde":         "0.1.0-dev+ade636aabcde",
-		"v0.0.0-20261217213000-ade636aabcde+dirty":   "0.1.0-dev+ade636aabcde.dirty",
+		"v0.0.0-20261217213000-ade636aabcde":         main.Release + "+ade636aabcde",
+		"v0.0.0-20261217213000-ade636aabcde+dirty":   main.Release + "+ade636aabcde.dirty",
 		"v1.2.4-0.20261217213000-ade636aabcde+dirty": "1.2.4-0.20261217213000-ade636aabcde+dirty",
-		"(devel)": "0.1.0-dev",
-		"":        "0.1.0-dev",
+		"(devel)": main.Release + "+dev",
+		"":        main.Release + "+dev",
 	} {
 		if got := main.VersionOf(built); got != want {
 			t.Errorf("%q: %s, want %s", built, got, want)
+		}
+	}
+}
+
+func TestPagesAndDeploymentsNameTheRelease(t *testing.T) {
+	for page, pattern := range map[string]string{
+		"CHANGELOG.md":                             `\A#[^#]*## (\S+)`, // the first section
+		"docs/installation.md":                     `(?:\bv|millrace:|VERSION=)(\d+\.\d+\.\d+)`,
+		"tools/packaging/container/compose.yaml":   `image: millrace:?(\S*)`,
+		"tools/packaging/kubernetes/millrace.yaml": `image: millrace:?(\S*)`,
+	} {
+		named := regexp.MustCompile(pattern).FindAllStringSubmatch(readPage(t, page), -1)
+		if len(named) == 0 {
+			t.Errorf("%s names no version", page)
+		}
+		for _, found := range named {
+			if found[1] != main.Release {
+				t.Errorf("%s names version %q, want %s", page, found[1], main.Release)
+			}
 		}
 	}
 }

@@ -42,6 +42,20 @@ func TestGuidesNameNoTests(t *testing.T) {
 	}
 }
 
+// The releases before 0.1.0 have no number. Stored results may name the commit that they measured.
+func TestOnlyTheUpgradeNotesNameReleasesByCommit(t *testing.T) {
+	commit := regexp.MustCompile(`ade636a|f782ebe|894722e|c7c9e27|32308c4`)
+	forUsers := regexp.MustCompile(`^(README|CHANGELOG|SECURITY|docs/.*)\.md$`)
+	for _, page := range files(t) {
+		if !forUsers.MatchString(page) || page == "docs/reference/upgrading.md" || strings.HasPrefix(page, "docs/results/") {
+			continue
+		}
+		if found := commit.FindString(read(t, page)); found != "" {
+			t.Errorf("%s names release %s; move that to docs/reference/upgrading.md", page, found)
+		}
+	}
+}
+
 func TestIndexListsEveryPage(t *testing.T) {
 	index := read(t, manualIndex)
 	for _, name := range files(t) {

@@ -84,7 +84,7 @@ spec:
       initContainers:
         # If all volumes are empty, the first pod restores the continuous backup, and the others copy from it.
         - name: restore
-          image: millrace:latest
+          image: millrace:0.1.0
           imagePullPolicy: IfNotPresent
           args:
             - sh
@@ -110,7 +110,7 @@ spec:
             # - {name: backup, mountPath: /var/lib/millrace-backup}
       containers:
         - name: millrace
-          image: millrace:latest
+          image: millrace:0.1.0
           imagePullPolicy: IfNotPresent
           args:
             - serve
