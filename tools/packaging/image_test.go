@@ -152,6 +152,7 @@ func TestTheImageServesAndStopsCleanly(t *testing.T) {
 	for _, line := range instructions(t, "container/Dockerfile") {
 		i.play(line)
 	}
+	i.m.run("grep", "-q", "github.com/spf13/cobra", i.root+"/usr/share/doc/millrace/LICENSES")
 	i.m.run("mkdir", "-p", i.root+"/proc")
 	i.m.run("mount", "--bind", "/proc", i.root+"/proc")
 	i.start(i.command, "MILLRACE_DEFAULT_USER=me", "MILLRACE_DEFAULT_PASS=secret")

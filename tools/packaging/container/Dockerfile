@@ -9,7 +9,9 @@ WORKDIR /src
 COPY . .
 ARG VERSION=
 RUN --mount=type=cache,target=/go/pkg/mod --mount=type=cache,target=/root/.cache/go-build \
-    CGO_ENABLED=0 go build -trimpath -pgo cmd/millrace/broker.pgo -gcflags=all=-dwarf=false -ldflags "-s -w ${VERSION:+-X main.version=$VERSION}" -o /out/usr/bin/millrace ./cmd/millrace
+    CGO_ENABLED=0 go build -trimpath -pgo cmd/millrace/broker.pgo -gcflags=all=-dwarf=false -ldflags "-s -w ${VERSION:+-X main.version=$VERSION}" -o /out/usr/bin/millrace ./cmd/millrace && \
+    install -Dm 644 -t /out/usr/share/doc/millrace LICENSE && \
+    bash tools/packaging/licenses >/out/usr/share/doc/millrace/LICENSES
 WORKDIR /out
 # A restore by root gives a new volume to the user named millrace.
 # sh is Bash, because BusyBox's shell would prefer its own nc to the script.
