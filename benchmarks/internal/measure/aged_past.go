@@ -152,7 +152,7 @@ func expectLength(c *client.Conn, queue string, want uint64) error {
 }
 
 // checkAll goes through all stages. It kills the run's broker.
-func (l *pastLoad) checkAll(ctx context.Context, b *bench) error {
+func (l *pastLoad) checkAll(ctx context.Context, t *trial, b *agedBench) error {
 	a := &l.run.broker
 	if err := l.check(ctx, 0, a.site()); err != nil {
 		return err
@@ -161,7 +161,7 @@ func (l *pastLoad) checkAll(ctx context.Context, b *bench) error {
 	if err := os.RemoveAll(filepath.Join(a.site().data, "index")); err != nil {
 		return err
 	}
-	stop, err := b.startAgedMillrace(ctx, a)
+	stop, err := b.startMillrace(ctx, t, a)
 	if err != nil {
 		return err
 	}
@@ -169,7 +169,7 @@ func (l *pastLoad) checkAll(ctx context.Context, b *bench) error {
 	if err := awaitAged(ctx, func() error { return a.site().command(ctx, "queue", "show", l.quiet.name) }); err != nil {
 		return err
 	}
-	dir, err := os.MkdirTemp(b.folder.Path, "")
+	dir, err := os.MkdirTemp(t.folder.Path, "")
 	if err != nil {
 		return err
 	}
@@ -179,14 +179,14 @@ func (l *pastLoad) checkAll(ctx context.Context, b *bench) error {
 		return err
 	}
 	stop()
-	return l.checkRestored(ctx, b, dir, backup)
+	return l.checkRestored(ctx, t, b, dir, backup)
 }
 
 // checkRestored grows a cluster from a backup, and checks its first two leaders.
-func (l *pastLoad) checkRestored(ctx context.Context, b *bench, dir, backup string) error {
+func (l *pastLoad) checkRestored(ctx context.Context, t *trial, b *agedBench, dir, backup string) error {
 	var ports proc.Ports
 	defer ports.Release()
-	nodes, err := proc.NewCluster(b.millrace, dir, 3, &ports, b.agedFlags()...)
+	nodes, err := proc.NewCluster(t.brokers.millrace, dir, 3, &ports, b.serveFlags(t)...)
 	if err != nil {
 		return err
 	}

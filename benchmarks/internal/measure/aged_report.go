@@ -132,7 +132,7 @@ func (s agedSize) title() string {
 	return fmt.Sprintf("%g GB through a disk of %g GB, %s", float64(s.megabytes*s.passes)/1000, float64(s.megabytes)/1000, pace)
 }
 
-func (b *bench) tabulateAged(runs ...*agedRun) {
+func (b *agedBench) tabulate(t *trial, runs ...*agedRun) {
 	columns := []string{""}
 	var rows [][]string
 	for _, r := range runs {
@@ -144,9 +144,9 @@ func (b *bench) tabulateAged(runs ...*agedRun) {
 			rows[i] = append(rows[i], figure[1])
 		}
 	}
-	b.Table(b.age.title(), columns...)
+	t.sheet.Table(b.size.title(), columns...)
 	for _, row := range rows {
-		b.Row(row...)
+		t.sheet.Row(row...)
 	}
 }
 

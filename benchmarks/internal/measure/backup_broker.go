@@ -32,15 +32,15 @@ type shipper struct {
 }
 
 // withShipper starts a broker, and calls use once its backup is complete.
-func (b *bench) withShipper(ctx context.Context, ships bool, use func(*shipper) error) error {
-	n, local := &shipper{}, filepath.Join(b.folder.Path, "backup")
+func (b *backupBench) withShipper(ctx context.Context, t *trial, ships bool, use func(*shipper) error) error {
+	n, local := &shipper{}, filepath.Join(t.folder.Path, "backup")
 	defer os.RemoveAll(local)
 	if ships {
 		if n.target = local; b.to != "" {
 			n.target = strings.TrimSuffix(b.to, "/") + "/" + rand.Text()
 		}
 	}
-	return b.withBroker(ctx, n.target, func(broker *contender.Running) error {
+	return t.brokers.withBroker(ctx, n.target, func(broker *contender.Running) error {
 		n.Running = broker
 		if err := n.await(ctx, func(s api.BackupStatus) bool { return !s.NewestBase.IsZero() && s.OldestUnsent.IsZero() }); err != nil {
 			return err
@@ -107,8 +107,8 @@ type backupSample struct {
 	atRisk time.Duration
 }
 
-func (b *bench) backupSample(ctx context.Context, w load.Workload, ships bool) (s backupSample, err error) {
-	err = b.withShipper(ctx, ships, func(n *shipper) error {
+func (b *backupBench) sample(ctx context.Context, t *trial, w load.Workload, ships bool) (s backupSample, err error) {
+	err = b.withShipper(ctx, t, ships, func(n *shipper) error {
 		if err := n.Meter.Begin(); err != nil {
 			return err
 		}

@@ -3,6 +3,7 @@ package measure
 import (
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"time"
 
@@ -21,31 +22,44 @@ func (r catchUpResult) megabytesPerSecond() float64 {
 	return float64(r.copied<<10) / 1e6 / r.took.Seconds()
 }
 
-func (b *bench) catchUp(ctx context.Context) error {
+// catchUpBench measures a follower that returns after an absence.
+type catchUpBench struct {
+	behind int
+	rate   int
+}
+
+func newCatchUpBench(flags *flag.FlagSet) *catchUpBench {
+	b := &catchUpBench{}
+	flags.IntVar(&b.behind, "behind", 1_000_000, "catchup: messages of 1 KiB that the follower misses")
+	flags.IntVar(&b.rate, "catchup-rate", 20_000, "catchup: messages per second of the paced load")
+	return b
+}
+
+func (b *catchUpBench) measure(ctx context.Context, t *trial) error {
 	var results []catchUpResult
 	// The history covers the follower's absence, so that it gets the log and not a copy of the folder.
 	flags := []string{"--retain-bytes", fmt.Sprint(2*b.behind+1<<20, "KiB")}
-	for _, rate := range []int{b.catchUpRate, 0} {
-		if err := b.withCluster(ctx, flags, func(c *cluster, leader *proc.Node) error {
-			result, err := b.catchUpAt(ctx, c, leader, rate)
+	for _, rate := range []int{b.rate, 0} {
+		if err := t.brokers.withCluster(ctx, flags, func(c *cluster, leader *proc.Node) error {
+			result, err := b.measureAt(ctx, t, c, leader, rate)
 			results = append(results, result)
 			return err
 		}); err != nil {
 			return err
 		}
 	}
-	b.Table(fmt.Sprintf("A follower returns after missing %d messages of 1 KiB", b.behind), "load", "messages/s meanwhile", "seconds", "MB/s")
+	t.sheet.Table(fmt.Sprintf("A follower returns after missing %d messages of 1 KiB", b.behind), "load", "messages/s meanwhile", "seconds", "MB/s")
 	for i, name := range []string{"paced", "full"} {
 		r := results[i]
-		b.Row(name, fmt.Sprintf("%.0f", float64(r.arrived)/r.took.Seconds()), fmt.Sprintf("%.1f", r.took.Seconds()), fmt.Sprintf("%.0f", r.megabytesPerSecond()))
+		t.sheet.Row(name, fmt.Sprintf("%.0f", float64(r.arrived)/r.took.Seconds()), fmt.Sprintf("%.1f", r.took.Seconds()), fmt.Sprintf("%.0f", r.megabytesPerSecond()))
 	}
 	slower := min(results[0].megabytesPerSecond(), results[1].megabytesPerSecond())
-	b.Target(slower >= 200, "%.0f MB/s under the load that slows it more; the target is 200", slower)
+	t.sheet.Target(slower >= 200, "%.0f MB/s under the load that slows it more; the target is 200", slower)
 	return nil
 }
 
-// catchUpAt measures one return beside a load of rate messages per second, or a full load if rate is 0.
-func (b *bench) catchUpAt(ctx context.Context, c *cluster, leader *proc.Node, rate int) (result catchUpResult, err error) {
+// measureAt measures one return beside a load of rate messages per second, or a full load if rate is 0.
+func (b *catchUpBench) measureAt(ctx context.Context, t *trial, c *cluster, leader *proc.Node, rate int) (result catchUpResult, err error) {
 	follower := c.leaderFirst(leader)[1]
 	left, err := follower.Status(ctx)
 	if err != nil {

@@ -3,6 +3,7 @@ package measure
 import (
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"math/rand/v2"
 	"time"
@@ -21,21 +22,34 @@ const (
 	reconnectPause = 10 * time.Millisecond
 )
 
-func (b *bench) failover(ctx context.Context) error {
+// failoverBench measures how long clients wait after the leader is killed.
+type failoverBench struct {
+	rounds int
+	queued int
+}
+
+func newFailoverBench(flags *flag.FlagSet) *failoverBench {
+	b := &failoverBench{}
+	flags.IntVar(&b.rounds, "failovers", 100, "failover: how often the leader is killed")
+	flags.IntVar(&b.queued, "queued", 10_000_000, "failover: messages in the queue")
+	return b
+}
+
+func (b *failoverBench) measure(ctx context.Context, t *trial) error {
 	var times []time.Duration
-	err := b.withCluster(ctx, nil, func(c *cluster, leader *proc.Node) error {
+	err := t.brokers.withCluster(ctx, nil, func(c *cluster, leader *proc.Node) error {
 		fill := confirmed()
 		fill.Mode, fill.QueueName, fill.Messages, fill.Size, fill.Window = load.ModePublish, backlogQueue, b.queued, load.Bytes(smallSize), 10_000
 		if _, err := runLoad(ctx, fill, asGuest(leader.AMQP), nil); err != nil {
 			return fmt.Errorf("fill the queue: %w", err)
 		}
 		p := &publisher{nodes: c.nodes, expected: b.queued}
-		for round := range b.failovers {
+		for round := range b.rounds {
 			took, err := c.killLeader(ctx, p)
 			if err != nil {
 				return fmt.Errorf("round %d: %w", round+1, err)
 			}
-			fmt.Fprintf(b.progress, "fail-over %d: %v\n", round+1, took.Round(time.Millisecond))
+			fmt.Fprintf(t.progress, "fail-over %d: %v\n", round+1, took.Round(time.Millisecond))
 			times = append(times, took)
 		}
 		return nil
@@ -44,10 +58,10 @@ func (b *bench) failover(ctx context.Context) error {
 		return err
 	}
 	seconds := func(percent int) string { return fmt.Sprintf("%.2f s", scorecard.Percentile(times, percent).Seconds()) }
-	b.Table("From kill -9 of the leader to a client's next confirm", "messages queued", "rounds", "median", "p95", "max")
-	b.Row(fmt.Sprint(b.queued), fmt.Sprint(len(times)), seconds(50), seconds(95), seconds(100))
-	b.Target(scorecard.Percentile(times, 95) < time.Second, "p95 is %s; the target is under 1 s", seconds(95))
-	b.Target(scorecard.Percentile(times, 100) < 2*time.Second, "the maximum is %s; the target is under 2 s", seconds(100))
+	t.sheet.Table("From kill -9 of the leader to a client's next confirm", "messages queued", "rounds", "median", "p95", "max")
+	t.sheet.Row(fmt.Sprint(b.queued), fmt.Sprint(len(times)), seconds(50), seconds(95), seconds(100))
+	t.sheet.Target(scorecard.Percentile(times, 95) < time.Second, "p95 is %s; the target is under 1 s", seconds(95))
+	t.sheet.Target(scorecard.Percentile(times, 100) < 2*time.Second, "the maximum is %s; the target is under 2 s", seconds(100))
 	return err
 }
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"maps"
 	"net/http"
@@ -60,25 +61,42 @@ var routes = []struct {
 	targets map[int]float64
 }{{"spread over all nodes", true, map[int]float64{7: maxShare}}, {"at their leaders", false, nil}}
 
-// groups measures each node's work for the same load on 3, 5 and 7 nodes.
-func (b *bench) groups(ctx context.Context) error {
+// spreadBench measures how groups and shards divide the work among nodes.
+type spreadBench struct {
+	groupsRate int
+	shardsRate int
+	rounds     int
+	duration   time.Duration
+}
+
+func newSpreadBench(flags *flag.FlagSet) *spreadBench {
+	b := &spreadBench{}
+	flags.IntVar(&b.groupsRate, "groups-rate", 21_000, "groups: messages per second, of all publishers together")
+	flags.IntVar(&b.shardsRate, "shards-rate", 36_000, "shards: messages per second, of all publishers together")
+	flags.IntVar(&b.rounds, "groups-rounds", 3, "groups, shards: number of rounds, in which the sizes take turns")
+	flags.DurationVar(&b.duration, "groups-time", 15*time.Second, "groups, shards: duration of each load")
+	return b
+}
+
+// measureGroups measures each node's work for the same load on 3, 5 and 7 nodes.
+func (b *spreadBench) measureGroups(ctx context.Context, t *trial) error {
 	sizes := []int{3, 5, 7}
 	samples := make([]map[int][]work, len(routes))
 	for i := range samples {
 		samples[i] = map[int][]work{}
 	}
-	for round := range b.groupsRounds {
+	for round := range b.rounds {
 		for _, size := range sizes {
-			err := b.withNodes(size, groupsFlags(busyGroups), func(c *cluster) error {
+			err := t.brokers.withNodes(size, groupsFlags(busyGroups), func(c *cluster) error {
 				if err := c.addHosts(ctx); err != nil {
 					return err
 				}
 				for i, route := range routes {
-					w, err := b.measureWork(ctx, c, busyGroups, &burstLoad{rate: b.groupsRate, relayed: route.relayed})
+					w, err := b.measureWork(ctx, t, c, busyGroups, &burstLoad{rate: b.groupsRate, relayed: route.relayed})
 					if err != nil {
 						return err
 					}
-					fmt.Fprintf(b.progress, "round %d: %d nodes, clients %s: %v\n", round+1, size, route.name, w)
+					fmt.Fprintf(t.progress, "round %d: %d nodes, clients %s: %v\n", round+1, size, route.name, w)
 					samples[i][size] = append(samples[i][size], w)
 				}
 				return nil
@@ -89,14 +107,14 @@ func (b *bench) groups(ctx context.Context) error {
 		}
 	}
 	for i, route := range routes {
-		b.reportWork(route.name, samples[i], route.targets)
+		b.reportWork(t, route.name, samples[i], route.targets)
 	}
 	return nil
 }
 
 // reportWork prints the samples for each number of nodes. A target is the most work of the busiest node, as a share of that on three nodes.
-func (b *bench) reportWork(clients string, samples map[int][]work, targets map[int]float64) {
-	b.Table(fmt.Sprintf("Work per message of the cluster, clients %s. Medians; rounds: %d", clients, b.groupsRounds),
+func (b *spreadBench) reportWork(t *trial, clients string, samples map[int][]work, targets map[int]float64) {
+	t.sheet.Table(fmt.Sprintf("Work per message of the cluster, clients %s. Medians; rounds: %d", clients, b.rounds),
 		"nodes", "CPU µs, busiest node", "share", "CPU µs, mean", "disk bytes, busiest node", "share", "messages/s per CPU, calculated")
 	three, cpuShare, diskShare := medianWork(samples[3]), map[int]float64{}, map[int]float64{}
 	for _, size := range slices.Sorted(maps.Keys(samples)) {
@@ -107,12 +125,12 @@ func (b *bench) reportWork(clients string, samples map[int][]work, targets map[i
 		for _, used := range w.cpu {
 			sum += used
 		}
-		b.Row(fmt.Sprint(size), fmt.Sprintf("%.1f", w.perMessage(cpu)), fmt.Sprintf("%.2f", cpuShare[size]),
+		t.sheet.Row(fmt.Sprint(size), fmt.Sprintf("%.1f", w.perMessage(cpu)), fmt.Sprintf("%.2f", cpuShare[size]),
 			fmt.Sprintf("%.1f", w.perMessage(sum)/float64(size)), fmt.Sprint(written/int64(w.messages)), fmt.Sprintf("%.2f", diskShare[size]),
 			fmt.Sprintf("%.0f", 1e6/w.perMessage(cpu)))
 	}
 	for _, size := range slices.Sorted(maps.Keys(targets)) {
-		b.Target(max(cpuShare[size], diskShare[size]) <= targets[size],
+		t.sheet.Target(max(cpuShare[size], diskShare[size]) <= targets[size],
 			"the busiest of %d nodes has %.2f of the CPU time and %.2f of the disk bytes; the target is %.2f", size, cpuShare[size], diskShare[size], targets[size])
 	}
 }
@@ -193,17 +211,17 @@ func (c *cluster) awaitSettled(ctx context.Context, groups int) (leaders []leade
 }
 
 // measureWork runs the load after a warm-up. It fails if a leader changes, or a message is lost.
-func (b *bench) measureWork(ctx context.Context, c *cluster, busy int, load spreadLoad) (w work, err error) {
+func (b *spreadBench) measureWork(ctx context.Context, t *trial, c *cluster, busy int, load spreadLoad) (w work, err error) {
 	leaders, err := c.awaitSettled(ctx, busy+1)
 	if err != nil {
 		return w, err
 	}
-	ctx, hangUp := context.WithTimeout(ctx, proc.ClusterTimeout+10*b.groupsTime)
+	ctx, hangUp := context.WithTimeout(ctx, proc.ClusterTimeout+10*b.duration)
 	defer hangUp()
 	if err := load.connect(ctx, c, leaders); err != nil {
 		return w, err
 	}
-	if _, err := load.run(ctx, b.groupsTime/3); err != nil {
+	if _, err := load.run(ctx, b.duration/3); err != nil {
 		return w, err
 	}
 
@@ -215,7 +233,7 @@ func (b *bench) measureWork(ctx context.Context, c *cluster, busy int, load spre
 	if err := m.Begin(); err != nil {
 		return w, err
 	}
-	w.messages, err = load.run(ctx, b.groupsTime)
+	w.messages, err = load.run(ctx, b.duration)
 	_, endErr := m.End()
 	after, readErr := c.bytesWritten()
 	if err := errors.Join(err, endErr, readErr); err != nil {

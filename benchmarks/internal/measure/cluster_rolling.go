@@ -37,35 +37,35 @@ type rollingResult struct {
 	Unserved                                      []string       // clients that waited in vain after a restart
 }
 
-// rolling restarts each node in turn behind a load balancer, under clients with default settings.
-func (b *bench) rolling(ctx context.Context) error {
+// measureRolling restarts each node in turn behind a load balancer, under clients with default settings.
+func measureRolling(ctx context.Context, t *trial) error {
 	_, err := findHAProxy()
 	if err = errors.Join(err, exec.CommandContext(ctx, python, "-c", "import pika, paho.mqtt.client").Run()); err != nil {
 		return fmt.Errorf("install the packages haproxy, python3-pika and python3-paho-mqtt: %w", err)
 	}
-	own, err := b.rollMillrace(ctx)
+	own, err := rollMillrace(ctx, t)
 	if err != nil {
 		return err
 	}
 	results := []rollingResult{own}
 	switch {
-	case !b.withRabbitMQ:
+	case !t.flags.withRabbitMQ:
 	case proc.RabbitMQ4Home() == "":
-		fmt.Fprintln(b.progress, "RabbitMQ is skipped: version 4 is not on the PATH; see CONTRIBUTING.md")
+		fmt.Fprintln(t.progress, "RabbitMQ is skipped: version 4 is not on the PATH; see CONTRIBUTING.md")
 	default:
 		var other rollingResult
-		if other, err = b.rollRabbitMQ(ctx); err == nil {
+		if other, err = rollRabbitMQ(ctx, t); err == nil {
 			results = append(results, other)
 		}
 	}
-	b.reportRolling(results)
-	b.Target(own.Lost+own.LostBindings == 0, "%d messages and %d bindings are lost; the target is none", own.Lost, own.LostBindings)
-	b.Target(own.Repeated == 0, "%d jobs were repeated; the target is none", own.Repeated)
-	b.Target(len(own.Unserved) == 0, "%d clients were not served after a restart; the target is none", len(own.Unserved))
+	reportRolling(t, results)
+	t.sheet.Target(own.Lost+own.LostBindings == 0, "%d messages and %d bindings are lost; the target is none", own.Lost, own.LostBindings)
+	t.sheet.Target(own.Repeated == 0, "%d jobs were repeated; the target is none", own.Repeated)
+	t.sheet.Target(len(own.Unserved) == 0, "%d clients were not served after a restart; the target is none", len(own.Unserved))
 	return err
 }
 
-func (b *bench) reportRolling(results []rollingResult) {
+func reportRolling(t *trial, results []rollingResult) {
 	cells := func(name string, value func(rollingResult) any) []string {
 		row := []string{name}
 		for _, r := range results {
@@ -73,19 +73,19 @@ func (b *bench) reportRolling(results []rollingResult) {
 		}
 		return row
 	}
-	b.Table(fmt.Sprintf("A rolling restart behind haproxy, Millrace's leader last, with jobs of %v", jobTime), cells("", func(r rollingResult) any { return r.broker })...)
-	b.Row(cells("confirmed messages lost", func(r rollingResult) any { return fmt.Sprint(r.Lost, " of ", r.Confirmed) })...)
-	b.Row(cells("bindings lost", func(r rollingResult) any { return r.LostBindings })...)
-	b.Row(cells("jobs repeated", func(r rollingResult) any { return fmt.Sprint(r.Repeated, " of ", r.Jobs) })...)
-	b.Row(cells("clients not served", func(r rollingResult) any { return cmp.Or(strings.Join(r.Unserved, ", "), "none") })...)
+	t.sheet.Table(fmt.Sprintf("A rolling restart behind haproxy, Millrace's leader last, with jobs of %v", jobTime), cells("", func(r rollingResult) any { return r.broker })...)
+	t.sheet.Row(cells("confirmed messages lost", func(r rollingResult) any { return fmt.Sprint(r.Lost, " of ", r.Confirmed) })...)
+	t.sheet.Row(cells("bindings lost", func(r rollingResult) any { return r.LostBindings })...)
+	t.sheet.Row(cells("jobs repeated", func(r rollingResult) any { return fmt.Sprint(r.Repeated, " of ", r.Jobs) })...)
+	t.sheet.Row(cells("clients not served", func(r rollingResult) any { return cmp.Or(strings.Join(r.Unserved, ", "), "none") })...)
 	for _, name := range slices.Sorted(maps.Keys(results[0].Disconnects)) {
-		b.Row(cells("disconnects of "+name, func(r rollingResult) any { return r.Disconnects[name] })...)
+		t.sheet.Row(cells("disconnects of "+name, func(r rollingResult) any { return r.Disconnects[name] })...)
 	}
 }
 
-func (b *bench) rollMillrace(ctx context.Context) (result rollingResult, err error) {
+func rollMillrace(ctx context.Context, t *trial) (result rollingResult, err error) {
 	flags := []string{"--cluster-handover-wait", (2 * jobTime).String()}
-	err = b.withStoppedNodes(3, flags, func(c *cluster) error {
+	err = t.brokers.withStoppedNodes(3, flags, func(c *cluster) error {
 		if err := c.nodes.Start(); err != nil {
 			return err
 		}
@@ -98,10 +98,10 @@ func (b *bench) rollMillrace(ctx context.Context) (result rollingResult, err err
 		for _, n := range nodes {
 			addresses = append(addresses, endpoints{n.AMQP, n.MQTT, n.HTTP})
 		}
-		result, err = b.roll(ctx, c.folder, addresses, func(i int) error { return c.restart(ctx, nodes[i]) })
+		result, err = roll(ctx, t, c.folder, addresses, func(i int) error { return c.restart(ctx, nodes[i]) })
 		return err
 	})
-	result.broker = "Millrace, " + strings.Join(slices.Concat(flags, strings.Fields(b.serve)), " ")
+	result.broker = "Millrace, " + strings.Join(slices.Concat(flags, strings.Fields(t.brokers.serve)), " ")
 	return result, err
 }
 
@@ -121,8 +121,8 @@ func (c *cluster) restart(ctx context.Context, n *proc.Node) error {
 }
 
 // rollRabbitMQ makes quorum queues the default, because RabbitMQ does not replicate classic queues.
-func (b *bench) rollRabbitMQ(ctx context.Context) (rollingResult, error) {
-	r, err := startRabbitMQ(ctx, b.data, 3, proc.RabbitMQ{Settings: "default_queue_type = quorum\n", MQTT: true})
+func rollRabbitMQ(ctx context.Context, t *trial) (rollingResult, error) {
+	r, err := startRabbitMQ(ctx, t.brokers.data, 3, proc.RabbitMQ{Settings: "default_queue_type = quorum\n", MQTT: true})
 	if err != nil {
 		return rollingResult{}, err
 	}
@@ -130,18 +130,18 @@ func (b *bench) rollRabbitMQ(ctx context.Context) (rollingResult, error) {
 	for _, n := range r.Nodes {
 		addresses = append(addresses, endpoints{amqp: n.AMQP, mqtt: n.MQTT})
 	}
-	result, err := b.roll(ctx, r.folder, addresses, func(i int) error { return r.Restart(ctx, r.Nodes[i]) })
+	result, err := roll(ctx, t, r.folder, addresses, func(i int) error { return r.Restart(ctx, r.Nodes[i]) })
 	result.broker = r.version + ", quorum queues"
 	return result, errors.Join(err, r.stop())
 }
 
 // roll runs the clients behind a load balancer, and restarts the nodes from the last to the first.
-func (b *bench) roll(ctx context.Context, folder *scratch.Folder, nodes []endpoints, restart func(node int) error) (result rollingResult, err error) {
+func roll(ctx context.Context, t *trial, folder *scratch.Folder, nodes []endpoints, restart func(node int) error) (result rollingResult, err error) {
 	ctx, cancel := context.WithTimeout(ctx, rollingTimeout)
 	defer cancel()
 	err = withHAProxy(ctx, folder, nodes, func(front endpoints) error {
 		cmd := exec.CommandContext(ctx, python, "-c", rollingClients, front.amqp, front.mqtt, fmt.Sprint(jobTime.Seconds()))
-		cmd.Stderr = b.progress
+		cmd.Stderr = t.progress
 		input, inputErr := cmd.StdinPipe()
 		output, outputErr := cmd.StdoutPipe()
 		if err := errors.Join(inputErr, outputErr, cmd.Start()); err != nil {
@@ -163,7 +163,7 @@ func (b *bench) roll(ctx context.Context, folder *scratch.Folder, nodes []endpoi
 			return err
 		}
 		for i, n := range slices.Backward(nodes) {
-			fmt.Fprintln(b.progress, "restarting the node at", n.amqp)
+			fmt.Fprintln(t.progress, "restarting the node at", n.amqp)
 			if err := errors.Join(restart(i), awaitClients()); err != nil {
 				return err
 			}

@@ -26,17 +26,17 @@ const (
 	shardedHost = "events"
 )
 
-// shards measures each node's work for one super stream on 3, 6 and 9 nodes.
-func (b *bench) shards(ctx context.Context) error {
+// measureShards measures each node's work for one super stream on 3, 6 and 9 nodes.
+func (b *spreadBench) measureShards(ctx context.Context, t *trial) error {
 	sizes, samples := []int{3, 6, 9}, map[int][]work{}
-	for round := range b.groupsRounds {
+	for round := range b.rounds {
 		for _, size := range sizes {
-			err := b.withNodes(size, append(groupsFlags(shardCount), "--stream", "127.0.0.1:0"), func(c *cluster) error {
+			err := t.brokers.withNodes(size, append(groupsFlags(shardCount), "--stream", "127.0.0.1:0"), func(c *cluster) error {
 				if err := c.addShardedHost(ctx); err != nil {
 					return err
 				}
-				w, err := b.measureWork(ctx, c, shardCount, &partitionLoad{rate: b.shardsRate})
-				fmt.Fprintf(b.progress, "round %d: %d nodes: %v\n", round+1, size, w)
+				w, err := b.measureWork(ctx, t, c, shardCount, &partitionLoad{rate: b.shardsRate})
+				fmt.Fprintf(t.progress, "round %d: %d nodes: %v\n", round+1, size, w)
 				samples[size] = append(samples[size], w)
 				return err
 			})
@@ -45,7 +45,7 @@ func (b *bench) shards(ctx context.Context) error {
 			}
 		}
 	}
-	b.reportWork("of a sharded host follow Metadata", samples, map[int]float64{6: 0.6, 9: 0.45})
+	b.reportWork(t, "of a sharded host follow Metadata", samples, map[int]float64{6: 0.6, 9: 0.45})
 	return nil
 }
 

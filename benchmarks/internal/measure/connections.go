@@ -13,25 +13,25 @@ import (
 )
 
 // measureConnections finds the highest rate of W12, whose own rate is more than a small machine can both generate and serve.
-func measureConnections(b *bench, ctx context.Context) (err error) {
+func measureConnections(ctx context.Context, t *trial) (err error) {
 	step := 2 * time.Second
-	if b.given["run-time"] {
-		step = b.runTime
+	if t.flags.given["run-time"] {
+		step = t.flags.runTime
 	}
 	args := []string{
 		"bench", "--workload", "W12", "--find-limit", "100ms", "--rate", "1500", "--warm-up", "1s", "--duration", step.String(),
-		"--data", b.data, "--json", "--against", "millrace",
+		"--data", t.brokers.data, "--json", "--against", "millrace",
 	}
-	if home := proc.RabbitMQ4Home(); b.withRabbitMQ && home != "" {
-		r, startErr := startRabbitMQ(ctx, b.data, 1, proc.RabbitMQ{Settings: "log.file.level = warning\n"})
+	if home := proc.RabbitMQ4Home(); t.flags.withRabbitMQ && home != "" {
+		r, startErr := startRabbitMQ(ctx, t.brokers.data, 1, proc.RabbitMQ{Settings: "log.file.level = warning\n"})
 		if startErr != nil {
 			return startErr
 		}
 		defer func() { err = errors.Join(err, r.stop()) }()
 		args = append(args, "--against", fmt.Sprintf("rabbitmq=amqp://guest:guest@%s/,pid=%d", r.Nodes[0].AMQP, r.Nodes[0].PID()))
-		b.result.Beside = []string{"RabbitMQ " + proc.RabbitMQVersion(home)}
+		t.sheet.result.Beside = []string{"RabbitMQ " + proc.RabbitMQVersion(home)}
 	}
-	search := b.command(ctx, b.millrace, args...)
+	search := t.command(ctx, t.brokers.millrace, args...)
 	search.Stdout = nil
 	text, err := search.Output()
 	if err != nil {
@@ -42,14 +42,14 @@ func measureConnections(b *bench, ctx context.Context) (err error) {
 		return err
 	}
 	cells := report.Summary()
-	b.Table(fmt.Sprintf("The highest rate of W12 with p99 within %v, in steps of %v", report.Bound, step), cells[0]...)
+	t.sheet.Table(fmt.Sprintf("The highest rate of W12 with p99 within %v, in steps of %v", report.Bound, step), cells[0]...)
 	for _, row := range cells[1:] {
-		b.Row(row...)
+		t.sheet.Row(row...)
 	}
-	if !b.store {
+	if !t.flags.store {
 		return nil
 	}
-	return report.Write(filepath.Join(resultsFolder, b.part))
+	return report.Write(filepath.Join(resultsFolder, t.part))
 }
 
 // unreached stands for a latency in a suite's table if the broker fell behind.

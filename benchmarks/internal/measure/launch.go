@@ -2,10 +2,13 @@ package measure
 
 import (
 	"context"
+	"debug/buildinfo"
 	"errors"
+	"flag"
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -25,6 +28,24 @@ type launcher struct {
 	data      string // the parent of the data folders
 	serve     string // more flags for cluster nodes
 	contender contender.Contender
+}
+
+func (l *launcher) declare(flags *flag.FlagSet) {
+	flags.StringVar(&l.millrace, "millrace", "bin/millrace", "executable to measure")
+	flags.StringVar(&l.data, "data", os.TempDir(), "folder for the brokers' temporary data")
+	flags.StringVar(&l.serve, "serve", "", "clusters, aged: more flags of millrace serve, separated by spaces")
+}
+
+// locate makes the executable's path absolute, and returns how it was built.
+func (l *launcher) locate() (info *buildinfo.BuildInfo, err error) {
+	if l.millrace, err = filepath.Abs(l.millrace); err != nil {
+		return nil, err
+	}
+	if info, err = buildinfo.ReadFile(l.millrace); err != nil {
+		return nil, fmt.Errorf("-millrace must be the path of an executable: %w", err)
+	}
+	l.contender, err = contender.Parse("millrace="+l.millrace, client.TLS{})
+	return info, err
 }
 
 // withBroker calls use with a new single node that has default settings. It backs up to the target, unless that is empty.

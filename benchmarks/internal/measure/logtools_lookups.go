@@ -14,8 +14,8 @@ import (
 )
 
 // measureLookups runs 'log explain' on a log of 20 GB, of which nothing is in the page cache.
-func measureLookups(b *bench, ctx context.Context) error {
-	log := &orderLog{millrace: b.millrace, folder: b.folder, count: int(21_000_000 * b.scale)}
+func measureLookups(ctx context.Context, t *trial) error {
+	log := &orderLog{millrace: t.brokers.millrace, folder: t.folder, count: int(21_000_000 * t.flags.scale)}
 	if err := log.serve(ctx, func(a client.Address) error { return log.publishAndConsume(ctx, a) }); err != nil {
 		return err
 	}
@@ -29,7 +29,7 @@ func measureLookups(b *bench, ctx context.Context) error {
 		return err
 	}
 	percent := func(n int64) float64 { return 100 * float64(n) / float64(logBytes) }
-	b.Table(fmt.Sprintf("`log explain` with a cold cache, in a log of %.1f GB whose filters add %.2f%%", float64(logBytes)/1e9, percent(filterBytes)),
+	t.sheet.Table(fmt.Sprintf("`log explain` with a cold cache, in a log of %.1f GB whose filters add %.2f%%", float64(logBytes)/1e9, percent(filterBytes)),
 		"look-up", "seconds", "MB read", "% of the log", "peak memory, MiB")
 	middle := log.count/2 | 1 // an odd order is not in the consumed queue
 	var missed []string
@@ -49,13 +49,13 @@ func measureLookups(b *bench, ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		b.Row(row.name, secondsCell(cost.elapsed), fmt.Sprint(cost.diskRead/1e6), fmt.Sprintf("%.2f", percent(cost.diskRead)), fmt.Sprint(cost.peakRSS>>20))
+		t.sheet.Row(row.name, secondsCell(cost.elapsed), fmt.Sprint(cost.diskRead/1e6), fmt.Sprintf("%.2f", percent(cost.diskRead)), fmt.Sprint(cost.peakRSS>>20))
 		if cost.elapsed > 2*time.Second || percent(cost.diskRead) >= 2 || cost.peakRSS > 200<<20 {
 			missed = append(missed, row.name)
 		}
 	}
-	b.noneMissed("a look-up reads under 2% of the log, within 2 s and 200 MiB", missed)
-	b.Target(percent(filterBytes) < 1, "filters take under 1%% of the log")
+	t.sheet.noneMissed("a look-up reads under 2% of the log, within 2 s and 200 MiB", missed)
+	t.sheet.Target(percent(filterBytes) < 1, "filters take under 1%% of the log")
 	return nil
 }
 

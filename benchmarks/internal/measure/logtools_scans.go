@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -21,10 +22,21 @@ type scanContest struct {
 	goal         float64 // the highest ratio of CPU times; 0 if there is no peer
 }
 
-// measureScans compares the CPU time of the log tools with that of their peers, before and after compaction.
-func measureScans(b *bench, ctx context.Context) error {
-	log := &orderLog{millrace: b.millrace, folder: b.folder, count: int(2_000_000 * b.scale)}
-	bodies, err := os.Create(filepath.Join(b.folder.Path, "orders.jsonl"))
+// scanBench measures the commands that read a whole log.
+type scanBench struct {
+	before string
+}
+
+func newScanBench(flags *flag.FlagSet) *scanBench {
+	b := &scanBench{}
+	flags.StringVar(&b.before, "before", "", "scans: executable of commit 2372097e, with which log cat is compared")
+	return b
+}
+
+// measure compares the CPU time of the log tools with that of their peers, before and after compaction.
+func (b *scanBench) measure(ctx context.Context, t *trial) error {
+	log := &orderLog{millrace: t.brokers.millrace, folder: t.folder, count: int(2_000_000 * t.flags.scale)}
+	bodies, err := os.Create(filepath.Join(t.folder.Path, "orders.jsonl"))
 	if err != nil {
 		return err
 	}
@@ -33,24 +45,24 @@ func measureScans(b *bench, ctx context.Context) error {
 	if err := errors.Join(err, lines.Flush(), bodies.Close()); err != nil {
 		return err
 	}
-	b.Table(fmt.Sprintf("Medians for %d orders in the page cache", log.count), "command", "files", "seconds", "CPU seconds", "peer", "its CPU seconds", "CPU ratio", "goal")
+	t.sheet.Table(fmt.Sprintf("Medians for %d orders in the page cache", log.count), "command", "files", "seconds", "CPU seconds", "peer", "its CPU seconds", "CPU ratio", "goal")
 	var missed []string
 	for _, files := range []struct{ name, prepare string }{{"as written", "rebuild-index"}, {"compacted", "compact"}} {
 		if _, err := (toolRun{args: log.command(files.prepare)}).measure(ctx); err != nil {
 			return err
 		}
 		for _, c := range scanContests(log, bodies.Name(), b.before) {
-			cells, met, err := c.measure(ctx, b.rounds)
+			cells, met, err := c.measure(ctx, t.flags.rounds)
 			if err != nil {
 				return err
 			}
-			b.Row(append([]string{c.name, files.name}, cells...)...)
+			t.sheet.Row(append([]string{c.name, files.name}, cells...)...)
 			if !met {
 				missed = append(missed, c.name+", "+files.name)
 			}
 		}
 	}
-	b.noneMissed("each scan is within its goal", missed)
+	t.sheet.noneMissed("each scan is within its goal", missed)
 	return nil
 }
 

@@ -63,22 +63,22 @@ var microPackages = []struct {
 	}},
 }
 
-// micro runs the benchmarks of this checkout, and not the given executable.
-func (b *bench) micro(ctx context.Context) error {
-	b.result.Build = runtime.Version() + ", go test without PGO"
-	b.Table("", "", "benchmark", "result")
+// measureMicro runs the benchmarks of this checkout, and not the given executable.
+func measureMicro(ctx context.Context, t *trial) error {
+	t.sheet.result.Build = runtime.Version() + ", go test without PGO"
+	t.sheet.Table("", "", "benchmark", "result")
 	for _, pkg := range microPackages {
 		for _, m := range pkg.parts {
-			if !b.wanted(m.what) {
+			if !t.flags.wanted(m.what) {
 				continue
 			}
 			pattern := "^Benchmark" + strings.ReplaceAll(regexp.QuoteMeta(m.benchmark), "/", "$/^") + "$"
-			out, err := b.command(ctx, "go", "test", "./"+pkg.path, "-run", "^$", "-benchtime", pkg.time, "-bench", pattern).Output()
+			out, err := t.command(ctx, "go", "test", "./"+pkg.path, "-run", "^$", "-benchtime", pkg.time, "-bench", pattern).Output()
 			cell := m.cell(out)
 			if err != nil || cell == "" {
 				return errors.Join(err, fmt.Errorf("%s has no result in %s:\n%s", m.benchmark, m.unit, out))
 			}
-			b.Row(m.what, "`"+pkg.path+"` "+m.benchmark, cell)
+			t.sheet.Row(m.what, "`"+pkg.path+"` "+m.benchmark, cell)
 		}
 	}
 	return nil

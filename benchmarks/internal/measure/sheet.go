@@ -8,7 +8,7 @@ import (
 
 // sheet prints tables and verdicts as they are measured, and collects the current part's tables for storage.
 type sheet struct {
-	scorecard.Card
+	*scorecard.Card
 	result result
 }
 

@@ -23,24 +23,24 @@ const (
 	stompMessages = 100 * stompWindow
 )
 
-// stomp measures the CPU time of a message over STOMP, on Millrace and RabbitMQ in turn.
-func (b *bench) stomp(ctx context.Context) (err error) {
+// measureSTOMP measures the CPU time of a message over STOMP, on Millrace and RabbitMQ in turn.
+func measureSTOMP(ctx context.Context, t *trial) (err error) {
 	var ports proc.Ports
 	defer ports.Release()
 	var addresses [2]string
 	if err := ports.Assign("127.0.0.1", &addresses[0], &addresses[1]); err != nil {
 		return err
 	}
-	cmd := exec.Command(b.millrace, "serve", "--data", b.folder.Path+"/data", "--listen=127.0.0.1:0", "--http=none", "--mqtt=none", "--stomp", addresses[0])
-	workIn(b.folder)(cmd)
+	cmd := exec.Command(t.brokers.millrace, "serve", "--data", t.folder.Path+"/data", "--listen=127.0.0.1:0", "--http=none", "--mqtt=none", "--stomp", addresses[0])
+	workIn(t.folder)(cmd)
 	millrace, err := proc.Start(cmd)
 	if err != nil {
 		return err
 	}
 	defer millrace.Kill()
 	names, brokers := []string{"Millrace"}, []*proc.Process{millrace}
-	if b.withRabbitMQ && proc.RabbitMQHome() != "" {
-		r, startErr := startRabbitMQ(ctx, b.data, 1, proc.RabbitMQ{Settings: "stomp.listeners.tcp.1 = " + addresses[1] + "\n", Plugins: []string{"rabbitmq_stomp"}})
+	if t.flags.withRabbitMQ && proc.RabbitMQHome() != "" {
+		r, startErr := startRabbitMQ(ctx, t.brokers.data, 1, proc.RabbitMQ{Settings: "stomp.listeners.tcp.1 = " + addresses[1] + "\n", Plugins: []string{"rabbitmq_stomp"}})
 		if startErr != nil {
 			return startErr
 		}
@@ -48,7 +48,7 @@ func (b *bench) stomp(ctx context.Context) (err error) {
 		names, brokers = append(names, r.version), append(brokers, r.processes()...)
 	}
 	var costs [2][]time.Duration
-	for turn := range b.rounds * len(brokers) {
+	for turn := range t.flags.rounds * len(brokers) {
 		i := turn % len(brokers)
 		meter := contender.NewMeter(brokers[i].PID())
 		if err := brokers[i].AwaitPort(ctx, addresses[i]); err != nil {
@@ -64,9 +64,9 @@ func (b *bench) stomp(ctx context.Context) (err error) {
 		}
 		costs[i] = append(costs[i], used.CPU/stompMessages)
 	}
-	b.Table(fmt.Sprintf("Medians; rounds: %d", b.rounds), "", "CPU time per message")
+	t.sheet.Table(fmt.Sprintf("Medians; rounds: %d", t.flags.rounds), "", "CPU time per message")
 	for i, name := range names {
-		b.Row(name, short(scorecard.Percentile(costs[i], 50)))
+		t.sheet.Row(name, short(scorecard.Percentile(costs[i], 50)))
 	}
 	return nil
 }

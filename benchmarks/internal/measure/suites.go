@@ -28,23 +28,23 @@ type plan struct {
 	rabbitMQ, lavinMQ bool
 }
 
-func (p plan) measure(b *bench, ctx context.Context) (err error) {
+func (p plan) measure(ctx context.Context, t *trial) (err error) {
 	var ports proc.Ports
 	defer ports.Release()
 	var rabbitTLS, stream string
-	cert, key, err := contender.WriteCertificate(b.folder.Path)
+	cert, key, err := contender.WriteCertificate(t.folder.Path)
 	if err = errors.Join(err, ports.Assign("127.0.0.1", &rabbitTLS, &stream)); err != nil {
 		return err
 	}
 	var others []string
 	// The protocols that LavinMQ lacks also need version 4 of RabbitMQ.
-	if p.rabbitMQ && b.withRabbitMQ && (proc.RabbitMQ4Home() != "" || p.lavinMQ && proc.RabbitMQHome() != "") {
+	if p.rabbitMQ && t.flags.withRabbitMQ && (proc.RabbitMQ4Home() != "" || p.lavinMQ && proc.RabbitMQHome() != "") {
 		config := proc.RabbitMQ{Settings: fmt.Sprintf("log.file.level = warning\nlisteners.ssl.1 = %s\nssl_options.certfile = %s\n"+
 			"ssl_options.keyfile = %s\nssl_options.verify = verify_none\n", rabbitTLS, cert, key)}
-		if b.part == "streams" {
+		if t.part == "streams" {
 			config.Settings, config.Plugins = config.Settings+"stream.listeners.tcp.1 = "+stream+"\n", []string{"rabbitmq_stream"}
 		}
-		r, startErr := startRabbitMQ(ctx, b.data, 1, config)
+		r, startErr := startRabbitMQ(ctx, t.brokers.data, 1, config)
 		if startErr != nil {
 			return startErr
 		}
@@ -54,7 +54,7 @@ func (p plan) measure(b *bench, ctx context.Context) (err error) {
 		others = append(others, fmt.Sprintf("rabbitmq=amqp://guest:guest@%s/,tls=%s,stream=%s,pid=%d,pid=%d", n.AMQP, rabbitTLS, stream, r.EPMD.PID(), n.PID()))
 	}
 	if _, missing := exec.LookPath("lavinmq"); p.lavinMQ && missing == nil {
-		lavin, plain, secure, startErr := b.startLavinMQ(&ports, cert, key)
+		lavin, plain, secure, startErr := startLavinMQ(t, &ports, cert, key)
 		if startErr != nil {
 			return startErr
 		}
@@ -65,14 +65,14 @@ func (p plan) measure(b *bench, ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	return b.runSuite(ctx, p, b.part, b.match, client.TLS{CA: cert}, others...)
+	return runSuite(ctx, t, p, t.part, t.flags.match, client.TLS{CA: cert}, others...)
 }
 
 // startLavinMQ starts LavinMQ on loopback, and returns its addresses without and with TLS.
-func (b *bench) startLavinMQ(ports *proc.Ports, cert, key string) (p *proc.Process, plain, secure string, err error) {
-	config := fmt.Appendf(nil, "[main]\ntcp_nodelay = %t\n", b.part == "apps") // without it, the rates of apps would only show a delayed TCP ack
+func startLavinMQ(t *trial, ports *proc.Ports, cert, key string) (p *proc.Process, plain, secure string, err error) {
+	config := fmt.Appendf(nil, "[main]\ntcp_nodelay = %t\n", t.part == "apps") // without it, the rates of apps would only show a delayed TCP ack
 	free, err := ports.Reserve("127.0.0.1", 5)
-	if err = errors.Join(err, os.WriteFile(filepath.Join(b.folder.Path, "lavinmq.ini"), config, 0o600)); err != nil {
+	if err = errors.Join(err, os.WriteFile(filepath.Join(t.folder.Path, "lavinmq.ini"), config, 0o600)); err != nil {
 		return nil, "", "", err
 	}
 	cmd := exec.Command("lavinmq", "--cert", cert, "--key", key, "--mqtts-port=-1", "--config=lavinmq.ini", "--data-dir=data",
@@ -80,57 +80,57 @@ func (b *bench) startLavinMQ(ports *proc.Ports, cert, key string) (p *proc.Proce
 	for i, name := range []string{"amqp", "amqps", "http", "mqtt", "metrics-http"} {
 		cmd.Args = append(cmd.Args, fmt.Sprintf("--%s-port=%d", name, free[i]))
 	}
-	cmd.Dir = b.folder.Path
+	cmd.Dir = t.folder.Path
 	p, err = proc.Start(cmd)
 	return p, fmt.Sprint("127.0.0.1:", free[0]), fmt.Sprint("127.0.0.1:", free[1]), err
 }
 
-// bare compares Millrace with a program that makes only the necessary system calls.
-func (b *bench) bare(ctx context.Context) error {
-	path := filepath.Join(b.folder.Path, "bare")
-	if err := b.command(ctx, "go", "build", "-o", path, "./benchmarks/bare").Run(); err != nil {
+// measureBare compares Millrace with a program that makes only the necessary system calls.
+func measureBare(ctx context.Context, t *trial) error {
+	path := filepath.Join(t.folder.Path, "bare")
+	if err := t.command(ctx, "go", "build", "-o", path, "./benchmarks/bare").Run(); err != nil {
 		return err
 	}
-	return b.runSuite(ctx, plan{rounds: 3, scale: 0.5}, "apps", "tasks,rpc,connect", client.TLS{}, path)
+	return runSuite(ctx, t, plan{rounds: 3, scale: 0.5}, "apps", "tasks,rpc,connect", client.TLS{}, path)
 }
 
 // runSuite prints a suite's whole report, and adds its summary to the result. The other brokers are given as to [contender.Parse].
-func (b *bench) runSuite(ctx context.Context, p plan, name, only string, trust client.TLS, others ...string) (err error) {
+func runSuite(ctx context.Context, t *trial, p plan, name, only string, trust client.TLS, others ...string) (err error) {
 	cfg := suite.Config{
-		Contenders: []contender.Contender{b.contender}, Settings: contender.Settings{Data: b.data}, Generator: b.millrace, Patience: load.DefaultPatience,
-		Rounds: p.rounds, Scale: p.scale * b.scale, RunTime: 3 * time.Second, Only: strings.Fields(strings.ReplaceAll(only, ",", " ")),
+		Contenders: []contender.Contender{t.brokers.contender}, Settings: contender.Settings{Data: t.brokers.data}, Generator: t.brokers.millrace, Patience: load.DefaultPatience,
+		Rounds: p.rounds, Scale: p.scale * t.flags.scale, RunTime: 3 * time.Second, Only: strings.Fields(strings.ReplaceAll(only, ",", " ")),
 		Begin: func(c suite.Case, broker string, round int) {
-			fmt.Fprintf(b.progress, "round %d: %s on %s\n", round+1, c.Workload.Name, broker)
+			fmt.Fprintf(t.progress, "round %d: %s on %s\n", round+1, c.Workload.Name, broker)
 		},
 	}
-	if b.given["rounds"] {
-		cfg.Rounds = b.rounds
+	if t.flags.given["rounds"] {
+		cfg.Rounds = t.flags.rounds
 	}
-	if b.given["run-time"] {
-		cfg.RunTime = b.runTime
+	if t.flags.given["run-time"] {
+		cfg.RunTime = t.flags.runTime
 	}
 	cfg.Suite, err = suite.Find(name)
 	for _, other := range others {
 		c, parseErr := contender.Parse(other, trust)
 		cfg.Contenders, err = append(cfg.Contenders, c), errors.Join(err, parseErr)
 	}
-	r := suite.Report{Title: "Suite " + name, Notes: append(lab.Notes(), "commit "+cmp.Or(b.commit, notRecorded), fmt.Sprint("scale ", cfg.Scale))}
+	r := suite.Report{Title: "Suite " + name, Notes: append(lab.Notes(), "commit "+cmp.Or(t.sheet.result.Commit, notRecorded), fmt.Sprint("scale ", cfg.Scale))}
 	if err == nil {
 		r.Outcome, err = suite.Run(ctx, cfg)
 	}
 	if err != nil {
 		return err
 	}
-	fmt.Fprint(b.Out, r.Markdown(false))
+	fmt.Fprint(t.sheet.Out, r.Markdown(false))
 	if r.Failed() {
 		return errors.New("a run failed; see the faults in the report")
 	}
-	if !b.store {
+	if !t.flags.store {
 		return nil
 	}
-	b.result.Beside, b.result.Tables = r.Versions[1:], summarize(r.Medians(), len(r.Brokers))
-	b.result.Tables[0].Title = fmt.Sprintf("Medians; rounds: %d. CPU times include kernel threads", r.Rounds)
-	return r.Write(filepath.Join(resultsFolder, b.part))
+	t.sheet.result.Beside, t.sheet.result.Tables = r.Versions[1:], summarize(r.Medians(), len(r.Brokers))
+	t.sheet.result.Tables[0].Title = fmt.Sprintf("Medians; rounds: %d. CPU times include kernel threads", r.Rounds)
+	return r.Write(filepath.Join(resultsFolder, t.part))
 }
 
 // summarize picks the manual's tables from those of a report.

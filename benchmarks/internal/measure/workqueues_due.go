@@ -20,20 +20,20 @@ const (
 	leastBacklog = 100_000
 )
 
-// due measures how late scheduled messages arrive, in a small and a large queue.
-func (b *bench) due(ctx context.Context) error {
-	b.Table(fmt.Sprintf("Time from the due time to the delivery in ms, at %d messages per second", dueRate), "scheduled", "p50", "p99", "longest")
+// measureDue measures how late scheduled messages arrive, in a small and a large queue.
+func (b *backlogBench) measureDue(ctx context.Context, t *trial) error {
+	t.sheet.Table(fmt.Sprintf("Time from the due time to the delivery in ms, at %d messages per second", dueRate), "scheduled", "p50", "p99", "longest")
 	var missed []string
 	for _, row := range []struct {
 		messages int
 		order    string
-	}{{leastBacklog, "in order"}, {leastBacklog, "at random"}, {b.backlog, "in order"}, {b.backlog, "at random"}} {
+	}{{leastBacklog, "in order"}, {leastBacklog, "at random"}, {b.messages, "in order"}, {b.messages, "at random"}} {
 		name := fmt.Sprintf("%d, due %s", row.messages, row.order)
-		if !b.wanted(name) {
+		if !t.flags.wanted(name) {
 			continue
 		}
 		var delays []time.Duration
-		err := b.withBroker(ctx, "", func(broker *contender.Running) (err error) {
+		err := t.brokers.withBroker(ctx, "", func(broker *contender.Running) (err error) {
 			if _, err = runLoad(ctx, schedule(row.messages, row.order == "at random"), broker.Address, broker.Meter); err == nil {
 				delays, err = b.lateness(ctx, broker.Address)
 			}
@@ -42,12 +42,12 @@ func (b *bench) due(ctx context.Context) error {
 		if err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}
-		b.Row(append([]string{name}, delayCells(delays)...)...)
+		t.sheet.Row(append([]string{name}, delayCells(delays)...)...)
 		if scorecard.Percentile(delays, 99) > maxDelay {
 			missed = append(missed, name)
 		}
 	}
-	b.noneMissed(fmt.Sprintf("within %v at p99", maxDelay), missed)
+	t.sheet.noneMissed(fmt.Sprintf("within %v at p99", maxDelay), missed)
 	return nil
 }
 
@@ -65,7 +65,7 @@ func schedule(messages int, random bool) load.Workload {
 
 // lateness consumes the messages that became due while the queue was filled, and then measures those of the next b.watch. An early
 // message is an error.
-func (b *bench) lateness(ctx context.Context, a client.Address) (delays []time.Duration, err error) {
+func (b *backlogBench) lateness(ctx context.Context, a client.Address) (delays []time.Duration, err error) {
 	c, err := consume(ctx, a, "jobs", 1000, nil)
 	if err != nil {
 		return nil, err

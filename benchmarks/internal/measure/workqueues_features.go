@@ -2,9 +2,9 @@ package measure
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/millrace-mq/millrace/benchmarks/load"
@@ -97,17 +97,17 @@ var cpuRows = []struct {
 	{"last value, all replaced", lastValueReplaced},
 }
 
-// cpu compares each feature with W3.
-func (b *bench) cpu(ctx context.Context) error {
-	b.Table(fmt.Sprintf("Medians of %d pairs of runs", b.rounds), "feature", "CPU time, as a multiple of W3's", "range")
+// measureCPU compares each feature with W3.
+func measureCPU(ctx context.Context, t *trial) error {
+	t.sheet.Table(fmt.Sprintf("Medians of %d pairs of runs", t.flags.rounds), "feature", "CPU time, as a multiple of W3's", "range")
 	var missed []string
 	for _, row := range cpuRows {
-		if !b.wanted(row.name) {
+		if !t.flags.wanted(row.name) {
 			continue
 		}
-		w := w3(b.messages)
+		w := w3(t.flags.messages)
 		row.use(&w)
-		ratio, err := b.compare(ctx, row.name, func() (float64, error) { return b.cost(ctx, w) })
+		ratio, err := compareWithW3(ctx, t, row.name, func() (float64, error) { return cpuPerMessage(ctx, t, w) })
 		if err != nil {
 			return fmt.Errorf("%s: %w", row.name, err)
 		}
@@ -115,17 +115,17 @@ func (b *bench) cpu(ctx context.Context) error {
 			missed = append(missed, row.name)
 		}
 	}
-	b.noneMissed(fmt.Sprintf("at most %g times W3's CPU time", maxRatio), missed)
+	t.sheet.noneMissed(fmt.Sprintf("at most %g times W3's CPU time", maxRatio), missed)
 	return nil
 }
 
-// compare measures W3 and another cost in pairs of runs, one after the other. The order within a pair alternates. It prints a row, and
+// compareWithW3 measures W3 and another cost in pairs of runs, one after the other. The order within a pair alternates. It prints a row, and
 // returns the median of the ratios.
-func (b *bench) compare(ctx context.Context, name string, other func() (float64, error)) (float64, error) {
-	pair := [2]func() (float64, error){func() (float64, error) { return b.cost(ctx, w3(b.messages)) }, other}
+func compareWithW3(ctx context.Context, t *trial, name string, other func() (float64, error)) (float64, error) {
+	pair := [2]func() (float64, error){func() (float64, error) { return cpuPerMessage(ctx, t, w3(t.flags.messages)) }, other}
 	var costs [2][]float64
 	var ratios []float64
-	for round := range b.rounds {
+	for round := range t.flags.rounds {
 		for _, side := range []int{round % 2, 1 - round%2} {
 			cost, err := pair[side]()
 			if err != nil {
@@ -135,13 +135,13 @@ func (b *bench) compare(ctx context.Context, name string, other func() (float64,
 		}
 		ratios = append(ratios, costs[1][round]/costs[0][round])
 	}
-	b.Row(name, median(ratios), fmt.Sprintf("%.2f to %.2f", slices.Min(ratios), slices.Max(ratios)))
+	t.sheet.Row(name, median(ratios), fmt.Sprintf("%.2f to %.2f", slices.Min(ratios), slices.Max(ratios)))
 	return scorecard.Percentile(ratios, 50), nil
 }
 
-// cost returns the broker's CPU time per message of a workload, in µs.
-func (b *bench) cost(ctx context.Context, w load.Workload) (float64, error) {
-	result, err := b.runAlone(ctx, w)
+// cpuPerMessage returns the broker's CPU time per message of a workload, in µs.
+func cpuPerMessage(ctx context.Context, t *trial, w load.Workload) (float64, error) {
+	result, err := t.brokers.runAlone(ctx, w)
 	if err != nil {
 		return 0, err
 	}
@@ -153,21 +153,41 @@ func median(values []float64) string { return fmt.Sprintf("%.2f", scorecard.Perc
 // maxMemory is the target for the broker's peak memory, including mapped files.
 const maxMemory = 200 << 20
 
-// memory fills a queue, and reports the broker's peak memory meanwhile.
-func (b *bench) memory(ctx context.Context) error {
-	groups := b.backlog / 10
-	b.Table("Peak memory of the broker", "queue", "messages", "MiB", "without mapped files")
+// backlogBench measures the features of work queues on a long queue.
+type backlogBench struct {
+	messages int
+	watch    time.Duration
+}
+
+func newBacklogBench(flags *flag.FlagSet) *backlogBench {
+	b := &backlogBench{}
+	flags.IntVar(&b.messages, "backlog", 10_000_000, "memory, due, selector: messages in the queue")
+	flags.DurationVar(&b.watch, "watch", 10*time.Second, "due, selector: how long delays are measured")
+	return b
+}
+
+func (b *backlogBench) validate() error {
+	if b.messages < leastBacklog {
+		return fmt.Errorf("-backlog must be at least %d", leastBacklog)
+	}
+	return nil
+}
+
+// measureMemory fills a queue, and reports the broker's peak memory meanwhile.
+func (b *backlogBench) measureMemory(ctx context.Context, t *trial) error {
+	groups := b.messages / 10
+	t.sheet.Table("Peak memory of the broker", "queue", "messages", "MiB", "without mapped files")
 	var missed []string
 	for _, row := range []struct {
 		name     string
 		messages int
 		use      feature
 	}{
-		{"ordinary messages", b.backlog, func(*load.Workload) {}},
-		{"scheduled, after a day", b.backlog, delayed(24*time.Hour, 24*time.Hour)},
-		{"scheduled, at random within 30 days", b.backlog, delayed(time.Hour, 30*24*time.Hour)},
-		{"ids in the deduplication window, messages queued", b.backlog, deduplicatedByID},
-		{"ids in the deduplication window, messages consumed", b.backlog, func(w *load.Workload) {
+		{"ordinary messages", b.messages, func(*load.Workload) {}},
+		{"scheduled, after a day", b.messages, delayed(24*time.Hour, 24*time.Hour)},
+		{"scheduled, at random within 30 days", b.messages, delayed(time.Hour, 30*24*time.Hour)},
+		{"ids in the deduplication window, messages queued", b.messages, deduplicatedByID},
+		{"ids in the deduplication window, messages consumed", b.messages, func(w *load.Workload) {
 			deduplicatedByID(w)
 			w.Mode = load.ModeFlow
 		}},
@@ -176,25 +196,22 @@ func (b *bench) memory(ctx context.Context) error {
 			w.Mode = load.ModeBacklog
 		}},
 	} {
-		if !b.wanted(row.name) {
+		if !t.flags.wanted(row.name) {
 			continue
 		}
 		w := backlog("jobs", row.messages)
 		row.use(&w)
-		result, err := b.runAlone(ctx, w)
+		result, err := t.brokers.runAlone(ctx, w)
 		if err != nil {
 			return fmt.Errorf("%s: %w", row.name, err)
 		}
-		b.Row(row.name, fmt.Sprint(row.messages), mebibytes(result.Broker.PeakRSS), mebibytes(result.Broker.PeakAnon))
+		t.sheet.Row(row.name, fmt.Sprint(row.messages), mebibytes(result.Broker.PeakRSS), mebibytes(result.Broker.PeakAnon))
 		if result.Broker.PeakRSS > maxMemory {
 			missed = append(missed, row.name)
 		}
 	}
-	b.noneMissed("at most "+mebibytes(maxMemory)+" MiB", missed)
+	t.sheet.noneMissed("at most "+mebibytes(maxMemory)+" MiB", missed)
 	return nil
 }
 
 func mebibytes(n int64) string { return fmt.Sprintf("%.0f", float64(n)/(1<<20)) }
-
-// wanted reports whether -match selects a row.
-func (b *bench) wanted(row string) bool { return strings.Contains(row, b.match) }

@@ -26,10 +26,10 @@ const (
 // probedQueues are the queue that the selector searches, and another one.
 var probedQueues = [2]string{"jobs", "other"}
 
-// selector measures how long other consumers wait, alone and while a selector searches a backlog.
-func (b *bench) selector(ctx context.Context) error {
-	return b.withBroker(ctx, "", func(broker *contender.Running) error {
-		jobs := backlog(probedQueues[0], b.backlog)
+// measureSelector measures how long other consumers wait, alone and while a selector searches a backlog.
+func (b *backlogBench) measureSelector(ctx context.Context, t *trial) error {
+	return t.brokers.withBroker(ctx, "", func(broker *contender.Running) error {
+		jobs := backlog(probedQueues[0], b.messages)
 		jobs.Label = &load.Label{Header: matchHeader, Numeric: true, Value: func(n uint64) uint64 {
 			if (n+1)%matchEvery != 0 {
 				return 0
@@ -50,23 +50,23 @@ func (b *bench) selector(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		b.Table(fmt.Sprintf("Wait for a delivery in ms, while a selector finds 1 in %d of %d messages in %.1f s",
-			matchEvery, b.backlog, time.Since(began).Seconds()), "consumer of", "p50", "p99", "longest")
+		t.sheet.Table(fmt.Sprintf("Wait for a delivery in ms, while a selector finds 1 in %d of %d messages in %.1f s",
+			matchEvery, b.messages, time.Since(began).Seconds()), "consumer of", "p50", "p99", "longest")
 		var missed []string
 		for i, name := range []string{"the same queue", "another queue"} {
-			b.Row(append([]string{name + ", alone"}, delayCells(alone[i])...)...)
-			b.Row(append([]string{name + ", during the search"}, delayCells(beside[i])...)...)
+			t.sheet.Row(append([]string{name + ", alone"}, delayCells(alone[i])...)...)
+			t.sheet.Row(append([]string{name + ", during the search"}, delayCells(beside[i])...)...)
 			if scorecard.Percentile(beside[i], 99) > maxDelay {
 				missed = append(missed, name)
 			}
 		}
-		b.noneMissed(fmt.Sprintf("within %v at p99", maxDelay), missed)
+		t.sheet.noneMissed(fmt.Sprintf("within %v at p99", maxDelay), missed)
 		return nil
 	})
 }
 
 // search consumes with a selector until it has the last match.
-func (b *bench) search(ctx context.Context, a client.Address) error {
+func (b *backlogBench) search(ctx context.Context, a client.Address) error {
 	c, err := consume(ctx, a, probedQueues[0], 1000, amqp.Table{"x-selector": matchHeader + " > 0"})
 	if err != nil {
 		return err
@@ -79,7 +79,7 @@ func (b *bench) search(ctx context.Context, a client.Address) error {
 			return err
 		case n == 0:
 			return errors.New("the selector has let a wrong message through")
-		case n == int64(b.backlog/matchEvery):
+		case n == int64(b.messages/matchEvery):
 			return nil
 		}
 		if err := c.ackEvery(100); err != nil {

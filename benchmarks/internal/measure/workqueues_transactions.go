@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"encoding/hex"
 	"errors"
+	"flag"
 	"fmt"
 
 	"github.com/millrace-mq/millrace/benchmarks/contender"
@@ -21,31 +22,42 @@ const (
 	checksQueue = "checks"
 )
 
-// transactions compares transactional messages with W3, and measures the memory of open ones.
-func (b *bench) transactions(ctx context.Context) error {
-	b.Table(fmt.Sprintf("Medians of %d pairs of runs", b.rounds), "feature", "CPU time, as a multiple of W3's", "range")
-	ratio, err := b.compare(ctx, "transactional message and commit", func() (float64, error) {
-		used, err := b.measureShop(ctx, func(s *shop) error { return s.sell(ctx, b.messages) })
-		return float64(used.CPU.Nanoseconds()) / 1e3 / float64(b.messages), err
+// transactionBench measures transactional messages.
+type transactionBench struct {
+	open int
+}
+
+func newTransactionBench(flags *flag.FlagSet) *transactionBench {
+	b := &transactionBench{}
+	flags.IntVar(&b.open, "open", 100_000, "transactions: how many are left open")
+	return b
+}
+
+// measure compares transactional messages with W3, and measures the memory of open ones.
+func (b *transactionBench) measure(ctx context.Context, t *trial) error {
+	t.sheet.Table(fmt.Sprintf("Medians of %d pairs of runs", t.flags.rounds), "feature", "CPU time, as a multiple of W3's", "range")
+	ratio, err := compareWithW3(ctx, t, "transactional message and commit", func() (float64, error) {
+		used, err := measureShop(ctx, t, func(s *shop) error { return s.sell(ctx, t.flags.messages) })
+		return float64(used.CPU.Nanoseconds()) / 1e3 / float64(t.flags.messages), err
 	})
 	if err != nil {
 		return err
 	}
-	b.Target(ratio <= maxTransactionRatio, "at most %g times W3's CPU time", maxTransactionRatio)
+	t.sheet.Target(ratio <= maxTransactionRatio, "at most %g times W3's CPU time", maxTransactionRatio)
 
-	used, err := b.measureShop(ctx, func(s *shop) error { return s.leaveOpen(ctx, b.open) })
+	used, err := measureShop(ctx, t, func(s *shop) error { return s.leaveOpen(ctx, b.open) })
 	if err != nil {
 		return err
 	}
-	b.Table("Peak memory of the broker", "open transactions", "MiB", "without mapped files")
-	b.Row(fmt.Sprint(b.open), mebibytes(used.PeakRSS), mebibytes(used.PeakAnon))
-	b.Target(used.PeakRSS <= maxMemory, "at most %s MiB", mebibytes(maxMemory))
+	t.sheet.Table("Peak memory of the broker", "open transactions", "MiB", "without mapped files")
+	t.sheet.Row(fmt.Sprint(b.open), mebibytes(used.PeakRSS), mebibytes(used.PeakAnon))
+	t.sheet.Target(used.PeakRSS <= maxMemory, "at most %s MiB", mebibytes(maxMemory))
 	return nil
 }
 
 // measureShop returns what a new broker uses during run.
-func (b *bench) measureShop(ctx context.Context, run func(*shop) error) (used contender.Usage, err error) {
-	err = b.withBroker(ctx, "", func(broker *contender.Running) error {
+func measureShop(ctx context.Context, t *trial, run func(*shop) error) (used contender.Usage, err error) {
+	err = t.brokers.withBroker(ctx, "", func(broker *contender.Running) error {
 		s, err := openShop(ctx, broker.Address)
 		if err != nil {
 			return err
