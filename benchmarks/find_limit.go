@@ -8,9 +8,7 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"regexp"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -78,25 +76,16 @@ func (o *options) resolveSearch(flags *pflag.FlagSet, trust client.TLS) (err err
 	return err
 }
 
-// mqttBroker matches the name, URL and process ids in a value of --against.
-var mqttBroker = regexp.MustCompile(`^(?:([^=:]+)=)?(\w+://.*?)(?:,pid=(.*))?$`)
-
 func (o *options) parseBrokers(trust client.TLS) (all []contender.Contender, err error) {
 	for _, text := range o.search.against {
-		one := options{protocol: o.protocol}
-		if found := mqttBroker.FindStringSubmatch(text); found != nil && o.protocol.name == protocolMQTT {
-			err = one.locate(found[2], strings.ReplaceAll(found[3], "pid=", ""), trust)
-			one.broker.Name = cmp.Or(found[1], one.broker.Name)
-		} else {
-			one.broker, err = contender.Parse(text, trust)
-		}
+		broker, err := contender.ParseWith(text, trust, o.protocol.parseURL)
 		if err != nil {
 			return nil, err
 		}
-		if slices.ContainsFunc(all, func(c contender.Contender) bool { return c.Name == one.broker.Name }) {
-			return nil, fmt.Errorf("two brokers are named %s; write --against NAME=WHERE", one.broker.Name)
+		if slices.ContainsFunc(all, func(c contender.Contender) bool { return c.Name == broker.Name }) {
+			return nil, fmt.Errorf("two brokers are named %s; write --against NAME=WHERE", broker.Name)
 		}
-		all = append(all, one.broker)
+		all = append(all, broker)
 	}
 	return all, nil
 }

@@ -13,7 +13,6 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/millrace-mq/millrace/benchmarks/contender"
 	"github.com/millrace-mq/millrace/benchmarks/internal/recording"
 	"github.com/millrace-mq/millrace/benchmarks/load"
 	"github.com/millrace-mq/millrace/internal/units"
@@ -150,14 +149,14 @@ func play(w *load.Workload, r *recording.Recording, given func(flag string) bool
 }
 
 // checkEmpty refuses to play a recording in a virtual host that is in use.
-func (o *options) checkEmpty(ctx context.Context, w *load.Workload, broker *contender.Running) (err error) {
+func (o *options) checkEmpty(ctx context.Context, w *load.Workload) error {
 	if w.Recording == nil || o.broker.Started() {
 		return nil
 	}
-	for _, a := range append([]client.Address{broker.Address}, broker.Others()...) {
-		if _, err = load.Reach(ctx, a, o.patience); err == nil {
-			return recording.CheckEmpty(ctx, a, cmp.Or(o.recording.api, o.broker.API))
+	return onAnyNode(ctx, o.broker, func(a client.Address) error {
+		if _, err := load.Reach(ctx, a, o.patience); err != nil {
+			return err
 		}
-	}
-	return err
+		return recording.CheckEmpty(ctx, a, cmp.Or(o.recording.api, o.broker.API))
+	})
 }

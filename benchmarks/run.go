@@ -141,7 +141,7 @@ func measureOne(ctx context.Context, o *options, w load.Workload, ticks func(loa
 		return nil, &load.Unreachable{Reason: err}
 	}
 	defer func() { err = errors.Join(err, broker.Stop()) }()
-	if err := o.checkEmpty(ctx, &w, broker); err != nil {
+	if err := o.checkEmpty(ctx, &w); err != nil {
 		return nil, err
 	}
 	var meter load.Meter

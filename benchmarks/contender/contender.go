@@ -61,6 +61,14 @@ var (
 // started here. ",tls=HOST:PORT" is the TLS port of a running broker, and ",stream=HOST:PORT" that of its stream protocol.
 // ",api=URL" is its management API. Without NAME the contender is called after its host or file.
 func Parse(text string, trust client.TLS) (Contender, error) {
+	return ParseWith(text, trust, client.ParseURL)
+}
+
+// URLParser reads the URL of one node, as [client.ParseURL] does for AMQP.
+type URLParser = func(string, client.TLS) (client.Address, error)
+
+// ParseWith is [Parse] for the URLs of any protocol, such as MQTT.
+func ParseWith(text string, trust client.TLS, parse URLParser) (Contender, error) {
 	var c Contender
 	where := text
 	if found := namePrefix.FindStringSubmatch(where); found != nil {
@@ -68,7 +76,7 @@ func Parse(text string, trust client.TLS) (Contender, error) {
 	}
 	options := optionsSuffix.FindString(where)
 	where = strings.TrimSuffix(where, options)
-	if err := c.locate(where, trust); err != nil {
+	if err := c.locate(where, trust, parse); err != nil {
 		return c, err
 	}
 	for option := range strings.SplitSeq(strings.TrimPrefix(options, ","), ",") {
@@ -79,7 +87,7 @@ func Parse(text string, trust client.TLS) (Contender, error) {
 	return c, nil
 }
 
-func (c *Contender) locate(where string, trust client.TLS) error {
+func (c *Contender) locate(where string, trust client.TLS, parse URLParser) error {
 	name := ""
 	switch {
 	case where == Itself:
@@ -89,7 +97,7 @@ func (c *Contender) locate(where string, trust client.TLS) error {
 		}
 		name, c.executable = Itself, path
 	case strings.Contains(where, "://"):
-		nodes, err := ParseURLs(where, trust, client.ParseURL)
+		nodes, err := ParseURLs(where, trust, parse)
 		if err != nil {
 			return err
 		}
@@ -191,7 +199,7 @@ func AtNodes(nodes []client.Address, pids []int) Contender {
 }
 
 // ParseURLs reads one or more URLs with commas between them. A comma counts only before a scheme, since a password may have one.
-func ParseURLs(text string, trust client.TLS, parse func(string, client.TLS) (client.Address, error)) (nodes []client.Address, err error) {
+func ParseURLs(text string, trust client.TLS, parse URLParser) (nodes []client.Address, err error) {
 	for url := range strings.SplitSeq(nextURL.ReplaceAllString(text, "\x00$1"), "\x00") {
 		a, fault := parse(url, trust)
 		nodes = append(nodes, a)

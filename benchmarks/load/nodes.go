@@ -38,10 +38,11 @@ func curable(err error) bool {
 	return true
 }
 
-// queueIsGone reports whether an error says that a queue does not exist. RabbitMQ also answers 404, with another text, while a
-// queue's node is down.
+// queueIsGone reports whether the broker has replied that a queue does not exist. RabbitMQ also answers 404 while a queue's node is
+// down, and only the reply's text differs.
 func queueIsGone(err error) bool {
-	return client.ClosedWith(err, amqp.NotFound) && strings.Contains(err.Error(), "no queue")
+	reply, ok := errors.AsType[*client.Closed](err)
+	return ok && client.ClosedWith(reply, amqp.NotFound) && strings.Contains(reply.Text, "no queue")
 }
 
 // retry calls attempt until it succeeds, its error is not curable, or patience has passed since its first failure.

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -21,83 +22,33 @@ const (
 	bodySize  = 1024
 )
 
-// burstLoad sends a fixed rate in bursts. A burst takes one path through the cluster, so batches have the same size on any number of nodes.
+// burstLoad sends a fixed rate in bursts to all busy groups. A burst takes one path through the cluster, so batches have the same size on
+// any number of nodes.
 type burstLoad struct {
-	rate    int
-	relayed bool // clients use all nodes, and not only their leaders
-	hosts   [][]*lane
+	rate int
+	// connect opens the paths to each group. Their connections end with ctx.
+	connect func(ctx context.Context, c *cluster, leaders []leadership) ([][]burstPath, error)
+	groups  [][]burstPath
 }
 
-// lane is a queue with its publisher and its consumer. A message's body begins with its number.
-type lane struct {
-	queue          string
-	publisher      *client.Publisher
-	consumer       *client.Conn
-	sent, received uint64
+// burstPath is a publisher and its consumer, in any protocol.
+type burstPath interface {
+	// burst returns once burstSize messages are confirmed and consumed.
+	burst(context.Context) error
+	close() error
 }
 
-func (l *burstLoad) connect(ctx context.Context, c *cluster, leaders []leadership) error {
-	for group := 1; group <= busyGroups; group++ {
-		entries := c.nodes
-		if !l.relayed {
-			entries = []*proc.Node{leaders[group].leader}
-		}
-		if err := l.addHost(ctx, hostName(group), entries); err != nil {
-			return fmt.Errorf("connect to %s: %w", hostName(group), err)
-		}
-	}
-	return nil
-}
-
-// addHost adds a virtual host. It gets a publisher on each of the nodes, with a consumer on the next. The connections end with ctx.
-func (l *burstLoad) addHost(ctx context.Context, vhost string, nodes []*proc.Node) error {
-	dial := func(i int) (*client.Conn, error) {
-		address := asGuest(nodes[i%len(nodes)].AMQP)
-		address.VHost = vhost
-		return client.Dial(ctx, address, client.Config{Product: "millrace-bench"})
-	}
-	var lanes []*lane
-	for i := range nodes {
-		consumer, err := dial(i + 1)
-		if err != nil {
-			return err
-		}
-		queue := fmt.Sprintf("lane-%d-of-%d", i+1, len(nodes))
-		if _, err := consumer.Call(client.FirstChannel, &amqp.QueueDeclare{Queue: queue, Durable: true}, amqp.QueueDeclareOkID); err != nil {
-			return err
-		}
-		if _, err := consumer.Call(client.FirstChannel, &amqp.BasicConsume{Queue: queue}, amqp.BasicConsumeOkID); err != nil {
-			return err
-		}
-		conn, err := dial(i)
-		if err != nil {
-			return err
-		}
-		publisher, err := client.NewPublisher(conn, client.PublisherConfig{Window: burstSize})
-		if err != nil {
-			return err
-		}
-		lanes = append(lanes, &lane{queue: queue, publisher: publisher, consumer: consumer})
-	}
-	l.hosts = append(l.hosts, lanes)
-	return nil
-}
-
+// run sends the messages of d to the groups in turn, and returns their number. On a slow machine that takes longer than d.
 func (l *burstLoad) run(ctx context.Context, d time.Duration) (messages int, err error) {
-	return sendBursts(ctx, d, l.rate, len(l.hosts), func(i, turn int) error { return l.hosts[i][(turn+i)%len(l.hosts[i])].burst(ctx) })
-}
-
-// sendBursts has some senders take turns for d, and returns the number of their messages.
-func sendBursts(ctx context.Context, d time.Duration, rate, senders int, burst func(sender, turn int) error) (messages int, err error) {
-	gap := time.Second * burstSize / time.Duration(rate)
+	gap, senders := time.Second*burstSize/time.Duration(l.rate), len(l.groups)
 	turns := max(1, int(d/gap)/senders)
 	began, errs := time.Now(), make([]error, senders)
 	var running sync.WaitGroup
-	for i := range senders {
+	for i, paths := range l.groups {
 		running.Go(func() {
 			for turn := 0; turn < turns && errs[i] == nil; turn++ {
 				if errs[i] = lab.Sleep(ctx, time.Until(began.Add(gap*time.Duration(turn*senders+i)))); errs[i] == nil {
-					errs[i] = burst(i, turn)
+					errs[i] = paths[(turn+i)%len(paths)].burst(ctx)
 				}
 			}
 		})
@@ -108,13 +59,70 @@ func sendBursts(ctx context.Context, d time.Duration, rate, senders int, burst f
 
 // close ends the connections in good order.
 func (l *burstLoad) close() (err error) {
-	for _, lanes := range l.hosts {
-		for _, lane := range lanes {
-			err = errors.Join(err, lane.publisher.Close(), lane.consumer.Close())
-		}
+	for _, path := range slices.Concat(l.groups...) {
+		err = errors.Join(err, path.close())
 	}
 	return err
 }
+
+// lane is a queue with its publisher and its consumer. A message's body begins with its number.
+type lane struct {
+	queue          string
+	publisher      *client.Publisher
+	consumer       *client.Conn
+	sent, received uint64
+}
+
+// connect opens the lanes of the virtual host in each busy group.
+func (r route) connect(ctx context.Context, c *cluster, leaders []leadership) (groups [][]burstPath, err error) {
+	for group := 1; group <= busyGroups; group++ {
+		entries := c.nodes
+		if !r.relayed {
+			entries = []*proc.Node{leaders[group].leader}
+		}
+		lanes, err := openLanes(ctx, hostName(group), entries)
+		if err != nil {
+			return nil, fmt.Errorf("connect to %s: %w", hostName(group), err)
+		}
+		groups = append(groups, lanes)
+	}
+	return groups, nil
+}
+
+// openLanes gives a virtual host a publisher on each of the nodes, with a consumer on the next. The connections end with ctx.
+func openLanes(ctx context.Context, vhost string, nodes []*proc.Node) ([]burstPath, error) {
+	dial := func(i int) (*client.Conn, error) {
+		address := asGuest(nodes[i%len(nodes)].AMQP)
+		address.VHost = vhost
+		return client.Dial(ctx, address, client.Config{Product: "millrace-bench"})
+	}
+	var lanes []burstPath
+	for i := range nodes {
+		consumer, err := dial(i + 1)
+		if err != nil {
+			return nil, err
+		}
+		queue := fmt.Sprintf("lane-%d-of-%d", i+1, len(nodes))
+		if _, err := consumer.Call(client.FirstChannel, &amqp.QueueDeclare{Queue: queue, Durable: true}, amqp.QueueDeclareOkID); err != nil {
+			return nil, err
+		}
+		if _, err := consumer.Call(client.FirstChannel, &amqp.BasicConsume{Queue: queue}, amqp.BasicConsumeOkID); err != nil {
+			return nil, err
+		}
+		conn, err := dial(i)
+		if err != nil {
+			return nil, err
+		}
+		publisher, err := client.NewPublisher(conn, client.PublisherConfig{Window: burstSize})
+		if err != nil {
+			return nil, err
+		}
+		lanes = append(lanes, &lane{queue: queue, publisher: publisher, consumer: consumer})
+	}
+	return lanes, nil
+}
+
+func (l *lane) close() error { return errors.Join(l.publisher.Close(), l.consumer.Close()) }
 
 func (l *lane) burst(ctx context.Context) error {
 	received := make(chan error, 1)

@@ -28,15 +28,6 @@ func groupsFlags(busy int) []string {
 	return strings.Fields(fmt.Sprint("--cluster-groups ", busy+1, " --segment-size 4MiB --retain-bytes 4MiB --cluster-election-timeout 3s --cluster-rebalance-after 2s"))
 }
 
-// spreadLoad is a load on all busy groups.
-type spreadLoad interface {
-	// connect opens the connections, which end with ctx.
-	connect(ctx context.Context, c *cluster, leaders []leadership) error
-	// run sends the messages of d, and returns their number once all are confirmed and consumed. On a slow machine that takes longer than d.
-	run(ctx context.Context, d time.Duration) (messages int, err error)
-	close() error
-}
-
 // work is what each node of a cluster did for one load.
 type work struct {
 	messages int
@@ -54,12 +45,14 @@ func (w work) perMessage(cpu time.Duration) float64 {
 	return float64(cpu.Microseconds()) / float64(w.messages)
 }
 
-// routes are the ways in which clients reach their virtual hosts.
-var routes = []struct {
+// route is a way in which clients reach their virtual hosts.
+type route struct {
 	name    string
-	relayed bool
+	relayed bool // clients use all nodes, and not only their leaders
 	targets map[int]float64
-}{{"spread over all nodes", true, map[int]float64{7: maxShare}}, {"at their leaders", false, nil}}
+}
+
+var routes = []route{{"spread over all nodes", true, map[int]float64{7: maxShare}}, {"at their leaders", false, nil}}
 
 // spreadBench measures how groups and shards divide the work among nodes.
 type spreadBench struct {
@@ -92,7 +85,7 @@ func (b *spreadBench) measureGroups(ctx context.Context, t *trial) error {
 					return err
 				}
 				for i, route := range routes {
-					w, err := b.measureWork(ctx, t, c, busyGroups, &burstLoad{rate: b.groupsRate, relayed: route.relayed})
+					w, err := b.measureWork(ctx, t, c, busyGroups, &burstLoad{rate: b.groupsRate, connect: route.connect})
 					if err != nil {
 						return err
 					}
@@ -211,14 +204,14 @@ func (c *cluster) awaitSettled(ctx context.Context, groups int) (leaders []leade
 }
 
 // measureWork runs the load after a warm-up. It fails if a leader changes, or a message is lost.
-func (b *spreadBench) measureWork(ctx context.Context, t *trial, c *cluster, busy int, load spreadLoad) (w work, err error) {
+func (b *spreadBench) measureWork(ctx context.Context, t *trial, c *cluster, busy int, load *burstLoad) (w work, err error) {
 	leaders, err := c.awaitSettled(ctx, busy+1)
 	if err != nil {
 		return w, err
 	}
 	ctx, hangUp := context.WithTimeout(ctx, proc.ClusterTimeout+10*b.duration)
 	defer hangUp()
-	if err := load.connect(ctx, c, leaders); err != nil {
+	if load.groups, err = load.connect(ctx, c, leaders); err != nil {
 		return w, err
 	}
 	if _, err := load.run(ctx, b.duration/3); err != nil {

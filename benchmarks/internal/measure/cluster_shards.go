@@ -10,7 +10,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/millrace-mq/millrace/benchmarks/internal/lab"
 	"github.com/millrace-mq/millrace/internal/bundle"
@@ -35,7 +34,7 @@ func (b *spreadBench) measureShards(ctx context.Context, t *trial) error {
 				if err := c.addShardedHost(ctx); err != nil {
 					return err
 				}
-				w, err := b.measureWork(ctx, t, c, shardCount, &partitionLoad{rate: b.shardsRate})
+				w, err := b.measureWork(ctx, t, c, shardCount, &burstLoad{rate: b.shardsRate, connect: connectPartitions})
 				fmt.Fprintf(t.progress, "round %d: %d nodes: %v\n", round+1, size, w)
 				samples[size] = append(samples[size], w)
 				return err
@@ -61,15 +60,10 @@ func (c *cluster) addShardedHost(ctx context.Context) error {
 	return err
 }
 
-// partitionLoad sends bursts like [burstLoad], over the stream protocol.
-type partitionLoad struct {
-	rate       int
-	partitions []*partition
-}
-
 // partition is a stream with its publisher and its consumer.
 type partition struct {
 	publisher, consumer *streamclient.Conn
+	entries             []bundle.Entry // of one burst
 	received            uint64
 }
 
@@ -89,14 +83,15 @@ func streamAddress(n *proc.Node) string {
 	return streamPort.FindStringSubmatch(n.Process.Output.String())[1]
 }
 
-// connect asks one node where the partitions are, and connects there. It fails if that would need a relay.
-func (l *partitionLoad) connect(ctx context.Context, c *cluster, leaders []leadership) error {
+// connectPartitions asks one node where the partitions are, and connects there. It fails if that would need a relay.
+func connectPartitions(ctx context.Context, c *cluster, leaders []leadership) (groups [][]burstPath, err error) {
+	entries := slices.Repeat([]bundle.Entry{streamtest.Entry(0, streamtest.Data(strings.Repeat("x", bodySize)))}, burstSize)
 	locator, err := dialShardedHost(ctx, streamAddress(c.nodes[0]))
 	for i := 0; i < shardCount && err == nil; i++ {
-		p := new(partition)
-		l.partitions, err = append(l.partitions, p), p.connect(ctx, locator, fmt.Sprint("orders-", i), leaders[i+1].leader)
+		p := &partition{entries: entries}
+		groups, err = append(groups, []burstPath{p}), p.connect(ctx, locator, fmt.Sprint("orders-", i), leaders[i+1].leader)
 	}
-	return err
+	return groups, err
 }
 
 func (p *partition) connect(ctx context.Context, locator *streamclient.Conn, stream string, leader *proc.Node) error {
@@ -115,13 +110,8 @@ func (p *partition) connect(ctx context.Context, locator *streamclient.Conn, str
 	return errors.Join(declared, subscribed)
 }
 
-func (l *partitionLoad) run(ctx context.Context, d time.Duration) (messages int, err error) {
-	entries := slices.Repeat([]bundle.Entry{streamtest.Entry(0, streamtest.Data(strings.Repeat("x", bodySize)))}, burstSize)
-	return sendBursts(ctx, d, l.rate, len(l.partitions), func(i, _ int) error { return l.partitions[i].burst(entries) })
-}
-
-func (p *partition) burst(entries []bundle.Entry) error {
-	err := streamtest.Publish(p.publisher, entries...)
+func (p *partition) burst(context.Context) error {
+	err := streamtest.Publish(p.publisher, p.entries...)
 	for end := p.received + burstSize; p.received < end && err == nil; {
 		var gap error
 		err = streamtest.ReadChunk(p.consumer, 0, func(offset uint64, _ string) {
@@ -134,4 +124,4 @@ func (p *partition) burst(entries []bundle.Entry) error {
 	return err
 }
 
-func (l *partitionLoad) close() error { return nil } // nothing is in flight
+func (p *partition) close() error { return nil } // nothing is in flight

@@ -123,11 +123,8 @@ func (l *orderLog) compose(m *client.Publishing, n int, r *rand.Rand) {
 	if cents > 100*largeTotal {
 		l.large++
 	}
-	body := fmt.Appendf(m.Body[:0], `{"id":"%s","tenant":"%s","customer":{"id":%d,"email":"customer%d@example.com"},"items":[`, id, tenant, r.IntN(1e6), r.IntN(1e6))
-	for range 3 + r.IntN(7) {
-		body = fmt.Appendf(body, `{"sku":"SKU-%06d","quantity":%d,"price":%d.%02d,"currency":"EUR","location":"shelf-%d"},`,
-			r.IntN(1e6), 1+r.IntN(5), r.IntN(200), r.IntN(100), r.IntN(10))
-	}
+	head := fmt.Appendf(m.Body[:0], `{"id":"%s","tenant":"%s",`, id, tenant)
+	body := appendPurchase(head, r, 310+r.IntN(610)) // about 3 to 9 items
 	m.Body = fmt.Appendf(body[:len(body)-1], `],"total":%d.%02d}`, cents/100, cents%100)
 	m.Keys = amqp.MakeKeys("amq.topic", "order."+tenant+".created")
 	m.Header = amqp.AppendHeader(m.Header[:0], uint64(len(m.Body)), &amqp.Properties{

@@ -94,8 +94,8 @@ func (r *Reader) Read(n uint64) (Message, error) {
 	}
 	m := parseMessage(r.buf[e.offset-r.offset:][:e.size])
 	if e.diverted {
-		exchange, key := r.recording.Routes[e.route].standIn, m.Keys.RoutingKey()
-		r.keys = appendShort(appendShort(r.keys[:0], exchange), key)
+		encodedKey := m.Keys[1+len(m.Keys.Exchange()):]
+		r.keys = append(amqp.AppendShortstr(r.keys[:0], r.recording.Routes[e.route].standIn), encodedKey...)
 		m.Keys = r.keys
 	}
 	return m, nil

@@ -7,6 +7,8 @@ import (
 	"os"
 	"sort"
 	"time"
+
+	"github.com/millrace-mq/millrace/server/amqp"
 )
 
 // spool is a temporary file without a name, so even a killed run leaves nothing behind. Only this process can write it, so its contents
@@ -26,12 +28,8 @@ func newSpool(folder string) (spool, error) {
 
 // appendHead appends the part of a spooled message that precedes its body.
 func appendHead(dst []byte, exchange, key string, header []byte) []byte {
-	dst = appendShort(appendShort(dst, exchange), key)
+	dst = amqp.AppendShortstr(amqp.AppendShortstr(dst, exchange), key)
 	return append(binary.LittleEndian.AppendUint32(dst, uint32(len(header))), header...)
-}
-
-func appendShort[T string | []byte](dst []byte, text T) []byte {
-	return append(append(dst, byte(len(text))), text...)
 }
 
 func parseMessage(data []byte) Message {

@@ -1,0 +1,21 @@
+package load
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/client"
+)
+
+func TestOnlyTheBrokersReplySaysThatAQueueIsGone(t *testing.T) {
+	for text, want := range map[string]bool{
+		"NOT_FOUND - no queue 'q' in vhost '/'":                                                      true,
+		"NOT_FOUND - home node 'rabbit@a' of durable queue 'q' in vhost '/' is down or inaccessible": false,
+	} {
+		err := fmt.Errorf("no queue was counted: %w", &client.Closed{What: "channel", Code: amqp.NotFound, Text: text})
+		if got := queueIsGone(err); got != want {
+			t.Errorf("queueIsGone(%q) = %t", err, got)
+		}
+	}
+}
