@@ -13,7 +13,7 @@ import (
 
 // manual are the pages that show what commands print, and the transcripts that have it.
 var manual = []struct{ page, transcripts string }{
-	{"README.md", "readme.txtar"},
+	{"README.md", "first_steps.txtar"},
 	{"docs/recover.md", "shop_*.txtar undo.txtar operate.txtar work_queues.txtar"},
 	{"docs/find-a-message.md", "find_a_message.txtar"},
 	{"docs/security.md", "shop_users.txtar"},

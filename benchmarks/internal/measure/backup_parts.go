@@ -29,7 +29,7 @@ func newBackupBench(flags *flag.FlagSet) *backupBench {
 	return b
 }
 
-// measure measures a continuous backup. W3's bodies are all alike and shrink to almost nothing, so it also sends varied JSON orders.
+// measure reports the risk, the cost and the speed of a restore. W3's bodies are all alike and shrink to almost nothing, so it also sends varied JSON orders.
 func (b *backupBench) measure(ctx context.Context, t *trial) error {
 	t.sheet.Table(fmt.Sprintf("Costs are medians of %d paired rounds of %d messages", t.flags.rounds, t.flags.messages), "", cmp.Or(b.to, "folder on the same disk"))
 	return errors.Join(b.paced(ctx, t), b.cost(ctx, t, w3(t.flags.messages)), b.cost(ctx, t, w3JSON(t.flags.messages)), b.restore(ctx, t))

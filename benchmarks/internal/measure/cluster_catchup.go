@@ -41,7 +41,7 @@ func (b *catchUpBench) measure(ctx context.Context, t *trial) error {
 	flags := []string{"--retain-bytes", fmt.Sprint(2*b.behind+1<<20, "KiB")}
 	for _, rate := range []int{b.rate, 0} {
 		if err := t.brokers.withCluster(ctx, flags, func(c *cluster, leader *proc.Node) error {
-			result, err := b.measureAt(ctx, t, c, leader, rate)
+			result, err := b.measureAt(ctx, c, leader, rate)
 			results = append(results, result)
 			return err
 		}); err != nil {
@@ -59,7 +59,7 @@ func (b *catchUpBench) measure(ctx context.Context, t *trial) error {
 }
 
 // measureAt measures one return beside a load of rate messages per second, or a full load if rate is 0.
-func (b *catchUpBench) measureAt(ctx context.Context, t *trial, c *cluster, leader *proc.Node, rate int) (result catchUpResult, err error) {
+func (b *catchUpBench) measureAt(ctx context.Context, c *cluster, leader *proc.Node, rate int) (result catchUpResult, err error) {
 	follower := c.leaderFirst(leader)[1]
 	left, err := follower.Status(ctx)
 	if err != nil {

@@ -85,7 +85,7 @@ func (b *spreadBench) measureGroups(ctx context.Context, t *trial) error {
 					return err
 				}
 				for i, route := range routes {
-					w, err := b.measureWork(ctx, t, c, busyGroups, &burstLoad{rate: b.groupsRate, connect: route.connect})
+					w, err := b.measureWork(ctx, c, busyGroups, &burstLoad{rate: b.groupsRate, connect: route.connect})
 					if err != nil {
 						return err
 					}
@@ -204,7 +204,7 @@ func (c *cluster) awaitSettled(ctx context.Context, groups int) (leaders []leade
 }
 
 // measureWork runs the load after a warm-up. It fails if a leader changes, or a message is lost.
-func (b *spreadBench) measureWork(ctx context.Context, t *trial, c *cluster, busy int, load *burstLoad) (w work, err error) {
+func (b *spreadBench) measureWork(ctx context.Context, c *cluster, busy int, load *burstLoad) (w work, err error) {
 	leaders, err := c.awaitSettled(ctx, busy+1)
 	if err != nil {
 		return w, err

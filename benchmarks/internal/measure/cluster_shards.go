@@ -34,7 +34,7 @@ func (b *spreadBench) measureShards(ctx context.Context, t *trial) error {
 				if err := c.addShardedHost(ctx); err != nil {
 					return err
 				}
-				w, err := b.measureWork(ctx, t, c, shardCount, &burstLoad{rate: b.shardsRate, connect: connectPartitions})
+				w, err := b.measureWork(ctx, c, shardCount, &burstLoad{rate: b.shardsRate, connect: connectPartitions})
 				fmt.Fprintf(t.progress, "round %d: %d nodes: %v\n", round+1, size, w)
 				samples[size] = append(samples[size], w)
 				return err
@@ -44,7 +44,7 @@ func (b *spreadBench) measureShards(ctx context.Context, t *trial) error {
 			}
 		}
 	}
-	b.reportWork(t, "of a sharded host follow Metadata", samples, map[int]float64{6: 0.6, 9: 0.45})
+	b.reportWork(t, "at their shards' leaders", samples, map[int]float64{6: 0.6, 9: 0.45})
 	return nil
 }
 

@@ -103,7 +103,7 @@ func newIdleBench(flags *flag.FlagSet) *idleBench {
 	return b
 }
 
-// measure measures the CPU time of a cluster without clients.
+// measure reports the CPU time of a cluster without clients.
 func (b *idleBench) measure(ctx context.Context, t *trial) error {
 	return t.brokers.withCluster(ctx, nil, func(c *cluster, leader *proc.Node) error {
 		if err := lab.Sleep(ctx, 2*time.Second); err != nil { // for the work that follows a start

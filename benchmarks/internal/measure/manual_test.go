@@ -18,6 +18,19 @@ func TestPagesShowTheStoredResults(t *testing.T) {
 	}
 }
 
+func TestRenderedTablesHaveNoEmptyCellsAndKeepCommitIDs(t *testing.T) {
+	stored := table{Columns: []string{"", "workload", "millrace /s", "peer"}, Rows: [][]string{{"W1", "fast", "12000", "commit 2372097e"}, {"", "slow", "", ""}}}
+	want := `| workload | Millrace, messages/s | peer |
+| --- | ---: | ---: |
+| W1: fast | 12,000 | commit 2372097e |
+| slow | paced | not measured |
+
+`
+	if got := stored.spellOut().markdown(); got != want {
+		t.Errorf("got\n%swant\n%s", got, want)
+	}
+}
+
 func TestRunsWithoutLavinMQKeepItsFigures(t *testing.T) {
 	m := manual(t.TempDir())
 	err := os.MkdirAll(filepath.Join(string(m), resultsFolder), 0o755)

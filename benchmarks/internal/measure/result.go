@@ -1,6 +1,7 @@
 package measure
 
 import (
+	"cmp"
 	"fmt"
 	"regexp"
 	"slices"
@@ -31,9 +32,9 @@ type origin struct {
 	Beside     []string `json:"beside,omitempty"` // the versions of other brokers
 }
 
-// facts describes the origin, without the facts in common.
+// facts describes the origin, without the facts in common. Flags are left to the stored file.
 func (o origin) facts(common []string) []string {
-	all := slices.Concat([]string{"commit " + o.Commit, "date " + o.Date, "build " + o.Build, "machine " + o.Machine}, o.Beside, o.Flags)
+	all := slices.Concat([]string{"commit " + o.Commit, o.Date, o.Build}, strings.Split(o.Machine, ", "), o.Beside)
 	return slices.DeleteFunc(all, func(fact string) bool { return slices.Contains(common, fact) })
 }
 
@@ -74,34 +75,56 @@ func (t *table) without(pattern string) *table {
 	return t
 }
 
-// relativeToW3 adds a column's ratios to the first row, which is plain W3, and clears that row's rates and costs. The manual gives those once.
-func (t *table) relativeToW3(column string) {
+// addCostOverW3 adds Millrace's CPU time as a multiple of that in the first row, which is plain W3.
+func (t *table) addCostOverW3() {
+	const cost = "millrace µs"
 	for i, row := range t.Rows {
-		t.Rows[i] = append(row, fmt.Sprintf("%.2f", ratio(t.cell(row, column), t.cell(t.Rows[0], column))))
+		t.Rows[i] = append(row, fmt.Sprintf("%.2f×", ratio(t.cell(row, cost), t.cell(t.Rows[0], cost))))
 	}
-	for i, heading := range t.Columns {
-		if regexp.MustCompile(`/s|µs| : |fastest`).MatchString(heading) {
-			t.Rows[0][i] = ""
-		}
-	}
-	t.Columns = append(t.Columns, column+", relative")
+	t.Columns = append(t.Columns, "Millrace's CPU time, as a multiple of W3's")
 }
 
-var longNumber = regexp.MustCompile(` [1-9]\d{3,}`)
+// headingWords spells out the short headings of a suite's report.
+var headingWords = strings.NewReplacer(" : millrace", "÷Millrace, CPU", " /s", ", messages/s",
+	"millrace µs", "Millrace, CPU µs", "rabbitmq µs", "RabbitMQ, CPU µs", "lavinmq µs", "LavinMQ, CPU µs",
+	"bare µs", "bare, CPU µs", "millrace", "Millrace", "rabbitmq", "RabbitMQ", "lavinmq", "LavinMQ")
 
-// markdown separates thousands, and aligns a column to the right if its last cell is a number.
+// spellOut gives a stored table full headings and no empty cells, and returns t. A workload's id joins its name.
+func (t *table) spellOut() *table {
+	if t.Columns[0] == "" && (t.Columns[1] == "workload" || t.Columns[1] == "latency") {
+		for _, row := range t.Rows {
+			row[1] = strings.TrimPrefix(row[0]+": "+row[1], ": ")
+		}
+		t.without("^$")
+	}
+	for i, heading := range t.Columns {
+		missing := "not measured"
+		if strings.HasSuffix(heading, " /s") {
+			missing = "paced"
+		}
+		for _, row := range t.Rows {
+			row[i] = cmp.Or(row[i], missing)
+		}
+		t.Columns[i] = cmp.Or(headingWords.Replace(heading), "measurement")
+	}
+	return t
+}
+
+var longNumber = regexp.MustCompile(` [1-9]\d{3,}\b`)
+
+// markdown separates thousands, and aligns a column to the right if its last cell is a number, or stands for one.
 func (t *table) markdown() (text string) {
 	if t.Title != "" {
 		text = t.Title + ".\n\n"
 	}
 	marks := slices.Repeat([]string{"---"}, len(t.Columns))
 	for i, cell := range t.Rows[len(t.Rows)-1] {
-		if i > 0 && regexp.MustCompile(`^[0-9][^a-z:]*\S*$`).MatchString(cell) {
+		if i > 0 && regexp.MustCompile(`^([0-9][^a-z:]*\S*|paced|not measured)$`).MatchString(cell) {
 			marks[i] = "---:"
 		}
 	}
 	for _, row := range append([][]string{t.Columns, marks}, t.Rows...) {
-		text += strings.ReplaceAll("| "+strings.Join(row, " | ")+" |\n", "  ", " ")
+		text += "| " + strings.Join(row, " | ") + " |\n"
 	}
 	return longNumber.ReplaceAllStringFunc(text, func(digits string) string {
 		n, _ := strconv.ParseFloat(digits[1:], 64)
