@@ -49,12 +49,14 @@ func filterFlags(c *cobra.Command) *messageFilter {
 	}
 	c.Flags().String("since", "", "only messages that entered the queue at or after this `time`, such as 2h (ago) or 15:04")
 	c.Flags().String("until", "", "only messages that entered the queue up to this `time`; that moment or day is included")
-	return &messageFilter{
+	filter := &messageFilter{
 		c: c, vhost: vhostFlag(c),
 		records:  c.Flags().Int64Slice("record", nil, "only the messages with these record `numbers`"),
 		upTo:     upToFlag(c),
 		decoding: decodingFlags(c),
 	}
+	c.Flag("record").DefValue = "" // or pflag shows "(default [])"
+	return filter
 }
 
 // request returns the filter as the body of a request.
@@ -205,7 +207,7 @@ func queueDownload() *cobra.Command {
 func queueGroups() *cobra.Command {
 	c := &cobra.Command{
 		Use: "groups NAME", Short: "count dead letters by cause, source queue and a header",
-		Example: "\n  millrace queue groups dead --header error",
+		Example: "\n  millrace queue groups dead\n  millrace queue groups dead --header tenant",
 	}
 	f, asJSON := filterFlags(c), jsonFlag(c)
 	command.OnlyLooks(c)
@@ -292,7 +294,7 @@ func queueDiscard() *cobra.Command {
 	return triaging(&cobra.Command{
 		Use: "discard NAME", Short: "delete chosen messages; 'millrace undo' reverses it",
 		Long:    "Delete all ready messages, or those that the flags choose. They are not dead-lettered.\nWithout --yes, this is a dry run.",
-		Example: "\n  millrace queue discard dead --header error --value timeout --yes",
+		Example: "\n  millrace queue discard dead --header tenant --value test --yes",
 	}, "discarded", func(object) error { return nil })
 }
 
