@@ -21,7 +21,7 @@ var manual = []struct{ page, transcripts string }{
 	{"docs/reference/data-folder.md", "manual.txtar"},
 	{"docs/operations.md", "operate.txtar"},
 	{"docs/work-queues.md", "work_queues.txtar selectors.txtar"},
-	{"docs/transactions.md", "deduplication.txtar transactions.txtar"},
+	{"docs/transactions.md", "deduplication.txtar stuck_transaction.txtar"},
 	{"docs/reference/amqp-1-0.md", "amqp1.txtar"},
 	{"docs/reference/limits.md", "limits.txtar"},
 	{"docs/reference/events.md", "events.txtar"},

@@ -51,7 +51,7 @@ func makeScenario(t *testing.T, dir, name string) {
 		})
 		check(t, err)
 		c := &scene{t: t, broker: s}
-		c.ch = c.login("guest", "scenario")
+		c.ch = c.login("guest", "shop-app")
 		scenarios[name](c)
 		c.pass(time.Second)
 		for _, conn := range c.conns {
@@ -65,7 +65,7 @@ func makeScenario(t *testing.T, dir, name string) {
 func (c *scene) login(user, name string) *amqp.Channel {
 	c.t.Helper()
 	mine, theirs := net.Pipe()
-	c.broker.ServeConn(theirs)
+	c.broker.ServeConn(loopbackPipe{Conn: theirs, port: 50412 + len(c.conns)})
 	conn, err := amqp.Open(mine, amqp.Config{
 		Vhost: "/", SASL: []amqp.Authentication{&amqp.PlainAuth{Username: user, Password: user}}, Heartbeat: time.Hour,
 		Properties: amqp.Table{"connection_name": name},
@@ -76,6 +76,16 @@ func (c *scene) login(user, name string) *amqp.Channel {
 	c.must(ch.Confirm(false))
 	c.conns = append(c.conns, conn)
 	return ch
+}
+
+// loopbackPipe gives a pipe the address of a local TCP client, because the manual quotes output that shows it.
+type loopbackPipe struct {
+	net.Conn
+	port int
+}
+
+func (p loopbackPipe) RemoteAddr() net.Addr {
+	return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: p.port}
 }
 
 func (c *scene) must(err error) {
