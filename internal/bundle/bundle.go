@@ -7,6 +7,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/millrace-mq/millrace/internal/uvarint"
 	"github.com/millrace-mq/millrace/segment"
 )
 
@@ -39,15 +40,15 @@ func Of(r segment.Record) (Bundle, error) {
 	if err != nil {
 		return Bundle{}, err
 	}
-	d := description{rest: p.Bundle()}
-	known := d.number(math.MaxUint8) == format
+	d := uvarint.Reader{Rest: p.Bundle()}
+	known := d.Number(math.MaxUint8) == format
 	b := Bundle{
-		Messages: int(d.number(maxMessages)), Entries: int(d.number(maxMessages)), User: d.text(), Reference: d.text(),
-		LastID: d.number(math.MaxUint64), choices: d.text(), Body: p.Body,
+		Messages: int(d.Number(maxMessages)), Entries: int(d.Number(maxMessages)), User: d.Bytes(), Reference: d.Bytes(),
+		LastID: d.Number(math.MaxUint64), choices: d.Bytes(), Body: p.Body,
 	}
-	b.values = d.rest
+	b.values = d.Rest
 	b.Stream, b.First = p.StreamOffsets().First()
-	if d.bad || !known || b.Entries == 0 || b.Messages < b.Entries || len(b.choices) != 0 && len(b.choices) != b.Entries {
+	if d.Failed() || !known || b.Entries == 0 || b.Messages < b.Entries || len(b.choices) != 0 && len(b.choices) != b.Entries {
 		return Bundle{}, fmt.Errorf("record %d: bad description of a bundle: %w", r.LSN(), segment.ErrCorrupt)
 	}
 	return b, nil
@@ -65,9 +66,9 @@ func More(r segment.Record) uint16 {
 // Filter returns the filter value of an entry, or nil.
 func (b *Bundle) Filter(entry int) (value []byte) {
 	if entry < len(b.choices) {
-		d := description{rest: b.values}
+		d := uvarint.Reader{Rest: b.values}
 		for range b.choices[entry] {
-			value = d.text()
+			value = d.Bytes()
 		}
 	}
 	return value
@@ -75,8 +76,8 @@ func (b *Bundle) Filter(entry int) (value []byte) {
 
 // HasAny reports whether an entry has one of the wanted filter values, or none at all if unfiltered is set.
 func (b *Bundle) HasAny(wanted []string, unfiltered bool) bool {
-	for d := (description{rest: b.values}); len(d.rest) > 0; {
-		if slices.Contains(wanted, string(d.text())) {
+	for d := (uvarint.Reader{Rest: b.values}); len(d.Rest) > 0; {
+		if slices.Contains(wanted, string(d.Bytes())) {
 			return true
 		}
 	}
@@ -100,32 +101,6 @@ func (b *Bundle) UnfilteredMayContain(text []byte) bool {
 		}
 	}
 	return false
-}
-
-// description reads the fields of a bundle's description. After a fault it is empty.
-type description struct {
-	rest []byte
-	bad  bool
-}
-
-func (d *description) number(limit uint64) uint64 {
-	n, used := binary.Uvarint(d.rest)
-	if used <= 0 || n > limit {
-		*d = description{bad: true}
-		return 0
-	}
-	d.rest = d.rest[used:]
-	return n
-}
-
-func (d *description) text() (text []byte) {
-	size := d.number(math.MaxInt32)
-	if size > uint64(len(d.rest)) {
-		*d = description{bad: true}
-		return nil
-	}
-	text, d.rest = d.rest[:size], d.rest[size:]
-	return text
 }
 
 // Builder makes the descriptions of bundles. The zero value is ready to use.
@@ -156,10 +131,10 @@ func (b *Builder) Describe(user, reference string, entries []Entry) (n, size int
 		b.choices = append(b.choices, make([]byte, n-len(b.choices))...)
 	}
 	d := binary.AppendUvarint(append(b.Description[:0], format), uint64(b.Messages))
-	d = appendText(appendText(binary.AppendUvarint(d, uint64(n)), user), reference)
-	d = appendText(binary.AppendUvarint(d, entries[n-1].ID), b.choices)
+	d = uvarint.AppendBytes(uvarint.AppendBytes(binary.AppendUvarint(d, uint64(n)), user), reference)
+	d = uvarint.AppendBytes(binary.AppendUvarint(d, entries[n-1].ID), b.choices)
 	for _, value := range b.values {
-		d = appendText(d, value)
+		d = uvarint.AppendBytes(d, value)
 	}
 	clear(b.values)
 	b.Description = d
@@ -175,8 +150,4 @@ func (b *Builder) choose(value []byte) byte {
 	}
 	b.values = append(b.values, value)
 	return byte(len(b.values))
-}
-
-func appendText[T string | []byte](dst []byte, text T) []byte {
-	return append(binary.AppendUvarint(dst, uint64(len(text))), text...)
 }

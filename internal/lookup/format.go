@@ -9,6 +9,7 @@ import (
 
 	"github.com/FastFilter/xorfilter"
 
+	"github.com/millrace-mq/millrace/internal/uvarint"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/wal"
 )
@@ -34,7 +35,7 @@ func IdentityOf(f wal.SegmentInfo) Identity {
 	}
 }
 
-func (id Identity) encode() []byte { return appendNumbers(nil, id[:]...) }
+func (id Identity) encode() []byte { return uvarint.Append(nil, id[:]...) }
 
 // head lists the rest of a filter.
 type head struct {
@@ -64,39 +65,16 @@ type horizonSpan struct {
 	first, last int
 }
 
-func appendNumbers(dst []byte, numbers ...uint64) []byte {
-	for _, n := range numbers {
-		dst = binary.AppendUvarint(dst, n)
-	}
-	return dst
-}
-
-// numbers reads uvarints. After a fault it returns zeros.
-type numbers struct {
-	rest   []byte
-	faulty bool
-}
-
-func (r *numbers) next(most uint64) uint64 {
-	n, used := binary.Uvarint(r.rest)
-	if used <= 0 || n > most {
-		r.rest, r.faulty = nil, true
-		return 0
-	}
-	r.rest = r.rest[used:]
-	return n
-}
-
 func (h *head) encode() []byte {
-	data, previous := appendNumbers(h.File.encode(), uint64(len(h.Ends))), segment.LSN(0)
+	data, previous := uvarint.Append(h.File.encode(), uint64(len(h.Ends))), segment.LSN(0)
 	for _, end := range h.Ends {
-		data, previous = appendNumbers(data, uint64(end-previous)), end
+		data, previous = uvarint.Append(data, uint64(end-previous)), end
 	}
-	data = appendNumbers(data, uint64(len(h.Shards)))
+	data = uvarint.Append(data, uint64(len(h.Shards)))
 	for _, s := range h.Shards {
-		data = appendNumbers(data, uint64(s.size), uint64(s.sum), uint64(s.low), uint64(s.high))
+		data = uvarint.Append(data, uint64(s.size), uint64(s.sum), uint64(s.low), uint64(s.high))
 	}
-	data = appendNumbers(data, uint64(h.Horizons.size), uint64(h.Horizons.sum))
+	data = uvarint.Append(data, uint64(h.Horizons.size), uint64(h.Horizons.sum))
 	prefix := binary.LittleEndian.AppendUint32([]byte(magic), uint32(len(data)))
 	return append(binary.LittleEndian.AppendUint32(prefix, checksum(data)), data...)
 }
@@ -105,43 +83,43 @@ func (h *head) encode() []byte {
 func decodeHead(data []byte, file wal.SegmentInfo) (h head, ok bool) {
 	h.File = IdentityOf(file)
 	data, ok = bytes.CutPrefix(data, h.File.encode())
-	r, end, at := numbers{rest: data}, segment.LSN(0), 0
-	for range r.next(anyPart) {
-		step := segment.LSN(r.next(uint64(file.Last - end)))
+	r, end, at := uvarint.Reader{Rest: data}, segment.LSN(0), 0
+	for range r.Number(anyPart) {
+		step := segment.LSN(r.Number(uint64(file.Last - end)))
 		end += step
 		h.Ends, ok = append(h.Ends, end), ok && step > 0 && end >= file.Base
 	}
 	nextSection := func() section {
-		s := section{at, int(r.next(uint64(maxBytes - at))), uint32(r.next(math.MaxUint32))}
+		s := section{at, int(r.Number(uint64(maxBytes - at))), uint32(r.Number(math.MaxUint32))}
 		at += s.size
 		return s
 	}
-	for range r.next(uint64(len(r.rest) / 4)) {
-		h.Shards = append(h.Shards, shard{section: nextSection(), low: Key(r.next(math.MaxUint64)), high: Key(r.next(math.MaxUint64))})
+	for range r.Number(uint64(len(r.Rest) / 4)) {
+		h.Shards = append(h.Shards, shard{section: nextSection(), low: Key(r.Number(math.MaxUint64)), high: Key(r.Number(math.MaxUint64))})
 	}
 	h.Horizons = nextSection()
-	return h, ok && !r.faulty && len(r.rest) == 0
+	return h, ok && r.Complete()
 }
 
 func encodeFuse(f *xorfilter.BinaryFuse[uint16]) []byte {
-	data := appendNumbers(nil, f.Seed, uint64(f.SegmentLength), uint64(f.SegmentCount))
+	data := uvarint.Append(nil, f.Seed, uint64(f.SegmentLength), uint64(f.SegmentCount))
 	data, _ = binary.Append(data, binary.LittleEndian, f.Fingerprints) // their size is fixed
 	return data
 }
 
 // decodeFuse returns nil unless every index that the library can compute lies within the fingerprints.
 func decodeFuse(data []byte) *xorfilter.BinaryFuse[uint16] {
-	r := numbers{rest: data}
-	seed, length, count := r.next(math.MaxUint64), r.next(maxBytes), r.next(maxBytes)
-	if bits.OnesCount64(length) != 1 || count == 0 || uint64(len(r.rest)) != 2*length*(count+2) {
+	r := uvarint.Reader{Rest: data}
+	seed, length, count := r.Number(math.MaxUint64), r.Number(maxBytes), r.Number(maxBytes)
+	if bits.OnesCount64(length) != 1 || count == 0 || uint64(len(r.Rest)) != 2*length*(count+2) {
 		return nil
 	}
 	f := &xorfilter.BinaryFuse[uint16]{
 		Seed: seed, SegmentLength: uint32(length), SegmentLengthMask: uint32(length - 1), SegmentCount: uint32(count),
-		SegmentCountLength: uint32(count * length), Fingerprints: make([]uint16, len(r.rest)/2),
+		SegmentCountLength: uint32(count * length), Fingerprints: make([]uint16, len(r.Rest)/2),
 	}
 	for i := range f.Fingerprints {
-		f.Fingerprints[i] = binary.LittleEndian.Uint16(r.rest[2*i:])
+		f.Fingerprints[i] = binary.LittleEndian.Uint16(r.Rest[2*i:])
 	}
 	return f
 }
@@ -150,20 +128,20 @@ func decodeFuse(data []byte) *xorfilter.BinaryFuse[uint16] {
 func encodeHorizons(spans []horizonSpan) (data []byte) {
 	previous := segment.QueueID(0)
 	for _, s := range spans {
-		data = appendNumbers(data, uint64(s.queue-previous), uint64(s.low), uint64(s.high-s.low), uint64(s.first), uint64(s.last-s.first))
+		data = uvarint.Append(data, uint64(s.queue-previous), uint64(s.low), uint64(s.high-s.low), uint64(s.first), uint64(s.last-s.first))
 		previous = s.queue
 	}
 	return data
 }
 
 func decodeHorizons(data []byte) (spans []horizonSpan, ok bool) {
-	r := numbers{rest: data}
-	for s := (horizonSpan{}); len(r.rest) > 0; spans = append(spans, s) {
-		s.queue += segment.QueueID(r.next(math.MaxUint64))
-		s.low = segment.LSN(r.next(math.MaxUint64))
-		s.high = s.low + segment.LSN(r.next(math.MaxUint64))
-		s.first = int(r.next(anyPart))
-		s.last = s.first + int(r.next(anyPart))
+	r := uvarint.Reader{Rest: data}
+	for s := (horizonSpan{}); len(r.Rest) > 0; spans = append(spans, s) {
+		s.queue += segment.QueueID(r.Number(math.MaxUint64))
+		s.low = segment.LSN(r.Number(math.MaxUint64))
+		s.high = s.low + segment.LSN(r.Number(math.MaxUint64))
+		s.first = int(r.Number(anyPart))
+		s.last = s.first + int(r.Number(anyPart))
 	}
-	return spans, !r.faulty
+	return spans, !r.Failed()
 }

@@ -1,10 +1,10 @@
 package pins
 
 import (
-	"encoding/binary"
 	"fmt"
 	"math"
 
+	"github.com/millrace-mq/millrace/internal/uvarint"
 	"github.com/millrace-mq/millrace/segment"
 )
 
@@ -44,23 +44,25 @@ func Decode(encoded string) (*Change, error) {
 	if encoded == "" {
 		return nil, nil
 	}
-	d := &decoder{rest: []byte(encoded)}
+	d := &decoder{uvarint.Reader{Rest: []byte(encoded)}}
 	c := &Change{Set: Set{Audit: d.edge(), Undo: d.edge(), UndoCut: d.time()}}
-	for n := d.count(); n > 0 && !d.failed; n-- {
+	for n := d.Count(); n > 0 && !d.Failed(); n-- {
 		c.Queues = append(c.Queues, Queue{ID: d.queue(), VHost: d.vhost(), Keep: d.time(), Name: d.text(), From: d.edge(), Began: d.edge(), Deleted: d.edge()})
 	}
-	for n, last := d.count(), segment.LSN(0); n > 0 && !d.failed; n-- {
+	for n, last := d.Count(), segment.LSN(0); n > 0 && !d.Failed(); n-- {
 		l := Loss{
-			Kind: Kind(d.number(uint64(kinds - 1))), Record: d.record(), VHost: d.vhost(), Queue: d.queue(),
+			Kind: Kind(d.Number(uint64(kinds - 1))), Record: d.record(), VHost: d.vhost(), Queue: d.queue(),
 			Span: segment.Range{From: d.record(), To: d.record()}, Cut: d.record(), Time: d.time(), Name: d.text(), Routine: d.flag(),
 		}
-		d.failed = d.failed || l.Record <= last
+		if l.Record <= last {
+			d.Fail()
+		}
 		c.Losses, last = append(c.Losses, l), l.Record
 	}
-	for n := d.count(); n > 0 && !d.failed; n-- {
+	for n := d.Count(); n > 0 && !d.Failed(); n-- {
 		c.Cuts = append(c.Cuts, Cut{d.queue(), d.record()})
 	}
-	if d.failed || len(d.rest) > 0 {
+	if !d.Complete() {
 		return nil, fmt.Errorf("list of pins: %w", segment.ErrCorrupt)
 	}
 	return c, nil
@@ -68,16 +70,8 @@ func Decode(encoded string) (*Change, error) {
 
 type encoder []byte
 
-func (e *encoder) numbers(all ...uint64) {
-	for _, n := range all {
-		*e = binary.AppendUvarint(*e, n)
-	}
-}
-
-func (e *encoder) text(s string) {
-	e.numbers(uint64(len(s)))
-	*e = append(*e, s...)
-}
+func (e *encoder) numbers(all ...uint64) { *e = uvarint.Append(*e, all...) }
+func (e *encoder) text(s string)         { *e = uvarint.AppendBytes(*e, s) }
 
 func (e *encoder) edge(at Edge) {
 	e.numbers(uint64(at.Record), uint64(at.Time))
@@ -92,37 +86,12 @@ func (e *encoder) flag(set bool) {
 	}
 }
 
-// decoder returns zeros once it has failed.
-type decoder struct {
-	rest   []byte
-	failed bool
-}
+type decoder struct{ uvarint.Reader }
 
-func (d *decoder) number(limit uint64) uint64 {
-	n, used := binary.Uvarint(d.rest)
-	if used <= 0 || n > limit {
-		d.rest, d.failed = nil, true
-		return 0
-	}
-	d.rest = d.rest[used:]
-	return n
-}
-
-func (d *decoder) count() int             { return int(d.number(uint64(len(d.rest)))) }
-func (d *decoder) time() int64            { return int64(d.number(math.MaxUint64)) }
-func (d *decoder) vhost() uint32          { return uint32(d.number(math.MaxUint32)) }
-func (d *decoder) record() segment.LSN    { return segment.LSN(d.number(math.MaxInt64)) }
+func (d *decoder) time() int64            { return int64(d.Number(math.MaxUint64)) }
+func (d *decoder) vhost() uint32          { return uint32(d.Number(math.MaxUint32)) }
+func (d *decoder) record() segment.LSN    { return segment.LSN(d.Number(math.MaxInt64)) }
 func (d *decoder) queue() segment.QueueID { return segment.QueueID(d.record()) }
 func (d *decoder) edge() Edge             { return Edge{d.record(), d.time(), d.flag()} }
-func (d *decoder) flag() bool             { return d.number(1) == 1 }
-
-func (d *decoder) text() string {
-	n := d.count()
-	if n > len(d.rest) {
-		d.rest, d.failed = nil, true
-		return ""
-	}
-	s := string(d.rest[:n])
-	d.rest = d.rest[n:]
-	return s
-}
+func (d *decoder) flag() bool             { return d.Number(1) == 1 }
+func (d *decoder) text() string           { return string(d.Bytes()) }

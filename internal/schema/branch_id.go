@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+
+	"github.com/millrace-mq/millrace/internal/uvarint"
 )
 
 // BranchID names a branch of a transaction within its virtual host: an XA branch, or a transactional message. IDs are comparable. The
@@ -39,7 +41,7 @@ func MessageID(user BranchUser, id string) BranchID {
 func makeID(tag byte, number uint64, first, second, last string) BranchID {
 	var room [128]byte
 	key := binary.AppendUvarint(append(room[:0], tag), number)
-	return BranchID{string(append(appendText(appendText(key, first), second), last...))}
+	return BranchID{string(append(uvarint.AppendBytes(uvarint.AppendBytes(key, first), second), last...))}
 }
 
 // parts is the inverse of makeID. ok is false if makeID would not have made the key.

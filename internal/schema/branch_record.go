@@ -1,9 +1,10 @@
 package schema
 
 import (
-	"encoding/binary"
 	"errors"
 	"math"
+
+	"github.com/millrace-mq/millrace/internal/uvarint"
 )
 
 // BranchPurpose is the purpose of the hidden queue that has a virtual host's branch records. Versions that do not know it quote it when
@@ -85,29 +86,29 @@ type HeldFilter struct {
 
 // AppendTo appends the record, except for the Body of a held message, which is the rest of it.
 func (r *BranchRecord) AppendTo(dst []byte) []byte {
-	dst = appendText(append(dst, byte(r.Kind)), r.ID.key)
+	dst = uvarint.AppendBytes(append(dst, byte(r.Kind)), r.ID.key)
 	switch r.Kind {
 	case BranchPrepared:
-		dst = appendNumbers(r.appendUser(dst), r.Messages, uint64(len(r.Accepted)))
+		dst = uvarint.Append(r.appendUser(dst), r.Messages, uint64(len(r.Accepted)))
 		for _, a := range r.Accepted {
-			dst = appendNumbers(dst, a.Queue, a.Record)
+			dst = uvarint.Append(dst, a.Queue, a.Record)
 		}
 	case BranchHeld:
-		dst = appendNumbers(appendText(appendNumbers(dst, r.Messages), r.CheckQueue), uint64(r.Flags), bit(r.Scheduled)|bit(r.Sequenced)<<1)
-		dst = appendNumbers(appendList(dst, r.Queues), uint64(len(r.Filters)))
+		dst = uvarint.Append(uvarint.AppendBytes(uvarint.Append(dst, r.Messages), r.CheckQueue), uint64(r.Flags), bit(r.Scheduled)|bit(r.Sequenced)<<1)
+		dst = uvarint.Append(appendList(dst, r.Queues), uint64(len(r.Filters)))
 		for _, f := range r.Filters {
-			dst = appendList(appendNumbers(dst, f.Scope, bit(f.Entry)), f.Behind)
+			dst = appendList(uvarint.Append(dst, f.Scope, bit(f.Entry)), f.Behind)
 		}
-		dst = appendText(appendText(dst, r.Keys), r.Header)
+		dst = uvarint.AppendBytes(uvarint.AppendBytes(dst, r.Keys), r.Header)
 	case BranchChecked:
-		dst = appendNumbers(dst, r.Checks)
+		dst = uvarint.Append(dst, r.Checks)
 	case BranchCommitted, BranchRolledBack:
 		first := r.First << 1
 		if r.First == 0 {
 			first = r.Back<<1 | 1
 		}
-		dst = appendNumbers(r.appendUser(dst), first, uint64(r.Began), r.Messages, r.Acks, r.Bytes, r.Checks)
-		dst = appendText(appendText(dst, r.Operator), r.Peer)
+		dst = uvarint.Append(r.appendUser(dst), first, uint64(r.Began), r.Messages, r.Acks, r.Bytes, r.Checks)
+		dst = uvarint.AppendBytes(uvarint.AppendBytes(dst, r.Operator), r.Peer)
 	}
 	return dst
 }
@@ -117,7 +118,7 @@ func (r *BranchRecord) appendUser(dst []byte) []byte {
 	if !r.ID.IsXA() {
 		return dst
 	}
-	return appendNumbers(appendText(appendText(dst, r.User.Name), r.User.Backend), r.User.ID)
+	return uvarint.Append(uvarint.AppendBytes(uvarint.AppendBytes(dst, r.User.Name), r.User.Backend), r.User.ID)
 }
 
 func bit(set bool) uint64 {
@@ -127,19 +128,8 @@ func bit(set bool) uint64 {
 	return 0
 }
 
-func appendText[T string | []byte](dst []byte, text T) []byte {
-	return append(binary.AppendUvarint(dst, uint64(len(text))), text...)
-}
-
-func appendNumbers(dst []byte, numbers ...uint64) []byte {
-	for _, n := range numbers {
-		dst = binary.AppendUvarint(dst, n)
-	}
-	return dst
-}
-
 func appendList(dst []byte, numbers []uint64) []byte {
-	return appendNumbers(appendNumbers(dst, uint64(len(numbers))), numbers...)
+	return uvarint.Append(uvarint.Append(dst, uint64(len(numbers))), numbers...)
 }
 
 var errBranchRecord = errors.New("malformed record of a prepared transaction")
@@ -147,8 +137,8 @@ var errBranchRecord = errors.New("malformed record of a prepared transaction")
 // Decode replaces r by the body of the publish with the given record number. It reuses the memory of Queues, and of an
 // ID and a CheckQueue that stay the same.
 func (r *BranchRecord) Decode(body []byte, record uint64) error {
-	d := branchDecoder{rest: body}
-	kind, id, checkQueue := BranchKind(d.number(uint64(BranchForgotten))), BranchID{d.text(r.ID.key)}, r.CheckQueue
+	d := branchDecoder{uvarint.Reader{Rest: body}}
+	kind, id, checkQueue := BranchKind(d.Number(uint64(BranchForgotten))), BranchID{d.text(r.ID.key)}, r.CheckQueue
 	*r = BranchRecord{Kind: kind, ID: id, HeldMessage: HeldMessage{Queues: r.Queues[:0]}}
 	number, name, backend, _, ok := id.parts()
 	if !id.IsXA() {
@@ -157,23 +147,23 @@ func (r *BranchRecord) Decode(body []byte, record uint64) error {
 	switch kind {
 	case BranchPrepared:
 		r.decodeUser(&d)
-		r.Messages = d.number(math.MaxInt32)
-		for n := d.count(); n > 0 && !d.failed; n-- {
-			r.Accepted = append(r.Accepted, AcceptedEntry{d.number(math.MaxInt64), d.number(math.MaxInt64)})
+		r.Messages = d.Number(math.MaxInt32)
+		for n := d.Count(); n > 0 && !d.Failed(); n-- {
+			r.Accepted = append(r.Accepted, AcceptedEntry{d.Number(math.MaxInt64), d.Number(math.MaxInt64)})
 		}
 		ok = ok && id.IsXA()
 	case BranchHeld:
-		r.Messages, r.CheckQueue = d.number(math.MaxInt32), d.text(checkQueue)
+		r.Messages, r.CheckQueue = d.Number(math.MaxInt32), d.text(checkQueue)
 		r.HeldMessage.decode(&d)
 	case BranchChecked:
-		r.Checks = d.number(math.MaxInt32)
+		r.Checks = d.Number(math.MaxInt32)
 	case BranchCommitted, BranchRolledBack:
 		r.decodeOutcome(&d, record)
 	case BranchForgotten:
 	default:
 		ok = false
 	}
-	if !ok || d.failed || len(d.rest) > 0 {
+	if !ok || !d.Complete() {
 		return errBranchRecord
 	}
 	return nil
@@ -181,84 +171,61 @@ func (r *BranchRecord) Decode(body []byte, record uint64) error {
 
 func (r *BranchRecord) decodeUser(d *branchDecoder) {
 	if r.ID.IsXA() {
-		r.User = BranchUser{string(d.bytes()), string(d.bytes()), d.number(math.MaxUint64)}
+		r.User = BranchUser{string(d.Bytes()), string(d.Bytes()), d.Number(math.MaxUint64)}
 	}
 }
 
 func (r *BranchRecord) decodeOutcome(d *branchDecoder, record uint64) {
 	r.decodeUser(d)
-	first := d.number(math.MaxUint64)
+	first := d.Number(math.MaxUint64)
 	if r.First = first >> 1; first&1 != 0 {
 		r.First = record - r.First
 	}
-	d.failed = d.failed || r.First == 0 || r.First > record
-	r.Began = int64(d.number(math.MaxInt64))
-	r.Messages, r.Acks, r.Bytes, r.Checks = d.number(math.MaxInt32), d.number(math.MaxInt32), d.number(math.MaxInt64), d.number(math.MaxInt32)
-	r.Operator, r.Peer = string(d.bytes()), string(d.bytes())
+	if r.First == 0 || r.First > record {
+		d.Fail()
+	}
+	r.Began = int64(d.Number(math.MaxInt64))
+	r.Messages, r.Acks, r.Bytes, r.Checks = d.Number(math.MaxInt32), d.Number(math.MaxInt32), d.Number(math.MaxInt64), d.Number(math.MaxInt32)
+	r.Operator, r.Peer = string(d.Bytes()), string(d.Bytes())
 }
 
 func (m *HeldMessage) decode(d *branchDecoder) {
-	m.Flags = uint8(d.number(math.MaxUint8))
-	bits := d.number(3)
+	m.Flags = uint8(d.Number(math.MaxUint8))
+	bits := d.Number(3)
 	m.Scheduled, m.Sequenced = bits&1 != 0, bits&2 != 0
 	m.Queues = d.list(m.Queues)
-	for n := d.count(); n > 0 && !d.failed; n-- {
-		m.Filters = append(m.Filters, HeldFilter{d.number(math.MaxInt64), d.number(1) != 0, d.list(nil)})
+	for n := d.Count(); n > 0 && !d.Failed(); n-- {
+		m.Filters = append(m.Filters, HeldFilter{d.Number(math.MaxInt64), d.Number(1) != 0, d.list(nil)})
 	}
-	m.Keys, m.Header = d.bytes(), d.bytes()
-	m.Body, d.rest = d.rest, nil
+	m.Keys, m.Header = d.Bytes(), d.Bytes()
+	m.Body, d.Rest = d.Rest, nil
 	names := m.Keys
 	for range 2 { // the exchange and the routing key
-		if d.failed = d.failed || len(names) == 0 || int(names[0]) >= len(names); !d.failed {
-			names = names[1+int(names[0]):]
+		if len(names) == 0 || int(names[0]) >= len(names) {
+			d.Fail()
+			return
 		}
+		names = names[1+int(names[0]):]
 	}
-	d.failed = d.failed || len(names) > 0
-}
-
-// branchDecoder reads the parts of a record. After a failure all of them are zero.
-type branchDecoder struct {
-	rest   []byte
-	failed bool
-}
-
-func (d *branchDecoder) number(most uint64) uint64 {
-	v, n := binary.Uvarint(d.rest)
-	if n <= 0 || v > most {
-		d.rest, d.failed = nil, true
-		return 0
+	if len(names) > 0 {
+		d.Fail()
 	}
-	d.rest = d.rest[n:]
-	return v
 }
 
-// count reads the number of the parts that follow. Each takes at least a byte.
-func (d *branchDecoder) count() int {
-	n := d.number(math.MaxInt32)
-	if n > uint64(len(d.rest)) {
-		d.rest, d.failed = nil, true
-		return 0
-	}
-	return int(n)
-}
-
-func (d *branchDecoder) bytes() (text []byte) {
-	n := d.count()
-	text, d.rest = d.rest[:n:n], d.rest[n:]
-	return text
-}
+// branchDecoder reads the parts of a record.
+type branchDecoder struct{ uvarint.Reader }
 
 // text reads a text, without allocating if it is the likely one.
 func (d *branchDecoder) text(likely string) string {
-	if text := d.bytes(); string(text) != likely {
+	if text := d.Bytes(); string(text) != likely {
 		return string(text)
 	}
 	return likely
 }
 
 func (d *branchDecoder) list(dst []uint64) []uint64 {
-	for n := d.count(); n > 0 && !d.failed; n-- {
-		dst = append(dst, d.number(math.MaxInt64))
+	for n := d.Count(); n > 0 && !d.Failed(); n-- {
+		dst = append(dst, d.Number(math.MaxInt64))
 	}
 	return dst
 }

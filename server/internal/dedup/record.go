@@ -6,6 +6,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/millrace-mq/millrace/internal/uvarint"
 	"github.com/millrace-mq/millrace/segment"
 )
 
@@ -81,13 +82,13 @@ func (r *Record) appendSequences(dst []byte) []byte {
 
 // Decode replaces the record by an encoded one, and reuses its memory. Errors match segment.ErrCorrupt.
 func (r *Record) Decode(data []byte) error {
-	d := decoder{rest: data}
+	d := decoder{uvarint.Reader{Rest: data}}
 	*r = Record{Keys: r.Keys[:0], Seen: r.Seen[:0]}
 	r.Rule, r.Scope, r.Lifetime = Rule(d.number(int64(ByProducer))), segment.QueueID(d.number(math.MaxInt64)), d.number(maxLifetime)
 	if r.Rule == ByProducer {
 		name := d.fingerprint()
 		r.Replaces = segment.LSN(d.number(math.MaxInt64))
-		for len(d.rest) > 0 {
+		for len(d.Rest) > 0 {
 			from := d.number(math.MaxInt64)
 			r.Seen = append(r.Seen, Span{from, from + d.number(math.MaxInt64-from)})
 		}
@@ -95,7 +96,7 @@ func (r *Record) Decode(data []byte) error {
 			r.Keys = append(r.Keys, Key{Fingerprint: name, Value: r.Seen[len(r.Seen)-1].To})
 		}
 	}
-	for len(d.rest) > 0 {
+	for len(d.Rest) > 0 {
 		k := Key{Fingerprint: d.fingerprint()}
 		switch r.Rule {
 		case ByCachedHeader:
@@ -105,7 +106,7 @@ func (r *Record) Decode(data []byte) error {
 		}
 		r.Keys = append(r.Keys, k)
 	}
-	if d.failed || r.Rule == 0 || len(r.Keys) == 0 {
+	if d.Failed() || r.Rule == 0 || len(r.Keys) == 0 {
 		return fmt.Errorf("deduplication keys: %w", segment.ErrCorrupt)
 	}
 	return nil
@@ -114,27 +115,15 @@ func (r *Record) Decode(data []byte) error {
 // maxLifetime keeps sums of times from overflowing. It is far above what a broker accepts.
 const maxLifetime = 1 << 48
 
-// decoder reads until its first fault, and has nothing left after that.
-type decoder struct {
-	rest   []byte
-	failed bool
-}
+type decoder struct{ uvarint.Reader }
 
-func (d *decoder) number(most int64) int64 {
-	n, size := binary.Uvarint(d.rest)
-	if size <= 0 || n > uint64(most) {
-		d.rest, d.failed = nil, true
-		return 0
-	}
-	d.rest = d.rest[size:]
-	return int64(n)
-}
+func (d *decoder) number(limit int64) int64 { return int64(d.Number(uint64(limit))) }
 
 func (d *decoder) fingerprint() (f Fingerprint) {
-	if len(d.rest) < len(f) {
-		d.rest, d.failed = nil, true
+	if len(d.Rest) < len(f) {
+		d.Fail()
 		return f
 	}
-	d.rest = d.rest[copy(f[:], d.rest):]
+	d.Rest = d.Rest[copy(f[:], d.Rest):]
 	return f
 }

@@ -6,6 +6,7 @@ import (
 	"math"
 	"sort"
 
+	"github.com/millrace-mq/millrace/internal/uvarint"
 	"github.com/millrace-mq/millrace/segment"
 )
 
@@ -61,21 +62,13 @@ func (q *Queue) Removal(unsettled bool, applied segment.LSN) (encoded []byte) {
 
 // DecodeRemoval reads what [Queue.Removal] has encoded.
 func DecodeRemoval(p []byte) (*Removal, error) {
-	valid := true
-	next := func(limit segment.LSN) segment.LSN {
-		v, used := binary.Uvarint(p)
-		if used <= 0 || v > uint64(limit) {
-			valid, p = false, nil
-			return 0
-		}
-		p = p[used:]
-		return segment.LSN(v)
-	}
+	d := uvarint.Reader{Rest: p}
+	next := func(limit segment.LSN) segment.LSN { return segment.LSN(d.Number(uint64(limit))) }
 	r := &Removal{
 		Messages: int(next(math.MaxInt)), AsOf: next(math.MaxInt64), restored: next(math.MaxInt64),
 		maxPriority: byte(next(math.MaxUint8)), normalPriority: byte(next(math.MaxUint8)), lanes: make(map[byte]*removedLane),
 	}
-	for len(p) > 0 {
+	for len(d.Rest) > 0 {
 		level, l := byte(next(math.MaxUint8)), &removedLane{reached: next(math.MaxInt64)}
 		var last segment.LSN
 		for gap := next(r.AsOf); gap > 0; gap = next(r.AsOf - last) {
@@ -85,7 +78,7 @@ func DecodeRemoval(p []byte) (*Removal, error) {
 		}
 		r.lanes[level] = l
 	}
-	if !valid {
+	if d.Failed() {
 		return nil, fmt.Errorf("list of removed messages: %w", segment.ErrCorrupt)
 	}
 	return r, nil

@@ -8,6 +8,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/pins"
 	"github.com/millrace-mq/millrace/internal/schema"
+	"github.com/millrace-mq/millrace/internal/uvarint"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 )
@@ -189,24 +190,18 @@ func (h *History) apply(t amqp.Table) error {
 
 // decodeHolds decodes ascending, disjoint ranges, each followed by a record if withBy is set.
 func decodeHolds(encoded string, withBy bool) (holds []Hold, sound bool) {
-	p, sound := []byte(encoded), true
-	next := func() segment.LSN {
-		v, used := binary.Uvarint(p)
-		if used <= 0 || v > math.MaxInt64 {
-			sound, p = false, nil
-			return 0
-		}
-		p = p[used:]
-		return segment.LSN(v)
-	}
-	for last := segment.LSN(0); sound && len(p) > 0; {
+	d := uvarint.Reader{Rest: []byte(encoded)}
+	next := func() segment.LSN { return segment.LSN(d.Number(math.MaxInt64)) }
+	for last := segment.LSN(0); len(d.Rest) > 0; {
 		var hold Hold
 		hold.From = next()
 		if hold.To = hold.From + next(); withBy {
 			hold.By = next()
 		}
-		sound = sound && hold.From > last && hold.To <= math.MaxInt64
+		if hold.From <= last || hold.To > math.MaxInt64 {
+			d.Fail()
+		}
 		holds, last = append(holds, hold), hold.To
 	}
-	return holds, sound
+	return holds, !d.Failed()
 }

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"math/bits"
 
+	"github.com/millrace-mq/millrace/internal/uvarint"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
@@ -142,17 +143,9 @@ const maxNumber = 1 << 48
 // decodeSpans appends the spans of a value to dst, up to the first that is malformed. Of the spans that ended before time from it keeps
 // only the last. It skips kinds of event that it does not know.
 func decodeSpans(dst []Span, value []byte, from int64) []Span {
-	ok := true
-	next := func() int64 {
-		n, used := binary.Uvarint(value)
-		if used <= 0 || n > maxNumber {
-			ok = false
-			return 0
-		}
-		value = value[used:]
-		return int64(n)
-	}
-	for len(value) > 0 {
+	d := uvarint.Reader{Rest: value}
+	next := func() int64 { return int64(d.Number(maxNumber)) }
+	for len(d.Rest) > 0 {
 		s := Span{From: next()}
 		s.To = s.From + next()
 		numbers := s.numbers()
@@ -161,7 +154,7 @@ func decodeSpans(dst []Span, value []byte, from int64) []Span {
 				*numbers[i] = n
 			}
 		}
-		if !ok {
+		if d.Failed() {
 			break
 		}
 		if s.To < from {
