@@ -13,6 +13,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/segment"
@@ -122,12 +123,12 @@ func (r *Renderer) humanMessage(e *Entry, p *segment.Publish, flags segment.Flag
 	}
 	r.route(e, p, flags, queues)
 	r.print("\n")
-	for _, property := range &properties {
+	for _, property := range &message.NamedProperties {
 		switch {
-		case !header.Has(property.bit):
-		case property.bit != amqp.PropertyHeaders:
-			r.fieldName("    ", property.name)
-			r.buffer = append(appendProperty(r.buffer, &header, property.bit), '\n')
+		case !header.Has(property.Bit):
+		case property.Bit != amqp.PropertyHeaders:
+			r.fieldName("    ", property.Name)
+			r.buffer = append(appendProperty(r.buffer, &header, property.Bit), '\n')
 		case headers != nil:
 			r.print("    headers:\n")
 			for _, key := range slices.Sorted(maps.Keys(headers)) {

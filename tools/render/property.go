@@ -5,32 +5,12 @@ import (
 	"slices"
 
 	"github.com/millrace-mq/millrace/internal/amqp010"
+	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/internal/message/sections"
 	"github.com/millrace-mq/millrace/internal/message/xnative"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 )
-
-// properties lists the properties in the order of the protocol.
-var properties = [...]struct {
-	bit  amqp.Property
-	name string
-}{
-	{amqp.PropertyContentType, "content_type"},
-	{amqp.PropertyContentEncoding, "content_encoding"},
-	{amqp.PropertyHeaders, "headers"},
-	{amqp.PropertyDeliveryMode, "delivery_mode"},
-	{amqp.PropertyPriority, "priority"},
-	{amqp.PropertyCorrelationID, "correlation_id"},
-	{amqp.PropertyReplyTo, "reply_to"},
-	{amqp.PropertyExpiration, "expiration"},
-	{amqp.PropertyMessageID, "message_id"},
-	{amqp.PropertyTimestamp, "timestamp"},
-	{amqp.PropertyType, "type"},
-	{amqp.PropertyUserID, "user_id"},
-	{amqp.PropertyAppID, "app_id"},
-	{amqp.PropertyClusterID, "cluster_id"},
-}
 
 // PropertiesJSON returns the properties of a publish record as the JSON format shows them. With asDelivered it omits the headers that
 // consumers do not get.
@@ -45,16 +25,16 @@ func appendProperties(dst, raw []byte, flags segment.Flags, asDelivered bool) ([
 	}
 	o := object{buffer: dst}
 	o.open()
-	for _, p := range &properties {
+	for _, p := range &message.NamedProperties {
 		switch {
-		case !header.Has(p.bit):
-		case p.bit == amqp.PropertyHeaders:
+		case !header.Has(p.Bit):
+		case p.Bit == amqp.PropertyHeaders:
 			if err := o.headers(&header, flags, asDelivered); err != nil {
 				return nil, err
 			}
 		default:
-			o.key(p.name)
-			o.buffer = appendProperty(o.buffer, &header, p.bit)
+			o.key(p.Name)
+			o.buffer = appendProperty(o.buffer, &header, p.Bit)
 		}
 	}
 	o.close()

@@ -9,17 +9,9 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/server/amqp"
 )
-
-// propertyNames are RabbitMQ's names for the properties of a message.
-var propertyNames = map[string]amqp.Property{
-	"content_type": amqp.PropertyContentType, "content_encoding": amqp.PropertyContentEncoding, "headers": amqp.PropertyHeaders,
-	"delivery_mode": amqp.PropertyDeliveryMode, "priority": amqp.PropertyPriority, "correlation_id": amqp.PropertyCorrelationID,
-	"reply_to": amqp.PropertyReplyTo, "expiration": amqp.PropertyExpiration, "message_id": amqp.PropertyMessageID,
-	"timestamp": amqp.PropertyTimestamp, "type": amqp.PropertyType, "user_id": amqp.PropertyUserID, "app_id": amqp.PropertyAppID,
-	"cluster_id": amqp.PropertyClusterID,
-}
 
 // absentIfEmpty are the properties whose empty value in a request means none, because it is not a valid value.
 const absentIfEmpty = amqp.PropertyExpiration | amqp.PropertyUserID | amqp.PropertyDeliveryMode | amqp.PropertyHeaders
@@ -33,8 +25,8 @@ func textProperties(p *amqp.Properties) map[string]*string {
 }
 
 func (b *body) property(name string) amqp.Property {
-	p, known := propertyNames[name]
-	if !known {
+	p := message.PropertyNamed(name)
+	if p == 0 {
 		b.fail(badRequest(fmt.Sprintf("%.100q is not a message property", name)))
 	}
 	return p
@@ -87,7 +79,7 @@ func propertiesObject(p *amqp.Properties) object {
 	for name, text := range textProperties(p) {
 		o[name] = exactText(*text)
 	}
-	maps.DeleteFunc(o, func(name string, _ any) bool { return p.Present&propertyNames[name] == 0 })
+	maps.DeleteFunc(o, func(name string, _ any) bool { return p.Present&message.PropertyNamed(name) == 0 })
 	if p.Headers != nil {
 		o["headers"] = exact(p.Headers)
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/forward"
+	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/internal/message/aside"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/bridge/spec"
@@ -151,25 +152,16 @@ func (r *rewriter) currentHop() amqp.RawTable {
 	return r.hop
 }
 
-// textProperties are the properties that are short strings, by their names in a shovel's settings.
-var textProperties = map[string]amqp.Property{
-	"content_type": amqp.PropertyContentType, "content_encoding": amqp.PropertyContentEncoding, "correlation_id": amqp.PropertyCorrelationID,
-	"reply_to": amqp.PropertyReplyTo, "expiration": amqp.PropertyExpiration, "message_id": amqp.PropertyMessageID, "type": amqp.PropertyType,
-	"user_id": amqp.PropertyUserID, "app_id": amqp.PropertyAppID, "cluster_id": amqp.PropertyClusterID,
-}
-
 // overwriteProperties sets properties as package spec has read them. The others keep their bytes.
 func overwriteProperties(m *forward.Message, properties amqp.Table) error {
 	var room [256]byte
 	for name, value := range properties {
-		p, encoded := textProperties[name], room[:0]
-		switch number, _ := value.(int64); name {
-		case "delivery_mode":
-			p, encoded = amqp.PropertyDeliveryMode, append(encoded, byte(number))
-		case "priority":
-			p, encoded = amqp.PropertyPriority, append(encoded, byte(number))
-		case "timestamp":
-			p, encoded = amqp.PropertyTimestamp, binary.BigEndian.AppendUint64(encoded, uint64(number))
+		p, encoded := message.PropertyNamed(name), room[:0]
+		switch number, _ := value.(int64); p {
+		case amqp.PropertyDeliveryMode, amqp.PropertyPriority:
+			encoded = append(encoded, byte(number))
+		case amqp.PropertyTimestamp:
+			encoded = binary.BigEndian.AppendUint64(encoded, uint64(number))
 		default:
 			text, _ := value.(string)
 			encoded = amqp.AppendShortstr(encoded, text)

@@ -113,27 +113,24 @@ func propertiesOf(p *message.Message) (amqp.Table, error) {
 		return nil, err
 	}
 	t := amqp.Table{}
-	for name, property := range map[string]amqp.Property{
-		"content_type": amqp.PropertyContentType, "content_encoding": amqp.PropertyContentEncoding, "correlation_id": amqp.PropertyCorrelationID,
-		"reply_to": amqp.PropertyReplyTo, "expiration": amqp.PropertyExpiration, "message_id": amqp.PropertyMessageID, "type": amqp.PropertyType,
-		"user_id": amqp.PropertyUserID, "app_id": amqp.PropertyAppID, "cluster_id": amqp.PropertyClusterID,
-	} {
-		if header.Has(property) {
-			t[name] = string(header.Shortstr(property))
+	for _, property := range &message.NamedProperties {
+		if !header.Has(property.Bit) {
+			continue
 		}
-	}
-	if headers, ok := header.Headers(); ok {
-		t["headers"] = headers
-	}
-	if header.Has(amqp.PropertyDeliveryMode) {
-		t["delivery_mode"] = int32(header.DeliveryMode)
-	}
-	if header.Has(amqp.PropertyPriority) {
-		t["priority"] = int32(header.Priority)
-	}
-	if at, ok := header.Timestamp(); ok {
-		if t["timestamp"] = int64(at); at <= math.MaxInt32 {
-			t["timestamp"] = int32(at)
+		switch name := property.Name; property.Bit {
+		case amqp.PropertyHeaders:
+			t[name], _ = header.Headers()
+		case amqp.PropertyDeliveryMode:
+			t[name] = int32(header.DeliveryMode)
+		case amqp.PropertyPriority:
+			t[name] = int32(header.Priority)
+		case amqp.PropertyTimestamp:
+			at, _ := header.Timestamp()
+			if t[name] = int64(at); at <= math.MaxInt32 {
+				t[name] = int32(at)
+			}
+		default:
+			t[name] = string(header.Shortstr(property.Bit))
 		}
 	}
 	return t, nil

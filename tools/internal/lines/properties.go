@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/internal/message/lossless"
 	"github.com/millrace-mq/millrace/internal/message/sections"
 	"github.com/millrace-mq/millrace/internal/message/xnative"
@@ -16,15 +17,9 @@ import (
 	"github.com/millrace-mq/millrace/tools/render"
 )
 
-// propertyNames are in the order of a content header, whose flags begin at the highest bit.
-var propertyNames = [...]string{
-	"content_type", "content_encoding", "headers", "delivery_mode", "priority", "correlation_id", "reply_to", "expiration", "message_id",
-	"timestamp", "type", "user_id", "app_id", "cluster_id",
-}
-
 // properties builds the content header of a line.
 type properties struct {
-	values [len(propertyNames)]node
+	values [len(message.NamedProperties)]node
 	before amqp.Header // of exact_properties
 	flags  segment.Flags
 	body   *body
@@ -50,7 +45,7 @@ func propertiesOf(object *node, b *body) (p properties, err error) {
 	for _, value := range given.items {
 		place := p.named(string(value.name))
 		if place == nil {
-			return p, fmt.Errorf("unknown property %.40q; choose from %s", value.name, strings.Join(propertyNames[:], ", "))
+			return p, unknownProperty(value.name)
 		}
 		*place = value
 	}
@@ -66,9 +61,19 @@ func propertiesOf(object *node, b *body) (p properties, err error) {
 	return p, nil
 }
 
+func unknownProperty(name []byte) error {
+	var known []string
+	for _, property := range &message.NamedProperties {
+		known = append(known, property.Name)
+	}
+	return fmt.Errorf("unknown property %.40q; choose from %s", name, strings.Join(known, ", "))
+}
+
 func (p *properties) named(name string) *node {
-	if i := slices.Index(propertyNames[:], name); i >= 0 {
-		return &p.values[i]
+	for i, property := range &message.NamedProperties {
+		if property.Name == name {
+			return &p.values[i]
+		}
 	}
 	return nil
 }
@@ -77,11 +82,11 @@ func (p *properties) named(name string) *node {
 func (p *properties) appendHeader(dst []byte) (_ []byte, err error) {
 	dst = amqp.AppendHeader(dst, 0, &amqp.Properties{})
 	flagsAt, present := len(dst)-2, amqp.Property(0)
-	for i := range p.values {
-		if value, bit := &p.values[i], amqp.PropertyContentType>>i; value.isSet() {
-			present |= bit
-			if dst, err = p.appendOne(dst, bit, value); err != nil {
-				return nil, fmt.Errorf("properties.%s: %w", propertyNames[i], err)
+	for i, property := range &message.NamedProperties {
+		if value := &p.values[i]; value.isSet() {
+			present |= property.Bit
+			if dst, err = p.appendOne(dst, property.Bit, value); err != nil {
+				return nil, fmt.Errorf("properties.%s: %w", property.Name, err)
 			}
 		}
 	}
