@@ -228,7 +228,8 @@ func (t *retry) whyStays(m *message.Message, o *triage.Origin) string {
 	case q == nil:
 		return "there is no source queue"
 	}
-	if rules := vh.QueueRules(q); rules.KeyHeader != "" && !rules.Groups {
+	// A retry refuses the whole queue, as docs/reference/dead-letters.md promises. It compares no keys: the newer value may have been consumed.
+	if vh.QueueRules(q).LastValueHeader() != "" {
 		return "a retry could replace newer last values"
 	}
 	inherits, err := t.address.heirs.Inherits(q, m.Link.Original)

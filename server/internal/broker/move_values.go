@@ -69,17 +69,17 @@ func (v LastValues) stage(vh *VHost, route *state.Route, letter segment.Record) 
 		return true, nil
 	}
 	for _, q := range route.Queues {
-		rules := vh.QueueRules(q)
-		if rules.KeyHeader == "" || rules.Groups {
+		header := vh.QueueRules(q).LastValueHeader()
+		if header == "" {
 			continue
 		}
-		key := state.KeyOf(letter, rules.KeyHeader)
+		key := state.KeyOf(letter, header)
 		if key == queue.NoKey {
 			continue
 		}
 		h := v[q]
-		if h == nil || h.header != rules.KeyHeader {
-			h = &heldKeys{header: rules.KeyHeader, keys: make(map[queue.Key]bool)}
+		if h == nil || h.header != header {
+			h = &heldKeys{header: header, keys: make(map[queue.Key]bool)}
 			v[q] = h
 		}
 		if err := h.catchUp(vh, q); err != nil || h.has(key) {

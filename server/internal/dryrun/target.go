@@ -57,7 +57,7 @@ func newTarget(f *Forecast, q *queue.Queue) *target {
 		return t
 	}
 	t.room, t.Consumers = q.Room(), q.Consumers()
-	t.bounded, t.lastValues = t.rules.MaxLength >= 0 || t.rules.MaxBytes >= 0, t.rules.KeyHeader != "" && !t.rules.Groups
+	t.bounded, t.lastValues = t.rules.MaxLength >= 0 || t.rules.MaxBytes >= 0, t.rules.LastValueHeader() != ""
 	return t
 }
 

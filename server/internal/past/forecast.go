@@ -161,10 +161,7 @@ type lastValues struct {
 
 // lastValues returns those of a target's ready messages. The caller releases the view.
 func (h History) lastValues(t Target) (*lastValues, error) {
-	v := &lastValues{view: h.Log.NewView(), newest: make(map[queue.Key]segment.LSN)}
-	if !t.Rules.Groups {
-		v.header = t.Rules.KeyHeader
-	}
+	v := &lastValues{view: h.Log.NewView(), header: t.Rules.LastValueHeader(), newest: make(map[queue.Key]segment.LSN)}
 	if v.header == "" || t.Queue == nil {
 		return v, nil
 	}

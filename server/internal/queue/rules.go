@@ -89,6 +89,14 @@ func (a *Agenda) shareRules(r Rules) *Rules {
 	return a.rules
 }
 
+// LastValueHeader returns the header by which newer messages replace older ones, or "" if the queue is not a last-value queue.
+func (r Rules) LastValueHeader() string {
+	if r.Groups {
+		return ""
+	}
+	return r.KeyHeader
+}
+
 // bounded reports whether the queue has a length limit, and limited whether it drops messages for it.
 func (r *Rules) bounded() bool { return r.MaxLength >= 0 || r.MaxBytes >= 0 }
 func (r *Rules) limited() bool { return !r.Rejects && r.bounded() }
