@@ -34,6 +34,9 @@ const NoUser = math.MaxInt64
 // OperatorName stands for the owner of the data folder where a user is named.
 const OperatorName = "(operator)"
 
+// IsOperator reports whether the identity stands for the owner of the data folder.
+func (id Identity) IsOperator() bool { return id == Identity{Name: OperatorName} }
+
 // UserOf finds one of the broker's own users. It reports false for a user of another back end, and for a deleted user even if the name
 // is in use again.
 func (s *State) UserOf(id Identity) (User, bool) {

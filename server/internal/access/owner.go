@@ -16,7 +16,7 @@ type FullSaver interface {
 // withdraw them otherwise. An administrator is the exception, who could give a lasting user the same rights.
 func (l *Login) AsOwner() SavedLogin {
 	saved := l.Save()
-	if saved.Identity == (Identity{Name: OperatorName}) {
+	if saved.IsOperator() {
 		return SavedLogin{}
 	}
 	if l.Backend != "" {
@@ -35,7 +35,7 @@ func (l *Login) AsOwner() SavedLogin {
 // has now. The operator may do everything. An error names the owner and the cause. It may wait for a server, so no lock may be held.
 func (c *Control) OwnerLogin(owner SavedLogin, vhost string, now time.Time) (Login, error) {
 	if owner == (SavedLogin{}) {
-		return Login{User: User{Name: OperatorName, Tags: []string{TagAdministrator, TagImpersonator}}, Authority: unrestricted{}}, nil
+		return OperatorLogin(), nil
 	}
 	if owner.Expired(now.UnixMilli()) {
 		return Login{}, fmt.Errorf("the token of its owner %q has expired; set it again with a new token", owner.Name)
@@ -51,6 +51,20 @@ func (c *Control) OwnerLogin(owner SavedLogin, vhost string, now time.Time) (Log
 		login.Expires = time.UnixMilli(owner.Expires)
 	}
 	return login, nil
+}
+
+// ResumeClient is [Control.Resume] for a client that may be one of the operator's bridges.
+func (c *Control) ResumeClient(saved SavedLogin, vhost string) (Login, error) {
+	login, err := c.Resume(saved, vhost)
+	if err != nil && saved.IsOperator() {
+		return OperatorLogin(), nil
+	}
+	return login, err
+}
+
+// OperatorLogin returns the login of the owner of the data folder, who may do everything.
+func OperatorLogin() Login {
+	return Login{User: User{Name: OperatorName, Tags: []string{TagAdministrator, TagImpersonator}}, Authority: unrestricted{}}
 }
 
 // unrestricted is the operator's [Authority].

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/millrace-mq/millrace/internal/forward"
 	"github.com/millrace-mq/millrace/internal/message"
@@ -138,11 +137,7 @@ func withNote(header, body []byte, note aside.Note) (*message.Message, error) {
 
 func (a *Attempt) publishAsBroker(ctx context.Context, in asideTarget, to broker.Address, m *message.Message) error {
 	b := a.supervisor.cfg.Broker
-	login, err := b.Control().OwnerLogin(access.SavedLogin{}, in.vhost, time.Now())
-	if err != nil {
-		return err
-	}
-	user, outcome := broker.UserOf(login), make(outcomeSink, 1)
+	user, outcome := broker.UserOf(access.OperatorLogin()), make(outcomeSink, 1)
 	user.Connection = a.job.Key.String()
 	connect := b.ConnectOperator
 	if in.grows {

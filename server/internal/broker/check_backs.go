@@ -163,7 +163,7 @@ func (r *checkRound) mayWrite(to checkTarget) bool {
 	may, known := r.permitted[to]
 	if !known {
 		who := access.Subject{User: to.user.Name, ID: to.user.ID, VHost: r.vhost.Name}
-		may = to.user.Backend != "" || to.user == access.Identity{Name: access.OperatorName} ||
+		may = to.user.Backend != "" || to.user.IsOperator() ||
 			access.NewCache(r.vhost.broker.state.Control, who).Check(access.Write, access.Queue(to.queue)) == nil
 		r.permitted[to] = may
 	}

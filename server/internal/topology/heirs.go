@@ -16,7 +16,7 @@ func (c *Caller) succeeds(now, before access.Identity) bool {
 
 // administers reports whether a declarer is an administrator. An empty name stands for one, as in a definitions file.
 func (c *Caller) administers(id access.Identity) bool {
-	if id.Name == "" || id == (access.Identity{Name: access.OperatorName}) {
+	if id.Name == "" || id.IsOperator() {
 		return true
 	}
 	user, exists := c.Host.of.Access().UserOf(id)

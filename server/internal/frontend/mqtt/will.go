@@ -2,7 +2,6 @@ package mqtt
 
 import (
 	"errors"
-	"time"
 
 	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/server/internal/access"
@@ -38,11 +37,7 @@ func (s *Server) resumeOwner(one *session) (access.Login, error) {
 	if one.will.delay > 0 && one.will.owner.Expired(s.broker.Now()) {
 		return access.Login{}, broker.LoginExpired
 	}
-	control, vhost := s.broker.Control(), one.key.vhost.Name
-	login, err := control.Resume(one.will.owner, vhost)
-	if err != nil && one.will.owner.Identity == (access.Identity{Name: access.OperatorName}) { // the client is one of the operator's bridges
-		login, err = control.OwnerLogin(access.SavedLogin{}, vhost, time.Now())
-	}
+	login, err := s.broker.Control().ResumeClient(one.will.owner, one.key.vhost.Name)
 	login.ClientID = one.key.name
 	return login, err
 }
