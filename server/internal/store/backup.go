@@ -187,11 +187,11 @@ func MakeTarget(data, to string) (remove func() error, err error) {
 // checkRoom keeps a log that has its own disk, and so cannot be linked, from filling the disk of the index.
 func checkRoom(log, dir string) error {
 	var from, to syscall.Stat_t
-	var disk syscall.Statfs_t
-	if errors.Join(syscall.Stat(log, &from), syscall.Stat(dir, &to), syscall.Statfs(dir, &disk)) != nil || from.Dev == to.Dev {
+	free, err := wal.Free(dir)
+	if errors.Join(err, syscall.Stat(log, &from), syscall.Stat(dir, &to)) != nil || from.Dev == to.Dev {
 		return nil // the copy reports errors
 	}
-	room := int64(disk.Bavail) * int64(disk.Bsize) / 10 * 9
+	room := int64(free) / 10 * 9
 	entries, err := os.ReadDir(log)
 	for _, entry := range entries {
 		if info, err := entry.Info(); err == nil {

@@ -22,7 +22,7 @@ type pinnedRecords struct {
 	// candidates include every pinned publish that lacks the flag [segment.Lasting].
 	candidates spans
 	readsLocal bool           // records with the flag [segment.Local] may be pinned
-	unnamed    []*pinnedQueue // the queues that have listed records
+	unnamed    []*pinnedQueue // the queues that have listed records; set by completeLists
 
 	// Set by the filter.
 	messages []pinnedRun // the pinned publishes so far, ascending
@@ -36,6 +36,7 @@ type pinnedQueue struct {
 	history pins.Edge
 	// Its lost messages. Within the range, routed includes other queues' records, and listed does not. spanned covers the whole log roughly.
 	routed, listed, spanned spans
+	cancelled               spans       // the part of routed that cancellations have removed
 	restored                spans       // messages that restores have added to its history
 	losses                  spans       // the records of its losses
 	undone                  spans       // the transfers in these ranges have been undone
@@ -52,10 +53,10 @@ type pinnedRun struct {
 // lossSlack is how many records after a purge or deletion may still belong to it: its settles, and copies that were on their way.
 const lossSlack = 1 << 12
 
-// findPinned prepares the set for the range of live. It reads the records of the losses that reach into that range.
-func findPinned(s *Store, set *pins.Set, live *liveRecords) *pinnedRecords {
+// findPinned prepares the set for a range. It reads the records of the losses that reach into that range.
+func findPinned(s *Store, set *pins.Set, records segment.Range) *pinnedRecords {
 	p := &pinnedRecords{
-		Range: segment.Range{From: live.from, To: live.to}, log: s.Log, pins: set,
+		Range: records, log: s.Log, pins: set,
 		queues: make(map[segment.QueueID]*pinnedQueue), hosts: make(map[uint32]bool),
 	}
 	for _, q := range set.Queues {
@@ -68,7 +69,7 @@ func findPinned(s *Store, set *pins.Set, live *liveRecords) *pinnedRecords {
 	}
 	view := s.Log.NewView()
 	for l := range set.Active {
-		p.addLoss(l, view, live.restored[l.Queue])
+		p.addLoss(l, view)
 		view.Release()
 	}
 	for _, q := range p.queues {
@@ -76,9 +77,6 @@ func findPinned(s *Store, set *pins.Set, live *liveRecords) *pinnedRecords {
 			*some = some.merged()
 		}
 		p.candidates = append(append(append(p.candidates, q.routed...), q.listed...), q.restored...)
-		if len(q.listed)+len(q.restored) > 0 {
-			p.unnamed = append(p.unnamed, q)
-		}
 	}
 	p.candidates = p.candidates.merged()
 	return p
@@ -91,8 +89,7 @@ func (p *pinnedRecords) queue(vhost uint32, id segment.QueueID) *pinnedQueue {
 	return p.queues[id]
 }
 
-// addLoss adds a loss. restored is its queue's last restore.
-func (p *pinnedRecords) addLoss(l *pins.Loss, view *wal.View, restored segment.LSN) {
+func (p *pinnedRecords) addLoss(l *pins.Loss, view *wal.View) {
 	q := p.queue(l.VHost, l.Queue)
 	if l.Name != "" {
 		q.deleted = l.Record
@@ -118,14 +115,14 @@ func (p *pinnedRecords) addLoss(l *pins.Loss, view *wal.View, restored segment.L
 	case l.Kind == pins.Undone:
 		q.undone = append(q.undone, within)
 	default:
-		if err := view.Read(l.Record, func(r segment.Record) error { return q.addListed(r, within, restored) }); err != nil {
+		if err := view.Read(l.Record, func(r segment.Record) error { return q.addListed(r, within) }); err != nil {
 			q.listed = append(q.listed, within) // the scrubber reports the damage, and another node may still read that record
 		}
 	}
 }
 
 // addListed adds those messages of a loss's record that lie within a range.
-func (q *pinnedQueue) addListed(r segment.Record, within segment.Range, restored segment.LSN) error {
+func (q *pinnedQueue) addListed(r segment.Record, within segment.Range) error {
 	add := func(to *spans, span segment.Range) {
 		if both, ok := intersect(span, within); ok {
 			*to = append(*to, both)
@@ -146,11 +143,14 @@ func (q *pinnedQueue) addListed(r segment.Record, within segment.Range, restored
 		return err
 	case segment.KindSettle:
 		settle, err := r.Settle()
-		if settle.Mark != 0 || settle.Reason == segment.SettleSeek || q.deleted != 0 { // only a cancellation goes through the journal
-			restored = r.LSN()
-		}
+		exact := settle.Mark != 0 || settle.Reason == segment.SettleSeek || q.deleted != 0 // only a cancellation goes through the journal
 		for span := range settle.Ranges() {
-			addRun(span, restored)
+			if exact {
+				addRun(span, r.LSN())
+			} else {
+				add(&q.routed, span)
+				add(&q.cancelled, span)
+			}
 		}
 		return err
 	}
@@ -180,6 +180,7 @@ func removalIn(r segment.Record) (*queue.Removal, error) {
 
 // compaction returns a compaction of the range that keeps the live and the pinned records.
 func (p *pinnedRecords) compaction(live *liveRecords) wal.Compaction {
+	p.completeLists(live)
 	c := wal.Compaction{From: p.From, To: p.To, ReadsLocal: p.readsLocal || live.restoredSince(p.From), History: p.filterTopology}
 	switch {
 	case len(p.candidates) > 0:
@@ -199,6 +200,23 @@ func (p *pinnedRecords) compaction(live *liveRecords) wal.Compaction {
 		return p.route, needed || pinned
 	}
 	return c
+}
+
+// completeLists lists the cancelled messages up to each queue's last restore, where a run spans no other records. They are candidates
+// already.
+func (p *pinnedRecords) completeLists(live *liveRecords) {
+	p.unnamed = nil
+	for id, q := range p.queues {
+		for _, run := range q.cancelled {
+			if exact, ok := intersect(run, segment.Range{To: live.restored[id]}); ok {
+				q.listed = append(q.listed, exact)
+			}
+		}
+		q.listed = q.listed.merged()
+		if len(q.listed)+len(q.restored) > 0 {
+			p.unnamed = append(p.unnamed, q)
+		}
+	}
 }
 
 // rewind prepares for another pass over the records.

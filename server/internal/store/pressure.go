@@ -48,8 +48,15 @@ func (s *Store) pressure() pressure {
 	if s.cfg.Offline { // there are no other writes, so write amplification does not matter
 		return pressure{anyPercent}
 	}
+	p, _ := measureDisk(s)
+	return p
+}
+
+// measureDisk returns a running broker's pressure, and the free bytes above the log's limit.
+func measureDisk(s *Store) (p pressure, room int64) {
 	history, tight := s.retention()
-	return pressureOf(s.Log.TotalsFrom(0).Bytes, roomOf(history.most), s.cfg.SegmentSize, tight)
+	room = roomOf(history.most)
+	return pressureOf(s.Log.TotalsFrom(0).Bytes, room, s.cfg.SegmentSize, tight), room
 }
 
 // roomOf is the inverse of HistoryAllowance: it returns the free bytes above the log's limit.

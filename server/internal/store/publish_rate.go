@@ -55,10 +55,10 @@ func (r *Compactor) PublishRate() int64 {
 		r.freeing.until.CompareAndSwap(until, 0)
 		return 0
 	}
-	if !s.pressure().urgent() {
+	p, room := measureDisk(s)
+	if !p.urgent() {
 		return 0
 	}
-	room := roomOf(s.Allowance())
 	if cluster := s.cfg.Term.Cluster(); cluster != nil {
 		// A full voter falls behind, and must not hold up the others.
 		if least := roomOf(HistoryAllowance(cluster.Room(), s.cfg.DiskFree())); least > 0 {

@@ -35,7 +35,7 @@ func (p *pass) replace(ctx context.Context, v fileGroup, onRecord func()) error 
 		return nil
 	}
 	settled := s.Log.Last() // includes the floor that has ended any pins
-	pinned := findPinned(s, &kept.Pins, live)
+	pinned := findPinned(s, &kept.Pins, segment.Range{From: v.from, To: v.to})
 	c := pinned.compaction(live)
 	if p.isAllLive(group, live, &c) { // its records may still name queues that the messages have left, so it is no cleaner than before
 		p.noteCompacted(group, live, pinned, group[0].size, group[0].notes.cleanAsOf)

@@ -38,18 +38,17 @@ func (p *pass) weighPins(ctx context.Context, groups []fileGroup) error {
 func (p *pass) weigh(ctx context.Context, f *logFile) error {
 	s := p.store
 	f.weighed = true
-	candidates := findPinned(s, &p.kept.Pins, &liveRecords{from: f.first, to: f.last}).candidates
-	if !candidates.overlaps(segment.Range{From: f.first, To: f.last}) {
+	pinned := findPinned(s, &p.kept.Pins, segment.Range{From: f.first, To: f.last})
+	if !pinned.candidates.overlaps(pinned.Range) {
 		return nil
 	}
-	if most, _ := s.Log.NeededSize(f.first, candidates.has); most <= f.size/8 { // a compaction reports the error
+	if most, _ := s.Log.NeededSize(f.first, pinned.candidates.has); most <= f.size/8 { // a compaction reports the error
 		return nil
 	}
 	live, err := s.FindLive(f.first, f.last)
 	if err != nil {
 		return err
 	}
-	pinned := findPinned(s, &p.kept.Pins, live)
 	c := pinned.compaction(live)
 	c.DryRun, c.Urgent = true, p.pressure.urgent()
 	if got, err := s.Log.RunCompaction(ctx, c); err == nil { // likewise
