@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/millrace-mq/millrace/internal/amqp1"
 	"github.com/millrace-mq/millrace/internal/bundle"
+	"github.com/millrace-mq/millrace/internal/dev/amqp1test"
 	"github.com/millrace-mq/millrace/internal/streamclient"
 	wire "github.com/millrace-mq/millrace/internal/streamwire"
 )
@@ -158,17 +158,11 @@ func ReadChunk(c *streamclient.Conn, from uint64, visit func(offset uint64, body
 }
 
 func bodyOf(message []byte) string {
-	var s amqp1.Sections
-	if s.Parse(message) != nil {
+	var d amqp1test.Delivery
+	if d.Sections.Parse(message) != nil {
 		return string(message)
 	}
-	var body []byte
-	for rest := s.Body; len(rest) > 0; {
-		var section amqp1.Value
-		section, rest, _ = amqp1.Split(rest) // Parse has checked it
-		body = append(body, section.Content().Data()...)
-	}
-	return string(body)
+	return d.Body()
 }
 
 // LeaderOf returns the address that Metadata gives for a stream's leader.

@@ -17,6 +17,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/server/internal/alarm"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/coretest"
@@ -98,7 +99,7 @@ func wantBodies(c *coretest.Client, bodies []string) {
 
 func wantThirdOf(f *coretest.Fixture, before int64) {
 	f.Helper()
-	if now := logBytes(f); now > before/3 {
+	if now := brokertest.LogBytes(f, f.Config.Data); now > before/3 {
 		f.Fatalf("the log has shrunk from %d bytes to %d", before, now)
 	}
 }
@@ -125,7 +126,7 @@ func TestColdMessagesShrinkToAThirdOnAnIdleBroker(t *testing.T) {
 				fillInTurn(f.Fixture, 1, bodies)
 				coretest.Elapse(59 * time.Minute)
 				wantNoCompaction(f.Fixture, "within an hour")
-				size, files := logBytes(f.Fixture), len(f.Broker.Log().Segments())
+				size, files := brokertest.LogBytes(f, f.Config.Data), len(f.Broker.Log().Segments())
 				coretest.Elapse(2 * time.Minute)
 				wantThirdOf(f.Fixture, size)
 				coretest.Want(f, "files are merged", len(f.Broker.Log().Segments()) < files/2, true)
@@ -154,7 +155,7 @@ func TestColdHistoryIsCompressedOnlyOnceItHasExpired(t *testing.T) {
 		fillInTurn(f.Fixture, 1, jsonOrders(1000))
 		coretest.Elapse(2 * untilCold)
 		wantNoCompaction(f.Fixture, "of the history")
-		size := logBytes(f.Fixture)
+		size := brokertest.LogBytes(f, f.Config.Data)
 		coretest.Elapse(2 * untilCold)
 		wantThirdOf(f.Fixture, size)
 	})
@@ -164,7 +165,7 @@ func TestColdInterleavedQueuesAreCompressed(t *testing.T) {
 	withColdFiles(t, broker.Config{}, func(f *coldFixture) {
 		bodies := jsonOrders(1000)
 		fillInTurn(f.Fixture, 20, bodies)
-		size := logBytes(f.Fixture)
+		size := brokertest.LogBytes(f, f.Config.Data)
 		coretest.Elapse(untilCold)
 		wantThirdOf(f.Fixture, size)
 		f.Crash(coretest.LoseIndex)
@@ -181,7 +182,7 @@ func TestColdInterleavedQueuesAreCompressed(t *testing.T) {
 func TestColdAgeDoesNotMatterOnATightDisk(t *testing.T) {
 	withColdFiles(t, broker.Config{}, func(f *coldFixture) {
 		fillInTurn(f.Fixture, 1, jsonOrders(1000))
-		size := logBytes(f.Fixture)
+		size := brokertest.LogBytes(f, f.Config.Data)
 		f.free.Store(500 << 10)
 		coretest.Elapse(time.Minute)
 		wantThirdOf(f.Fixture, size)
@@ -192,7 +193,7 @@ func TestColdFilesAheadOfAConsumerAreLeftAlone(t *testing.T) {
 	withColdFiles(t, broker.Config{}, func(f *coldFixture) {
 		fillInTurn(f.Fixture, 1, jsonOrders(1000))
 		coretest.Elapse(time.Hour - 20*time.Second)
-		size, c := logBytes(f.Fixture), f.Client()
+		size, c := brokertest.LogBytes(f, f.Config.Data), f.Client()
 		c.MustConsume("q0", queue.Consumer{Tag: "c", Limit: 5})
 		for i := range 40 {
 			c.Received(5)
@@ -212,7 +213,7 @@ func TestColdFilesAheadOfAConsumerAreLeftAlone(t *testing.T) {
 func TestColdCompressionGivesWayToABackupAndOutlastsAFailure(t *testing.T) {
 	withColdFiles(t, broker.Config{}, func(f *coldFixture) {
 		fillInTurn(f.Fixture, 1, jsonOrders(1000))
-		size, writing, resume, held := logBytes(f.Fixture), make(chan struct{}), make(chan struct{}), make(chan func())
+		size, writing, resume, held := brokertest.LogBytes(f, f.Config.Data), make(chan struct{}), make(chan struct{}), make(chan func())
 		f.onWrite.Store(new(func() error { close(writing); <-resume; return nil }))
 		<-writing
 		f.onWrite.Store(nil)
@@ -305,7 +306,7 @@ func benchmarkColdBacklog(b *testing.B, queues int, files string, bodies []strin
 		f.Config.Clock.Start = time.Now().Add(untilCold)
 	}
 	f.Restart()
-	size := logBytes(f) - cfg.SegmentSize // without the new, empty segment
+	size := brokertest.LogBytes(f, f.Config.Data) - cfg.SegmentSize // without the new, empty segment
 	for runs, wait := 0, 7*time.Second; files != "fresh"; wait = 2 * time.Second {
 		time.Sleep(wait) // pause: no event says that the compactor has nothing more to do
 		if f.Broker.CompactionStats().Runs == runs {
@@ -313,7 +314,7 @@ func benchmarkColdBacklog(b *testing.B, queues int, files string, bodies []strin
 		}
 		runs = f.Broker.CompactionStats().Runs
 	}
-	b.ReportMetric(float64(size)/float64(logBytes(f)-cfg.SegmentSize), "ratio")
+	b.ReportMetric(float64(size)/float64(brokertest.LogBytes(f, f.Config.Data)-cfg.SegmentSize), "ratio")
 
 	cpuTime := func() time.Duration {
 		var usage unix.Rusage

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/dev/testsize"
 	"github.com/millrace-mq/millrace/server/internal/alarm"
 	"github.com/millrace-mq/millrace/server/internal/broker"
@@ -146,7 +147,7 @@ func (m *compactionModel) redeclare() {
 
 // resizeDisk leaves room for two segments and up to half of the log, which reaches every level of pressure.
 func (m *compactionModel) resizeDisk() {
-	m.free.Store(uint64(32<<10 + m.Int64N(logBytes(m.Fixture)/2)))
+	m.free.Store(uint64(32<<10 + m.Int64N(brokertest.LogBytes(m, m.Config.Data)/2)))
 }
 
 // end stops the broker in some way, and checks what is there afterwards.

@@ -2,15 +2,11 @@ package broker_test
 
 import (
 	"flag"
-	"fmt"
-	"io/fs"
 	"math/rand/v2"
-	"os"
-	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/coretest"
 	"github.com/millrace-mq/millrace/server/internal/queue"
@@ -72,7 +68,7 @@ func TestSlowQueueTakesAMultipleOfWhatItHolds(t *testing.T) {
 		} else if time.Since(second) > time.Second {
 			second, lately = time.Now(), [2]int64{lately[1], passed}
 		}
-		r, disk := f.Broker.CompactionStats(), logBytes(f)
+		r, disk := f.Broker.CompactionStats(), brokertest.LogBytes(f, f.Config.Data)
 		bound, most := 4*live+cfg.RetainBytes, behind
 		if big {
 			most += passed - lately[0]
@@ -88,7 +84,7 @@ func TestSlowQueueTakesAMultipleOfWhatItHolds(t *testing.T) {
 	}
 	t.Logf("%.0f MB/s", float64(passed>>20)/time.Since(began).Seconds())
 	f.Pass()
-	r, disk := f.Broker.CompactionStats(), logBytes(f)
+	r, disk := f.Broker.CompactionStats(), brokertest.LogBytes(f, f.Config.Data)
 	t.Logf("at the end: %d MB of log, %d MB in queues; %+v", disk>>20, live>>20, r)
 	if bound := 4*live + cfg.RetainBytes + 2*cfg.SegmentSize; disk > bound {
 		t.Errorf("the log has %d bytes, more than %d", disk, bound)
@@ -99,28 +95,4 @@ func TestSlowQueueTakesAMultipleOfWhatItHolds(t *testing.T) {
 	coretest.Want(t, "messages of the slow queue", c.Ready("slow"), int(live)/size)
 	f.Crash(coretest.LoseIndex)
 	coretest.Want(t, "messages of the slow queue, rebuilt from the log", f.Client().Ready("slow"), int(live)/size)
-}
-
-// logBytes is what the log's files take up, without those that wait to be used.
-func logBytes(f *coretest.Fixture) (size int64) {
-	f.Helper()
-	for {
-		size = 0
-		err := filepath.WalkDir(filepath.Join(f.Config.Data, "log"), func(path string, d fs.DirEntry, err error) error {
-			if err != nil || d.IsDir() || strings.HasPrefix(d.Name(), "spare-") {
-				return err
-			}
-			info, err := d.Info()
-			if err == nil {
-				size += info.Size()
-			}
-			return err
-		})
-		if err == nil {
-			return size
-		}
-		if !os.IsNotExist(err) { // a file was renamed meanwhile
-			f.Fatal(fmt.Errorf("size of the log: %w", err))
-		}
-	}
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/coretest"
@@ -46,7 +47,7 @@ func TestExpiredDataIsFreedInStepsWithoutBeingRead(t *testing.T) {
 		f.Policy("^clicks$", amqp.Table{"max-length-bytes": int64(32 << 10)})
 		coretest.Elapse(time.Minute)
 		stats, files := f.Broker.CompactionStats(), len(f.Broker.Log().Segments())
-		if left := logBytes(f.Fixture); left > 400<<10 || files > 12 || stats.Read > bytes/20 || int64(stats.Runs) < bytes/(8*64<<10) {
+		if left := brokertest.LogBytes(f, f.Config.Data); left > 400<<10 || files > 12 || stats.Read > bytes/20 || int64(stats.Runs) < bytes/(8*64<<10) {
 			f.Errorf("%d bytes are left in %d files: %+v", left, files, stats)
 		}
 		f.Crash(coretest.LoseIndex)
@@ -68,7 +69,7 @@ func TestBroadcastsToIdleQueuesCountOnce(t *testing.T) {
 			}
 		}
 		coretest.Elapse(time.Minute)
-		if left := logBytes(f.Fixture); left > 2000*broadcasts+512<<10 {
+		if left := brokertest.LogBytes(f, f.Config.Data); left > 2000*broadcasts+512<<10 {
 			f.Errorf("%d broadcasts of 1000 bytes keep a log of %d", broadcasts, left)
 		}
 		f.Crash(coretest.LoseIndex)
@@ -85,7 +86,7 @@ func TestQuietFilesAreAtLeastHalfLive(t *testing.T) {
 			c.Send("busy", randomBody(3000))
 		}
 		coretest.Elapse(time.Minute)
-		if left := logBytes(f.Fixture); left > bytes/2+256<<10 {
+		if left := brokertest.LogBytes(f, f.Config.Data); left > bytes/2+256<<10 {
 			f.Errorf("%d live bytes keep a log of %d", bytes*2/5, left)
 		}
 	})
@@ -103,7 +104,7 @@ func TestRetentionOfFourFifthsOfTheDiskFits(t *testing.T) {
 					if i%16 > 0 {
 						continue
 					}
-					free := disk - logBytes(f.Fixture)
+					free := disk - brokertest.LogBytes(f, f.Config.Data)
 					if free < 0 {
 						f.Fatalf("the disk is full after %d bytes: %+v", i*16_000, f.Broker.CompactionStats())
 					}
@@ -146,7 +147,7 @@ func TestPublishersSlowDownOnlyWhileCompactionIsBehind(t *testing.T) {
 func TestFullDiskIsNotSpentOnFilesThatABackupShares(t *testing.T) {
 	withColdFiles(t, broker.Config{}, func(f *coldFixture) {
 		fillInTurn(f.Fixture, 1, jsonOrders(1000))
-		size, backup := logBytes(f.Fixture), f.TempDir()
+		size, backup := brokertest.LogBytes(f, f.Config.Data), f.TempDir()
 		for _, file := range f.Broker.Log().Segments() {
 			f.Succeeds(os.Link(file.Path, filepath.Join(backup, filepath.Base(file.Path))))
 		}
@@ -172,7 +173,7 @@ func TestFilesAreFreedOnceTheirLastDeliveriesAreSent(t *testing.T) {
 		coretest.Elapse(time.Minute)
 		c.Received(messages)
 		coretest.Elapse(time.Minute)
-		if left := logBytes(f.Fixture); left > 300<<10 {
+		if left := brokertest.LogBytes(f, f.Config.Data); left > 300<<10 {
 			f.Errorf("the log still has %d bytes: %+v", left, f.Broker.CompactionStats())
 		}
 	})

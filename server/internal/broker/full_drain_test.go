@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/dev/smalldisk"
 	"github.com/millrace-mq/millrace/server/internal/alarm"
 	"github.com/millrace-mq/millrace/server/internal/broker"
@@ -21,13 +22,13 @@ func TestDrainingGivesRoomBackOnAFullDisk(t *testing.T) {
 		c.Durable("letters")
 		c.SendConfirmed("letters", "a dead letter")
 		f.Traffic(1500)
-		before := logBytes(f)
+		before := brokertest.LogBytes(f, f.Config.Data)
 		filled()
 		f.Pass()
 		f.Compacted()
 		f.FlushJournal()
 		f.Checkpoint()
-		if after := logBytes(f); after > before/2 {
+		if after := brokertest.LogBytes(f, f.Config.Data); after > before/2 {
 			t.Errorf("the log has %d bytes, %d before it was drained", after, before)
 		}
 		coretest.Want(t, "dead letters", c.Ready("letters"), 1)

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/pins"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -52,7 +53,7 @@ func (f *coldFixture) logHas(text string) (found bool) {
 
 func (f *coldFixture) wantLogWithin(least, most int64) {
 	f.Helper()
-	if size := logBytes(f.Fixture); size < least || size > most {
+	if size := brokertest.LogBytes(f, f.Config.Data); size < least || size > most {
 		f.Errorf("the log has %d bytes, want %d to %d: %+v", size, least, most, f.pins())
 	}
 }

@@ -1,10 +1,11 @@
 package cluster_test
 
 import (
-	"os"
 	"path/filepath"
 	"testing"
 	"time"
+
+	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 )
 
 func TestFullLeaderHandsOverAtOnceOnlyToANodeWithAmpleRoom(t *testing.T) {
@@ -38,16 +39,6 @@ func TestFullLeaderHandsOverAtOnceOnlyToANodeWithAmpleRoom(t *testing.T) {
 	}
 }
 
-func (m *machine) logBytes() (total int64) {
-	paths, _ := filepath.Glob(filepath.Join(m.data, "log", "0*")) // the pattern is valid
-	for _, path := range paths {
-		if info, err := os.Stat(path); err == nil {
-			total += info.Size()
-		}
-	}
-	return total
-}
-
 // Another group, or another program, fills the disk.
 func TestIdleNodeCompactsWhenItsDiskFills(t *testing.T) {
 	evenCluster(t, func(s *sim) {
@@ -59,10 +50,10 @@ func TestIdleNodeCompactsWhenItsDiskFills(t *testing.T) {
 		}
 		pass(time.Minute)
 		for _, m := range append(s.others(leader), leader) {
-			before := m.logBytes()
+			before := brokertest.LogBytes(s.T, m.data)
 			m.free.Store(freeLimit + 80<<10)
 			pass(10 * time.Second)
-			if freed := before - m.logBytes(); freed < messages*size/3 {
+			if freed := before - brokertest.LogBytes(s.T, m.data); freed < messages*size/3 {
 				t.Errorf("%s has freed %d of %d bytes", m.name, freed, before)
 			}
 		}
@@ -78,7 +69,7 @@ func TestLongCopyOutlastsAFullLeaderAndReleasesSentFiles(t *testing.T) {
 		emptied, other := s.others(leader)[0], s.others(leader)[1]
 		emptied.kill()
 		emptied.empty()
-		emptied.receiveTime.Store(int64(100 * time.Second / time.Duration(leader.logBytes())))
+		emptied.receiveTime.Store(int64(100 * time.Second / time.Duration(brokertest.LogBytes(s.T, leader.data))))
 		links := func() int {
 			paths, _ := filepath.Glob(filepath.Join(leader.data, "outgoing", "*", "log", "*")) // the pattern is valid
 			return len(paths)

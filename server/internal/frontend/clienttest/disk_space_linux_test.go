@@ -5,7 +5,6 @@ import (
 	"crypto/rand"
 	"fmt"
 	"os"
-	"path/filepath"
 	"regexp"
 	"testing"
 	"time"
@@ -41,7 +40,7 @@ func TestStalledConsumerKeepsNoOtherMessagesOnDisk(t *testing.T) {
 			consumer.write(bytes.Join(requests, nil))
 			brokertest.EventuallyWithin(t, timeout, "deliveries have begun", func() bool { return publisher.Ready(subscriberID) < len(bodies) })
 			f.api("DELETE", "queues/%2F/neighbour", nil, nil)
-			brokertest.EventuallyWithin(t, timeout, "the log has little more than the backlog", func() bool { return f.logBytes() < backlog*5/4 })
+			brokertest.EventuallyWithin(t, timeout, "the log has little more than the backlog", func() bool { return brokertest.LogBytes(t, f.cfg.Data) < backlog*5/4 })
 			brokertest.EventuallyWithin(t, timeout, "at most three deleted files are in use", func() bool { return f.deletedFilesInUse() <= 3 })
 
 			resume()
@@ -51,16 +50,6 @@ func TestStalledConsumerKeepsNoOtherMessagesOnDisk(t *testing.T) {
 			consumer.receive(bodies...)
 		})
 	}
-}
-
-func (f *fixture) logBytes() (total int64) {
-	paths, _ := filepath.Glob(filepath.Join(f.cfg.Data, "log", "0*")) // the pattern is valid
-	for _, path := range paths {
-		if info, err := os.Stat(path); err == nil {
-			total += info.Size()
-		}
-	}
-	return total
 }
 
 func (f *fixture) deletedFilesInUse() int {
