@@ -32,7 +32,7 @@ type compactions struct {
 		running int
 		pause   int    // length of the last pause in checkpoints; 0 = the last compaction did not fail
 		rest    int    // checkpoints until the pause ends
-		last    string // error that was told
+		last    string // the error that was logged last
 	}
 }
 
@@ -87,7 +87,8 @@ func (c *compactions) checkpointed() {
 	}
 }
 
-// reported reports whether an error was already logged as that of a compaction.
+// reported reports whether an error was already logged as that of a compaction. Pebble makes a new error value for each attempt, so
+// whole messages are compared. Their wording does not matter.
 func (c *compactions) reported(err error) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

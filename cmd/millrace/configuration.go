@@ -137,8 +137,7 @@ func blame(given []settings.Setting, faults []error) error {
 		}
 		_, rest, _ := newConfiguration(slices.DeleteFunc(slices.Clone(given), func(other settings.Setting) bool { return other.Flag == s.Flag }))
 		for i, fault := range faults {
-			stays := slices.ContainsFunc(rest, func(other error) bool { return other.Error() == fault.Error() })
-			if !stays && placed[i] == nil {
+			if !repeats(rest, fault) && placed[i] == nil {
 				placed[i] = fmt.Errorf("%v: %s: %w", place, cmp.Or(place.Key, s.Flag), fault)
 			}
 		}
@@ -147,6 +146,12 @@ func blame(given []settings.Setting, faults []error) error {
 		placed[i] = cmp.Or(placed[i], fault)
 	}
 	return errors.Join(placed...)
+}
+
+// repeats reports whether a second validation has found a fault again. Each validation makes new error values, and two faults of one kind
+// may differ only in the setting that they quote, so whole messages are compared. Their wording does not matter.
+func repeats(faults []error, fault error) bool {
+	return slices.ContainsFunc(faults, func(other error) bool { return other.Error() == fault.Error() })
 }
 
 // printConfig is 'millrace serve --print-config'.

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -11,6 +12,7 @@ import (
 	"syscall"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/tools/command"
 )
 
 // logTool runs the API's queries (api.LogQuery) on a data folder. Each is a separate process with a low priority, so a search through a
@@ -32,14 +34,24 @@ func logTool(data string) func(ctx context.Context, out io.Writer, args ...strin
 		}
 		_ = syscall.Setpriority(syscall.PRIO_PGRP, c.Process.Pid, 10) // best effort: the command also works at normal priority
 		err = c.Wait()
-		if _, exited := errors.AsType[*exec.ExitError](err); exited {
-			for line := range strings.Lines(told.String()) {
-				line = strings.TrimPrefix(strings.TrimSpace(line), "millrace log "+args[1]+": ")
-				if !strings.HasPrefix(line, api.HistoryGapWarning) && !strings.HasPrefix(line, warningPrefix) {
-					return errors.New(line)
-				}
-			}
+		if exit, ok := errors.AsType[*exec.ExitError](err); ok {
+			return cmp.Or(logToolError(args[1], exit.ExitCode(), told.String()), err)
 		}
 		return err
 	}
+}
+
+// logToolError rebuilds the error of a log command from its exit code and stderr. It returns nil if the command has printed only warnings.
+func logToolError(name string, code int, stderr string) error {
+	for line := range strings.Lines(stderr) {
+		line, fromCommand := strings.CutPrefix(strings.TrimSpace(line), "millrace log "+name+": ")
+		switch {
+		case strings.HasPrefix(line, api.HistoryGapWarning), strings.HasPrefix(line, warningPrefix):
+		case code == command.ExitUsage && fromCommand: // Go's runtime exits with the same code after a panic
+			return command.Usage(errors.New(line))
+		default:
+			return errors.New(line)
+		}
+	}
+	return nil
 }

@@ -70,7 +70,7 @@ func networkCause(request *url.Error) error {
 	if operation, ok := errors.AsType[*net.OpError](request); ok {
 		return operation.Err
 	}
-	if strings.HasPrefix(request.Err.Error(), "Connection closed") { // the library has no value for this error
+	if closedWithoutReply(request.Err) {
 		return errors.New("the connection was closed without a reply")
 	}
 	if errors.As(request, new(*tls.CertificateVerificationError)) && !errors.As(request, new(x509.HostnameError)) { // macOS's errors may have no type
@@ -78,3 +78,6 @@ func networkCause(request *url.Error) error {
 	}
 	return request.Err
 }
+
+// closedWithoutReply recognizes the error that minio puts in place of io.EOF. It has only a text.
+func closedWithoutReply(err error) bool { return strings.HasPrefix(err.Error(), "Connection closed") }

@@ -65,6 +65,11 @@ func TestErrorsNameTheirCause(t *testing.T) {
 	}
 }
 
+func TestAClosedConnectionIsReportedInOurWords(t *testing.T) {
+	_, err := mocked(t, disconnect).Get(t.Context(), "a")
+	wantError(t, err, "the connection was closed without a reply")
+}
+
 func listing(key string) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {
 		fmt.Fprintf(w, "<ListBucketResult><Contents><Key>%s</Key></Contents></ListBucketResult>", key)

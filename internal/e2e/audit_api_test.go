@@ -3,6 +3,7 @@ package e2e_test
 import (
 	"encoding/json"
 	"fmt"
+	"net/http"
 	"strings"
 	"testing"
 
@@ -56,6 +57,19 @@ func TestUsersFindAndUndoOnlyTheirOwnChanges(t *testing.T) {
 	answerOf(t, "PUT", admin+"users/clerk", `{"password":"secret","tags":"management"}`)
 	b.Operate(t, "permission", "set", "clerk", ".*", ".*", ".*")
 	want(clerk+"audit", "")
+}
+
+func TestAuditTellsAnOrdinaryUserAboutABadTime(t *testing.T) {
+	t.Parallel()
+	_, _, address := startWithPayroll(t)
+	response, err := http.Get("http://clerk:secret@" + address + "/api/audit?since=soon")
+	check(t, err)
+	defer response.Body.Close()
+	var answer struct{ Reason string }
+	check(t, json.NewDecoder(response.Body).Decode(&answer))
+	if response.StatusCode != http.StatusBadRequest || !strings.HasPrefix(answer.Reason, `--since "soon" is not a time`) {
+		t.Errorf("got %s: %s", response.Status, answer.Reason)
+	}
 }
 
 func TestAuditTrailComesInPages(t *testing.T) {

@@ -3,9 +3,9 @@ package forward
 import (
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/client"
 )
@@ -44,11 +44,11 @@ func IsUnacceptable(err error) bool {
 	}
 	switch closed.Code {
 	case amqp.PreconditionFailed: // Millrace uses it too when a virtual host has reached a limit
-		return !strings.Contains(closed.Text, "reached")
+		return !refusal.NamesLimit(closed.Text)
 	case amqp.ContentTooLarge, amqp.FrameError, amqp.SyntaxError:
 		return true
 	case amqp.AccessRefused: // only the text tells a topic from a whole exchange
-		return strings.Contains(closed.Text, "access to topic '")
+		return refusal.NamesTopic(closed.Text)
 	}
 	return false
 }
@@ -68,11 +68,11 @@ type detour struct {
 func exchangeOf(keys amqp.Keys) amqp.Keys { return keys[:min(len(keys), 1+len(keys.Exchange()))] }
 
 // missingRoute returns the part of the keys that a refusal is about, or nil for other refusals.
-func missingRoute(keys amqp.Keys, refusal error) amqp.Keys {
+func missingRoute(keys amqp.Keys, why error) amqp.Keys {
 	switch {
-	case errors.Is(refusal, ErrUnroutable):
+	case errors.Is(why, ErrUnroutable):
 		return keys
-	case client.ClosedWith(refusal, amqp.NotFound), client.ClosedWith(refusal, amqp.AccessRefused):
+	case client.ClosedWith(why, amqp.NotFound), client.ClosedWith(why, amqp.AccessRefused):
 		return exchangeOf(keys)
 	}
 	return nil
@@ -91,20 +91,20 @@ func (d *detour) giveUp() {
 }
 
 // judgeLocked takes the refusal of one known message, and reports whether the link can go on without a long pause.
-func (p *pump) judgeLocked(s *slot, refusal error) (goesOn bool) {
+func (p *pump) judgeLocked(s *slot, why error) (goesOn bool) {
 	if p.options.SetAside == nil {
 		return false
 	}
 	d := &p.mu.detour
-	switch address := missingRoute(s.Keys, refusal); {
-	case IsUnacceptable(refusal):
-		s.Refusal = refusal
+	switch address := missingRoute(s.Keys, why); {
+	case IsUnacceptable(why):
+		s.Refusal = why
 	case address == nil:
 	case d.since.IsZero():
 		d.since, s.unrouted = time.Now(), true
 	case time.Since(d.since) < routeTimeout:
 	case s.overtaken:
-		s.Refusal, d.succeeded = refusal, true
+		s.Refusal, d.succeeded = why, true
 	default:
 		if d.closed == nil {
 			d.closed = make(map[string]bool)
@@ -147,13 +147,13 @@ func (c *connection) judgeCloseLocked(err error) {
 }
 
 // withdraw undoes the launch of a message that could not be sent.
-func (c *connection) withdraw(s *slot, refusal error) {
+func (c *connection) withdraw(s *slot, why error) {
 	c.pump.mu.Lock()
 	defer c.pump.mu.Unlock()
 	c.flight[c.sent%uint64(len(c.flight))] = nil
 	c.sent--
 	c.unsettled--
-	c.cursor, s.Refusal = s.number, refusal
+	c.cursor, s.Refusal = s.number, why
 }
 
 // setAside passes a refused message to the hook. After a failure it is tried again, like a message for a full queue. Without a hook, the

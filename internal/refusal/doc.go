@@ -3,4 +3,6 @@
 // reply code.
 //
 //	return refusal.Errorf(refusal.NotFound, "no queue '%s' in vhost '%s'", name, vhost)
+//
+// A client of another broker gets only the text. [NamesLimit] and the functions beside it recognize those texts.
 package refusal

@@ -35,11 +35,16 @@ func refusalOf(answer *remote.Refusal, path string) error {
 	for i, name := range e.names {
 		e.names[i], _ = url.PathUnescape(name) // path has escaped it
 	}
-	if e.status == http.StatusNotFound && e.reason == "Not Found" || e.reason == "vhost_or_user_not_found" {
+	if omitsMissingObject(answer) {
 		e.reason, e.unnamed = notFound(e.names), true
 	}
 	e.reason = erlangPair.ReplaceAllString(strings.TrimSpace(strings.TrimPrefix(e.reason, "Validation failed")), "$1")
 	return e
+}
+
+// omitsMissingObject reports whether an answer says that an object is missing, but not which. RabbitMQ's API has only fixed reasons for that.
+func omitsMissingObject(answer *remote.Refusal) bool {
+	return answer.Status == http.StatusNotFound && answer.Reason == "Not Found" || answer.Reason == "vhost_or_user_not_found"
 }
 
 // nouns maps the first segment of a path to the kind of object that it addresses.

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/millrace-mq/millrace/internal/message/sections"
+	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/server/client"
 	"github.com/millrace-mq/millrace/tools/archive"
 )
@@ -38,7 +39,7 @@ func (s *Sender) fit(m *archive.Message, header []byte) ([]byte, error) {
 // tooLarge names the message whose size a broker's error gives, or returns "".
 func (s *Sender) tooLarge(text string) string {
 	for _, m := range s.largest {
-		if strings.Contains(text, fmt.Sprintf("message size %d ", m.size)) {
+		if refusal.NamesSize(text, m.size) {
 			return m.name
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"math"
 	"net/http"
@@ -91,7 +92,7 @@ func (p *auditPage) write(w http.ResponseWriter, r *request) (err error) {
 
 // failure hides the command's error from ordinary users, because it may name files and other users' objects.
 func (p *auditPage) failure(err error) error {
-	if p.r.user.MayAdminister() || err == errSearchTurnOver || err == context.Canceled || strings.HasPrefix(err.Error(), "--since") {
+	if p.r.user.MayAdminister() || err == errSearchTurnOver || err == context.Canceled || errors.As(err, new(usageError)) {
 		return badRequest(err.Error())
 	}
 	p.r.api.Logger.Warn("audit trail incomplete", "user", p.r.user.Name, "error", err)

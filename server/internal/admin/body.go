@@ -54,7 +54,7 @@ func (r *request) body() (*body, error) {
 	switch _, refused := errors.AsType[*failure](err); {
 	case refused:
 		return nil, err
-	case err != nil && strings.HasSuffix(err.Error(), "after top-level value"):
+	case hasTrailingData(data, err):
 		return nil, badRequest("not_json: unexpected data after the object")
 	case err != nil:
 		return nil, badRequest("not_json: " + err.Error())
@@ -65,6 +65,12 @@ func (r *request) body() (*body, error) {
 		b.fields[name] = f.value
 	}
 	return b, nil
+}
+
+// hasTrailingData reports whether an error of json.Unmarshal is about a byte that follows a complete value.
+func hasTrailingData(data []byte, err error) bool {
+	syntax, ok := errors.AsType[*json.SyntaxError](err)
+	return ok && syntax.Offset > 0 && json.Valid(data[:syntax.Offset-1])
 }
 
 // field is a top-level value of a body. Only a [json.Decoder] keeps numbers exact, but it copies its input several times, so a string,

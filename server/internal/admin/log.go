@@ -20,6 +20,12 @@ import (
 // LogTool runs a 'millrace log' command on the broker's data folder and writes its JSON lines to out. Its errors can be shown to the user.
 type LogTool func(ctx context.Context, out io.Writer, args ...string) error
 
+// usageError is an error of a [LogTool] that concerns only its arguments, and so reveals nothing of the log.
+type usageError interface {
+	error
+	BadUsage()
+}
+
 // wholeLog is the scope of a query whose route has checked the user's rights itself.
 var wholeLog = api.LogScope{All: true}
 

@@ -99,5 +99,10 @@ func (b *backup) isHidden(ctx context.Context, dir string) bool {
 	probe.Close()
 	defer os.Remove(probe.Name())
 	_, err = b.socket.Backup(ctx, filepath.Join(probe.Name(), "probe"))
+	return brokerMissesPath(err)
+}
+
+// brokerMissesPath recognizes ENOENT in a broker's answer. The probe must work with older brokers, which send only the error's text.
+func brokerMissesPath(err error) bool {
 	return err != nil && strings.HasSuffix(err.Error(), syscall.ENOENT.Error())
 }

@@ -100,10 +100,15 @@ func (b *Broker) unreachable(ctx context.Context, err error) error {
 	switch {
 	case errors.As(err, new(*tls.CertificateVerificationError)) && !errors.As(err, new(x509.HostnameError)): // macOS's errors may have no type
 		return fmt.Errorf("%s: %w; for a private CA, set %s to the file with its certificate", b, err, CAVariable)
-	case strings.Contains(err.Error(), `malformed HTTP response "AMQP`): // net/http has no type for it
+	case answeredInAMQP(err):
 		return fmt.Errorf("%s: the URL has the broker's AMQP port; use its management port, 15672 by default", b)
 	}
 	return kindError{fmt.Sprintf("%s: %v", b, err), ErrUnavailable}
+}
+
+// answeredInAMQP reports whether a request got an AMQP protocol header for an answer. net/http has no type for a malformed response.
+func answeredInAMQP(err error) bool {
+	return strings.Contains(err.Error(), `malformed HTTP response "AMQP`)
 }
 
 // Refusal is an error response of the API.
@@ -134,11 +139,14 @@ func (e *Refusal) Error() string {
 		return e.Reason
 	}
 	text := fmt.Sprintf("access refused for user %q: %s", e.user, e.Reason)
-	if e.Reason == "Not management user" {
+	if e.lacksManagementTag() {
 		text += "; an administrator can give the tag management with 'millrace user tags'"
 	}
 	return text
 }
+
+// lacksManagementTag tells a user without that tag from a wrong password. In RabbitMQ's API, and so in ours, only the reason differs.
+func (e *Refusal) lacksManagementTag() bool { return e.Reason == "Not management user" }
 
 // Is matches [ErrUnavailable] if a later attempt may succeed.
 func (e *Refusal) Is(target error) bool {

@@ -7,10 +7,10 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"sync"
 
 	"github.com/millrace-mq/millrace/internal/message/aside"
+	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/server/client"
 	"github.com/millrace-mq/millrace/tools/archive"
@@ -73,7 +73,7 @@ func (m *mover) passOver(ctx context.Context, u unacked, cause error) error {
 	r, refused := &m.refusals, u.message
 	name := fmt.Sprintf("%s in queue %q", client.Describe([]byte(refused.Key), refused.Header), refused.Queues[0])
 	closed, isClosed := errors.AsType[*client.Closed](cause)
-	if needsLogin := isClosed && strings.Contains(closed.Text, "user_id"); !needsLogin && !aside.IsQueue(refused.Queues[0]) {
+	if needsLogin := isClosed && refusal.NamesAnyUserID(closed.Text); !needsLogin && !aside.IsQueue(refused.Queues[0]) {
 		if isClosed {
 			cause = errors.New(closed.Text)
 		}

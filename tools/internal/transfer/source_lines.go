@@ -7,10 +7,10 @@ import (
 	"io"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/RoaringBitmap/roaring/v2/roaring64"
 
+	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -37,7 +37,7 @@ type lineReader struct {
 
 	messages, mayRepeat  uint64         // the latter have headers for deduplication
 	largest, largestLine int            // body
-	suspects             map[string]int // the first line with each user_id, by the words in which brokers refuse it
+	suspects             map[string]int // the first line with each user_id
 }
 
 func newLineReader(s *archiveSource, in io.Reader) *lineReader {
@@ -137,12 +137,12 @@ func (r *lineReader) explain(err error) error {
 	if !ok {
 		return err
 	}
-	for words, line := range r.suspects {
-		if strings.Contains(closed.Text, words) {
+	for user, line := range r.suspects {
+		if refusal.NamesUserID(closed.Text, user) {
 			return lines.At(line, err)
 		}
 	}
-	if strings.Contains(closed.Text, fmt.Sprintf("message size %d ", r.largest)) {
+	if refusal.NamesSize(closed.Text, r.largest) {
 		return lines.At(r.largestLine, err)
 	}
 	return err
@@ -155,9 +155,8 @@ func (r *lineReader) inspect(m *lines.Message) {
 		r.largest, r.largestLine = len(m.Body), m.Line
 	}
 	header, _ := amqp.ParseHeader(m.Header) // it has just been encoded
-	if user := header.UserID(); len(user) > 0 && len(r.suspects) < maxSuspects {
-		words := "set to '" + string(user) + "'"
-		r.suspects[words] = cmp.Or(r.suspects[words], m.Line)
+	if user := string(header.UserID()); user != "" && len(r.suspects) < maxSuspects {
+		r.suspects[user] = cmp.Or(r.suspects[user], m.Line)
 	}
 	if r.delivery.config.Route == (republish.Route{}) && history.HasDeduplicationHeaders(&header) {
 		r.mayRepeat++

@@ -3,10 +3,10 @@ package amqp10
 import (
 	"errors"
 	"fmt"
-	"strings"
 
 	wire "github.com/millrace-mq/millrace/internal/amqp1"
 	"github.com/millrace-mq/millrace/internal/forward"
+	"github.com/millrace-mq/millrace/internal/refusal"
 )
 
 // refusalOf returns nil for the one outcome by which a broker takes responsibility for a message.
@@ -51,7 +51,7 @@ func blamesMessage(e *wire.Error) bool {
 	case wire.MessageSizeExceeded, wire.DecodeError, wire.InvalidField:
 		return true
 	case wire.UnauthorizedAccess: // only the text tells these from a lost permission for the whole address
-		return strings.Contains(e.Description, "user_id property") || strings.Contains(e.Description, "access to topic '")
+		return refusal.NamesAnyUserID(e.Description) || refusal.NamesTopic(e.Description)
 	}
 	return false
 }

@@ -128,8 +128,7 @@ func (c *conn) readName() (string, error) {
 
 // explain turns the error of a handshake into its cause.
 func explain(err error) error {
-	// crypto/tls has no type for an alert that it receives. A node sends this one only if identity.verify fails.
-	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "remote error" && op.Err.Error() == "tls: bad certificate" {
+	if isBadCertificateAlert(err) { // a node sends it only if identity.verify fails
 		return ErrWrongSecret
 	}
 	if _, ok := errors.AsType[tls.RecordHeaderError](err); ok {
@@ -142,4 +141,12 @@ func explain(err error) error {
 		return errHungUp
 	}
 	return err
+}
+
+// isBadCertificateAlert reports whether the peer has refused our certificate. crypto/tls exports no type for an alert that it receives,
+// so the text is compared with that of an alert with the same number.
+func isBadCertificateAlert(err error) bool {
+	const badCertificate tls.AlertError = 42 // RFC 8446, section 6
+	op, ok := errors.AsType[*net.OpError](err)
+	return ok && op.Op == "remote error" && op.Err.Error() == badCertificate.Error()
 }
