@@ -41,16 +41,16 @@ func explainRoute(r *request) (any, error) {
 	if topic := inquiry.Subject.HeaderTopic(); topic != nil && r.isMQTTExchange(x.Name) {
 		inquiry.Message.ExtraKeys = [][]byte{[]byte(message.BindingKey(string(topic)))}
 	}
-	found, err := host.Explain(&inquiry)
+	taken, reached, err := host.Explain(&inquiry)
 	if err != nil {
 		return nil, err
 	}
-	steps := make([]object, len(found.Steps))
-	for i := range found.Steps {
-		steps[i] = r.step(&found.Steps[i])
+	steps := make([]object, len(taken))
+	for i := range taken {
+		steps[i] = r.step(&taken[i])
 	}
-	queues := make([]string, len(found.Queues))
-	for i, q := range found.Queues {
+	queues := make([]string, len(reached))
+	for i, q := range reached {
 		queues[i] = q.Name
 	}
 	return object{"routed": len(queues) > 0, "queues": queues, "steps": steps}, nil

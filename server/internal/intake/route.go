@@ -28,8 +28,8 @@ type Intake struct {
 
 // cache remembers the routes of one virtual host.
 type cache struct {
-	*router.Cache[*queue.Queue]
-	host *state.Host
+	routes any // a *router.Cache, hidden for the reason given at state.Router
+	host   *state.Host
 }
 
 // Park lets the garbage collector take the remembered routes. Call it at the end of a batch.
@@ -39,7 +39,7 @@ func (in *Intake) Park() {
 
 func (in *Intake) unpark(h *state.Host) {
 	if in.cache = in.parked.Value(); in.cache == nil || in.cache.host != h {
-		in.cache = &cache{router.NewCache(state.RouterOf(h)), h}
+		in.cache = &cache{state.NewRouteCache(h), h}
 		in.parked = weak.Make(in.cache)
 	}
 	if in.inquiry.Message.Delayed == nil {
@@ -60,7 +60,7 @@ type Match struct {
 // Match finds the queues whose bindings match a message's routing key or one of the further keys, and sets its Delay. Errors are
 // [router.NoExchange], or say that the headers cannot be decoded.
 func (in *Intake) Match(h *state.Host, p *message.Message, further [][]byte) (Match, error) {
-	decision, cached, err := in.decide(h, p, p.Keys.RoutingKey(), further)
+	decision, cached, err := decide(in, h, p, p.Keys.RoutingKey(), further)
 	if err != nil {
 		return Match{}, err
 	}
@@ -92,19 +92,20 @@ func (in *Intake) Route(h *state.Host, p *message.Message) (*state.Route, error)
 	return &state.Route{}, err
 }
 
-// decide asks the cache, and the router if necessary, where a message goes with the given keys.
-func (in *Intake) decide(h *state.Host, p *message.Message, key []byte, further [][]byte) (d router.Decision[*queue.Queue], cached bool, err error) {
+// decide asks the cache, and the router if necessary, where a message goes with the given keys. It is not a method, because its result
+// is generic: see [state.Router].
+func decide(in *Intake, h *state.Host, p *message.Message, key []byte, further [][]byte) (d router.Decision[*queue.Queue], cached bool, err error) {
 	if in.cache == nil || in.cache.host != h {
 		in.unpark(h)
 	}
-	i := &in.inquiry
+	routes, i := in.cache.routes.(*router.Cache[*queue.Queue]), &in.inquiry
 	i.Message.Exchange, i.Message.Key, i.Message.ExtraKeys = p.RoutedFrom(), key, further
 	i.Subject, i.Delay = p, 0
-	if d, cached = in.cache.Lookup(&i.Message); cached {
+	if d, cached = routes.Lookup(&i.Message); cached {
 		return d, true, nil
 	}
 	err = i.Ask(h, func() (err error) {
-		d, err = in.cache.Route(&i.Message)
+		d, err = routes.Route(&i.Message)
 		return err
 	})
 	return d, false, err
@@ -134,7 +135,7 @@ func (in *Intake) WithTopic(h *state.Host, p *message.Message, route *state.Rout
 		return route, err
 	}
 	for _, key := range [][]byte{[]byte(exact), message.RoutingKey(nil, p.Keys.RoutingKey())} {
-		decision, _, err := in.decide(h, p, key, nil)
+		decision, _, err := decide(in, h, p, key, nil)
 		if err != nil {
 			return nil, err
 		}
@@ -146,13 +147,13 @@ func (in *Intake) WithTopic(h *state.Host, p *message.Message, route *state.Rout
 // routeAndSet identifies a route that was extended by the subscribers in a set of queues.
 type routeAndSet struct {
 	route *state.Route
-	set   *router.Set[*queue.Queue]
+	set   any // a *router.Set
 }
 
 // withSubscribers adds the MQTT queues of a topic to a route. The result is reused within a batch, because each new route with many queues
 // costs a record.
 func (in *Intake) withSubscribers(h *state.Host, p *message.Message, route *state.Route, exact []byte) (*state.Route, error) {
-	decision, cached, err := in.decide(h, p, exact, nil)
+	decision, cached, err := decide(in, h, p, exact, nil)
 	if err != nil || len(decision.Set.Queues()) == 0 {
 		return route, err
 	}

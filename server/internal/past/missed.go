@@ -79,7 +79,7 @@ func (m *Missed) makeRouter(b router.Binding, now state.Inventory, delays map[st
 	if err != nil {
 		return err
 	}
-	r := router.New[*queue.Queue]()
+	r := state.NewTrialRouter()
 	m.router = r
 	for _, x := range exchanges {
 		if _, err := r.Declare(forPastMessages(x, delays)); err != nil {
@@ -226,8 +226,7 @@ type way struct {
 	delaying map[segment.QueueID]bool // the holding queues of delayed messages
 
 	inquiry state.Inquiry
-	scratch router.Scratch[*queue.Queue]
-	queues  []*queue.Queue
+	finder  state.RouteFinder
 }
 
 // question returns what the router is asked about a message, valid until the next call.
@@ -243,8 +242,7 @@ func (w *way) question(p *published) *router.Message {
 
 // route returns the queues that a message reaches, valid until the next call: none if its exchange is missing.
 func (w *way) route(m *router.Message, r state.Router) []*queue.Queue {
-	w.queues, _, _ = r.Route(w.queues[:0], m, &w.scratch)
-	return w.queues
+	return w.finder.Queues(r, m)
 }
 
 func held() (bool, error)    { return true, nil }

@@ -100,7 +100,7 @@ const lateRouting = 1000
 // outageSearch routes messages as if there had been no outage. Its router has only the paths through the missing bindings.
 type outageSearch struct {
 	from     segment.LSN
-	router   *router.Router[*queue.Queue]
+	router   state.TrialRouter
 	way      way
 	reader   *reader
 	upstream map[string]bool // the exchanges that lead to those bindings
@@ -121,7 +121,7 @@ func (o Outage) search(h History, reader *reader, last segment.LSN) (*outageSear
 	if len(o.Bindings) == 0 {
 		return nil, nil
 	}
-	s := &outageSearch{from: o.Record, router: router.New[*queue.Queue](), reader: reader, dropping: map[segment.QueueID]bool{}}
+	s := &outageSearch{from: o.Record, router: state.NewTrialRouter(), reader: reader, dropping: map[segment.QueueID]bool{}}
 	bindings, delays := s.paths(o.Bindings, h.Host.Inventory()), s.way.findDelays(h.Host)
 	unseen := make(map[string]bool, len(bindings)) // true for the missing ones
 	for i, b := range slices.Backward(bindings) {

@@ -20,22 +20,27 @@ type subscriptions struct {
 	host *state.Host
 	// made has the records of the bindings that were made in the history and still exist, by queue and by bindingKey.
 	made map[string]map[string]segment.LSN
-	// routers has a router for each queue in question, which leads from a key to the records of the matching bindings.
-	routers map[*queue.Queue]bindingFinder
-
-	scratch router.Scratch[segment.LSN]
-	matched []segment.LSN
-}
-
-// bindingFinder is a router. It is an interface for the reason given at [state.Router].
-type bindingFinder interface {
-	Route(dst []segment.LSN, m *router.Message, s *router.Scratch[segment.LSN]) ([]segment.LSN, router.Outcome, error)
+	// matching returns the records of a queue's bindings that match a message's keys, valid until the next call. It is a function
+	// in order to hide its routers, for the reason given at state.Router.
+	matching func(q *queue.Queue, m *router.Message) []segment.LSN
 }
 
 const subscriptionsExchange = "subscriptions"
 
 func newSubscriptions(host *state.Host) *subscriptions {
-	return &subscriptions{host: host, made: map[string]map[string]segment.LSN{}, routers: map[*queue.Queue]bindingFinder{}}
+	s := &subscriptions{host: host, made: map[string]map[string]segment.LSN{}}
+	routers := map[*queue.Queue]*router.Router[segment.LSN]{}
+	var scratch router.Scratch[segment.LSN]
+	var matched []segment.LSN
+	s.matching = func(q *queue.Queue, m *router.Message) []segment.LSN {
+		if routers[q] == nil {
+			routers[q] = newSubscriptionRouter(s, q)
+		}
+		keys := router.Message{Exchange: []byte(subscriptionsExchange), Key: m.Key, ExtraKeys: m.ExtraKeys}
+		matched, _, _ = routers[q].Route(matched[:0], &keys, &scratch) // the exchange exists
+		return matched
+	}
+	return s
 }
 
 // note follows a change of the topology, unless s is nil.
@@ -59,15 +64,11 @@ func (s *subscriptions) precede(q *queue.Queue, m *router.Message, lsn segment.L
 	if segment.LSN(q.ID) > lsn {
 		return false
 	}
-	if s.routers[q] == nil {
-		s.routers[q] = s.newRouter(q)
-	}
-	keys := router.Message{Exchange: []byte(subscriptionsExchange), Key: m.Key, ExtraKeys: m.ExtraKeys}
-	s.matched, _, _ = s.routers[q].Route(s.matched[:0], &keys, &s.scratch) // the exchange exists
-	return slices.ContainsFunc(s.matched, func(made segment.LSN) bool { return made < lsn })
+	return slices.ContainsFunc(s.matching(q, m), func(made segment.LSN) bool { return made < lsn })
 }
 
-func (s *subscriptions) newRouter(q *queue.Queue) bindingFinder {
+// newSubscriptionRouter returns a router that leads from a key to the records of a queue's matching bindings.
+func newSubscriptionRouter(s *subscriptions, q *queue.Queue) *router.Router[segment.LSN] {
 	r := router.New[segment.LSN]()
 	_, _ = r.Declare(router.Exchange{Name: subscriptionsExchange, Type: router.Topic}) // the first of its router
 	for _, b := range s.host.Topology.Router.SomeBindings(router.ToQueue, q.Name, math.MaxInt) {

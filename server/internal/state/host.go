@@ -144,8 +144,8 @@ func predeclared(exchange string) bool { return exchange == "" || IsReserved(exc
 func IsReserved(name string) bool { return strings.HasPrefix(name, "amq.") }
 
 // NewRouter returns the router of a new virtual host.
-func NewRouter(vhost string) *router.Router[*queue.Queue] {
-	r := router.New[*queue.Queue]()
+func NewRouter(vhost string) TrialRouter {
+	r := NewTrialRouter()
 	for _, x := range router.PredeclaredIn(vhost) {
 		if _, err := r.Declare(x); err != nil {
 			panic(err) // predeclared exchanges are equivalent to themselves

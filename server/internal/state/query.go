@@ -84,13 +84,17 @@ func (h *Host) WatchBindings(exchange string, w router.Watcher) (present []route
 // TopologyGeneration changes whenever the topology does. It takes no lock.
 func (h *Host) TopologyGeneration() uint64 { return h.Topology.Router.Generation() }
 
-// Explain returns the route that the message of an inquiry would take.
-func (h *Host) Explain(i *Inquiry) (found router.Explanation[*queue.Queue], err error) {
-	err = i.Ask(h, func() (err error) {
-		found, err = RouterOf(h).Explain(&i.Message)
+// Explain returns the steps that the message of an inquiry would take, and the queues that it would reach.
+// It is not inlined, for the reason given at [Router].
+//
+//go:noinline
+func (h *Host) Explain(i *Inquiry) (steps []router.Step, queues []*queue.Queue, err error) {
+	err = i.Ask(h, func() error {
+		found, err := RouterOf(h).Explain(&i.Message)
+		steps, queues = found.Steps, found.Queues
 		return err
 	})
-	return found, err
+	return steps, queues, err
 }
 
 // StoredKey is a key of client state, and the record that holds its value.

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/millrace-mq/millrace/internal/message"
-	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
@@ -41,8 +40,7 @@ func (b *Batch) reroute(h *Host) {
 	since := b.rebinds
 	b.rebinds = h.rebinds.Load()
 	var inquiry Inquiry
-	var scratch router.Scratch[*queue.Queue]
-	var now []*queue.Queue
+	var finder RouteFinder
 	added := false
 	for i := range b.publishes {
 		if b.inBranchStep(i) { // it keeps the queues for which it was held, whichever batch commits it
@@ -53,8 +51,7 @@ func (b *Batch) reroute(h *Host) {
 		if err != nil || len(m.RoutedFrom()) == 0 { // the default exchange has no bindings
 			continue
 		}
-		now, _, _ = h.Topology.Router.Route(now[:0], inquiry.About(&m), &scratch) // a failed routing adds no queues
-		for _, q := range now {
+		for _, q := range finder.Queues(h.Topology.Router, inquiry.About(&m)) {
 			if h.Topology.rebound[q] > since && !slices.Contains(p.queues, q) && !b.isDuplicateIn(i, q) && !(b.refused && q.Rejects()) && !m.InCircle(q.Name) {
 				p.queues, added = append(slices.Clip(p.queues), q), true
 			}

@@ -29,7 +29,7 @@ type hostView struct {
 	ID       uint32
 	policies policy.Set
 	holding  map[HoldingKey]*queue.Queue
-	router   router.Snapshot[*queue.Queue]
+	router   routerSnapshot
 	// staleRules is true if some queues may not have the rules of these policies yet. Their deadlines must then be computed again.
 	staleRules bool
 }
@@ -49,7 +49,7 @@ func (s *State) viewLocked() View {
 func (h *Host) viewLocked() hostView {
 	t := &h.Topology
 	return hostView{
-		ID: h.ID, policies: t.Policies, holding: maps.Clone(t.Holding), router: RouterOf(h).Snapshot(),
+		ID: h.ID, policies: t.Policies, holding: maps.Clone(t.Holding), router: new(RouterOf(h).Snapshot()),
 		staleRules: h.rulesApplied.Load() != h.policyChanges,
 	}
 }
@@ -76,18 +76,20 @@ func (s *State) View() (v View) {
 
 // Inventory is a virtual host's topology at one instant. Reading it needs no lock.
 type Inventory struct {
-	router.Snapshot[*queue.Queue]
+	routerSnapshot
 	Policies policy.Set
 }
 
-// Inventory takes an inventory, which is cheap at any size.
+// Inventory takes an inventory, which is cheap at any size. It is not inlined, for the reason given at [Router].
+//
+//go:noinline
 func (h *Host) Inventory() (i Inventory) {
 	h.of.cfg.Pause(func(segment.LSN) {
 		r := RouterOf(h)
 		if h.Topology.Deleted { // Empty changes its router without the append lock
 			r = router.New[*queue.Queue]()
 		}
-		i = Inventory{r.Snapshot(), h.Topology.Policies}
+		i = Inventory{new(r.Snapshot()), h.Topology.Policies}
 	})
 	return i
 }

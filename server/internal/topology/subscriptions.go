@@ -171,9 +171,9 @@ func (h *Host) checkFirstBindingLocked(b *router.Binding) error {
 	if !ok {
 		return h.NoExchange(b.Source)
 	}
-	trial := router.New[bool]()
-	_ = trial.AddQueue(b.Destination, true) // it has no other
-	_, _ = trial.Declare(source)            // a router has accepted it before
+	trial := state.NewTrialRouter()
+	_ = trial.AddQueue(b.Destination, nil) // it has no other
+	_, _ = trial.Declare(source)           // a router has accepted it before
 	if _, err := trial.CheckBind(*b); err != nil {
 		return err
 	}

@@ -241,9 +241,9 @@ func (c *Caller) bindQueueAgainLocked(u *Undone) (changes []*state.Change) {
 // bindAgainLocked returns the changes that make the missing exchanges and bindings, and counts the bindings that cannot be made. It tries
 // them on a router that has only the given queues: an end may not be there yet, and an exchange may be of another type by now.
 func (c *Caller) bindAgainLocked(queues []string, exchanges []router.Exchange, bindings []router.Binding) (changes []*state.Change, unbound int) {
-	h, trial := c.Host, router.New[bool]()
+	h, trial := c.Host, state.NewTrialRouter()
 	for _, name := range queues {
-		_ = trial.AddQueue(name, true)
+		_ = trial.AddQueue(name, nil)
 	}
 	for _, x := range exchanges {
 		if _, ok := h.Topology.Router.Exchange(x.Name); !ok {
