@@ -228,14 +228,14 @@ func (e *explanation) describeRouting(b *strings.Builder, out terminal.Terminal)
 		fmt.Fprintf(b, "  %s\n", e.stepLine(s, out))
 		widest := 0
 		for _, m := range s.Matched {
-			widest = max(widest, len(bindingText(s, m)))
+			widest = max(widest, len(display.Binding(s, m)))
 		}
 		for i, m := range s.Matched {
 			if i == display.MaxQueues {
 				fmt.Fprintf(b, "    and %s more\n", units.Count(len(s.Matched)-i, "binding"))
 				break
 			}
-			fmt.Fprintf(b, "    %-*s -> %s %s\n", widest, bindingText(s, m), m.DestinationKind, out.Paint(terminal.Cyan, display.Name(m.Destination)))
+			fmt.Fprintf(b, "    %-*s -> %s %s\n", widest, display.Binding(s, m), m.DestinationKind, out.Paint(terminal.Cyan, display.Name(m.Destination)))
 		}
 		for _, text := range e.stepTexts(s) {
 			fmt.Fprintf(b, "    %s\n", text)
@@ -273,18 +273,6 @@ func (e *explanation) stepLine(s *router.Step, out terminal.Terminal) string {
 		return fmt.Sprintf("%s, the alternate exchange of %s", name, display.Name(e.route.Steps[s.From].Exchange.Name))
 	}
 	return fmt.Sprintf("%s, through binding %s of %s", name, display.Name(s.Through.Key), display.Name(e.route.Steps[s.From].Exchange.Name))
-}
-
-// bindingText returns a binding's key and arguments.
-func bindingText(s *router.Step, b router.Binding) string {
-	if s.Exchange.Name == "" {
-		return "by its name"
-	}
-	text := display.Name(b.Key)
-	if len(b.Arguments) > 0 {
-		text += " " + render.Text(amqp.Table(b.Arguments))
-	}
-	return text
 }
 
 func (e *explanation) stepTexts(s *router.Step) (texts []string) {
@@ -344,7 +332,7 @@ func (e *explanation) runText(run []history.Event, out terminal.Terminal) string
 func (e *explanation) eventText(event history.Event, out terminal.Terminal) string {
 	by := ""
 	if event.Consumer != nil {
-		by = " by " + consumerText(event.Consumer)
+		by = " by " + display.Consumer(event.Consumer)
 	}
 	if text := e.causeText(event, by, out); text != "" {
 		return text
@@ -421,23 +409,6 @@ func seekText(undo bool, to string) string {
 		return "undo of the seek to " + to
 	}
 	return "seek to " + to
-}
-
-func consumerText(c *history.Consumer) string {
-	who := "basic.get"
-	if c.Tag != "" {
-		who = fmt.Sprintf("consumer %q", c.Tag)
-	} else if _, subscribed := c.Fields["tag"]; subscribed { // MQTT has no consumer tags
-		who = "a subscriber"
-	}
-	from := c.Connection
-	if peer, _ := c.Fields["peer"].(string); peer != "" {
-		from = strings.TrimSpace(from + " " + peer)
-	}
-	if from != "" {
-		from = ", connection " + display.Name(from)
-	}
-	return fmt.Sprintf("%s (user %s%s, channel %d)", who, display.Name(c.User), from, c.Channel)
 }
 
 // findGap returns nil unless the message is older than the history of its queues.

@@ -104,7 +104,7 @@ func requeuesText(run []history.Event, out terminal.Terminal) string {
 		if event.Consumer == nil {
 			continue
 		}
-		name := consumerText(event.Consumer)
+		name := display.Consumer(event.Consumer)
 		if times[name]++; times[name] == 1 {
 			names = append(names, name)
 		}
@@ -115,7 +115,7 @@ func requeuesText(run []history.Event, out terminal.Terminal) string {
 	case len(names) == 1:
 		return text + ", from " + names[0]
 	case len(names) > fewConsumers:
-		return fmt.Sprintf("%s, from %d consumers, last from %s", text, len(names), consumerText(last.Consumer))
+		return fmt.Sprintf("%s, from %d consumers, last from %s", text, len(names), display.Consumer(last.Consumer))
 	}
 	for i, name := range names {
 		names[i] = fmt.Sprintf("%d from %s", times[name], name)

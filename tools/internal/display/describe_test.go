@@ -1,4 +1,4 @@
-package inspect
+package display_test
 
 import (
 	"math"
@@ -7,6 +7,7 @@ import (
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/tools/history"
+	"github.com/millrace-mq/millrace/tools/internal/display"
 )
 
 // Clients choose the arguments, and an operator's terminal shows them.
@@ -23,7 +24,7 @@ func TestArgumentsOfBindingsAreShownWithoutControls(t *testing.T) {
 		"a table of its own": {amqp.Table{"a": amqp.Table{"b": true}}, `k {"a":{"b":true}}`},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if got := bindingText(step, router.Binding{Key: "k", Arguments: row.arguments}); got != row.want {
+			if got := display.Binding(step, router.Binding{Key: "k", Arguments: row.arguments}); got != row.want {
 				t.Errorf("%q, not %q", got, row.want)
 			}
 		})
@@ -31,7 +32,7 @@ func TestArgumentsOfBindingsAreShownWithoutControls(t *testing.T) {
 }
 
 func TestSubscriberWithoutATagIsNotCalledBasicGet(t *testing.T) {
-	if got := consumerText(&history.Consumer{User: "ann", Channel: 1, Fields: amqp.Table{"tag": ""}}); got != "a subscriber (user ann, channel 1)" {
+	if got := display.Consumer(&history.Consumer{User: "ann", Channel: 1, Fields: amqp.Table{"tag": ""}}); got != "a subscriber (user ann, channel 1)" {
 		t.Error(got)
 	}
 }
