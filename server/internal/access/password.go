@@ -11,6 +11,8 @@ import (
 	"fmt"
 	"io"
 	"strings"
+
+	"github.com/millrace-mq/millrace/server/internal/access/mosquittohash"
 )
 
 // Hashing names how a password was hashed, as RabbitMQ does. The empty one is SHA256.
@@ -81,7 +83,7 @@ func (u User) checkHash() error {
 		if u.PasswordHash == "" { // the user is only in the ACL, and may have a certificate
 			return nil
 		}
-		_, err := parseMosquitto(u.PasswordHash)
+		_, err := mosquittohash.Parse(u.PasswordHash)
 		return err
 	}
 	_, err := u.secret()
@@ -107,8 +109,8 @@ func (u User) secret() ([]byte, error) {
 // Verify checks a password. How long it takes does not tell how much of it is right.
 func (u User) Verify(password string) bool {
 	if u.Hashing == Mosquitto {
-		h, err := parseMosquitto(u.PasswordHash)
-		return err == nil && h.verify(password)
+		h, err := mosquittohash.Parse(u.PasswordHash)
+		return err == nil && h.Verify(password)
 	}
 	secret, err := u.secret()
 	if err != nil || secret == nil {

@@ -1,13 +1,13 @@
-package access
+package mosquittohash
 
 import "testing"
 
 func TestSlowHashesTakeTurns(t *testing.T) {
 	defer func(original chan struct{}) { slowHashes = original }(slowHashes)
 	slowHashes = make(chan struct{}) // a semaphore without room: the test takes the other end of each operation
-	(&mosquittoHash{iterations: quickIterations, salt: []byte("salt")}).verify("quick hashes do not wait")
+	(&Hash{iterations: quickIterations, salt: []byte("salt")}).Verify("quick hashes do not wait")
 	done := make(chan bool)
-	go func() { done <- (&mosquittoHash{iterations: quickIterations + 1, salt: []byte("salt")}).verify("x") }()
+	go func() { done <- (&Hash{iterations: quickIterations + 1, salt: []byte("salt")}).Verify("x") }()
 	select {
 	case <-slowHashes:
 		slowHashes <- struct{}{}

@@ -1,4 +1,4 @@
-package access
+package mosquittohash
 
 import (
 	"crypto/pbkdf2"
@@ -11,8 +11,8 @@ import (
 	"strings"
 )
 
-// mosquittoIterations bounds what a login costs: a tenth of a second. Mosquitto takes 101, or 1,000 in newer versions.
-const mosquittoIterations = 100_000
+// maxIterations bounds what a login costs: a tenth of a second. Mosquitto takes 101, or 1,000 in newer versions.
+const maxIterations = 100_000
 
 // quickIterations take about a millisecond.
 const quickIterations = 1000
@@ -21,19 +21,19 @@ const quickIterations = 1000
 // have the broker compute them.
 var slowHashes = make(chan struct{}, max(runtime.GOMAXPROCS(0)/2, 1))
 
-// mosquittoHash is an entry of Mosquitto's password file without the user.
-type mosquittoHash struct {
+// Hash is an entry of Mosquitto's password file without the user.
+type Hash struct {
 	iterations int // of PBKDF2; 0 is a plain SHA-512
 	salt, sum  []byte
 }
 
-// parseMosquitto reads $7$ITERATIONS$SALT$HASH or $6$SALT$HASH.
-func parseMosquitto(text string) (h mosquittoHash, err error) {
+// Parse reads $7$ITERATIONS$SALT$HASH or $6$SALT$HASH.
+func Parse(text string) (h Hash, err error) {
 	fields := strings.Split(text, "$")
 	switch {
 	case len(fields) == 5 && fields[1] == "7":
-		if h.iterations, err = strconv.Atoi(fields[2]); err != nil || h.iterations < 1 || h.iterations > mosquittoIterations {
-			return h, fmt.Errorf("the password hash has %q iterations, not 1 to %d", fields[2], mosquittoIterations)
+		if h.iterations, err = strconv.Atoi(fields[2]); err != nil || h.iterations < 1 || h.iterations > maxIterations {
+			return h, fmt.Errorf("the password hash has %q iterations, not 1 to %d", fields[2], maxIterations)
 		}
 	case len(fields) == 4 && fields[1] == "6":
 	default:
@@ -48,7 +48,8 @@ func parseMosquitto(text string) (h mosquittoHash, err error) {
 	return h, nil
 }
 
-func (h *mosquittoHash) verify(password string) bool {
+// Verify reports whether the hash is that of a password.
+func (h *Hash) Verify(password string) bool {
 	if h.iterations == 0 {
 		sum := sha512.Sum512(append([]byte(password), h.salt...))
 		return subtle.ConstantTimeCompare(sum[:], h.sum) == 1
