@@ -50,7 +50,7 @@ type member struct {
 	// nodeRequests answers the requests of other nodes that need no leader. Their paths begin with /cluster/.
 	nodeRequests http.ServeMux
 
-	relayWatch relayWatch
+	relayWatch relay.Watch
 	unread     relay.Unread
 
 	secrets atomic.Pointer[[][]byte]
@@ -126,7 +126,7 @@ func (m *member) open(cfg *Settings) error {
 	m.workers.Go(func() { m.network.Serve(m.servePeer) })
 	m.workers.Go(func() { _ = m.http.Serve(m.requests) }) // fails only once it is closed
 	m.workers.Go(m.watchNode)
-	m.workers.Go(func() { m.relayWatch.run(m.running, m.otherLeaders, m.relay.Check) })
+	m.workers.Go(func() { m.relayWatch.Run(m.running, m.otherLeaders, m.relay.Check) })
 	m.workers.Go(m.shareDirectory)
 	m.workers.Go(m.watchRoster)
 	if !n.definitions.atStart {
@@ -147,7 +147,7 @@ func (m *member) startGroups(cfg *Settings, logins []access.Step) (*replicas.Set
 			Direct: b.Direct, WriteBuffer: m.followerWriteBuffer(cfg.MemoryLimit),
 			LoopbackUsers: b.LoopbackUsers, Logins: logins, Logger: n.logger,
 		},
-		RelayFaults: m.relayWatch.faults,
+		RelayFaults: m.relayWatch.Faults,
 		DiskFree:    func() uint64 { return n.settings.Load().Broker.Alarms.DiskFree },
 		Version:     n.version, Settings: func() map[string]string { return n.settings.Load().Shared() }, Logger: n.logger,
 	}
@@ -163,7 +163,7 @@ func (m *member) dialer(service peer.Service) func(context.Context, string) (net
 
 // servePeer takes a connection from another node.
 func (m *member) servePeer(from string, service peer.Service, conn net.Conn) {
-	if !m.hasDescriptorFor(service) {
+	if !service.HasDescriptor(m.node.ports.ReserveUsed) {
 		m.node.reject(conn)
 		return
 	}
@@ -230,7 +230,7 @@ func (m *member) publicCause(status *api.ClusterStatus) string {
 	switch {
 	case api.WhyStalled(status.Members) != "":
 		return "the leader cannot commit"
-	case len(m.relayWatch.faults()) > 0:
+	case len(m.relayWatch.Faults()) > 0:
 		return "clients cannot be relayed to the leader"
 	}
 	return "waiting for the cluster"

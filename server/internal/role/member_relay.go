@@ -3,10 +3,10 @@ package role
 import (
 	"context"
 	"net"
+	"slices"
 	"sync"
 	"time"
 
-	"github.com/millrace-mq/millrace/server/internal/cluster/peer"
 	"github.com/millrace-mq/millrace/server/internal/role/relay"
 )
 
@@ -45,14 +45,12 @@ func (m *member) drainRelayed() {
 	m.relay.Drain(wait)
 }
 
-// hasDescriptorFor reports whether a new connection from another node leaves the reserve of file descriptors to the log and the index.
-// Requests may take half of it, because the nodes' own calls are among them. The other services have few connections.
-func (m *member) hasDescriptorFor(service peer.Service) bool {
-	switch service {
-	case peer.Client:
-		return m.node.ports.ReserveUsed() == 0
-	case peer.HTTP:
-		return m.node.ports.ReserveUsed() <= 0.5
+// otherLeaders returns the other nodes that lead a group.
+func (m *member) otherLeaders() (names []string) {
+	for group := range m.groups.Count() {
+		if name, _ := m.groups.Leader(group); name != "" && name != m.cfg.Name && !slices.Contains(names, name) {
+			names = append(names, name)
+		}
 	}
-	return true
+	return names
 }

@@ -1,4 +1,4 @@
-package role
+package relay
 
 import (
 	"context"
@@ -12,19 +12,19 @@ import (
 func TestRelayFaultOutlastsAPauseAndEndsWithItsCause(t *testing.T) {
 	for silence, want := range map[time.Duration]bool{2500 * time.Millisecond: false, 5 * time.Second: true} {
 		synctest.Test(t, func(t *testing.T) {
-			var w relayWatch
-			back := time.Now().Add(relayCheckEvery + silence)
-			go w.run(t.Context(), func() []string { return []string{"a"} }, func(ctx context.Context, _ string) error {
+			var w Watch
+			back := time.Now().Add(checkEvery + silence)
+			go w.Run(t.Context(), func() []string { return []string{"a"} }, func(ctx context.Context, _ string) error {
 				chans.Sleep(ctx, time.Until(back))
 				return ctx.Err()
 			})
 			reported := false
 			for range 100 {
 				chans.Sleep(t.Context(), 100*time.Millisecond)
-				reported = reported || w.faults()["a"] != ""
+				reported = reported || w.Faults()["a"] != ""
 			}
-			if reported != want || len(w.faults()) > 0 {
-				t.Errorf("silent for %v: reported %v, and now %v", silence, reported, w.faults())
+			if reported != want || len(w.Faults()) > 0 {
+				t.Errorf("silent for %v: reported %v, and now %v", silence, reported, w.Faults())
 			}
 		})
 	}
