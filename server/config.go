@@ -16,6 +16,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/frontend/amqp010"
 	"github.com/millrace-mq/millrace/server/internal/frontend/amqp091"
 	"github.com/millrace-mq/millrace/server/internal/frontend/amqpmux"
+	"github.com/millrace-mq/millrace/server/internal/transport/proxy"
 	"github.com/millrace-mq/millrace/wal"
 )
 
@@ -199,7 +200,7 @@ var directWrites = map[string]wal.DirectWrites{"": wal.DirectAuto, "auto": wal.D
 
 // validateAddresses checks the form of every address, and that clients have a port to connect to.
 func (c Config) validateAddresses() error {
-	_, err := parseProxies(c.TrustedProxies)
+	_, err := proxy.ParseTrusted(c.TrustedProxies)
 	_, hostsErr := c.bridgeHosts()
 	faults := []error{err, hostsErr, c.Stream.validate()}
 	all := c.listeners()

@@ -12,6 +12,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/chans"
 	"github.com/millrace-mq/millrace/server/internal/console"
 	"github.com/millrace-mq/millrace/server/internal/role"
+	"github.com/millrace-mq/millrace/server/internal/transport/httpconn"
 )
 
 // headerTimeout is the time that an HTTP client has to send its request header, and a proxy its PROXY header before that.
@@ -20,7 +21,7 @@ const headerTimeout = 10 * time.Second
 // web is the state of the ports for the API and the metrics. They answer probes from before the recovery until the data folder is
 // closed, and all other requests from Serve until Shutdown.
 type web struct {
-	anonymous *anonymousConns // of the WebSocket ports too; set before the ports are bound
+	anonymous *httpconn.Anonymous // of the WebSocket ports too; set before the ports are bound
 
 	serving   chan struct{} // closed by Serve
 	stopping  chan struct{} // closed by refuseRequests
@@ -34,7 +35,7 @@ func (s *Server) openHTTP() {
 	handlers := map[service]http.Handler{
 		serviceAPI: console.Handler(http.HandlerFunc(s.serveAPI)),
 		serviceMetrics: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			defer admitRequest(r)() // the handler refuses all but a few at once
+			defer httpconn.AdmitRequest(r)() // the handler refuses all but a few at once
 			s.node.ServeMetrics(w, r)
 		}),
 	}
@@ -69,17 +70,19 @@ func (s *Server) serveMetricsWithLogin(w http.ResponseWriter, r *http.Request) {
 func (s *Server) httpServer(handler http.HandlerFunc) *http.Server {
 	return &http.Server{
 		Handler:           handler,
-		ReadHeaderTimeout: headerTimeout, ReadTimeout: 5 * time.Minute, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: maxHeaderBytes,
+		ReadHeaderTimeout: headerTimeout, ReadTimeout: 5 * time.Minute, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: httpconn.MaxHeaderBytes,
 		WriteTimeout: 10 * time.Minute, // for a client that stops reading
 		BaseContext:  func(net.Listener) context.Context { return s.node.Context() },
-		ConnContext:  withConn,
-		ErrorLog:     slog.NewLogLogger(s.logger.Handler(), slog.LevelDebug),
+		ConnContext: func(ctx context.Context, conn net.Conn) context.Context {
+			return httpconn.WithConn(role.WithConn(ctx, conn), conn)
+		},
+		ErrorLog: slog.NewLogLogger(s.logger.Handler(), slog.LevelDebug),
 	}
 }
 
 // serveHTTP answers a request. During the recovery all but probes wait, like the clients of other protocols.
 func (s *Server) serveHTTP(handler http.Handler, w http.ResponseWriter, r *http.Request) {
-	defer httpConnOf(r).awaitRequest()
+	defer httpconn.Of(r).AwaitRequest()
 	if s.answerProbe(w, r) {
 		return
 	}

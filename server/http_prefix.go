@@ -7,6 +7,8 @@ import (
 	"net/url"
 	"regexp"
 	"strings"
+
+	"github.com/millrace-mq/millrace/server/internal/transport/httpconn"
 )
 
 // pathPrefix is the path below which the management API and the console are served: empty, or like /a/b.
@@ -44,10 +46,10 @@ func (p pathPrefix) strip(next http.HandlerFunc) http.HandlerFunc {
 		case probes[path] != nil:
 			next(w, r)
 		case path == "/" || path == prefix: // the console's relative links need the final slash
-			defer httpConnOf(r).awaitRequest()
+			defer httpconn.Of(r).AwaitRequest()
 			http.Redirect(w, r, (&url.URL{Path: prefix + "/", RawQuery: r.URL.RawQuery}).String(), http.StatusFound)
 		default:
-			defer httpConnOf(r).awaitRequest()
+			defer httpconn.Of(r).AwaitRequest()
 			w.Header().Set("Content-Type", "application/json")
 			w.WriteHeader(http.StatusNotFound)
 			_ = json.NewEncoder(w).Encode(map[string]string{ // the client may have gone

@@ -10,11 +10,14 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/admin"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/role"
+	"github.com/millrace-mq/millrace/server/internal/transport/httpconn"
+	"github.com/millrace-mq/millrace/server/internal/transport/proxy"
 )
 
 // service is what a listener offers, whatever the transport.
@@ -89,8 +92,8 @@ func (s *Server) listen(cfg *Config) error {
 		serviceMQTT: {"MQTT", "--mqtt"}, serviceAPI: {"management API", "--http"}, serviceMetrics: {name: "metrics"},
 		serviceStream: {name: "stream protocol"}, serviceSTOMP: {name: "STOMP"},
 	}
-	s.web.anonymous = newAnonymousConns(cfg.MemoryLimit, s.logger)
-	proxies, _ := parseProxies(cfg.TrustedProxies) // already validated
+	s.web.anonymous = httpconn.NewAnonymous(cfg.MemoryLimit.InBytes(), s.logger)
+	proxies, _ := proxy.ParseTrusted(cfg.TrustedProxies) // already validated
 	for _, l := range cfg.listeners() {
 		if l.proxy {
 			l.proxies = proxies
@@ -126,16 +129,20 @@ func (s *Server) bind(l listener) (err error) {
 		return err
 	}
 	if len(l.proxies) > 0 {
-		l.Listener = proxiesOnly{l.Listener, l.proxies, s.logger}
+		l.Listener = proxy.OnlyFrom(l.Listener, l.proxies, s.logger)
 	}
 	if l.answersProbes() || l.webSocket {
-		l.Listener = httpPort{l.Listener, s.web.anonymous, l.secure}.limitedTo(s.config.portLimit(&l))
+		l.Listener = s.web.anonymous.Listen(l.Listener, l.secure, s.config.portLimit(&l))
 	}
 	if !l.answersProbes() {
 		l.Listener = admitting{l.Listener, s.node}
 	}
 	if l.proxy {
-		l.Listener = s.requireProxyHeader(&l)
+		timeout := time.Duration(-1) // the front end's handshake deadline covers the header
+		if l.webSocket {
+			timeout = headerTimeout
+		}
+		l.Listener = proxy.RequireHeader(l.Listener, l.proxies, timeout, s.logger)
 	}
 	switch {
 	case !l.secure:

@@ -8,6 +8,7 @@ import (
 	"github.com/millrace-mq/millrace/server/control"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/role"
+	"github.com/millrace-mq/millrace/server/internal/transport/httpconn"
 )
 
 // Server is a running server.
@@ -60,7 +61,7 @@ func Open(cfg Config) (*Server, error) {
 	if err == nil {
 		err = s.node.Open(role.Ports{
 			Listeners: s.openPorts, Certificates: s.shownCertificates, ProxiesListed: s.proxiesListed(),
-			AdmitRequest: admitRequest, NewHTTPServer: s.httpServer, ReserveUsed: reserveUsed,
+			AdmitRequest: httpconn.AdmitRequest, NewHTTPServer: s.httpServer, ReserveUsed: reserveUsed,
 		})
 	}
 	if err != nil {

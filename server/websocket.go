@@ -11,6 +11,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/stompws"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/role"
+	"github.com/millrace-mq/millrace/server/internal/transport/httpconn"
 )
 
 var subprotocols = map[service][]string{
@@ -59,9 +60,9 @@ func (s *Server) upgrade(l *listener, w http.ResponseWriter, r *http.Request, op
 		}
 		return
 	}
-	below := httpConnOf(r)
+	below := httpconn.Of(r)
 	defer below.Close()
-	below.admit()           // the front end counts the connection from here on
+	below.Admit()           // the front end counts the connection from here on
 	r.Header = nil          // it may be large, and r lasts as long as the connection
 	socket.SetReadLimit(-1) // frames and packets have their own limits
 	c := webSocketConn{below: role.ConnOf(r), forwarded: forwarded}

@@ -1,4 +1,4 @@
-package server
+package httpconn
 
 import (
 	"bytes"
@@ -12,8 +12,6 @@ import (
 	"time"
 
 	"github.com/pires/go-proxyproto"
-
-	"github.com/millrace-mq/millrace/server/internal/role"
 )
 
 const (
@@ -26,91 +24,95 @@ const (
 	// shortestLine bytes count as one.
 	headerLineCost = 120
 	shortestLine   = 6
-	// maxHeaderBytes leaves room for a large token.
-	maxHeaderBytes = 64 << 10
+	// MaxHeaderBytes leaves room for a large token.
+	MaxHeaderBytes = 64 << 10
 	// anonymousGrace is how long a connection may take to log in before a new one can displace it.
 	anonymousGrace = 500 * time.Millisecond
+
+	roomPause = 50 * time.Millisecond // between checks for room
+	warnEvery = time.Minute           // between warnings
 )
 
-// anonymousConns bounds the HTTP connections whose memory is counted for no user: those that are idle, or whose request has not passed
+// Anonymous bounds the HTTP connections whose memory is counted for no user: those that are idle, or whose request has not passed
 // the login. It is shared by all HTTP ports and is safe for concurrent use.
 //
 // A new connection displaces the oldest, because refusing it would let anybody lock out probes and operators with idle sockets. When
 // their headers take too much memory in total, the connection with the largest is closed.
-type anonymousConns struct {
+type Anonymous struct {
 	limit  int
 	logger *slog.Logger
 
 	mu struct {
 		sync.Mutex
-		order  list.List // of *httpConn, oldest first
+		order  list.List // of *Conn, oldest first
 		memory int       // the sum of their memory
 		warned time.Time
 	}
 }
 
-func newAnonymousConns(memory MemoryLimit, logger *slog.Logger) *anonymousConns {
+// NewAnonymous returns the bounds for a memory limit. A limit of 0 gives the largest bounds.
+func NewAnonymous(memoryBytes uint64, logger *slog.Logger) *Anonymous {
 	limit := maxAnonymous
-	if size := memory.InBytes(); size > 0 {
-		limit = int(min(max(size>>20, minAnonymous), maxAnonymous))
+	if memoryBytes > 0 {
+		limit = int(min(max(memoryBytes>>20, minAnonymous), maxAnonymous))
 	}
-	return &anonymousConns{limit: limit, logger: logger}
+	return &Anonymous{limit: limit, logger: logger}
 }
 
-// httpConn is the TCP connection of an HTTP client.
-type httpConn struct {
+// Conn is the TCP connection of an HTTP client.
+type Conn struct {
 	*net.TCPConn
-	of       *anonymousConns
+	of       *Anonymous
 	secure   bool            // it carries TLS
 	open     context.Context // ends with Close
 	end      context.CancelFunc
 	admitted atomic.Bool // its memory is counted elsewhere
 
-	// Guarded by the lock of anonymousConns.
+	// Guarded by the lock of Anonymous.
 	place  *list.Element // nil while the connection is admitted, and once it is closed
 	since  time.Time
 	served bool // it has been admitted before
-	input  int  // bytes of the current request; those after maxHeaderBytes are not counted
+	input  int  // bytes of the current request; those after MaxHeaderBytes are not counted
 	memory int  // estimated from them
 }
 
-// httpPort is a port whose connections begin as anonymous ones.
-type httpPort struct {
+// port is a port whose connections begin as anonymous ones.
+type port struct {
 	net.Listener
-	conns  *anonymousConns
+	conns  *Anonymous
 	secure bool
 }
 
 // Accept implements net.Listener. While it waits for room, further clients wait in the kernel.
-func (p httpPort) Accept() (net.Conn, error) {
+func (p port) Accept() (net.Conn, error) {
 	conn, err := p.Listener.Accept()
 	if err != nil {
 		return nil, err
 	}
 	for oldest, wait := p.conns.oldestIfFull(); oldest != nil; oldest, wait = p.conns.oldestIfFull() {
 		if wait > 0 {
-			time.Sleep(min(wait, portPause))
+			time.Sleep(min(wait, roomPause))
 		} else {
 			p.conns.displace(oldest)
 		}
 	}
-	c := &httpConn{TCPConn: conn.(*net.TCPConn), of: p.conns, secure: p.secure}
+	c := &Conn{TCPConn: conn.(*net.TCPConn), of: p.conns, secure: p.secure}
 	c.open, c.end = context.WithCancel(context.Background())
-	c.awaitRequest()
+	c.AwaitRequest()
 	return c, nil
 }
 
 // oldestIfFull returns the connection that must make room for another, if any, and what is left of its grace. Within the older half,
 // it prefers one that has never been admitted: the next request of a user may be on its way, and clients do not retry a POST.
-func (a *anonymousConns) oldestIfFull() (*httpConn, time.Duration) {
+func (a *Anonymous) oldestIfFull() (*Conn, time.Duration) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.mu.order.Len() < a.limit {
 		return nil, 0
 	}
-	oldest := a.mu.order.Front().Value.(*httpConn)
+	oldest := a.mu.order.Front().Value.(*Conn)
 	for e, n := a.mu.order.Front(), 0; n < a.limit/2; e, n = e.Next(), n+1 {
-		if c := e.Value.(*httpConn); !c.served {
+		if c := e.Value.(*Conn); !c.served {
 			oldest = c
 			break
 		}
@@ -119,14 +121,14 @@ func (a *anonymousConns) oldestIfFull() (*httpConn, time.Duration) {
 }
 
 // count adds to a connection's input. If the total is then too large, it removes and returns the connection that takes the most memory.
-func (a *anonymousConns) count(c *httpConn, input []byte) (largest *httpConn) {
+func (a *Anonymous) count(c *Conn, input []byte) (largest *Conn) {
 	lines := len(input) / shortestLine
 	if !c.secure {
 		lines = bytes.Count(input, []byte{'\n'})
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if c.place == nil || c.input > maxHeaderBytes {
+	if c.place == nil || c.input > MaxHeaderBytes {
 		return nil
 	}
 	cost := len(input) + lines*headerLineCost
@@ -136,7 +138,7 @@ func (a *anonymousConns) count(c *httpConn, input []byte) (largest *httpConn) {
 		return nil
 	}
 	for e := a.mu.order.Front(); e != nil; e = e.Next() {
-		if other := e.Value.(*httpConn); largest == nil || other.memory > largest.memory {
+		if other := e.Value.(*Conn); largest == nil || other.memory > largest.memory {
 			largest = other
 		}
 	}
@@ -144,10 +146,10 @@ func (a *anonymousConns) count(c *httpConn, input []byte) (largest *httpConn) {
 	return largest
 }
 
-func (a *anonymousConns) displace(c *httpConn) {
+func (a *Anonymous) displace(c *Conn) {
 	c.Close()
 	a.mu.Lock()
-	warn := time.Since(a.mu.warned) > portWarnEvery
+	warn := time.Since(a.mu.warned) > warnEvery
 	if warn {
 		a.mu.warned = time.Now()
 	}
@@ -158,7 +160,7 @@ func (a *anonymousConns) displace(c *httpConn) {
 	}
 }
 
-func (a *anonymousConns) removeLocked(c *httpConn) {
+func (a *Anonymous) removeLocked(c *Conn) {
 	if c.place != nil {
 		a.mu.order.Remove(c.place)
 		a.mu.memory -= c.memory
@@ -166,8 +168,8 @@ func (a *anonymousConns) removeLocked(c *httpConn) {
 	}
 }
 
-// awaitRequest makes the connection the newest of the anonymous ones.
-func (c *httpConn) awaitRequest() {
+// AwaitRequest makes the connection the newest of the anonymous ones.
+func (c *Conn) AwaitRequest() {
 	c.of.mu.Lock()
 	defer c.of.mu.Unlock()
 	c.of.removeLocked(c)
@@ -177,8 +179,8 @@ func (c *httpConn) awaitRequest() {
 	}
 }
 
-// admit keeps the connection from being displaced until awaitRequest is called.
-func (c *httpConn) admit() {
+// Admit keeps the connection from being displaced until AwaitRequest is called.
+func (c *Conn) Admit() {
 	c.of.mu.Lock()
 	defer c.of.mu.Unlock()
 	c.of.removeLocked(c)
@@ -187,7 +189,7 @@ func (c *httpConn) admit() {
 }
 
 // Read implements net.Conn.
-func (c *httpConn) Read(p []byte) (int, error) {
+func (c *Conn) Read(p []byte) (int, error) {
 	n, err := c.TCPConn.Read(p)
 	if n > 0 && !c.admitted.Load() {
 		if largest := c.of.count(c, p[:n]); largest != nil {
@@ -198,7 +200,7 @@ func (c *httpConn) Read(p []byte) (int, error) {
 }
 
 // Close implements net.Conn.
-func (c *httpConn) Close() error {
+func (c *Conn) Close() error {
 	c.end()
 	c.of.mu.Lock()
 	c.of.removeLocked(c)
@@ -207,42 +209,42 @@ func (c *httpConn) Close() error {
 }
 
 // NetConn returns the connection below.
-func (c *httpConn) NetConn() net.Conn { return c.TCPConn }
+func (c *Conn) NetConn() net.Conn { return c.TCPConn }
 
-// httpConnKey is the context key for a request's *httpConn.
-type httpConnKey struct{}
+// connKey is the context key for a request's *Conn.
+type connKey struct{}
 
-// withConn returns the context for a connection's requests. It ends when the connection is closed, so that a request which waits for its
+// WithConn returns the context for a connection's requests. It ends when the connection is closed, so that a request which waits for its
 // login does not outlive a displaced connection.
-func withConn(ctx context.Context, conn net.Conn) context.Context {
-	c := httpConnBelow(conn)
-	ctx, cancel := context.WithCancel(context.WithValue(role.WithConn(ctx, conn), httpConnKey{}, c))
+func WithConn(ctx context.Context, conn net.Conn) context.Context {
+	c := connBelow(conn)
+	ctx, cancel := context.WithCancel(context.WithValue(ctx, connKey{}, c))
 	context.AfterFunc(c.open, cancel)
 	return ctx
 }
 
-// httpConnOf returns the connection that carries a request, or nil if it has not come through one of the server's ports.
-func httpConnOf(r *http.Request) *httpConn {
-	c, _ := r.Context().Value(httpConnKey{}).(*httpConn)
+// Of returns the connection that carries a request, or nil if it has not come through one of the server's ports.
+func Of(r *http.Request) *Conn {
+	c, _ := r.Context().Value(connKey{}).(*Conn)
 	return c
 }
 
-func httpConnBelow(conn net.Conn) *httpConn {
+func connBelow(conn net.Conn) *Conn {
 	switch c := conn.(type) {
-	case *httpConn:
+	case *Conn:
 		return c
 	case *proxyproto.Conn:
-		return httpConnBelow(c.Raw())
+		return connBelow(c.Raw())
 	}
-	return httpConnBelow(conn.(interface{ NetConn() net.Conn }).NetConn()) // TLS
+	return connBelow(conn.(interface{ NetConn() net.Conn }).NetConn()) // TLS
 }
 
-// admitRequest protects a request's connection until ended is called.
-func admitRequest(r *http.Request) (ended func()) {
-	c := httpConnOf(r)
+// AdmitRequest protects a request's connection until ended is called.
+func AdmitRequest(r *http.Request) (ended func()) {
+	c := Of(r)
 	if c == nil { // the control socket has no limit, and a relaying node has its own
 		return func() {}
 	}
-	c.admit()
-	return c.awaitRequest
+	c.Admit()
+	return c.AwaitRequest
 }

@@ -1,4 +1,4 @@
-package server
+package proxy
 
 import (
 	"log/slog"
@@ -28,8 +28,7 @@ func TestAnOpenProxyPortWithoutTrustedProxiesIsLogged(t *testing.T) {
 		{"::", []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}, false},
 	} {
 		var log strings.Builder
-		s := &Server{logger: slog.New(slog.NewTextHandler(&log, nil))}
-		s.requireProxyHeader(&listener{Listener: boundTo{ip: test.ip}, proxies: test.proxies})
+		RequireHeader(boundTo{ip: test.ip}, test.proxies, -1, slog.New(slog.NewTextHandler(&log, nil)))
 		if strings.Contains(log.String(), "--trusted-proxies") != test.warns {
 			t.Errorf("on %s with proxies %v: logged %q", test.ip, test.proxies, log.String())
 		}

@@ -1,4 +1,4 @@
-package server
+package proxy
 
 import (
 	"errors"
@@ -13,8 +13,8 @@ import (
 	"github.com/pires/go-proxyproto"
 )
 
-// parseProxies parses the addresses and networks of Config.TrustedProxies.
-func parseProxies(list []string) (networks []netip.Prefix, err error) {
+// ParseTrusted parses the addresses and networks of trusted proxies.
+func ParseTrusted(list []string) (networks []netip.Prefix, err error) {
 	for _, text := range list {
 		text = strings.TrimSpace(text)
 		if ip, failed := netip.ParseAddr(text); failed == nil {
@@ -28,23 +28,24 @@ func parseProxies(list []string) (networks []netip.Prefix, err error) {
 	return networks, err
 }
 
-// requireProxyHeader adds the PROXY layer to a port.
-func (s *Server) requireProxyHeader(l *listener) net.Listener {
-	if len(l.proxies) == 0 && !ipOf(l.Addr()).IsLoopback() {
-		s.logger.Warn("any machine that reaches this PROXY port can claim any client address; set --trusted-proxies", "address", l.Addr())
-	}
-	timeout := time.Duration(-1) // the front end's handshake deadline covers the header
-	if l.webSocket {
-		timeout = headerTimeout
+// RequireHeader adds the PROXY layer to a port, and warns if every machine may act as its proxy. A negative timeout sets no deadline for
+// the header.
+func RequireHeader(l net.Listener, trusted []netip.Prefix, timeout time.Duration, logger *slog.Logger) net.Listener {
+	if len(trusted) == 0 && !ipOf(l.Addr()).IsLoopback() {
+		logger.Warn("any machine that reaches this PROXY port can claim any client address; set --trusted-proxies", "address", l.Addr())
 	}
 	return &proxyproto.Listener{
-		Listener: l.Listener, ReadHeaderTimeout: timeout,
+		Listener: l, ReadHeaderTimeout: timeout,
 		ReadBufferSize: 256, // the front ends rely on this bound on the bytes read ahead
 		ConnPolicy:     func(proxyproto.ConnPolicyOptions) (proxyproto.Policy, error) { return proxyproto.REQUIRE, nil },
 	}
 }
 
-// proxiesOnly is a port that accepts connections only from trusted proxies.
+// OnlyFrom returns a port that accepts connections only from trusted proxies.
+func OnlyFrom(l net.Listener, trusted []netip.Prefix, logger *slog.Logger) net.Listener {
+	return proxiesOnly{l, trusted, logger}
+}
+
 type proxiesOnly struct {
 	net.Listener
 	trusted []netip.Prefix
