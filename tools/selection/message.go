@@ -15,11 +15,10 @@ import (
 
 // keyMatcher matches routing keys as a topic exchange does, by being one.
 type keyMatcher struct {
-	router  *router.Router[int]
 	message router.Message
-	scratch router.Scratch[int]
-	found   []int
-	topics  *keyMatcher // has the patterns that are MQTT topic filters; nil if there are none
+	// routes reports whether a pattern matches message. It hides the generic router, which every importer would compile again.
+	routes func() bool
+	topics *keyMatcher // has the patterns that are MQTT topic filters; nil if there are none
 }
 
 // newKeyMatcher takes binding keys. One that is written with slashes, such as plant/+/temperature, also matches as an MQTT topic filter.
@@ -39,17 +38,24 @@ func newKeyMatcher(patterns []string) (*keyMatcher, error) {
 
 func bindKeys(patterns []string) (*keyMatcher, error) {
 	const name = "keys"
-	m := &keyMatcher{router: router.New[int](), message: router.Message{Exchange: []byte(name)}}
-	if _, err := m.router.Declare(router.Exchange{Name: name, Type: router.Topic}); err != nil {
+	r := router.New[int]()
+	if _, err := r.Declare(router.Exchange{Name: name, Type: router.Topic}); err != nil {
 		return nil, err
 	}
-	if err := m.router.AddQueue(name, 1); err != nil {
+	if err := r.AddQueue(name, 1); err != nil {
 		return nil, err
 	}
 	for _, pattern := range patterns {
-		if _, err := m.router.Bind(router.Binding{Source: name, Destination: name, Key: pattern}); err != nil {
+		if _, err := r.Bind(router.Binding{Source: name, Destination: name, Key: pattern}); err != nil {
 			return nil, err
 		}
+	}
+	m := &keyMatcher{message: router.Message{Exchange: []byte(name)}}
+	var scratch router.Scratch[int]
+	var found []int
+	m.routes = func() bool {
+		found, _, _ = r.Route(found[:0], &m.message, &scratch) // the exchange is there
+		return len(found) > 0
 	}
 	return m, nil
 }
@@ -66,11 +72,6 @@ func (m *keyMatcher) match(p *segment.Publish, flags segment.Flags) bool {
 		}
 	}
 	return m.routes()
-}
-
-func (m *keyMatcher) routes() bool {
-	m.found, _, _ = m.router.Route(m.found[:0], &m.message, &m.scratch) // the exchange is there
-	return len(m.found) > 0
 }
 
 func (f *Filter) matchSelector(p *segment.Publish, flags segment.Flags) bool {
