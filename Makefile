@@ -116,7 +116,7 @@ race-core race-rest: export MILLRACE_QUICK = 1
 race-core race-rest: export RAPID_CHECKS = 20
 
 # The packages whose goroutines share most state.
-CORE = ./wal ./internal/forward ./server $(addprefix ./server/internal/,broker past topology deadletter state/running store frontend/... bridge/... cluster/... group role/...)
+CORE = ./wal ./internal/forward ./server $(addprefix ./server/internal/,broker past topology deadletter state/running store/... frontend/... bridge/... cluster/... group role/...)
 
 .PHONY: race-core
 race-core: ## the race detector on the log, the broker, front ends, bridges, the server and the cluster
@@ -133,7 +133,7 @@ race: race-core race-rest ## both
 .PHONY: lagging
 lagging: ## the quick tests of the broker, AMQP, MQTT's wills and restarts, and the API, with records that become safe a random time after their sync
 	MILLRACE_LAG=1 RAPID_CHECKS=50 go test $(OVERLAP) -short $(addprefix ./server/internal/,broker past topology deadletter state/running frontend/amqp091 admin)
-	MILLRACE_LAG=1 go test -short -run 'Will|Crash|Leader' ./server/internal/frontend/mqtt
+	MILLRACE_LAG=1 go test -short -run 'Will|Crash|Leader' ./server/internal/frontend/mqtt/sessiontest
 
 # Many of these tests wait for the broker, so more of them run at once than a small machine has CPUs.
 .PHONY: e2e

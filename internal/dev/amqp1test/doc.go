@@ -16,8 +16,8 @@
 // A Conn with its sessions and links belongs to one goroutine at a time, and handles frames only while that goroutine waits. Another
 // goroutine buffers the input until the socket closes, so the broker is not held up unless the test calls [Conn.StopReading].
 //
-// The tests of server/internal/frontend/amqp1 use this client, and cite the rules of docs/spec/conformance-amqp-1-0.md. TestT01… to TestT80… are
-// the basic cases; the 73rd kills a process, and is in internal/e2e. -broker.amqp and -broker.http run them on another broker, where they
-// leave virtual hosts and users behind. TestRandomFrames plays random and damaged frames, from the seed -random.first, and checks that no
-// message is lost and nothing leaks.
+// The tests in frontend/protocoltest use this client, and cite the rules of docs/spec/conformance-amqp-1-0.md. TestT01… to TestT80… are
+// the basic cases; the 73rd kills a process, and is in internal/e2e. -broker.amqp and -broker.http run those of AMQP 1.0 on another
+// broker, where they leave virtual hosts and users behind. TestRandomFrames plays random and damaged frames, from the seed -random.first,
+// and checks that no message is lost and nothing leaks.
 package amqp1test

@@ -21,7 +21,7 @@ func parts(rounds int) []part {
 	if long {
 		again, race, timeout = 5, []string{"-race"}, "60m"
 	}
-	const broker, session, mqtt, black = "./server/internal/broker", "./server/internal/frontend/amqp091", "./server/internal/frontend/mqtt", "./internal/e2e"
+	const broker, session, mqtt, black = "./server/internal/broker", "./server/internal/frontend/amqp091", "./server/internal/frontend/mqtt/sessiontest", "./internal/e2e"
 	test := func(name, pattern string, count int, packages []string, flags ...string) part {
 		args := []string{"test", "-v", "-timeout", timeout, "-count", fmt.Sprint(count), "-run", pattern}
 		args = append(args, packages...)

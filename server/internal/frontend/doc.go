@@ -41,5 +41,5 @@
 //
 // Add a package below this one. Its connection embeds [Conn], implements [Handler] and broker.Sink, and sends through [Writer] with its own
 // [Encoder]. Add its ports to server/listener.go and its call to role/term.go, and name it in role/relay and role/member_clients.go. Add it
-// to TestEveryProtocol and to package permtest, and give it a smoke test.
+// to TestEveryProtocol and to package permtest, and give it a smoke test. Its tests that start a server belong in package protocoltest.
 package frontend

@@ -1,0 +1,168 @@
+package sessiontest_test
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/millrace-mq/millrace/server"
+	"github.com/millrace-mq/millrace/server/internal/access"
+	frontmqtt "github.com/millrace-mq/millrace/server/internal/frontend/mqtt"
+	"github.com/millrace-mq/millrace/server/mqtt"
+)
+
+// retain publishes retained messages, and returns the code for the last one.
+func (p *peer) retain(topics ...string) (code mqtt.ReasonCode) {
+	p.t.Helper()
+	for i, topic := range topics {
+		m := mqtt.Publish{Topic: []byte(topic), Payload: []byte("x"), Retain: true}
+		if i == len(topics)-1 || i%500 == 499 { // one timeout must not cover thousands of messages
+			m.QoS = 1
+		}
+		code = p.Publish(m)
+	}
+	return code
+}
+
+// deletes sends a DELETE as a user whose password is its name, and checks the status and the start of the response.
+func (s *site) deletes(user, path, want string) {
+	s.t.Helper()
+	r, err := http.NewRequestWithContext(s.t.Context(), "DELETE", "http://"+s.server.HTTPAddr().String()+"/api/"+path, nil)
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	r.Close = true
+	r.SetBasicAuth(user, user)
+	response, err := http.DefaultClient.Do(r)
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	defer response.Body.Close()
+	text, err := io.ReadAll(response.Body)
+	if got := fmt.Sprint(response.StatusCode, " ", string(text)); err != nil || !strings.HasPrefix(got, want) {
+		s.t.Errorf("%s deletes %s: got %s, %v; want %s", user, path, got, err, want)
+	}
+}
+
+func TestOperatorDeletesRetainedMessages(t *testing.T) {
+	t.Parallel()
+	s, deep := newSite(t, server.Config{}), "d"+strings.Repeat("/", 200)
+	topics := []string{"$x/1", "a", "a/1", "a/1/state", "a/2/state", "ab", deep}
+	for i := range 600 { // more than one scan
+		topics = append(topics, fmt.Sprint("many/", i))
+	}
+	client(t, s.address, mqtt.V5, "device").retain(append(topics, "z")...)
+	for _, step := range [][2]string{
+		{"", "400"},
+		{"filter=a&prefix=a", "400"},
+		{"filter=a%23", "400"},
+		{"filter=", `200 {"deleted":0,`},
+		{"filter=%23&dry_run=true", `200 {"deleted":607,`},
+		{"filter=a", `200 {"deleted":1,`},
+		{"filter=" + deep, `200 {"deleted":1,`},
+		{"filter=a/%2B/state", `200 {"deleted":2,`},
+		{"prefix=man", `200 {"deleted":600,`},
+	} {
+		s.deletes("guest", "mqtt-retained/%2F?"+step[0], step[1])
+	}
+	s.restart()
+	s.lists("mqtt-retained", "topic", "$x/1", "a/1", "ab", "z")
+	s.deletes("guest", "mqtt-retained/%2F?prefix=", `200 {"deleted":4,`)
+}
+
+func TestOperatorDeletesSessions(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, server.Config{})
+	away := s.resume("meter-1", false, retainedWill("gone/1", 3600))
+	away.subscribe("a:1", "$share/g/b:1")
+	away.DisconnectWithWill()
+	connected, clean := s.resume("meter-2", false), client(t, s.address, mqtt.V5, "meter-3")
+	s.resume("meter", false).Disconnect()
+	s.resume("other", false).Disconnect()
+
+	s.deletes("guest", "mqtt-sessions/%2F?prefix=&dry_run=true", `200 {"deleted":5,`)
+	s.deletes("guest", "mqtt-sessions/%2F?client_id=meter", `200 {"deleted":1,`)
+	s.deletes("guest", "mqtt-sessions/%2F?prefix=meter", `200 {"deleted":3,`)
+	connected.ExpectClose(mqtt.AdministrativeAction)
+	clean.ExpectClose(mqtt.AdministrativeAction)
+	s.restart()
+	s.lists("mqtt-sessions", "client_id", "other")
+	s.lists("queues", "name")
+	s.lists("mqtt-retained", "topic", "gone/1")
+	s.resume("meter-1", false)
+}
+
+func TestDeletionsNeedPermissions(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, server.Config{})
+	for user, pattern := range map[string]string{"ann": `^(amq\\.topic|mqtt-subscription-ann.*)$`, "bob": "^$"} {
+		s.api("PUT", "users/"+user, `{"password":"`+user+`","tags":"monitoring"}`)
+		s.api("PUT", "permissions/%2F/"+user, fmt.Sprintf(`{"configure":"%s","write":"%[1]s","read":".*"}`, pattern))
+	}
+	s.api("PUT", "topic-permissions/%2F/ann", `{"exchange":"amq.topic","write":"^ann/","read":".*"}`)
+	s.resume("ann-1", false).Disconnect()
+	s.resume("other", false).retain("ann/1", "ann.smith/1", "other/1")
+	for _, list := range []string{"mqtt-retained", "mqtt-sessions"} {
+		s.deletes("bob", list+"/%2F?prefix=", "401")
+		s.deletes("ann", list+"/%2F?prefix=other", "401")
+	}
+	s.deletes("ann", "mqtt-retained/%2F?prefix=", `200 {"deleted":1,"refused":2}`)
+	s.deletes("ann", "mqtt-sessions/%2F?prefix=", `200 {"deleted":1,"refused":1}`)
+	s.lists("mqtt-retained", "topic", "ann.smith/1", "other/1")
+	s.lists("mqtt-sessions", "client_id", "other")
+}
+
+// deleteAll deletes the sessions and retained messages that begin with prefix.
+func (s *timedSite) deleteAll(prefix string) {
+	s.t.Helper()
+	all := frontmqtt.Deletion{Name: prefix, Prefix: true, Permits: access.NewUnlimited(s.broker.Control(), access.Subject{VHost: "/"})}
+	_, err := s.mqtt.DeleteSessions(s.broker.Hosts()[0], all)
+	s.check(err)
+	_, err = s.mqtt.DeleteRetained(s.broker.Hosts()[0], all)
+	s.check(err)
+}
+
+func TestDeletionsSurviveACrash(t *testing.T) {
+	t.Parallel()
+	s := newTimedSite(t)
+	s.resume("kept", false).Disconnect()
+	c := s.resume("old", false)
+	c.subscribe("a:1")
+	c.retain("kept", "old/1", "old/1", "old/2")
+	s.deleteAll("old")
+	s.crashFor(0, c)
+	s.has("[kept]", "[kept]")
+	s.hasQueues(0)
+}
+
+func TestRetainedMessagesAreListedWithTheirPayload(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, server.Config{})
+	c := client(t, s.address, mqtt.V5, "device")
+	for topic, payload := range map[string]string{"binary": "\xff\x00", "long": strings.Repeat("x", 2000), "text": "20 \u00b0C"} {
+		c.Publish(mqtt.Publish{Topic: []byte(topic), Payload: []byte(payload), QoS: 2, Retain: true})
+	}
+	s.restart()
+	for query, want := range map[string]string{
+		"topic=binary":          `[{"bytes":2,"payload":"/wA=","payload_encoding":"base64","qos":2}]`,
+		"topic=long":            `[{"bytes":2000,"payload":"` + strings.Repeat("x", 1024) + `","payload_encoding":"string","qos":2}]`,
+		"topic=text&truncate=4": `[{"bytes":6,"payload":"20 ","payload_encoding":"string","qos":2}]`,
+		"topic=tex":             `[]`,
+	} {
+		if got := s.api("GET", "mqtt-retained?columns=bytes,payload,payload_encoding,qos&"+query, ""); got != want {
+			t.Errorf("%s: got %s, want %s", query, got, want)
+		}
+	}
+}
+
+func TestDeletionOfRetainedMessagesKeepsToItsDryRun(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, server.Config{})
+	device := client(t, s.address, mqtt.V5, "device")
+	device.retain("a/old")
+	s.deletes("guest", "mqtt-retained/%2F?prefix=a&dry_run=true", `200 {"deleted":1,`)
+	device.retain("a/new")
+	s.deletes("guest", "mqtt-retained/%2F?prefix=a", `200 {"deleted":1,"refused":0,"skipped":1}`)
+}
