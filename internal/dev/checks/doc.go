@@ -10,5 +10,6 @@
 //	words_test.go     users read plain English
 //	workflow_test.go  the GitHub workflow runs the lanes of .ci/run
 //	generics_test.go  large generic types are not compiled again in each importer; skipped in quick runs
+//	variants_test.go  a package's tests do not make Go compile other packages again
 //	released_test.go  released Go names still compile; skipped in quick runs
 package checks
