@@ -1,9 +1,11 @@
-package api
+package api_test
 
 import (
 	"reflect"
 	"slices"
 	"testing"
+
+	"github.com/millrace-mq/millrace/internal/api"
 )
 
 // checkSums gives every number and series of a T the value 1, adds two such values, and expects 2 in all but the exempt fields.
@@ -31,6 +33,6 @@ func checkSums[T any](t *testing.T, add func(to, from *T), exempt ...string) {
 }
 
 func TestAddSumsEveryNumber(t *testing.T) {
-	checkSums(t, (*Chart).Add, "From", "To", "Step", "Times")
-	checkSums(t, func(to, from *TransactionList) { to.Add(from, 2) }, "Next")
+	checkSums(t, (*api.Chart).Add, "From", "To", "Step", "Times")
+	checkSums(t, func(to, from *api.TransactionList) { to.Add(from, 2) }, "Next")
 }

@@ -1,4 +1,4 @@
-package remote
+package remote_test
 
 import (
 	"net/http"
@@ -7,12 +7,13 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/tools/internal/remote"
 )
 
 func TestMissingGroupsAreReportedOnce(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.Header().Set(api.MissingHeader, "1, 3") }))
 	defer server.Close()
-	b, err := At(server.URL)
+	b, err := remote.At(server.URL)
 	if err != nil {
 		t.Fatal(err)
 	}
