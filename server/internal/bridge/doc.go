@@ -8,7 +8,8 @@
 // A bridge is a client. Its end in this broker is an ordinary connection over a socket pair, logged in as the user who set the parameter.
 // So permissions, limits, alarms and events apply to it with no code of their own.
 //
-// A message that a destination will never take is the exception. The broker itself stores it: see aside.go.
+// A message that a destination will never take is the exception. The broker itself stores it, and only then does the bridge
+// ack it: see aside.go.
 //
 // Between Millrace ends a link forwards each message once: see [Attempt.ExactlyOnce] and package numbering.
 //

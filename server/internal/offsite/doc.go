@@ -6,6 +6,8 @@
 //	err = group.Download(ctx, bases[0], dir, nil)
 //	chunks, err := group.Chunks(ctx)
 //
+// The log tools read a backup as a [wal.Source]. A missing object is an error.
+//
 // # Layout
 //
 // A line is one unbroken history of a broker or cluster. A base is a copy of a group's data folder, and a chunk is a run of its batches.
