@@ -184,6 +184,17 @@ func TestTriageOfTransientAndLastValueQueues(t *testing.T) {
 	in.run("queue delete a", "")
 	in.run("queue delete b", "")
 	in.run("queue declare a --argument x-last-value-key=odd", "")
+	for _, odd := range []bool{false, true} {
+		in.c.SendConfirmed("", "a", amqp.Publishing{Headers: amqp.Table{"odd": odd}, Body: []byte("newer")})
+	}
 	in.run("queue retry dead"+as, "newer last values.*no source queue.*0 messages would be retried")
 	in.run("queue retry dead --yes"+as, "8 messages stayed")
+
+	check(t, in.c.Fetch("a").Ack(false))
+	in.c.WantReady("a", 1)
+	first := in.run("log cat --queue dead --body a0 --json", `"lsn":(\d+)`)
+	in.run("queue retry dead --record "+first+` --edit {"properties":{"headers":{"odd":true}}} --yes`+as, "1 message stayed")
+	in.run("queue retry dead"+as, "2 messages would be retried")
+	in.run("queue retry dead --yes"+as, "6 messages stayed")
+	in.c.WantBodies("a", "newer", "a2")
 }

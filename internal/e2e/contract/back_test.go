@@ -48,8 +48,6 @@ func whyNot(s *site, w wayBack, h history) string {
 		return "a rescue is for messages that the queue never had"
 	case h.released && !w.is(fromContents):
 		return "a release belongs to the queue's contents; the message itself keeps its due time"
-	case h.replaced > 0 && w.is(toOrigin) && strings.Contains(w.run, "retry"):
-		return "a retry does not return to a last-value queue"
 	}
 	return ""
 }

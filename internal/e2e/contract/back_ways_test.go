@@ -29,7 +29,6 @@ const (
 	forStreams                        // it works on streams too
 	unbound                           // the queue has no binding while the messages are published
 	wasBound                          // with unbound: it has lost its binding, and the queue audit still gets the messages
-	toOrigin                          // dead letters go to the queue in which they died
 	inLogOrder                        // messages that were released early come back ready, but in the order of their records
 )
 
@@ -59,7 +58,7 @@ var waysBack = []wayBack{
 
 	{name: "move", lose: movedAway, traits: fromContents, count: "moved", run: "queue move dead orders --json", dryRun: "queue move dead orders --json --dry-run"},
 	{
-		name: "API move", lose: rejected, traits: fromContents | toOrigin, count: "moved",
+		name: "API move", lose: rejected, traits: fromContents, count: "moved",
 		run: `POST /api/queues/$vhost/dead/move {"to_origin":true}`, dryRun: `POST /api/queues/$vhost/dead/move/dry-run {"to_origin":true}`,
 	},
 
@@ -99,7 +98,7 @@ func way(name string, lose func(*incident), traits trait, count, line string) wa
 }
 
 func retry(name, line string) wayBack {
-	w := way(name, rejected, fromContents|toOrigin, "done", line)
+	w := way(name, rejected, fromContents, "done", line)
 	w.dryCount = "matched"
 	return w
 }

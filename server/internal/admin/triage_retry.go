@@ -173,7 +173,7 @@ func (t *retry) addressOf(m *message.Message) (broker.Address, bool) {
 		t.denied = cmp.Or(t.denied, err)
 		t.stay(m.Link.Original, broker.RefusalText(err))
 	}
-	to.FromHeaders = true
+	to.FromHeaders, to.Protects = true, t.address.values
 	return to, err == nil && t.address.fits(m)
 }
 
@@ -227,10 +227,6 @@ func (t *retry) whyStays(m *message.Message, o *triage.Origin) string {
 		fallthrough
 	case q == nil:
 		return "there is no source queue"
-	}
-	// A retry refuses the whole queue, as docs/reference/dead-letters.md promises. It compares no keys: the newer value may have been consumed.
-	if vh.QueueRules(q).LastValueHeader() != "" {
-		return "a retry could replace newer last values"
 	}
 	inherits, err := t.address.heirs.Inherits(q, m.Link.Original)
 	if t.address.err = cmp.Or(t.address.err, err); !inherits {

@@ -303,7 +303,7 @@ func (m *mover) stage(view *wal.View, lsn segment.LSN, place int, r *MoveResult)
 		return nil
 	}
 	m.values = to.Protects
-	if ok, err := m.values.stage(c.vhost, route, m.record); !ok {
+	if ok, err := m.values.stage(c.vhost, route, &p.Header); !ok {
 		r.Superseded++
 		m.stay(&r.Unrouted, "the queue has newer last values")
 		return err

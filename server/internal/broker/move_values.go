@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
 	"github.com/millrace-mq/millrace/wal"
@@ -14,7 +15,7 @@ import (
 // LastValues keeps returning dead letters from replacing the current values of last-value queues. A moved message gets a new record, so
 // its queue would take it for the newest of its key. Unacked and waiting values count too, since they may become ready again.
 //
-// One LastValues serves a whole move or replay. It ignores that operation's own messages, so the last dead letter of a key wins.
+// One LastValues serves a whole move, retry or replay. It ignores that operation's own messages, so the last dead letter of a key wins.
 type LastValues map[*queue.Queue]*heldKeys
 
 // heldKeys are the keys that a queue was seen to hold. Beyond mostStaying, all keys count as held.
@@ -64,7 +65,7 @@ func (h *heldKeys) catchUp(vh *VHost, q *queue.Queue) error {
 }
 
 // stage reports whether a dead letter may join the current batch. v may be nil.
-func (v LastValues) stage(vh *VHost, route *state.Route, letter segment.Record) (ok bool, err error) {
+func (v LastValues) stage(vh *VHost, route *state.Route, letter *amqp.Header) (ok bool, err error) {
 	if v == nil {
 		return true, nil
 	}
@@ -73,7 +74,7 @@ func (v LastValues) stage(vh *VHost, route *state.Route, letter segment.Record) 
 		if header == "" {
 			continue
 		}
-		key := state.KeyOf(letter, header)
+		key := state.KeyIn(letter, header)
 		if key == queue.NoKey {
 			continue
 		}

@@ -117,8 +117,8 @@ func (t *target) arrive(m *message.Message, path *hop, selected bool) {
 	e.LSN, e.Size, e.Level = m.Link.Original, queued.Size, queue.Preview{Of: t.queue}.Level(&queued)
 	t.f.host.UnlockQuiet()
 	if t.lastValues {
-		if value, ok := message.KeyValueIn(nil, &m.Header, t.rules.KeyHeader); ok {
-			e.Key = queue.MakeKey(value)
+		if key := state.KeyIn(&m.Header, t.rules.KeyHeader); key != queue.NoKey {
+			e.Key = key
 		}
 	}
 	t.enter(e)

@@ -143,7 +143,7 @@ func (r *room) catchUp(h *Host, b *Batch) (fit bool) {
 		if r.Chooses() {
 			m, _ := message.AsRouted(b.Record(r.added)) // this batch has built the record
 			if a = r.arrival(h, &m); r.GroupHeader() != "" && !r.TakesWholeGroups() {
-				key := keyIn(&m.Header, r.GroupHeader())
+				key := KeyIn(&m.Header, r.GroupHeader())
 				r.groups[key] = key != queue.NoKey
 			}
 		}
@@ -161,7 +161,7 @@ func (r *room) arrival(h *Host, p *message.Message) queue.Arrival {
 	m := *p // so that the caller's message does not escape
 	a.Matches = func(s any) bool { return m.Matches(s.(*selector.Selector)) }
 	if header := r.GroupHeader(); header != "" {
-		a.Waits = r.holdsGroup(h, keyIn(&m.Header, header)) || a.Waits
+		a.Waits = r.holdsGroup(h, KeyIn(&m.Header, header)) || a.Waits
 	}
 	return a
 }

@@ -13,8 +13,8 @@ func KeyOf(record segment.Record, header string) queue.Key {
 	return keyOf(message.KeyValue(digits[:0], record, header))
 }
 
-// keyIn is KeyOf for a message that has no record yet.
-func keyIn(h *amqp.Header, header string) queue.Key {
+// KeyIn is KeyOf for a message that has no record yet.
+func KeyIn(h *amqp.Header, header string) queue.Key {
 	var digits [20]byte
 	return keyOf(message.KeyValueIn(digits[:0], h, header))
 }

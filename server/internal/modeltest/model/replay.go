@@ -50,12 +50,6 @@ func (h *Host) Replay(q *Queue, after, upTo Seq) (messages []*Message) {
 
 // Retry returns the ready dead letters of a queue to the queues in which they died, as one loss.
 func (h *Host) Retry(q *Queue) {
-	for _, e := range q.Ready() {
-		if len(e.Deaths) > 0 {
-			source := h.Queues[e.Deaths[0].Queue]
-			h.unspecifiedIf(source != nil && source.keepsLastValue(), "the model does not retry into last-value queues")
-		}
-	}
 	h.unspecifiedIf(q.Reorders() || slices.ContainsFunc(q.Ready(), func(e Entry) bool { return q.rank(e.Message) != q.rank(q.Ready()[0].Message) }),
 		"a retry may take the order of the log or of delivery")
 	earlier := q.series[Move]
