@@ -3,6 +3,7 @@ package contract
 import (
 	"errors"
 	"fmt"
+	"sync"
 	"testing"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
@@ -93,11 +94,15 @@ func migrateStream(t *testing.T, from, to *brokertest.Site) {
 	if _, offsets := dial(from).Read("prices", 0, 1, nil); offsets[0] == 0 {
 		t.Fatal("the stream is not at its retention limit")
 	}
-	for range 3 {
-		load := make(chan error, 1)
-		go func() { load <- work(perCopy) }()
-		copyStream()
-		publisher.Check(<-load)
+	var copying sync.WaitGroup
+	defer copying.Wait()
+	for round := range 3 {
+		copying.Go(copyStream)
+		if round == 0 { // it begins with the messages that retention removes next, and an unpaced publisher could overtake it
+			dial(to).Read("prices", 0, 2*perCopy, nil)
+		}
+		publisher.Check(work(perCopy))
+		copying.Wait()
 	}
 	for _, r := range readers {
 		brokertest.Eventually(t, "the last offset is stored", func() bool { return r.Must(wire.QueryOffset, r.name, "prices").Uint64()+1 == r.from })
