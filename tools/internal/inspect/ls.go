@@ -78,8 +78,8 @@ func LsCommand() *cobra.Command {
 		Short: "list log files and the queues that need them",
 		Long: `List the log files, oldest first, with their records, times, compression and the number of messages per queue.
 
-Live bytes belong to messages that are still queued. Dead bytes are no longer needed, but their file is still in use.
-Retained files are kept only as history, or will be removed at the next checkpoint. Finding this out reads the log
+Live bytes belong to messages that are still queued. Dead bytes are the rest of a file that is in use.
+Retained files have no queued message: they stay as history, for undo, or until they are compacted or removed. Finding this out reads the log
 once; --quick skips it.`,
 		Example: `
   millrace log ls --data /var/lib/millrace
