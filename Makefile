@@ -28,7 +28,7 @@ PART      =
 ARGS      =
 
 # These rigs have targets of their own.
-RIGS       = ./internal/e2e ./internal/e2e/contract ./internal/e2e/floods ./server/internal/modeltest ./tools/packaging
+RIGS       = ./internal/e2e ./internal/e2e/contract ./internal/e2e/floods ./server/internal/rigs/modeltest ./tools/packaging
 # Go tests packages in the order given. These take longest, so they start first.
 SLOWEST    = ./cmd/millrace $(addprefix ./server/internal/,broker cluster frontend/... queue) ./server ./wal
 PACKAGES   = $$(go list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' $(SLOWEST) ./... | grep -v $(patsubst .%,-e '%$$',$(RIGS)))
@@ -70,7 +70,7 @@ quick: ## the tests that start no process or load generator, at their smallest s
 # With an empty cache, 'make test' must take at most twice as long as 'make run'. Most of its time goes into compiling and linking
 # a broker for each package, so it leaves these packages to 'make unit', 'make models' and 'make lint'. 'make unit' also runs the
 # tests that start a process or check old releases' data, which have no small size.
-LATER = /benchmarks /internal/dev/ $(addprefix /server/internal/,permtest cluster role bridge offsite frontend/clienttest)
+LATER = /benchmarks /internal/dev/ $(addprefix /server/internal/,rigs/permtest cluster role$$ role/backup role/reception role/relay bridge offsite frontend/clienttest)
 
 .PHONY: test
 test: export MILLRACE_QUICK = 1
@@ -108,7 +108,7 @@ unit: plain-build ## the tests of all packages at their normal sizes, except the
 
 .PHONY: models
 models: plain-build ## the model test, the conservation check and the permission matrix; needs only Go
-	$(PREBUILT) go test $(OVERLAP) -count=1 ./server/internal/modeltest ./server/internal/permtest
+	$(PREBUILT) go test $(OVERLAP) -count=1 ./server/internal/rigs/modeltest ./server/internal/rigs/permtest
 
 # Package checks only reads source files, so the race detector has nothing to find in it.
 # It slows models down tenfold, so they run at their smallest sizes here; 'make unit' runs their normal sizes.
@@ -116,7 +116,7 @@ race-core race-rest: export MILLRACE_QUICK = 1
 race-core race-rest: export RAPID_CHECKS = 20
 
 # The packages whose goroutines share most state.
-CORE = ./wal ./internal/forward ./server $(addprefix ./server/internal/,broker past topology deadletter state/running store/... frontend/... bridge/... cluster/... group role/...)
+CORE = ./wal ./internal/forward ./server $(addprefix ./server/internal/,broker broker/past broker/topology broker/deadletter state/running store/... frontend/... bridge/... cluster/... group role/...)
 
 .PHONY: race-core
 race-core: ## the race detector on the log, the broker, front ends, bridges, the server and the cluster
@@ -132,7 +132,7 @@ race: race-core race-rest ## both
 # The fixtures of these packages take their group from grouptest.Lag.
 .PHONY: lagging
 lagging: ## the quick tests of the broker, AMQP, MQTT's wills and restarts, and the API, with records that become safe a random time after their sync
-	MILLRACE_LAG=1 RAPID_CHECKS=50 go test $(OVERLAP) -short $(addprefix ./server/internal/,broker past topology deadletter state/running frontend/amqp091 admin)
+	MILLRACE_LAG=1 RAPID_CHECKS=50 go test $(OVERLAP) -short $(addprefix ./server/internal/,broker broker/past broker/topology broker/deadletter state/running frontend/amqp091 admin)
 	MILLRACE_LAG=1 go test -short -run 'Will|Crash|Leader' ./server/internal/frontend/mqtt/sessiontest
 
 # Many of these tests wait for the broker, so more of them run at once than a small machine has CPUs.
@@ -159,8 +159,8 @@ portable: ## 'make unit' and the smoke tests with the fallbacks for macOS
 
 .PHONY: matrix-cluster
 matrix-cluster: ## the permission matrix through a follower, and on several raft groups
-	go test -count=1 -timeout 30m -run '^TestMatrix$$' ./server/internal/permtest -matrix.relay
-	go test -count=1 -timeout 30m -run '^TestMatrix$$' ./server/internal/permtest -matrix.groups
+	go test -count=1 -timeout 30m -run '^TestMatrix$$' ./server/internal/rigs/permtest -matrix.relay
+	go test -count=1 -timeout 30m -run '^TestMatrix$$' ./server/internal/rigs/permtest -matrix.groups
 
 .PHONY: contract
 contract: plain-build ## check that all ways to send, carry or bring back messages keep the same promises; ARGS are more flags of go test
@@ -233,17 +233,17 @@ $(RELEASE_DIR)/millrace:
 
 .PHONY: soak
 soak: ## the tests at their largest sizes: more seeds, rounds and cut points
-	MILLRACE_SOAK=1 go test -count=1 -timeout 4h $(PACKAGES) ./server/internal/modeltest
+	MILLRACE_SOAK=1 go test -count=1 -timeout 4h $(PACKAGES) ./server/internal/rigs/modeltest
 	MILLRACE_SOAK=1 go test -count=1 -timeout 4h ./internal/e2e -args -release -torture.rounds 1000 -corpus.all
 
 .PHONY: console-test
 console-test: plain-build ## use the console in Chromium; PICTURES=docs/images also takes the screenshots, in 12 minutes
-	server/internal/console/ui/verify
-	node server/internal/console/ui/test/browser.mjs bin/millrace
-	node server/internal/console/ui/test/incident.mjs bin/millrace $(PICTURES)
-	node server/internal/console/ui/test/bodies.mjs bin/millrace
-	node server/internal/console/ui/test/flood.mjs bin/millrace
-	$(if $(PICTURES),node server/internal/console/ui/test/screenshots.mjs bin/millrace $(PICTURES))
+	server/internal/admin/console/ui/verify
+	node server/internal/admin/console/ui/test/browser.mjs bin/millrace
+	node server/internal/admin/console/ui/test/incident.mjs bin/millrace $(PICTURES)
+	node server/internal/admin/console/ui/test/bodies.mjs bin/millrace
+	node server/internal/admin/console/ui/test/flood.mjs bin/millrace
+	$(if $(PICTURES),node server/internal/admin/console/ui/test/screenshots.mjs bin/millrace $(PICTURES))
 
 ### Other clients and brokers
 
@@ -380,8 +380,8 @@ profile: ## record the CPU profile that guides the compiler: cmd/millrace/broker
 	go test ./benchmarks/load -run '^$$' -bench WholePath -benchtime 1000000x -cpuprofile $(CURDIR)/cmd/millrace/broker.pgo -o "$$(mktemp -d)/load.test"
 
 .PHONY: console
-console: ## build the web console's files from server/internal/console/ui; needs Node.js 20 and npm 11
-	cd server/internal/console/ui && npm ci --ignore-scripts && npm run build
+console: ## build the web console's files from server/internal/admin/console/ui; needs Node.js 20 and npm 11
+	cd server/internal/admin/console/ui && npm ci --ignore-scripts && npm run build
 
 .PHONY: man
 man: build ## write the manual pages to ./bin/man

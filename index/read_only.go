@@ -10,7 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"golang.org/x/sys/unix"
 
-	"github.com/millrace-mq/millrace/internal/platform"
+	"github.com/millrace-mq/millrace/internal/sys/platform"
 	"github.com/millrace-mq/millrace/segment"
 )
 

@@ -50,6 +50,6 @@
 // # Adding an exchange type
 //
 // Implement matcher in a new file, as keyed.go does. Routing must not allocate, and may depend only on the message and the topology.
-// Register the type in exchange.go (newMatcherOf, Types, checkArguments), and put error texts in server/internal/topology/errors.go. Test it
+// Register the type in exchange.go (newMatcherOf, Types, checkArguments), and put error texts in server/internal/broker/topology/errors.go. Test it
 // against the naive matcher, add a scenario to internal/e2e, and its clauses to docs/spec/conformance.md.
 package router

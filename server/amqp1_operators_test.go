@@ -9,10 +9,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/millrace-mq/millrace/internal/amqp1"
 	"github.com/millrace-mq/millrace/internal/dev/amqp1test"
+	"github.com/millrace-mq/millrace/internal/wire/amqp1"
 	"github.com/millrace-mq/millrace/server"
-	"github.com/millrace-mq/millrace/server/internal/nodetest"
+	"github.com/millrace-mq/millrace/server/internal/rigs/nodetest"
 )
 
 // sessionsOfBilling has the fields and types that RabbitMQ 4.2.5 returns for these links, and consumer_timeout of later versions.

@@ -8,10 +8,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/millrace-mq/millrace/internal/amqp1"
 	"github.com/millrace-mq/millrace/internal/dev/amqp1test"
+	"github.com/millrace-mq/millrace/internal/wire/amqp1"
 	"github.com/millrace-mq/millrace/server"
-	"github.com/millrace-mq/millrace/server/internal/nodetest"
+	"github.com/millrace-mq/millrace/server/internal/rigs/nodetest"
 )
 
 // greet returns an AMQP 1.0 client that has sent nothing yet.

@@ -6,8 +6,8 @@ import (
 
 	"github.com/millrace-mq/millrace/server"
 	"github.com/millrace-mq/millrace/server/internal/broker"
-	"github.com/millrace-mq/millrace/server/internal/nodetest"
-	"github.com/millrace-mq/millrace/server/internal/servertest"
+	"github.com/millrace-mq/millrace/server/internal/rigs/nodetest"
+	"github.com/millrace-mq/millrace/server/internal/rigs/servertest"
 )
 
 func clusterNameOf(t *testing.T, s *servertest.Server) string {

@@ -9,8 +9,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/millrace-mq/millrace/server/internal/admin/console"
 	"github.com/millrace-mq/millrace/server/internal/chans"
-	"github.com/millrace-mq/millrace/server/internal/console"
 	"github.com/millrace-mq/millrace/server/internal/role"
 	"github.com/millrace-mq/millrace/server/internal/transport/httpconn"
 )

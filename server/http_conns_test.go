@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/server"
-	"github.com/millrace-mq/millrace/server/internal/nodetest"
+	"github.com/millrace-mq/millrace/server/internal/rigs/nodetest"
 )
 
 // Only connections that no user answers for are displaced, so an event stream outlasts a flood of them.

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/server"
-	"github.com/millrace-mq/millrace/server/internal/nodetest"
+	"github.com/millrace-mq/millrace/server/internal/rigs/nodetest"
 )
 
 func TestTheConsoleStandsBesideTheAPI(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/millrace-mq/millrace/server/internal/nodetest"
+	"github.com/millrace-mq/millrace/server/internal/rigs/nodetest"
 )
 
 func TestATokenDoesNotOwnWhatAnotherUserOfItsNameOwns(t *testing.T) {

@@ -8,9 +8,9 @@ import (
 	"github.com/millrace-mq/millrace/internal/restoring"
 	"github.com/millrace-mq/millrace/server/control"
 	"github.com/millrace-mq/millrace/server/internal/broker"
-	"github.com/millrace-mq/millrace/server/internal/definitions"
 	"github.com/millrace-mq/millrace/server/internal/offsite/restorer"
 	"github.com/millrace-mq/millrace/server/internal/role/backup"
+	"github.com/millrace-mq/millrace/server/internal/rules/definitions"
 )
 
 // Compacted reports what Compact did.

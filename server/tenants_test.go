@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/server"
-	"github.com/millrace-mq/millrace/server/internal/nodetest"
+	"github.com/millrace-mq/millrace/server/internal/rigs/nodetest"
 )
 
 // askAs sends a request as a user whose password is its name, and fails the test unless the answer has the given status.

@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"os"
 
-	"github.com/millrace-mq/millrace/internal/certfile"
+	"github.com/millrace-mq/millrace/internal/sys/certfile"
 )
 
 // VerifyMode says whether a listener asks for client certificates.

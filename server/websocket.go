@@ -7,8 +7,8 @@ import (
 
 	"github.com/coder/websocket"
 
-	"github.com/millrace-mq/millrace/internal/readpipe"
-	"github.com/millrace-mq/millrace/internal/stompws"
+	"github.com/millrace-mq/millrace/internal/wire/readpipe"
+	"github.com/millrace-mq/millrace/internal/wire/stompws"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/role"
 	"github.com/millrace-mq/millrace/server/internal/transport/httpconn"

@@ -7,7 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/millrace-mq/millrace/internal/platform"
+	"github.com/millrace-mq/millrace/internal/sys/platform"
 )
 
 // diskImage reads parts of a file past the page cache. It sees what the disk holds, and evicts nothing that consumers need. Each part

@@ -9,8 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/millrace-mq/millrace/internal/filelock"
 	"github.com/millrace-mq/millrace/internal/locktime"
+	"github.com/millrace-mq/millrace/internal/sys/filelock"
 	"github.com/millrace-mq/millrace/segment"
 )
 

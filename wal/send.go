@@ -5,7 +5,7 @@ import (
 	"io/fs"
 	"os"
 
-	"github.com/millrace-mq/millrace/internal/platform"
+	"github.com/millrace-mq/millrace/internal/sys/platform"
 	"github.com/millrace-mq/millrace/segment"
 )
 

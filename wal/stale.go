@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/millrace-mq/millrace/internal/platform"
+	"github.com/millrace-mq/millrace/internal/sys/platform"
 )
 
 // After a failed write-back, Linux marks the pages clean and keeps them cached. The next process would read records that the disk does not

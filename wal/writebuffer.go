@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/millrace-mq/millrace/internal/platform"
+	"github.com/millrace-mq/millrace/internal/sys/platform"
 )
 
 // writeBuffer is memory that holds the end of the log while appends bypass the page cache. An append copies its batch into the buffer,

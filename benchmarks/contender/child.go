@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/benchmarks/scratch"
-	"github.com/millrace-mq/millrace/internal/platform"
+	"github.com/millrace-mq/millrace/internal/sys/platform"
 	"github.com/millrace-mq/millrace/server/client"
 )
 

@@ -13,8 +13,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/millrace-mq/millrace/internal/platform"
-	"github.com/millrace-mq/millrace/internal/streamclient"
+	"github.com/millrace-mq/millrace/internal/sys/platform"
+	"github.com/millrace-mq/millrace/internal/wire/streamclient"
 	"github.com/millrace-mq/millrace/server/client"
 )
 

@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/millrace-mq/millrace/internal/platform"
+	"github.com/millrace-mq/millrace/internal/sys/platform"
 )
 
 // paced is the least that a broker does for lone messages of 1 KiB, in one thread that knows no protocol. It reads each, writes it to

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"math"
 
-	"github.com/millrace-mq/millrace/internal/amqp010"
-	"github.com/millrace-mq/millrace/internal/buffered"
+	"github.com/millrace-mq/millrace/internal/wire/amqp010"
+	"github.com/millrace-mq/millrace/internal/wire/buffered"
 	"github.com/millrace-mq/millrace/server/client"
 )
 

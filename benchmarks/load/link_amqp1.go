@@ -4,8 +4,8 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/millrace-mq/millrace/internal/amqp1"
-	"github.com/millrace-mq/millrace/internal/amqp1client"
+	"github.com/millrace-mq/millrace/internal/wire/amqp1"
+	"github.com/millrace-mq/millrace/internal/wire/amqp1client"
 	"github.com/millrace-mq/millrace/server/client"
 )
 

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"sync/atomic"
 
-	"github.com/millrace-mq/millrace/internal/buffered"
+	"github.com/millrace-mq/millrace/internal/wire/buffered"
 	"github.com/millrace-mq/millrace/server/client"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )

@@ -11,8 +11,8 @@ import (
 	"slices"
 
 	"github.com/millrace-mq/millrace/internal/bundle"
-	"github.com/millrace-mq/millrace/internal/streamclient"
-	wire "github.com/millrace-mq/millrace/internal/streamwire"
+	"github.com/millrace-mq/millrace/internal/wire/streamclient"
+	wire "github.com/millrace-mq/millrace/internal/wire/streamwire"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/client"
 )

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	wire "github.com/millrace-mq/millrace/internal/streamwire"
+	wire "github.com/millrace-mq/millrace/internal/wire/streamwire"
 	"github.com/millrace-mq/millrace/server/amqp"
 )
 

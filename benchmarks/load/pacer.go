@@ -4,7 +4,7 @@ import (
 	"runtime"
 	"time"
 
-	"github.com/millrace-mq/millrace/internal/platform"
+	"github.com/millrace-mq/millrace/internal/sys/platform"
 )
 
 // pacer says when messages are due. A late sender sends at once what has become due meanwhile, and the

@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/millrace-mq/millrace/internal/platform"
+	"github.com/millrace-mq/millrace/internal/sys/platform"
 	"github.com/millrace-mq/millrace/server/client"
 )
 

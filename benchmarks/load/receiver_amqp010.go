@@ -3,7 +3,7 @@ package load
 import (
 	"fmt"
 
-	"github.com/millrace-mq/millrace/internal/amqp010"
+	"github.com/millrace-mq/millrace/internal/wire/amqp010"
 )
 
 // completeEvery is how many transfers a consumer without acknowledgements completes at once.

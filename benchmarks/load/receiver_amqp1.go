@@ -3,8 +3,8 @@ package load
 import (
 	"fmt"
 
-	"github.com/millrace-mq/millrace/internal/amqp1"
-	"github.com/millrace-mq/millrace/internal/amqp1client"
+	"github.com/millrace-mq/millrace/internal/wire/amqp1"
+	"github.com/millrace-mq/millrace/internal/wire/amqp1client"
 )
 
 // ampleCredit stands for no prefetch limit.

@@ -3,7 +3,7 @@ package load
 import (
 	"fmt"
 
-	"github.com/millrace-mq/millrace/internal/amqp010"
+	"github.com/millrace-mq/millrace/internal/wire/amqp010"
 )
 
 // sender010 is the session of a producer. Its only commands are transfers, so publish n has the id n-1.

@@ -9,8 +9,8 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"github.com/millrace-mq/millrace/internal/amqp1"
-	"github.com/millrace-mq/millrace/internal/amqp1client"
+	"github.com/millrace-mq/millrace/internal/wire/amqp1"
+	"github.com/millrace-mq/millrace/internal/wire/amqp1client"
 )
 
 // sender1 is the session of a producer.

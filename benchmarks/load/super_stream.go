@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/millrace-mq/millrace/internal/streamclient"
-	wire "github.com/millrace-mq/millrace/internal/streamwire"
+	"github.com/millrace-mq/millrace/internal/wire/streamclient"
+	wire "github.com/millrace-mq/millrace/internal/wire/streamwire"
 	"github.com/millrace-mq/millrace/server/client"
 )
 

@@ -154,7 +154,7 @@ func commandRows(c *cobra.Command) (rows string) {
 
 // The table comes from the source, because a scrape omits the metrics that have no series at that moment.
 func TestGeneratedMetricsTable(t *testing.T) {
-	files, err := fs.Glob(os.DirFS(repositoryRoot), "server/internal/metrics/*.go")
+	files, err := fs.Glob(os.DirFS(repositoryRoot), "server/internal/admin/metrics/*.go")
 	check(t, err)
 	var source string
 	for _, name := range files {

@@ -11,12 +11,12 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	wire "github.com/millrace-mq/millrace/internal/amqp1"
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/bundle"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/dev/streamtest"
-	"github.com/millrace-mq/millrace/internal/streamwire"
+	wire "github.com/millrace-mq/millrace/internal/wire/amqp1"
+	"github.com/millrace-mq/millrace/internal/wire/streamwire"
 	"github.com/millrace-mq/millrace/server"
 )
 

@@ -3,7 +3,7 @@ package main
 import (
 	"time"
 
-	"github.com/millrace-mq/millrace/internal/platform"
+	"github.com/millrace-mq/millrace/internal/sys/platform"
 )
 
 // Go's monitor thread wants to wake every 20 µs while anything runs, and is woken by the next write to the log when nothing did. At

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/millrace-mq/millrace/internal/certfile"
+	"github.com/millrace-mq/millrace/internal/sys/certfile"
 )
 
 // Config says how to reach S3 and how to write to it.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
-	"github.com/millrace-mq/millrace/internal/textfile"
+	"github.com/millrace-mq/millrace/internal/sys/textfile"
 )
 
 // A keySource provides the keys for each request.

@@ -8,7 +8,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/millrace-mq/millrace/internal/platform"
+	"github.com/millrace-mq/millrace/internal/sys/platform"
 )
 
 // claimTimeout is the age at which a claim counts as left by a crash. A claim normally lasts for two system calls.

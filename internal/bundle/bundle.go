@@ -7,7 +7,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/millrace-mq/millrace/internal/uvarint"
+	"github.com/millrace-mq/millrace/internal/wire/uvarint"
 	"github.com/millrace-mq/millrace/segment"
 )
 

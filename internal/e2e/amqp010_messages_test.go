@@ -10,11 +10,11 @@ import (
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
-	"github.com/millrace-mq/millrace/internal/amqp010"
-	"github.com/millrace-mq/millrace/internal/amqp1"
 	"github.com/millrace-mq/millrace/internal/dev/amqp010test"
 	"github.com/millrace-mq/millrace/internal/dev/amqp1test"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/wire/amqp010"
+	"github.com/millrace-mq/millrace/internal/wire/amqp1"
 )
 
 // typedSession is a session of AMQP 0-10 that sends and expects one message, which AMQP 0-9-1 cannot express.

@@ -4,9 +4,9 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/millrace-mq/millrace/internal/amqp010"
 	"github.com/millrace-mq/millrace/internal/dev/amqp010test"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/wire/amqp010"
 )
 
 // A completed transfer survives kill -9 with the types of its headers, and an accepted one is gone after a restart.

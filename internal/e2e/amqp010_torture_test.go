@@ -9,9 +9,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/millrace-mq/millrace/internal/amqp010"
 	"github.com/millrace-mq/millrace/internal/dev/amqp010test"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/wire/amqp010"
 )
 
 // runAMQP010 runs a torture of AMQP 0-10, which other brokers do not speak.

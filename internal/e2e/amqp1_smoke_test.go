@@ -5,9 +5,9 @@ import (
 	"net"
 	"testing"
 
-	"github.com/millrace-mq/millrace/internal/amqp1"
 	"github.com/millrace-mq/millrace/internal/dev/amqp1test"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/wire/amqp1"
 )
 
 // A committed message survives kill -9 byte for byte, and an accepted one is gone after a restart.

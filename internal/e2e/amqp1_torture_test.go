@@ -5,9 +5,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/millrace-mq/millrace/internal/amqp1"
 	"github.com/millrace-mq/millrace/internal/dev/amqp1test"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/wire/amqp1"
 )
 
 // runAMQP1 runs a torture of AMQP 1.0. Other brokers answer too differently.

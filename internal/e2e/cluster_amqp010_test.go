@@ -3,8 +3,8 @@ package e2e_test
 import (
 	"errors"
 
-	"github.com/millrace-mq/millrace/internal/amqp010"
 	"github.com/millrace-mq/millrace/internal/dev/amqp010test"
+	"github.com/millrace-mq/millrace/internal/wire/amqp010"
 )
 
 // A follower relays AMQP 0-10. A completed transfer outlasts the leader, and so does a message that was acquired but not accepted. An open

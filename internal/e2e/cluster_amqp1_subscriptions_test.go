@@ -3,8 +3,8 @@ package e2e_test
 import (
 	"net"
 
-	"github.com/millrace-mq/millrace/internal/amqp1"
 	"github.com/millrace-mq/millrace/internal/dev/amqp1test"
+	"github.com/millrace-mq/millrace/internal/wire/amqp1"
 )
 
 // A durable subscription keeps its messages and its selector. The client id and the other subscriptions end with the leader.

@@ -12,12 +12,12 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/millrace-mq/millrace/internal/amqp1"
 	"github.com/millrace-mq/millrace/internal/dev/amqp1test"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/dev/streamtest"
 	"github.com/millrace-mq/millrace/internal/dev/testsize"
-	wire "github.com/millrace-mq/millrace/internal/streamwire"
+	"github.com/millrace-mq/millrace/internal/wire/amqp1"
+	wire "github.com/millrace-mq/millrace/internal/wire/streamwire"
 )
 
 func (c shardedCluster) overAMQP(t *testing.T) *brokertest.Client {

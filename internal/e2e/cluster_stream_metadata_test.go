@@ -6,7 +6,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/dev/streamtest"
-	wire "github.com/millrace-mq/millrace/internal/streamwire"
+	wire "github.com/millrace-mq/millrace/internal/wire/streamwire"
 )
 
 // wantReplicas checks that Metadata names a leader and two replicas, and that each of them serves a consumer.

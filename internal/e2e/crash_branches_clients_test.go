@@ -10,9 +10,9 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/millrace-mq/millrace/internal/amqp010"
 	"github.com/millrace-mq/millrace/internal/dev/amqp010test"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/wire/amqp010"
 )
 
 // Each transaction publishes one message to a classic queue, and one through an exchange to that queue and a quorum queue. An XA branch also

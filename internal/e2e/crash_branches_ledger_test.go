@@ -10,8 +10,8 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/millrace-mq/millrace/internal/amqp010"
 	"github.com/millrace-mq/millrace/internal/dev/amqp010test"
+	"github.com/millrace-mq/millrace/internal/wire/amqp010"
 )
 
 // progress is how far a client has come with a request.

@@ -5,10 +5,10 @@ import (
 	"strconv"
 	"testing"
 
-	"github.com/millrace-mq/millrace/internal/amqp010"
 	"github.com/millrace-mq/millrace/internal/dev/amqp010test"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/dev/testsize"
+	"github.com/millrace-mq/millrace/internal/wire/amqp010"
 )
 
 // A queue with an alternate exchange is deleted, and the broker is killed when the alternate has got some of its messages.

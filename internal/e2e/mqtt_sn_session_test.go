@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
-	sn "github.com/millrace-mq/millrace/internal/snwire"
+	sn "github.com/millrace-mq/millrace/internal/wire/snwire"
 )
 
 // connectWithWill leaves the client ID as a retained will on lost/ID.

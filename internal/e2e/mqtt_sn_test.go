@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
-	sn "github.com/millrace-mq/millrace/internal/snwire"
+	sn "github.com/millrace-mq/millrace/internal/wire/snwire"
 )
 
 var withMQTTSN = []string{"--mqtt-sn", "127.0.0.1:0", "--mqtt-sn-user", "guest", "--mqtt-sn-pass", "guest", "--mqtt-sn-topics", "7=plant/door"}

@@ -20,7 +20,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/dev/streamtest"
-	wire "github.com/millrace-mq/millrace/internal/streamwire"
+	wire "github.com/millrace-mq/millrace/internal/wire/streamwire"
 )
 
 var withStreams = []string{"--stream", "127.0.0.1:0"}

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/millrace-mq/millrace/internal/platform"
+	"github.com/millrace-mq/millrace/internal/sys/platform"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/wal"
 )

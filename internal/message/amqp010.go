@@ -1,8 +1,8 @@
 package message
 
 import (
-	"github.com/millrace-mq/millrace/internal/amqp010"
 	"github.com/millrace-mq/millrace/internal/message/xnative"
+	"github.com/millrace-mq/millrace/internal/wire/amqp010"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 )

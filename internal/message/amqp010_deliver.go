@@ -6,10 +6,10 @@ import (
 	"math"
 	"slices"
 
-	"github.com/millrace-mq/millrace/internal/amqp010"
-	wire "github.com/millrace-mq/millrace/internal/amqp1"
 	"github.com/millrace-mq/millrace/internal/message/sections"
 	"github.com/millrace-mq/millrace/internal/message/xnative"
+	"github.com/millrace-mq/millrace/internal/wire/amqp010"
+	wire "github.com/millrace-mq/millrace/internal/wire/amqp1"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 )

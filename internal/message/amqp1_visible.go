@@ -3,8 +3,8 @@ package message
 import (
 	"bytes"
 
-	wire "github.com/millrace-mq/millrace/internal/amqp1"
 	"github.com/millrace-mq/millrace/internal/message/sections"
+	wire "github.com/millrace-mq/millrace/internal/wire/amqp1"
 	"github.com/millrace-mq/millrace/server/amqp"
 )
 

@@ -7,10 +7,10 @@ import (
 	"strconv"
 	"unicode/utf8"
 
-	wire "github.com/millrace-mq/millrace/internal/amqp1"
 	"github.com/millrace-mq/millrace/internal/message/routingkey"
 	"github.com/millrace-mq/millrace/internal/message/sections"
 	"github.com/millrace-mq/millrace/internal/message/xnative"
+	wire "github.com/millrace-mq/millrace/internal/wire/amqp1"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/mqtt"

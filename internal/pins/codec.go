@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"math"
 
-	"github.com/millrace-mq/millrace/internal/uvarint"
+	"github.com/millrace-mq/millrace/internal/wire/uvarint"
 	"github.com/millrace-mq/millrace/segment"
 )
 

@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/millrace-mq/millrace/internal/uvarint"
+	"github.com/millrace-mq/millrace/internal/wire/uvarint"
 )
 
 // BranchID names a branch of a transaction within its virtual host: an XA branch, or a transactional message. IDs are comparable. The

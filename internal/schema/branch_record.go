@@ -4,7 +4,7 @@ import (
 	"errors"
 	"math"
 
-	"github.com/millrace-mq/millrace/internal/uvarint"
+	"github.com/millrace-mq/millrace/internal/wire/uvarint"
 )
 
 // BranchPurpose is the purpose of the hidden queue that has a virtual host's branch records. Versions that do not know it quote it when

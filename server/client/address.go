@@ -9,7 +9,7 @@ import (
 	"os"
 	"strings"
 
-	"github.com/millrace-mq/millrace/internal/certfile"
+	"github.com/millrace-mq/millrace/internal/sys/certfile"
 )
 
 // Address is where a broker listens, and who logs in there.

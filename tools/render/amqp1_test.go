@@ -4,9 +4,9 @@ import (
 	"strings"
 	"testing"
 
-	wire "github.com/millrace-mq/millrace/internal/amqp1"
 	"github.com/millrace-mq/millrace/internal/dev/amqp1test"
 	"github.com/millrace-mq/millrace/internal/message/sections"
+	wire "github.com/millrace-mq/millrace/internal/wire/amqp1"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/tools/render"

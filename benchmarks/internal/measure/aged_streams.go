@@ -11,8 +11,8 @@ import (
 	"github.com/millrace-mq/millrace/benchmarks/internal/lab"
 	"github.com/millrace-mq/millrace/internal/bundle"
 	"github.com/millrace-mq/millrace/internal/dev/streamtest"
-	"github.com/millrace-mq/millrace/internal/streamclient"
-	wire "github.com/millrace-mq/millrace/internal/streamwire"
+	"github.com/millrace-mq/millrace/internal/wire/streamclient"
+	wire "github.com/millrace-mq/millrace/internal/wire/streamwire"
 )
 
 const (

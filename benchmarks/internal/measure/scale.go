@@ -41,7 +41,7 @@ func (b *testBench) fromTests(pattern string, columns ...string) measureFunc {
 // fromBrowser returns a part that runs a script of the console's tests in Chromium. It needs the packages that 'make console' installs.
 func fromBrowser(script string, columns ...string) measureFunc {
 	return func(ctx context.Context, t *trial) error {
-		return readRows(t, t.command(ctx, "node", "server/internal/console/ui/test/"+script, t.brokers.millrace), columns...)
+		return readRows(t, t.command(ctx, "node", "server/internal/admin/console/ui/test/"+script, t.brokers.millrace), columns...)
 	}
 }
 

@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/millrace-mq/millrace/internal/platform"
+	"github.com/millrace-mq/millrace/internal/sys/platform"
 )
 
 // socketWait is how long the kernel may hold up a single write to a socket. It is short, for the runtime writes a panic in hundreds of

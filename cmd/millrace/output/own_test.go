@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/cmd/millrace/output"
-	"github.com/millrace-mq/millrace/internal/platform"
+	"github.com/millrace-mq/millrace/internal/sys/platform"
 )
 
 const panics = "OUTPUT_TEST_PANICS"

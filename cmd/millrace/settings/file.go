@@ -6,7 +6,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/millrace-mq/millrace/internal/textfile"
+	"github.com/millrace-mq/millrace/internal/sys/textfile"
 )
 
 // line is a setting in a file, or an include.

@@ -7,7 +7,7 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/millrace-mq/millrace/internal/textfile"
+	"github.com/millrace-mq/millrace/internal/sys/textfile"
 )
 
 var (

@@ -9,7 +9,7 @@ import (
 	"net"
 	"time"
 
-	"github.com/millrace-mq/millrace/internal/amqp010"
+	"github.com/millrace-mq/millrace/internal/wire/amqp010"
 )
 
 // Options configure a connection. The zero value logs in to the default virtual host as guest.

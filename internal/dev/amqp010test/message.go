@@ -1,7 +1,7 @@
 package amqp010test
 
 import (
-	"github.com/millrace-mq/millrace/internal/amqp010"
+	"github.com/millrace-mq/millrace/internal/wire/amqp010"
 )
 
 // Message is a message to publish.

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/millrace-mq/millrace/internal/amqp010"
+	"github.com/millrace-mq/millrace/internal/wire/amqp010"
 )
 
 // DetachError says that a session was detached without an exception.

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/millrace-mq/millrace/internal/amqp010"
+	"github.com/millrace-mq/millrace/internal/wire/amqp010"
 )
 
 // ErrTimeout says that the broker's answer did not come in time.

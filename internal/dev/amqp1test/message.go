@@ -3,7 +3,7 @@ package amqp1test
 import (
 	"fmt"
 
-	"github.com/millrace-mq/millrace/internal/amqp1"
+	"github.com/millrace-mq/millrace/internal/wire/amqp1"
 )
 
 // Message is a message to send. Sections that are empty are left out.

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"math"
 
-	"github.com/millrace-mq/millrace/internal/amqp1"
+	"github.com/millrace-mq/millrace/internal/wire/amqp1"
 )
 
 // Session is a client's session. A test may change its counters to send frames that break the rules.

@@ -1,6 +1,6 @@
 package amqp1test
 
-import "github.com/millrace-mq/millrace/internal/amqp1"
+import "github.com/millrace-mq/millrace/internal/wire/amqp1"
 
 // Coordinator attaches a link to the transaction coordinator.
 func (s *Session) Coordinator() *Link {

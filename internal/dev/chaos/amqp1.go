@@ -10,8 +10,8 @@ import (
 	"net"
 	"time"
 
-	"github.com/millrace-mq/millrace/internal/amqp1"
 	"github.com/millrace-mq/millrace/internal/dev/amqp1test"
+	"github.com/millrace-mq/millrace/internal/wire/amqp1"
 )
 
 // An AMQP 1.0 client asks for heartbeats, and gives its connection up after as much silence as one of AMQP 0-9-1.

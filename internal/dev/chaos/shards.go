@@ -13,8 +13,8 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/dev/streamtest"
 	"github.com/millrace-mq/millrace/internal/schema"
-	"github.com/millrace-mq/millrace/internal/streamclient"
-	wire "github.com/millrace-mq/millrace/internal/streamwire"
+	"github.com/millrace-mq/millrace/internal/wire/streamclient"
+	wire "github.com/millrace-mq/millrace/internal/wire/streamwire"
 )
 
 const (

@@ -11,7 +11,10 @@ import (
 )
 
 func TestNothingAboveTheBrokerTakesAHostsLocks(t *testing.T) {
-	below := []string{"broker", "topology", "past", "events", "deadletter", "dryrun", "intake", "store", "timeline", "state", "state/running", "coretest"}
+	below := []string{
+		"broker", "broker/topology", "broker/past", "broker/events", "broker/deadletter", "broker/dryrun", "broker/intake",
+		"store", "store/timeline", "state", "state/running", "rigs/coretest",
+	}
 	locking := regexp.MustCompile(`\.(LockQueues|QueuesInTurn|Transfers\.R?Lock|Topology)\b`)
 	for _, f := range goFiles(t) {
 		if !within(f.dir, "server") || slices.Contains(below, strings.TrimPrefix(f.dir, "server/internal/")) {
@@ -26,7 +29,7 @@ func TestNothingAboveTheBrokerTakesAHostsLocks(t *testing.T) {
 func TestOnlyTestsUseTheBrokersInternals(t *testing.T) {
 	use := regexp.MustCompile(`\.Internals\(`)
 	for _, f := range goFiles(t) {
-		if !f.test && f.dir != "server/internal/coretest" && use.Match(f.text) {
+		if !f.test && f.dir != "server/internal/rigs/coretest" && use.Match(f.text) {
 			t.Errorf("%s uses Broker.Internals; call a method of the broker, or add one", f.path)
 		}
 	}
@@ -86,16 +89,16 @@ var centralTypes = []struct {
 	{"server/internal/broker", "Session", 75, nil},
 	{"server/internal/broker", "VHost", 70, nil},
 	{"server/internal/frontend", "Conn", 95, nil},
-	{"server/internal/coretest", "Client", 70, nil},
+	{"server/internal/rigs/coretest", "Client", 70, nil},
 	{"server/internal/frontend/amqp091", "conn", 80, nil},
 	{"server/internal/frontend/mqtt", "conn", 150, nil},
 	{"server/internal/frontend/stomp", "conn", 75, nil},
 	{"server/internal/frontend/streams", "conn", 70, nil},
-	{"server/internal/modeltest/model", "Queue", 120, nil},
+	{"server/internal/rigs/modeltest/model", "Queue", 120, nil},
 	{"server/internal/role", "member", 115, nil},
 	{"server/internal/state", "Batch", 90, nil},
-	{"server/internal/topology", "Caller", 95, nil},
-	{"server/internal/topology", "Host", 95, nil},
+	{"server/internal/broker/topology", "Caller", 95, nil},
+	{"server/internal/broker/topology", "Host", 95, nil},
 	{"tools/internal/logscan", "Reader", 70, nil},
 }
 

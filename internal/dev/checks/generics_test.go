@@ -26,7 +26,7 @@ func TestImportersOfBrokerDoNotCompileLargeGenericTypes(t *testing.T) {
 // The log tools are exempt, because the released history.Topology returns its router.
 func TestOnlyThreePackagesOfTheServerCompileTheRouter(t *testing.T) {
 	testsize.NeedsCompiler(t)
-	owners := map[string]bool{"server/internal/state": true, "server/internal/intake": true, "server/internal/past": true}
+	owners := map[string]bool{"server/internal/state": true, "server/internal/broker/intake": true, "server/internal/broker/past": true}
 	method := regexp.MustCompile(`/router\.\(\*(\w+)\[go\.shape`)
 	for dir, archive := range archives(t, "server") {
 		if !within(dir, "server") {

@@ -10,9 +10,9 @@ import (
 // compiledAgain lists the packages that Go may compile again for the tests of another. The external tests of these packages need both an
 // export_test.go and a running broker.
 var compiledAgain = map[string][]string{
-	"server/internal/broker":            {"server/internal/coretest"},
+	"server/internal/broker":            {"server/internal/rigs/coretest"},
 	"server/internal/frontend/amqp091":  {"server/internal/frontend/amqpmux"},
-	"server/internal/bridge/federation": {"server", "server/internal/role", "server/internal/servertest"},
+	"server/internal/bridge/federation": {"server", "server/internal/rigs/servertest", "server/internal/role"},
 }
 
 // An internal test file changes its package. So Go compiles again every package through which the external tests import that package.

@@ -17,7 +17,7 @@ var (
 )
 
 // testTooling matches the folders whose strings only developers read.
-var testTooling = regexp.MustCompile(`^(internal/dev|server/internal/(modeltest|permtest))\b`)
+var testTooling = regexp.MustCompile(`^(internal/dev|server/internal/rigs/(modeltest|permtest))\b`)
 
 func TestUsersReadPlainEnglish(t *testing.T) {
 	for _, f := range goFiles(t) {

@@ -31,5 +31,5 @@
 //
 // Any goroutine may use a ledger. Check runs a goroutine for each consumer, and waits for them.
 //
-// Its controls are TestConservationCheck… in server/internal/modeltest, where it must notice several kinds of loss, a duplicate and a loop.
+// Its controls are TestConservationCheck… in server/internal/rigs/modeltest, where it must notice several kinds of loss, a duplicate and a loop.
 package conservation

@@ -9,7 +9,7 @@ import (
 	"net"
 	"time"
 
-	"github.com/millrace-mq/millrace/internal/platform"
+	"github.com/millrace-mq/millrace/internal/sys/platform"
 )
 
 // Linux assigns ports from 32768 up to outgoing connections and to listeners on port 0, and the scripts in internal/dev/clients use those

@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/millrace-mq/millrace/internal/platform"
+	"github.com/millrace-mq/millrace/internal/sys/platform"
 )
 
 // Process is a running or exited child process. It is safe for concurrent use.

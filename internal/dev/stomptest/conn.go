@@ -9,7 +9,7 @@ import (
 	"net"
 	"time"
 
-	wire "github.com/millrace-mq/millrace/internal/stompwire"
+	wire "github.com/millrace-mq/millrace/internal/wire/stompwire"
 )
 
 // Frame is a frame from the server. An ERROR frame is also an error.

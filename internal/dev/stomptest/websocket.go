@@ -6,7 +6,7 @@ import (
 
 	"github.com/coder/websocket"
 
-	"github.com/millrace-mq/millrace/internal/stompws"
+	"github.com/millrace-mq/millrace/internal/wire/stompws"
 )
 
 // OverWebSocket returns a connection that reads messages of both types, and sends whatever is written, even half a frame.

@@ -12,8 +12,8 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/bundle"
 	"github.com/millrace-mq/millrace/internal/dev/amqp1test"
-	"github.com/millrace-mq/millrace/internal/streamclient"
-	wire "github.com/millrace-mq/millrace/internal/streamwire"
+	"github.com/millrace-mq/millrace/internal/wire/streamclient"
+	wire "github.com/millrace-mq/millrace/internal/wire/streamwire"
 )
 
 // Client is a connection of the user guest.

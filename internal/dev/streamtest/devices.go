@@ -3,7 +3,7 @@ package streamtest
 import (
 	"fmt"
 
-	wire "github.com/millrace-mq/millrace/internal/streamwire"
+	wire "github.com/millrace-mq/millrace/internal/wire/streamwire"
 )
 
 // PublishAsDevices sends one message with a publishing id under each of the names device-first to device-(end-1), and awaits the confirms.

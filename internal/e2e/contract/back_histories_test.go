@@ -8,7 +8,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/dev/streamtest"
-	"github.com/millrace-mq/millrace/internal/streamwire"
+	"github.com/millrace-mq/millrace/internal/wire/streamwire"
 )
 
 // history is what happens to messages before they are lost. It ends with the messages want in the incident's queue.

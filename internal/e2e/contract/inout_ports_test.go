@@ -13,7 +13,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
 	"github.com/millrace-mq/millrace/internal/dev/stomptest"
-	sn "github.com/millrace-mq/millrace/internal/snwire"
+	sn "github.com/millrace-mq/millrace/internal/wire/snwire"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 

@@ -3,7 +3,7 @@ package sections
 import (
 	"encoding/binary"
 
-	wire "github.com/millrace-mq/millrace/internal/amqp1"
+	wire "github.com/millrace-mq/millrace/internal/wire/amqp1"
 	"github.com/millrace-mq/millrace/server/amqp"
 )
 

@@ -9,7 +9,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/dev/testsize"
 	"github.com/millrace-mq/millrace/internal/message/routingkey"
 	"github.com/millrace-mq/millrace/server/internal/access"
-	"github.com/millrace-mq/millrace/server/internal/definitions"
+	"github.com/millrace-mq/millrace/server/internal/rules/definitions"
 	"github.com/millrace-mq/millrace/tools/operate/mosquitto"
 	"github.com/millrace-mq/millrace/tools/operate/mosquitto/acltest"
 )

@@ -7,7 +7,7 @@ import (
 
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/bridge/spec"
-	"github.com/millrace-mq/millrace/server/internal/definitions"
+	"github.com/millrace-mq/millrace/server/internal/rules/definitions"
 )
 
 // shownValue returns the value of a bridge's parameter. Only its owner and administrators see the passwords.

@@ -11,8 +11,8 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/bridge/spec"
 	"github.com/millrace-mq/millrace/server/internal/broker"
-	"github.com/millrace-mq/millrace/server/internal/definitions"
 	"github.com/millrace-mq/millrace/server/internal/group/grouptest"
+	"github.com/millrace-mq/millrace/server/internal/rules/definitions"
 )
 
 // The fixture runs no bridges, so nothing dials the hosts in these tests.

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/millrace-mq/millrace/server/internal/admin/monitor"
 	"github.com/millrace-mq/millrace/server/internal/bridge"
 	"github.com/millrace-mq/millrace/server/internal/bridge/spec"
-	"github.com/millrace-mq/millrace/server/internal/monitor"
 )
 
 // These are the endpoints of RabbitMQ's plugins rabbitmq_shovel_management and rabbitmq_federation_management.

@@ -8,9 +8,9 @@ import (
 	"slices"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/server/internal/admin/monitor"
 	"github.com/millrace-mq/millrace/server/internal/bridge"
 	"github.com/millrace-mq/millrace/server/internal/bridge/spec"
-	"github.com/millrace-mq/millrace/server/internal/monitor"
 )
 
 // /api/bridges is Millrace's own view of shovels and federation. Unlike RabbitMQ's, it has causes, rates and backlogs, and policymakers

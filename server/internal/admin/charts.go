@@ -9,7 +9,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/units"
-	"github.com/millrace-mq/millrace/server/internal/timeline"
+	"github.com/millrace-mq/millrace/server/internal/store/timeline"
 )
 
 // hostChart serves the chart of the virtual hosts that the user may see. With the parameter at, it lists their deepest queues at that time.

@@ -13,10 +13,10 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/schema"
+	"github.com/millrace-mq/millrace/server/internal/admin/monitor"
 	"github.com/millrace-mq/millrace/server/internal/alarm"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/cluster"
-	"github.com/millrace-mq/millrace/server/internal/monitor"
 )
 
 // Cluster is the part of a [cluster.Node] that the API uses. Its status covers all groups, and Transfer is that of the API's own.

@@ -12,8 +12,8 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/server/internal/admin"
+	"github.com/millrace-mq/millrace/server/internal/admin/monitor"
 	"github.com/millrace-mq/millrace/server/internal/cluster"
-	"github.com/millrace-mq/millrace/server/internal/monitor"
 )
 
 // fakeCluster has a status that the test sets, and records the changes that are asked of it.

@@ -8,7 +8,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/bodies"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
-	"github.com/millrace-mq/millrace/server/internal/triage"
+	"github.com/millrace-mq/millrace/server/internal/rules/triage"
 )
 
 const (

@@ -11,15 +11,15 @@ import (
 	"strings"
 
 	"github.com/millrace-mq/millrace/internal/policy"
-	"github.com/millrace-mq/millrace/internal/textfile"
+	"github.com/millrace-mq/millrace/internal/sys/textfile"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/bridge"
-	"github.com/millrace-mq/millrace/server/internal/definitions"
+	"github.com/millrace-mq/millrace/server/internal/broker/topology"
 	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/server/internal/rules/definitions"
 	"github.com/millrace-mq/millrace/server/internal/state"
-	"github.com/millrace-mq/millrace/server/internal/topology"
 )
 
 // export is a definitions file that is being written.

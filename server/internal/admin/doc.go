@@ -25,6 +25,6 @@
 //
 // # Adding a route
 //
-// Add it to endpoints.go with the tag that it needs, and add a row to permtest/rows_http_test.go. Declare an answer of our own in
+// Add it to endpoints.go with the tag that it needs, and add a row to rigs/permtest/rows_http_test.go. Declare an answer of our own in
 // internal/api.
 package admin

@@ -11,9 +11,9 @@ import (
 
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/admin"
+	"github.com/millrace-mq/millrace/server/internal/admin/monitor"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/group/grouptest"
-	"github.com/millrace-mq/millrace/server/internal/monitor"
 	"github.com/millrace-mq/millrace/wal"
 )
 

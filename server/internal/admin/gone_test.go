@@ -12,8 +12,8 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/admin/monitor"
 	"github.com/millrace-mq/millrace/server/internal/broker"
-	"github.com/millrace-mq/millrace/server/internal/monitor"
 	"github.com/millrace-mq/millrace/wal"
 )
 

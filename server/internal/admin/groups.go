@@ -12,7 +12,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/server/internal/access"
-	"github.com/millrace-mq/millrace/server/internal/monitor"
+	"github.com/millrace-mq/millrace/server/internal/admin/monitor"
 )
 
 // Groups reaches the leaders of all groups of a cluster.

@@ -19,10 +19,10 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/admin"
+	"github.com/millrace-mq/millrace/server/internal/admin/metrics"
 	"github.com/millrace-mq/millrace/server/internal/broker"
-	"github.com/millrace-mq/millrace/server/internal/definitions"
-	"github.com/millrace-mq/millrace/server/internal/metrics"
-	"github.com/millrace-mq/millrace/server/internal/topology"
+	"github.com/millrace-mq/millrace/server/internal/broker/topology"
+	"github.com/millrace-mq/millrace/server/internal/rules/definitions"
 )
 
 // fakeGroups has a broker for each group.

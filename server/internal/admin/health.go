@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/server/internal/admin/monitor"
 	"github.com/millrace-mq/millrace/server/internal/alarm"
-	"github.com/millrace-mq/millrace/server/internal/monitor"
 )
 
 func checkFine(*request) (any, error) { return object{"status": "ok"}, nil }

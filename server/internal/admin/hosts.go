@@ -8,7 +8,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/policy"
 	"github.com/millrace-mq/millrace/server/internal/access"
-	"github.com/millrace-mq/millrace/server/internal/monitor"
+	"github.com/millrace-mq/millrace/server/internal/admin/monitor"
 )
 
 type virtualHost struct {

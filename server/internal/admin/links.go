@@ -3,7 +3,7 @@ package admin
 import (
 	"fmt"
 
-	"github.com/millrace-mq/millrace/internal/amqp1"
+	"github.com/millrace-mq/millrace/internal/wire/amqp1"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 )
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/server/internal/access"
-	"github.com/millrace-mq/millrace/server/internal/budget"
+	"github.com/millrace-mq/millrace/server/internal/rules/budget"
 )
 
 const (

@@ -3,7 +3,7 @@ package admin
 import (
 	"net/http"
 
-	"github.com/millrace-mq/millrace/server/internal/monitor"
+	"github.com/millrace-mq/millrace/server/internal/admin/monitor"
 )
 
 // Metrics serves the pages for Prometheus.

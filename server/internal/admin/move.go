@@ -15,8 +15,8 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/alarm"
 	"github.com/millrace-mq/millrace/server/internal/broker"
-	"github.com/millrace-mq/millrace/server/internal/topology"
-	"github.com/millrace-mq/millrace/server/internal/triage"
+	"github.com/millrace-mq/millrace/server/internal/broker/topology"
+	"github.com/millrace-mq/millrace/server/internal/rules/triage"
 )
 
 func pauseQueue(r *request) (any, error)  { return r.pause(true) }

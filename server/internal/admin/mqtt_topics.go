@@ -8,7 +8,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/router"
-	"github.com/millrace-mq/millrace/server/internal/topology"
+	"github.com/millrace-mq/millrace/server/internal/broker/topology"
 )
 
 // On the MQTT exchange, a routing key or binding key that is written with slashes also stands for a topic or a topic filter. It keeps its

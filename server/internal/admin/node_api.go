@@ -11,7 +11,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/backupstream"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/access/backoff"
-	"github.com/millrace-mq/millrace/server/internal/monitor"
+	"github.com/millrace-mq/millrace/server/internal/admin/monitor"
 )
 
 // NodeConfig describes a node of a cluster for the time in which it has no broker.

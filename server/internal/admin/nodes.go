@@ -13,8 +13,8 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/admin/monitor"
 	"github.com/millrace-mq/millrace/server/internal/alarm"
-	"github.com/millrace-mq/millrace/server/internal/monitor"
 )
 
 // maxProcesses is Erlang's default limit, against which tools compare proc_used.

@@ -8,9 +8,9 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/server/internal/access"
-	"github.com/millrace-mq/millrace/server/internal/monitor"
+	"github.com/millrace-mq/millrace/server/internal/admin/monitor"
+	"github.com/millrace-mq/millrace/server/internal/broker/topology"
 	"github.com/millrace-mq/millrace/server/internal/queue"
-	"github.com/millrace-mq/millrace/server/internal/topology"
 )
 
 // seesVHost reports whether a list covers a virtual host: the one in the path, or else all that the user may see.

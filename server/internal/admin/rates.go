@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/api"
-	"github.com/millrace-mq/millrace/server/internal/monitor"
+	"github.com/millrace-mq/millrace/server/internal/admin/monitor"
 	"github.com/millrace-mq/millrace/server/internal/queue"
-	"github.com/millrace-mq/millrace/server/internal/timeline"
+	"github.com/millrace-mq/millrace/server/internal/store/timeline"
 )
 
 // counted adds a counter and its rate (API-09).

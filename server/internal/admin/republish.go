@@ -15,7 +15,7 @@ import (
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
-	"github.com/millrace-mq/millrace/server/internal/past"
+	"github.com/millrace-mq/millrace/server/internal/broker/past"
 	"github.com/millrace-mq/millrace/wal"
 )
 

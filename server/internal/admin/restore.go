@@ -9,9 +9,9 @@ import (
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/broker"
-	"github.com/millrace-mq/millrace/server/internal/past"
+	"github.com/millrace-mq/millrace/server/internal/broker/past"
+	"github.com/millrace-mq/millrace/server/internal/broker/topology"
 	"github.com/millrace-mq/millrace/server/internal/state"
-	"github.com/millrace-mq/millrace/server/internal/topology"
 )
 
 // undo reverses a loss of messages.

@@ -8,8 +8,8 @@ import (
 	"strconv"
 
 	"github.com/millrace-mq/millrace/internal/api"
-	"github.com/millrace-mq/millrace/server/internal/past"
-	"github.com/millrace-mq/millrace/server/internal/topology"
+	"github.com/millrace-mq/millrace/server/internal/broker/past"
+	"github.com/millrace-mq/millrace/server/internal/broker/topology"
 )
 
 // superStreamParameter has the number of a super stream in the request to one shard.

@@ -6,8 +6,8 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/broker/topology"
 	"github.com/millrace-mq/millrace/server/internal/queue"
-	"github.com/millrace-mq/millrace/server/internal/topology"
 )
 
 // The values of [api.StoredOffset.Protocol].

@@ -14,8 +14,8 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/server/internal/rules/triage"
 	"github.com/millrace-mq/millrace/server/internal/state"
-	"github.com/millrace-mq/millrace/server/internal/triage"
 	"github.com/millrace-mq/millrace/wal"
 )
 

@@ -4,7 +4,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/internal/message/aside"
 	"github.com/millrace-mq/millrace/server/amqp"
-	"github.com/millrace-mq/millrace/server/internal/triage"
+	"github.com/millrace-mq/millrace/server/internal/rules/triage"
 )
 
 // removeNote takes the note off a message that was set aside. A note that travelled on would tell the destination about this broker.

@@ -14,7 +14,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/alarm"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/chans"
-	"github.com/millrace-mq/millrace/server/internal/triage"
+	"github.com/millrace-mq/millrace/server/internal/rules/triage"
 )
 
 // editFields are the fields of a body that change a message.

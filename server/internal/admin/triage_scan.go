@@ -20,7 +20,7 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/queue"
-	"github.com/millrace-mq/millrace/server/internal/triage"
+	"github.com/millrace-mq/millrace/server/internal/rules/triage"
 	"github.com/millrace-mq/millrace/wal"
 )
 

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"os"
 
-	"github.com/millrace-mq/millrace/internal/certfile"
+	"github.com/millrace-mq/millrace/internal/sys/certfile"
 	"github.com/millrace-mq/millrace/server/internal/bridge/spec"
 )
 

@@ -5,9 +5,9 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/internal/coretest"
+	"github.com/millrace-mq/millrace/server/internal/broker/topology"
 	"github.com/millrace-mq/millrace/server/internal/queue"
-	"github.com/millrace-mq/millrace/server/internal/topology"
+	"github.com/millrace-mq/millrace/server/internal/rigs/coretest"
 )
 
 // acquirer starts a browser that may acquire, and returns it with the records of the queue's n messages.

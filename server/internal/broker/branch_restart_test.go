@@ -16,10 +16,10 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/broker"
-	"github.com/millrace-mq/millrace/server/internal/coretest"
+	"github.com/millrace-mq/millrace/server/internal/broker/topology"
 	"github.com/millrace-mq/millrace/server/internal/group/grouptest"
+	"github.com/millrace-mq/millrace/server/internal/rigs/coretest"
 	"github.com/millrace-mq/millrace/server/internal/state"
-	"github.com/millrace-mq/millrace/server/internal/topology"
 )
 
 // leaveBranches leaves branches in every state, and returns what the table says of them.

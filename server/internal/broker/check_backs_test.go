@@ -14,7 +14,7 @@ import (
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
-	"github.com/millrace-mq/millrace/server/internal/coretest"
+	"github.com/millrace-mq/millrace/server/internal/rigs/coretest"
 )
 
 // withID publishes and flushes a message with the headers of a transactional one.

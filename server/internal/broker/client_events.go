@@ -9,7 +9,7 @@ import (
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/alarm"
-	"github.com/millrace-mq/millrace/server/internal/events"
+	"github.com/millrace-mq/millrace/server/internal/broker/events"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 

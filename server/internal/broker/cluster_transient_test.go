@@ -8,9 +8,9 @@ import (
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/broker"
-	"github.com/millrace-mq/millrace/server/internal/coretest"
+	"github.com/millrace-mq/millrace/server/internal/broker/topology"
 	"github.com/millrace-mq/millrace/server/internal/group/grouptest"
-	"github.com/millrace-mq/millrace/server/internal/topology"
+	"github.com/millrace-mq/millrace/server/internal/rigs/coretest"
 )
 
 // eachTakeover runs a test with fake time on an outdated cluster, once for each way in which the next leader gets its state.

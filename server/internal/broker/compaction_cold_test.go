@@ -20,8 +20,8 @@ import (
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/server/internal/alarm"
 	"github.com/millrace-mq/millrace/server/internal/broker"
-	"github.com/millrace-mq/millrace/server/internal/coretest"
 	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/server/internal/rigs/coretest"
 	"github.com/millrace-mq/millrace/wal"
 )
 

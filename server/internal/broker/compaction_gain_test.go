@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/server/internal/broker"
-	"github.com/millrace-mq/millrace/server/internal/coretest"
+	"github.com/millrace-mq/millrace/server/internal/rigs/coretest"
 )
 
 // sendMixedBacklog fills several small files with live messages whose average size says little about any file.

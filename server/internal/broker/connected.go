@@ -7,10 +7,10 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/server/internal/access"
-	"github.com/millrace-mq/millrace/server/internal/events"
+	"github.com/millrace-mq/millrace/server/internal/broker/events"
+	"github.com/millrace-mq/millrace/server/internal/broker/topology"
 	"github.com/millrace-mq/millrace/server/internal/state"
 	"github.com/millrace-mq/millrace/server/internal/store"
-	"github.com/millrace-mq/millrace/server/internal/topology"
 )
 
 // connected counts the open connections and channels. Only the lock of a virtual host's connections is taken under its lock.

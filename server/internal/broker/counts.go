@@ -6,7 +6,7 @@ import (
 
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
-	"github.com/millrace-mq/millrace/server/internal/timeline"
+	"github.com/millrace-mq/millrace/server/internal/store/timeline"
 )
 
 // Counts are what clients have done since the broker started. They include deleted virtual hosts, so they never fall.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/internal/dryrun"
+	"github.com/millrace-mq/millrace/server/internal/broker/dryrun"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )

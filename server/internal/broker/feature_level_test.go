@@ -10,8 +10,8 @@ import (
 	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/broker"
-	"github.com/millrace-mq/millrace/server/internal/coretest"
 	"github.com/millrace-mq/millrace/server/internal/group/grouptest"
+	"github.com/millrace-mq/millrace/server/internal/rigs/coretest"
 )
 
 func TestUpgradeGivesNoSubscriptionADeliveryLimit(t *testing.T) {

@@ -16,10 +16,10 @@ import (
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
-	"github.com/millrace-mq/millrace/server/internal/coretest"
-	"github.com/millrace-mq/millrace/server/internal/past"
+	"github.com/millrace-mq/millrace/server/internal/broker/past"
+	"github.com/millrace-mq/millrace/server/internal/broker/topology"
 	"github.com/millrace-mq/millrace/server/internal/queue"
-	"github.com/millrace-mq/millrace/server/internal/topology"
+	"github.com/millrace-mq/millrace/server/internal/rigs/coretest"
 )
 
 var followerSeeds = flag.Int("follower.seeds", 0, "how many runs TestFollowerHasEqualDigestsUnderRandomLoad makes; 0 follows the size of the test run")

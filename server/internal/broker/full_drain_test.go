@@ -9,7 +9,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/dev/smalldisk"
 	"github.com/millrace-mq/millrace/server/internal/alarm"
 	"github.com/millrace-mq/millrace/server/internal/broker"
-	"github.com/millrace-mq/millrace/server/internal/coretest"
+	"github.com/millrace-mq/millrace/server/internal/rigs/coretest"
 	"github.com/millrace-mq/millrace/wal"
 )
 

@@ -8,10 +8,10 @@ import (
 
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/broker"
-	"github.com/millrace-mq/millrace/server/internal/coretest"
+	"github.com/millrace-mq/millrace/server/internal/broker/topology"
 	"github.com/millrace-mq/millrace/server/internal/group/grouptest"
 	"github.com/millrace-mq/millrace/server/internal/queue"
-	"github.com/millrace-mq/millrace/server/internal/topology"
+	"github.com/millrace-mq/millrace/server/internal/rigs/coretest"
 )
 
 // beginDrain starts a handover, and returns when it waits for something. It runs in a bubble.

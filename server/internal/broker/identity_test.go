@@ -7,7 +7,7 @@ import (
 
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
-	"github.com/millrace-mq/millrace/server/internal/coretest"
+	"github.com/millrace-mq/millrace/server/internal/rigs/coretest"
 )
 
 func putUserID(f *coretest.Fixture, name string) uint64 {

@@ -10,8 +10,8 @@ import (
 	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/broker"
-	"github.com/millrace-mq/millrace/server/internal/coretest"
 	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/server/internal/rigs/coretest"
 )
 
 const spillQueues = 20

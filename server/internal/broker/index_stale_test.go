@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/server/internal/broker"
-	"github.com/millrace-mq/millrace/server/internal/coretest"
 	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/server/internal/rigs/coretest"
 )
 
 // An index that was put back from any earlier time brings no consumed message back: it is brought up to date, rebuilt, or

@@ -3,7 +3,7 @@ package broker
 import (
 	"time"
 
-	"github.com/millrace-mq/millrace/server/internal/deadletter"
+	"github.com/millrace-mq/millrace/server/internal/broker/deadletter"
 	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/store"
 )

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/internal/invariants"
-	"github.com/millrace-mq/millrace/server/internal/coretest"
+	"github.com/millrace-mq/millrace/server/internal/rigs/coretest"
 )
 
 func TestRaceBuildsCatchAQuietUnlockAfterScheduledWork(t *testing.T) {

@@ -11,9 +11,9 @@ import (
 
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/broker"
-	"github.com/millrace-mq/millrace/server/internal/coretest"
+	"github.com/millrace-mq/millrace/server/internal/broker/topology"
 	"github.com/millrace-mq/millrace/server/internal/queue"
-	"github.com/millrace-mq/millrace/server/internal/topology"
+	"github.com/millrace-mq/millrace/server/internal/rigs/coretest"
 )
 
 // cutLog makes the records of an open log unreadable, as a failing disk would. mend restores them.

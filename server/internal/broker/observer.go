@@ -11,7 +11,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/selector"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/internal/past"
+	"github.com/millrace-mq/millrace/server/internal/broker/past"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/wal"
 )

@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/server/amqp"
-	"github.com/millrace-mq/millrace/server/internal/coretest"
 	"github.com/millrace-mq/millrace/server/internal/group/grouptest"
 	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/server/internal/rigs/coretest"
 )
 
 // autoAcked returns the unsent deliveries of three messages to an auto-ack consumer of the queue q. It runs in a bubble.

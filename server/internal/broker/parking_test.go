@@ -7,8 +7,8 @@ import (
 
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/broker"
-	"github.com/millrace-mq/millrace/server/internal/coretest"
 	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/server/internal/rigs/coretest"
 )
 
 func TestParkingAtTheDeliveryLimitAndItsReleaseSurvive(t *testing.T) {

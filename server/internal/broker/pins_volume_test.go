@@ -13,9 +13,9 @@ import (
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
-	"github.com/millrace-mq/millrace/server/internal/coretest"
-	"github.com/millrace-mq/millrace/server/internal/past"
-	"github.com/millrace-mq/millrace/server/internal/topology"
+	"github.com/millrace-mq/millrace/server/internal/broker/past"
+	"github.com/millrace-mq/millrace/server/internal/broker/topology"
+	"github.com/millrace-mq/millrace/server/internal/rigs/coretest"
 )
 
 // withPins runs a test under fake time, with one file of complete history and the queues orders and flood.

@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/server/amqp"
-	"github.com/millrace-mq/millrace/server/internal/coretest"
-	"github.com/millrace-mq/millrace/server/internal/topology"
+	"github.com/millrace-mq/millrace/server/internal/broker/topology"
+	"github.com/millrace-mq/millrace/server/internal/rigs/coretest"
 )
 
 func TestPrioritiesReturnAfterTheEnd(t *testing.T) { // PRIO-01, DUR-01

@@ -10,9 +10,9 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/broker"
-	"github.com/millrace-mq/millrace/server/internal/coretest"
 	"github.com/millrace-mq/millrace/server/internal/group/grouptest"
 	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/server/internal/rigs/coretest"
 )
 
 // overtaking is a way in which newer messages are delivered before older ones.

@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/millrace-mq/millrace/server/internal/broker"
-	"github.com/millrace-mq/millrace/server/internal/coretest"
+	"github.com/millrace-mq/millrace/server/internal/rigs/coretest"
 )
 
 // BenchmarkRecover is a start after kill -9 with so many persistent messages of 16 bytes in one queue, all behind the

@@ -10,10 +10,10 @@ import (
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
-	"github.com/millrace-mq/millrace/server/internal/coretest"
+	"github.com/millrace-mq/millrace/server/internal/broker/topology"
 	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/server/internal/rigs/coretest"
 	"github.com/millrace-mq/millrace/server/internal/state"
-	"github.com/millrace-mq/millrace/server/internal/topology"
 )
 
 // The tests in this file check that starts and stops change nothing that the log does not say.

@@ -6,7 +6,7 @@ import (
 	"os"
 	"strings"
 
-	"github.com/millrace-mq/millrace/server/internal/coretest"
+	"github.com/millrace-mq/millrace/server/internal/rigs/coretest"
 )
 
 // offsets waits for n deliveries, and describes each by its offset and the first word of its body.

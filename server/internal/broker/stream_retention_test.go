@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/server/amqp"
-	"github.com/millrace-mq/millrace/server/internal/coretest"
+	"github.com/millrace-mq/millrace/server/internal/rigs/coretest"
 )
 
 func TestRetentionDoesNotWaitForTheStreamReader(t *testing.T) {

@@ -4,7 +4,7 @@ import (
 	"runtime"
 	"time"
 
-	"github.com/millrace-mq/millrace/internal/platform"
+	"github.com/millrace-mq/millrace/internal/sys/platform"
 )
 
 // A consumer that drains a backlog hurts light publishers as a heavy publisher does (see throttle.go). Its writer never

@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/millrace-mq/millrace/internal/platform"
+	"github.com/millrace-mq/millrace/internal/sys/platform"
 )
 
 // Clock supplies the broker's time, together with Go's monotonic clock. Zero fields select the machine's clocks; tests set their own.

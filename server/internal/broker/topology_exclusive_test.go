@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/millrace-mq/millrace/server/internal/coretest"
-	"github.com/millrace-mq/millrace/server/internal/topology"
+	"github.com/millrace-mq/millrace/server/internal/broker/topology"
+	"github.com/millrace-mq/millrace/server/internal/rigs/coretest"
 )
 
 func TestExclusiveQueuesThatAreDeletedAreForgotten(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/internal/events"
+	"github.com/millrace-mq/millrace/server/internal/broker/events"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )

@@ -6,7 +6,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/server/internal/access"
-	"github.com/millrace-mq/millrace/server/internal/topology"
+	"github.com/millrace-mq/millrace/server/internal/broker/topology"
 )
 
 // written lists where a transaction has published, so that its commit can check the permissions again.

@@ -7,9 +7,9 @@ import (
 	"sync/atomic"
 
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/broker/topology"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
-	"github.com/millrace-mq/millrace/server/internal/topology"
 )
 
 // VHost is a virtual host that serves clients. It implements [state.Leader].

@@ -9,7 +9,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/queue"
-	"github.com/millrace-mq/millrace/server/internal/xa"
+	"github.com/millrace-mq/millrace/server/internal/rules/xa"
 )
 
 // XA runs a session's commands for distributed transactions. Package xa has their rules, and xa_table.go the branches. Only the

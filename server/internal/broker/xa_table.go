@@ -8,7 +8,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/server/internal/access"
-	"github.com/millrace-mq/millrace/server/internal/xa"
+	"github.com/millrace-mq/millrace/server/internal/rules/xa"
 	"github.com/millrace-mq/millrace/wal"
 )
 

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"os"
 
-	"github.com/millrace-mq/millrace/internal/crcfile"
 	"github.com/millrace-mq/millrace/internal/groupdir"
+	"github.com/millrace-mq/millrace/internal/sys/crcfile"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/group"
 )

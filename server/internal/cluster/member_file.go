@@ -12,7 +12,7 @@ import (
 	"path/filepath"
 
 	"github.com/millrace-mq/millrace/internal/groupdir"
-	"github.com/millrace-mq/millrace/internal/platform"
+	"github.com/millrace-mq/millrace/internal/sys/platform"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/wal"
 )

@@ -3,7 +3,7 @@ package frontend
 import (
 	"time"
 
-	"github.com/millrace-mq/millrace/internal/platform"
+	"github.com/millrace-mq/millrace/internal/sys/platform"
 )
 
 // A consumer that acks each message alone makes the broker wake up, read and write for one or two messages at a time. If its prefetch is

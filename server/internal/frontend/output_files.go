@@ -4,7 +4,7 @@ import (
 	"errors"
 	"syscall"
 
-	"github.com/millrace-mq/millrace/internal/platform"
+	"github.com/millrace-mq/millrace/internal/sys/platform"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/wal"
 )

@@ -12,7 +12,7 @@ import (
 	"os"
 	"strings"
 
-	"github.com/millrace-mq/millrace/internal/textfile"
+	"github.com/millrace-mq/millrace/internal/sys/textfile"
 )
 
 const (

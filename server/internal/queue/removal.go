@@ -6,7 +6,7 @@ import (
 	"math"
 	"sort"
 
-	"github.com/millrace-mq/millrace/internal/uvarint"
+	"github.com/millrace-mq/millrace/internal/wire/uvarint"
 	"github.com/millrace-mq/millrace/segment"
 )
 

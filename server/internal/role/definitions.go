@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 
 	"github.com/millrace-mq/millrace/server/internal/access"
-	"github.com/millrace-mq/millrace/server/internal/definitions"
+	"github.com/millrace-mq/millrace/server/internal/rules/definitions"
 )
 
 // DefinitionsFile is the configured definitions file (see package definitions).

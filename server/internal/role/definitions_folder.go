@@ -8,8 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/millrace-mq/millrace/internal/textfile"
-	"github.com/millrace-mq/millrace/server/internal/definitions"
+	"github.com/millrace-mq/millrace/internal/sys/textfile"
+	"github.com/millrace-mq/millrace/server/internal/rules/definitions"
 )
 
 // load reads a definitions file, or the files of a folder in the order of their names. It skips subfolders and hidden files, which

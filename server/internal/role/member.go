@@ -16,6 +16,8 @@ import (
 	"github.com/millrace-mq/millrace/server/control"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/admin"
+	"github.com/millrace-mq/millrace/server/internal/admin/metrics"
+	"github.com/millrace-mq/millrace/server/internal/admin/monitor"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/chans"
 	"github.com/millrace-mq/millrace/server/internal/cluster"
@@ -23,8 +25,6 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/cluster/follower"
 	"github.com/millrace-mq/millrace/server/internal/cluster/peer"
 	"github.com/millrace-mq/millrace/server/internal/cluster/replicas"
-	"github.com/millrace-mq/millrace/server/internal/metrics"
-	"github.com/millrace-mq/millrace/server/internal/monitor"
 	"github.com/millrace-mq/millrace/server/internal/role/reception"
 	"github.com/millrace-mq/millrace/server/internal/role/relay"
 )

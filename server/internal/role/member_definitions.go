@@ -10,9 +10,9 @@ import (
 
 	"github.com/millrace-mq/millrace/server/internal/chans"
 	"github.com/millrace-mq/millrace/server/internal/cluster/directory"
-	"github.com/millrace-mq/millrace/server/internal/definitions"
 	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/role/relay"
+	"github.com/millrace-mq/millrace/server/internal/rules/definitions"
 )
 
 // definitionsPath is where a node posts a definitionsChange to the leader.

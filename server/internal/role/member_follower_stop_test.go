@@ -10,7 +10,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
 	"github.com/millrace-mq/millrace/server"
-	"github.com/millrace-mq/millrace/server/internal/nodetest"
+	"github.com/millrace-mq/millrace/server/internal/rigs/nodetest"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 

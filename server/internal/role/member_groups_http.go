@@ -9,8 +9,8 @@ import (
 	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/admin"
+	"github.com/millrace-mq/millrace/server/internal/admin/metrics"
 	"github.com/millrace-mq/millrace/server/internal/cluster/replicas"
-	"github.com/millrace-mq/millrace/server/internal/metrics"
 	"github.com/millrace-mq/millrace/server/internal/role/relay"
 )
 

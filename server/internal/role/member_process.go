@@ -5,7 +5,7 @@ import (
 	"encoding/json"
 	"net/http"
 
-	"github.com/millrace-mq/millrace/server/internal/monitor"
+	"github.com/millrace-mq/millrace/server/internal/admin/monitor"
 	"github.com/millrace-mq/millrace/server/internal/role/relay"
 )
 

@@ -5,9 +5,9 @@ import (
 	"net"
 
 	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/admin/monitor"
 	"github.com/millrace-mq/millrace/server/internal/chans"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
-	"github.com/millrace-mq/millrace/server/internal/monitor"
 	"github.com/millrace-mq/millrace/server/internal/role/reception"
 )
 

@@ -13,7 +13,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/cluster/peer"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/offsite/shipper"
-	"github.com/millrace-mq/millrace/server/internal/rewind"
+	"github.com/millrace-mq/millrace/server/internal/role/rewind"
 )
 
 // Role is what differs between a [single] node and a [member] of a cluster. Only WhyNotStop may be called before [Node.Open] has succeeded.

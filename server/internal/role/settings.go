@@ -9,6 +9,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/bodies"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/admin"
+	"github.com/millrace-mq/millrace/server/internal/admin/monitor"
 	"github.com/millrace-mq/millrace/server/internal/bridge"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/cluster/peer"
@@ -16,7 +17,6 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/frontend/mqtt"
 	"github.com/millrace-mq/millrace/server/internal/frontend/stomp"
 	"github.com/millrace-mq/millrace/server/internal/frontend/streams"
-	"github.com/millrace-mq/millrace/server/internal/monitor"
 	"github.com/millrace-mq/millrace/server/internal/role/relay"
 )
 

@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/millrace-mq/millrace/internal/message"
-	"github.com/millrace-mq/millrace/server/internal/dedup"
+	"github.com/millrace-mq/millrace/server/internal/rules/dedup"
 )
 
 // An application may use x-transaction-id, or x-producer and x-sequence, without knowing what they mean here. Its messages are then

@@ -2,7 +2,7 @@ package state
 
 import (
 	"github.com/millrace-mq/millrace/server/internal/access"
-	"github.com/millrace-mq/millrace/server/internal/budget"
+	"github.com/millrace-mq/millrace/server/internal/rules/budget"
 )
 
 // poolPercent is the part of the memory limit that each of the two pools gets. The rest is for the index, the log's buffers and the HTTP

@@ -8,8 +8,8 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/policy"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/internal/dedup"
 	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/server/internal/rules/dedup"
 )
 
 // A virtual host remembers the keys of recent messages in windows, one for each queue or exchange and rule. New keys are logged in the batch

@@ -9,8 +9,8 @@ import (
 	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
-	"github.com/millrace-mq/millrace/server/internal/dedup"
 	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/server/internal/rules/dedup"
 )
 
 // A staged message claims a key in each window on its route. Before the batch is appended, the claims are decided: a message whose key is

@@ -6,7 +6,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/internal/dedup"
+	"github.com/millrace-mq/millrace/server/internal/rules/dedup"
 )
 
 func bodySum(record segment.Record) uint32 {

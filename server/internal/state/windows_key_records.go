@@ -8,8 +8,8 @@ import (
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
-	"github.com/millrace-mq/millrace/server/internal/dedup"
 	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/server/internal/rules/dedup"
 )
 
 // A batch with claims ends with a record of new keys for each window. Each duplicate leaves a short note for 'millrace log explain'. If no

@@ -7,7 +7,7 @@ import (
 	"os"
 
 	"github.com/millrace-mq/millrace/index"
-	"github.com/millrace-mq/millrace/internal/filelock"
+	"github.com/millrace-mq/millrace/internal/sys/filelock"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/wal"
 )

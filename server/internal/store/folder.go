@@ -9,8 +9,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/millrace-mq/millrace/internal/filelock"
 	"github.com/millrace-mq/millrace/internal/groupdir"
+	"github.com/millrace-mq/millrace/internal/sys/filelock"
 )
 
 // ErrInUse marks a data folder that another process has open.

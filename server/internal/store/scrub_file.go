@@ -4,7 +4,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/millrace-mq/millrace/internal/crcfile"
+	"github.com/millrace-mq/millrace/internal/sys/crcfile"
 	"github.com/millrace-mq/millrace/wal"
 )
 

@@ -12,12 +12,12 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/millrace-mq/millrace/internal/filelock"
+	"github.com/millrace-mq/millrace/internal/sys/filelock"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/chans"
 	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/state"
-	"github.com/millrace-mq/millrace/server/internal/timeline"
+	"github.com/millrace-mq/millrace/server/internal/store/timeline"
 	"github.com/millrace-mq/millrace/wal"
 )
 

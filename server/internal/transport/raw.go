@@ -6,7 +6,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/millrace-mq/millrace/internal/platform"
+	"github.com/millrace-mq/millrace/internal/sys/platform"
 )
 
 // ErrWouldBlock says that no input is ready. It is a temporary net.Error, so crypto/tls can go on reading after it.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/go-json-experiment/json/jsontext"
 
-	"github.com/millrace-mq/millrace/internal/textfile"
+	"github.com/millrace-mq/millrace/internal/sys/textfile"
 )
 
 // plainAdvice is for input that may have been meant as bodies.

@@ -7,7 +7,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/millrace-mq/millrace/internal/filelock"
+	"github.com/millrace-mq/millrace/internal/sys/filelock"
 )
 
 // ErrInUse says that a broker runs on a folder.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/backupstream"
 	"github.com/millrace-mq/millrace/internal/groupdir"
-	"github.com/millrace-mq/millrace/internal/owner"
+	"github.com/millrace-mq/millrace/internal/sys/owner"
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
 

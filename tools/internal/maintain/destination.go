@@ -14,10 +14,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/millrace-mq/millrace/internal/filelock"
 	"github.com/millrace-mq/millrace/internal/groupdir"
-	"github.com/millrace-mq/millrace/internal/owner"
-	"github.com/millrace-mq/millrace/internal/platform"
+	"github.com/millrace-mq/millrace/internal/sys/filelock"
+	"github.com/millrace-mq/millrace/internal/sys/owner"
+	"github.com/millrace-mq/millrace/internal/sys/platform"
 	"github.com/millrace-mq/millrace/tools/internal/choice"
 	"github.com/millrace-mq/millrace/tools/internal/display"
 )

@@ -8,8 +8,8 @@ import (
 	"path/filepath"
 
 	"github.com/millrace-mq/millrace/internal/groupdir"
-	"github.com/millrace-mq/millrace/internal/owner"
-	"github.com/millrace-mq/millrace/internal/platform"
+	"github.com/millrace-mq/millrace/internal/sys/owner"
+	"github.com/millrace-mq/millrace/internal/sys/platform"
 )
 
 // mountPoints returns the entries of a data folder that have their own disk, as the log may. They cannot be renamed.

@@ -7,8 +7,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace-mq/millrace/internal/lookup"
-	"github.com/millrace-mq/millrace/internal/owner"
 	"github.com/millrace-mq/millrace/internal/restoring"
+	"github.com/millrace-mq/millrace/internal/sys/owner"
 	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/server/control"
 	"github.com/millrace-mq/millrace/tools/internal/choice"

@@ -11,7 +11,7 @@ import (
 
 	"github.com/millrace-mq/millrace/index"
 	"github.com/millrace-mq/millrace/internal/groupdir"
-	"github.com/millrace-mq/millrace/internal/owner"
+	"github.com/millrace-mq/millrace/internal/sys/owner"
 	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/tools/internal/choice"

@@ -13,7 +13,7 @@ import (
 	"github.com/coder/websocket"
 
 	"github.com/millrace-mq/millrace/internal/api"
-	"github.com/millrace-mq/millrace/internal/readpipe"
+	"github.com/millrace-mq/millrace/internal/wire/readpipe"
 	"github.com/millrace-mq/millrace/server/client"
 )
 

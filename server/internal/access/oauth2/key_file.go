@@ -19,8 +19,8 @@ import (
 
 	"github.com/go-jose/go-jose/v4"
 
-	"github.com/millrace-mq/millrace/internal/certfile"
-	"github.com/millrace-mq/millrace/internal/textfile"
+	"github.com/millrace-mq/millrace/internal/sys/certfile"
+	"github.com/millrace-mq/millrace/internal/sys/textfile"
 )
 
 // maxKeyBytes limits the size of a key set.

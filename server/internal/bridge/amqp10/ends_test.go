@@ -7,8 +7,8 @@ import (
 	"testing"
 	"testing/synctest"
 
-	wire "github.com/millrace-mq/millrace/internal/amqp1"
 	"github.com/millrace-mq/millrace/internal/forward"
+	wire "github.com/millrace-mq/millrace/internal/wire/amqp1"
 )
 
 func startSource(t *testing.T, uri string, cfg SourceConfig) (*peer, forward.Source) {

@@ -12,9 +12,9 @@ import (
 	"slices"
 	"time"
 
-	wire "github.com/millrace-mq/millrace/internal/amqp1"
-	"github.com/millrace-mq/millrace/internal/amqp1client"
 	"github.com/millrace-mq/millrace/internal/message/sections"
+	wire "github.com/millrace-mq/millrace/internal/wire/amqp1"
+	"github.com/millrace-mq/millrace/internal/wire/amqp1client"
 	"github.com/millrace-mq/millrace/server/internal/bridge/spec"
 )
 

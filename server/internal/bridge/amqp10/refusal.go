@@ -4,9 +4,9 @@ import (
 	"errors"
 	"fmt"
 
-	wire "github.com/millrace-mq/millrace/internal/amqp1"
 	"github.com/millrace-mq/millrace/internal/forward"
 	"github.com/millrace-mq/millrace/internal/refusal"
+	wire "github.com/millrace-mq/millrace/internal/wire/amqp1"
 )
 
 // refusalOf returns nil for the one outcome by which a broker takes responsibility for a message.

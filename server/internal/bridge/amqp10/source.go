@@ -7,9 +7,9 @@ import (
 	"net"
 	"sync"
 
-	wire "github.com/millrace-mq/millrace/internal/amqp1"
-	"github.com/millrace-mq/millrace/internal/amqp1client"
 	"github.com/millrace-mq/millrace/internal/forward"
+	wire "github.com/millrace-mq/millrace/internal/wire/amqp1"
+	"github.com/millrace-mq/millrace/internal/wire/amqp1client"
 	"github.com/millrace-mq/millrace/server/internal/bridge/spec"
 )
 

@@ -3,8 +3,8 @@ package amqp10
 import (
 	"time"
 
-	wire "github.com/millrace-mq/millrace/internal/amqp1"
 	"github.com/millrace-mq/millrace/internal/forward"
+	wire "github.com/millrace-mq/millrace/internal/wire/amqp1"
 )
 
 // offsetFilter returns the filter with which RabbitMQ and Millrace begin a stream at an offset.

@@ -5,9 +5,9 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/millrace-mq/millrace/internal/amqp1"
 	"github.com/millrace-mq/millrace/internal/dev/amqp1test"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/wire/amqp1"
 )
 
 // sendWith publishes messages to queue "q" whose body is also the value of a header.

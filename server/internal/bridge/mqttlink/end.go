@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/server/internal/bridge/spec"
-	"github.com/millrace-mq/millrace/server/internal/topicfilter"
+	"github.com/millrace-mq/millrace/server/internal/rules/topicfilter"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/server/amqp"
-	"github.com/millrace-mq/millrace/server/internal/dedup"
+	"github.com/millrace-mq/millrace/server/internal/rules/dedup"
 )
 
 // limits are a ledger's constants. Tests make them small.

@@ -12,11 +12,11 @@ import (
 	"strings"
 	"testing"
 
-	wire "github.com/millrace-mq/millrace/internal/amqp1"
 	"github.com/millrace-mq/millrace/internal/dev/amqp1test"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	wire "github.com/millrace-mq/millrace/internal/wire/amqp1"
 	"github.com/millrace-mq/millrace/server"
-	"github.com/millrace-mq/millrace/server/internal/servertest"
+	"github.com/millrace-mq/millrace/server/internal/rigs/servertest"
 )
 
 // amqp10Site is a broker with an AMQP 1.0 client.

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"unicode"
 
-	"github.com/millrace-mq/millrace/server/internal/topicfilter"
+	"github.com/millrace-mq/millrace/server/internal/rules/topicfilter"
 )
 
 // MQTTProtocol is that of both ends of an MQTT bridge.

@@ -11,7 +11,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/millrace-mq/millrace/internal/textfile"
+	"github.com/millrace-mq/millrace/internal/sys/textfile"
 )
 
 const (

@@ -1,7 +1,7 @@
 package amqp010
 
 import (
-	wire "github.com/millrace-mq/millrace/internal/amqp010"
+	wire "github.com/millrace-mq/millrace/internal/wire/amqp010"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 )

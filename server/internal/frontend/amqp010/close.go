@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	wire "github.com/millrace-mq/millrace/internal/amqp010"
 	"github.com/millrace-mq/millrace/internal/refusal"
+	wire "github.com/millrace-mq/millrace/internal/wire/amqp010"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/wal"

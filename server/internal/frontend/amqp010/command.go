@@ -1,6 +1,6 @@
 package amqp010
 
-import wire "github.com/millrace-mq/millrace/internal/amqp010"
+import wire "github.com/millrace-mq/millrace/internal/wire/amqp010"
 
 // command executes a command. It ends the session if the command fails.
 func (s *session) command(a *wire.Assembly) error {

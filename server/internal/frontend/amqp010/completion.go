@@ -4,7 +4,7 @@ import (
 	"slices"
 	"sync"
 
-	wire "github.com/millrace-mq/millrace/internal/amqp010"
+	wire "github.com/millrace-mq/millrace/internal/wire/amqp010"
 )
 
 // completion counts the client's commands, and reports them as complete in order. A command is complete when it has been executed, and

@@ -6,8 +6,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	wire "github.com/millrace-mq/millrace/internal/amqp010"
 	"github.com/millrace-mq/millrace/internal/message"
+	wire "github.com/millrace-mq/millrace/internal/wire/amqp010"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/wal"

@@ -1,5 +1,5 @@
 // Package amqp010 serves AMQP 0-10 on the port of AMQP 0-9-1. It holds the state machines of connections, sessions and subscriptions.
-// Package entity executes the exchange and queue classes, package message converts messages, and internal/amqp010 is the codec.
+// Package entity executes the exchange and queue classes, package message converts messages, and internal/wire/amqp010 is the codec.
 //
 // A session is one broker.Session. A subscription is one queue.Consumer that uses credit, and whose tag is the destination.
 //

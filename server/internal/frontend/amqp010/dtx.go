@@ -3,9 +3,9 @@ package amqp010
 import (
 	"errors"
 
-	wire "github.com/millrace-mq/millrace/internal/amqp010"
+	wire "github.com/millrace-mq/millrace/internal/wire/amqp010"
 	"github.com/millrace-mq/millrace/server/internal/broker"
-	"github.com/millrace-mq/millrace/server/internal/xa"
+	"github.com/millrace-mq/millrace/server/internal/rules/xa"
 )
 
 var (

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"testing"
 
-	wire "github.com/millrace-mq/millrace/internal/amqp010"
+	wire "github.com/millrace-mq/millrace/internal/wire/amqp010"
 )
 
 // expand returns the reference of each id.

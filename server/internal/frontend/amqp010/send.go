@@ -3,7 +3,7 @@ package amqp010
 import (
 	"sync"
 
-	wire "github.com/millrace-mq/millrace/internal/amqp010"
+	wire "github.com/millrace-mq/millrace/internal/wire/amqp010"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/frontend"

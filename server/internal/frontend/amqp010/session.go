@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"sync/atomic"
 
-	wire "github.com/millrace-mq/millrace/internal/amqp010"
+	wire "github.com/millrace-mq/millrace/internal/wire/amqp010"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/frontend/amqp010/entity"

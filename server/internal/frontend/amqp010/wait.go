@@ -4,8 +4,8 @@ import (
 	"errors"
 	"fmt"
 
-	wire "github.com/millrace-mq/millrace/internal/amqp010"
 	"github.com/millrace-mq/millrace/internal/units"
+	wire "github.com/millrace-mq/millrace/internal/wire/amqp010"
 	"github.com/millrace-mq/millrace/server/internal/alarm"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/wal"

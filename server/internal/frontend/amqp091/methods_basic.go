@@ -3,8 +3,8 @@ package amqp091
 import (
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/broker/topology"
 	"github.com/millrace-mq/millrace/server/internal/queue"
-	"github.com/millrace-mq/millrace/server/internal/topology"
 )
 
 func (ch *channel) basicQos(m *amqp.BasicQos) error {

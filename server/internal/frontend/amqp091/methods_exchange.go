@@ -3,7 +3,7 @@ package amqp091
 import (
 	"github.com/millrace-mq/millrace/internal/message/trail"
 	"github.com/millrace-mq/millrace/server/amqp"
-	"github.com/millrace-mq/millrace/server/internal/topology"
+	"github.com/millrace-mq/millrace/server/internal/broker/topology"
 )
 
 func (ch *channel) exchangeDeclare(m *amqp.ExchangeDeclare) error {

@@ -2,7 +2,7 @@ package amqp091
 
 import (
 	"github.com/millrace-mq/millrace/server/amqp"
-	"github.com/millrace-mq/millrace/server/internal/topology"
+	"github.com/millrace-mq/millrace/server/internal/broker/topology"
 )
 
 func (ch *channel) queueDeclare(m *amqp.QueueDeclare) error {

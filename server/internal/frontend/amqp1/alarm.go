@@ -1,7 +1,7 @@
 package amqp1
 
 import (
-	wire "github.com/millrace-mq/millrace/internal/amqp1"
+	wire "github.com/millrace-mq/millrace/internal/wire/amqp1"
 	"github.com/millrace-mq/millrace/server/internal/alarm"
 )
 

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"sync"
 
-	wire "github.com/millrace-mq/millrace/internal/amqp1"
+	wire "github.com/millrace-mq/millrace/internal/wire/amqp1"
 )
 
 // confirms turns the broker's confirms of a session into dispositions.

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	wire "github.com/millrace-mq/millrace/internal/amqp1"
+	wire "github.com/millrace-mq/millrace/internal/wire/amqp1"
 )
 
 // A decision that loses a race with another connection is refused only at the flush, when its run already says accepted.

@@ -1,5 +1,5 @@
 // Package amqp1 serves AMQP 1.0 on the port of AMQP 0-9-1. It holds the state machines of connections, sessions and links. Package node
-// says what an address means, package message converts messages, and internal/amqp1 is the codec.
+// says what an address means, package message converts messages, and internal/wire/amqp1 is the codec.
 //
 // A session is one broker.Session. A link on which the client receives is one queue.Consumer, whose tag is the link's handle.
 //

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	wire "github.com/millrace-mq/millrace/internal/amqp1"
+	wire "github.com/millrace-mq/millrace/internal/wire/amqp1"
 )
 
 // The management node is reached by a pair of links with the same name: requests on one, responses on the other (A1-MGMT-01).

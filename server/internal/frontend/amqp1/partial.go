@@ -6,7 +6,7 @@ import (
 
 	"github.com/valyala/bytebufferpool"
 
-	wire "github.com/millrace-mq/millrace/internal/amqp1"
+	wire "github.com/millrace-mq/millrace/internal/wire/amqp1"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 )
 

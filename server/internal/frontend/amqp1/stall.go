@@ -1,8 +1,8 @@
 package amqp1
 
 import (
-	wire "github.com/millrace-mq/millrace/internal/amqp1"
 	"github.com/millrace-mq/millrace/internal/units"
+	wire "github.com/millrace-mq/millrace/internal/wire/amqp1"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 )
 

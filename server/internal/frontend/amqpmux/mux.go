@@ -5,7 +5,7 @@ import (
 	"net"
 	"time"
 
-	wire010 "github.com/millrace-mq/millrace/internal/amqp010"
+	wire010 "github.com/millrace-mq/millrace/internal/wire/amqp010"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"

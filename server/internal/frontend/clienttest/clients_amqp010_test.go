@@ -5,8 +5,8 @@ import (
 	"io"
 	"math"
 
-	"github.com/millrace-mq/millrace/internal/amqp010"
 	"github.com/millrace-mq/millrace/internal/dev/amqp010test"
+	"github.com/millrace-mq/millrace/internal/wire/amqp010"
 )
 
 // amqp010Protocol is AMQP 0-10 on the ports of 0-9-1. A client publishes on one session and subscribes on another, so the ids of its

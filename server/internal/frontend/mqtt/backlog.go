@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/internal/budget"
+	"github.com/millrace-mq/millrace/server/internal/rules/budget"
 	"github.com/millrace-mq/millrace/server/mqtt"
 	"github.com/millrace-mq/millrace/wal"
 )

@@ -8,7 +8,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/amqp"
-	"github.com/millrace-mq/millrace/server/internal/topicfilter"
+	"github.com/millrace-mq/millrace/server/internal/rules/topicfilter"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/millrace-mq/millrace/router"
-	"github.com/millrace-mq/millrace/server/internal/topicfilter"
+	"github.com/millrace-mq/millrace/server/internal/rules/topicfilter"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 

@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/millrace-mq/millrace/internal/platform"
+	"github.com/millrace-mq/millrace/internal/sys/platform"
 )
 
 // parking holds the idle connections, which may be most of 100,000. A parked connection has no goroutine and uses

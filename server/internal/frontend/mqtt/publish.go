@@ -9,7 +9,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/server/internal/queue"
-	"github.com/millrace-mq/millrace/server/internal/topicfilter"
+	"github.com/millrace-mq/millrace/server/internal/rules/topicfilter"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/millrace-mq/millrace/server/internal/topicfilter"
+	"github.com/millrace-mq/millrace/server/internal/rules/topicfilter"
 )
 
 // subscriptions is the set of a session's subscriptions. Most sessions have a few, which are searched linearly. A

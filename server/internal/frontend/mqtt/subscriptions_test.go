@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/millrace-mq/millrace/server/internal/topicfilter"
+	"github.com/millrace-mq/millrace/server/internal/rules/topicfilter"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/internal/topicfilter"
+	"github.com/millrace-mq/millrace/server/internal/rules/topicfilter"
 )
 
 // scanAll returns the topics that a filter matches, and the number of scans that it took.

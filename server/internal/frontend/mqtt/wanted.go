@@ -5,7 +5,7 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/queue"
-	"github.com/millrace-mq/millrace/server/internal/topicfilter"
+	"github.com/millrace-mq/millrace/server/internal/rules/topicfilter"
 )
 
 // subscribed matches the message in w.terms against the client's subscriptions. It returns the QoS and retain flag to

@@ -6,7 +6,7 @@ import (
 	"net/netip"
 	"time"
 
-	wire "github.com/millrace-mq/millrace/internal/snwire"
+	wire "github.com/millrace-mq/millrace/internal/wire/snwire"
 	"github.com/millrace-mq/millrace/server/internal/frontend/sensor"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	wire "github.com/millrace-mq/millrace/internal/snwire"
+	wire "github.com/millrace-mq/millrace/internal/wire/snwire"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 

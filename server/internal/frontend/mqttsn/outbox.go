@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	wire "github.com/millrace-mq/millrace/internal/snwire"
+	wire "github.com/millrace-mq/millrace/internal/wire/snwire"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 

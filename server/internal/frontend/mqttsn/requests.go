@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/message"
-	wire "github.com/millrace-mq/millrace/internal/snwire"
+	wire "github.com/millrace-mq/millrace/internal/wire/snwire"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 

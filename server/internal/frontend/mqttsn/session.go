@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	wire "github.com/millrace-mq/millrace/internal/snwire"
+	wire "github.com/millrace-mq/millrace/internal/wire/snwire"
 	"github.com/millrace-mq/millrace/server/internal/frontend/sensor"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )

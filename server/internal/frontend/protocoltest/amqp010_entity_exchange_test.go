@@ -3,8 +3,8 @@ package protocoltest_test
 import (
 	"testing"
 
-	wire "github.com/millrace-mq/millrace/internal/amqp010"
 	"github.com/millrace-mq/millrace/internal/dev/amqp010test"
+	wire "github.com/millrace-mq/millrace/internal/wire/amqp010"
 )
 
 func TestMistakesGetQpidsCodes(t *testing.T) {

@@ -4,8 +4,8 @@ import (
 	"strconv"
 	"testing"
 
-	wire "github.com/millrace-mq/millrace/internal/amqp010"
 	"github.com/millrace-mq/millrace/internal/dev/amqp010test"
+	wire "github.com/millrace-mq/millrace/internal/wire/amqp010"
 )
 
 func TestAnExclusiveQueueBelongsToItsSession(t *testing.T) {

@@ -6,11 +6,11 @@ import (
 	"reflect"
 	"testing"
 
-	wire "github.com/millrace-mq/millrace/internal/amqp010"
 	peer "github.com/millrace-mq/millrace/internal/dev/amqp010test"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	wire "github.com/millrace-mq/millrace/internal/wire/amqp010"
 	"github.com/millrace-mq/millrace/server"
-	"github.com/millrace-mq/millrace/server/internal/servertest"
+	"github.com/millrace-mq/millrace/server/internal/rigs/servertest"
 )
 
 // fixture010 is a server with the durable queue q, a connection, and a session on channel 0.

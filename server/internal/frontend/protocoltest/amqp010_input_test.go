@@ -7,9 +7,9 @@ import (
 	"testing"
 	"time"
 
-	wire "github.com/millrace-mq/millrace/internal/amqp010"
 	peer "github.com/millrace-mq/millrace/internal/dev/amqp010test"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	wire "github.com/millrace-mq/millrace/internal/wire/amqp010"
 	"github.com/millrace-mq/millrace/server"
 )
 

@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	wire "github.com/millrace-mq/millrace/internal/amqp010"
 	peer "github.com/millrace-mq/millrace/internal/dev/amqp010test"
+	wire "github.com/millrace-mq/millrace/internal/wire/amqp010"
 	"github.com/millrace-mq/millrace/server"
 )
 

@@ -3,8 +3,8 @@ package protocoltest_test
 import (
 	"testing"
 
-	wire "github.com/millrace-mq/millrace/internal/amqp1"
 	peer "github.com/millrace-mq/millrace/internal/dev/amqp1test"
+	wire "github.com/millrace-mq/millrace/internal/wire/amqp1"
 )
 
 func TestDefaultOutcomeSparesMessagesThatWereNeverSent(t *testing.T) { // A1-OUT-19

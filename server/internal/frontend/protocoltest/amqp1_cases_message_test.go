@@ -6,8 +6,8 @@ import (
 
 	stock "github.com/rabbitmq/amqp091-go"
 
-	wire "github.com/millrace-mq/millrace/internal/amqp1"
 	peer "github.com/millrace-mq/millrace/internal/dev/amqp1test"
+	wire "github.com/millrace-mq/millrace/internal/wire/amqp1"
 )
 
 func TestT60From091(t *testing.T) { // A1-CONV-20 to A1-CONV-29

@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
-	wire "github.com/millrace-mq/millrace/internal/amqp1"
 	peer "github.com/millrace-mq/millrace/internal/dev/amqp1test"
+	wire "github.com/millrace-mq/millrace/internal/wire/amqp1"
 )
 
 const selectorFilter = "apache.org:selector-filter:string"

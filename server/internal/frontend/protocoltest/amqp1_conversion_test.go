@@ -5,9 +5,9 @@ import (
 	"testing"
 	"time"
 
-	wire "github.com/millrace-mq/millrace/internal/amqp1"
 	peer "github.com/millrace-mq/millrace/internal/dev/amqp1test"
 	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
+	wire "github.com/millrace-mq/millrace/internal/wire/amqp1"
 	"github.com/millrace-mq/millrace/server"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )

@@ -9,10 +9,10 @@ import (
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
-	wire "github.com/millrace-mq/millrace/internal/amqp1"
 	"github.com/millrace-mq/millrace/internal/dev/amqp1test"
+	wire "github.com/millrace-mq/millrace/internal/wire/amqp1"
 	"github.com/millrace-mq/millrace/server"
-	"github.com/millrace-mq/millrace/server/internal/servertest"
+	"github.com/millrace-mq/millrace/server/internal/rigs/servertest"
 )
 
 func startWithSession(t *testing.T) (*servertest.Server, *amqp1test.Session) {

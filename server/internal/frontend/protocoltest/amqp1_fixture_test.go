@@ -14,11 +14,11 @@ import (
 
 	stock "github.com/rabbitmq/amqp091-go"
 
-	wire "github.com/millrace-mq/millrace/internal/amqp1"
 	peer "github.com/millrace-mq/millrace/internal/dev/amqp1test"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	wire "github.com/millrace-mq/millrace/internal/wire/amqp1"
 	"github.com/millrace-mq/millrace/server"
-	"github.com/millrace-mq/millrace/server/internal/servertest"
+	"github.com/millrace-mq/millrace/server/internal/rigs/servertest"
 )
 
 // q is the address of the durable classic queue that every fixture has.

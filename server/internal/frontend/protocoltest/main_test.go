@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/server"
-	"github.com/millrace-mq/millrace/server/internal/servertest"
+	"github.com/millrace-mq/millrace/server/internal/rigs/servertest"
 )
 
 // external is another broker to run the tests of AMQP 1.0 on. Tests that need a server of their own are then skipped.

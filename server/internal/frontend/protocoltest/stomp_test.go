@@ -11,7 +11,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/dev/stomptest"
 	"github.com/millrace-mq/millrace/server"
-	"github.com/millrace-mq/millrace/server/internal/servertest"
+	"github.com/millrace-mq/millrace/server/internal/rigs/servertest"
 )
 
 type stompClient struct {

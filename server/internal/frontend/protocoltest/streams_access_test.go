@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/internal/dev/streamtest"
-	wire "github.com/millrace-mq/millrace/internal/streamwire"
+	wire "github.com/millrace-mq/millrace/internal/wire/streamwire"
 )
 
 func TestWithdrawnPermissionEndsOnlyItsSubscription(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/dev/streamtest"
 	"github.com/millrace-mq/millrace/internal/dev/testsize"
-	wire "github.com/millrace-mq/millrace/internal/streamwire"
+	wire "github.com/millrace-mq/millrace/internal/wire/streamwire"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 

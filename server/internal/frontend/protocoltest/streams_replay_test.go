@@ -14,10 +14,10 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/dev/streamtest"
-	"github.com/millrace-mq/millrace/internal/platform"
-	wire "github.com/millrace-mq/millrace/internal/streamwire"
+	"github.com/millrace-mq/millrace/internal/sys/platform"
+	wire "github.com/millrace-mq/millrace/internal/wire/streamwire"
 	"github.com/millrace-mq/millrace/server"
-	"github.com/millrace-mq/millrace/server/internal/servertest"
+	"github.com/millrace-mq/millrace/server/internal/rigs/servertest"
 )
 
 // withBacklog starts a server whose stream has n records of mixed sizes and protocols, in sealed files.

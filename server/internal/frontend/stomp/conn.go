@@ -5,8 +5,8 @@ import (
 	"net"
 	"time"
 
-	wire "github.com/millrace-mq/millrace/internal/stompwire"
 	"github.com/millrace-mq/millrace/internal/units"
+	wire "github.com/millrace-mq/millrace/internal/wire/stompwire"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/alarm"
 	"github.com/millrace-mq/millrace/server/internal/broker"

@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/refusal"
-	wire "github.com/millrace-mq/millrace/internal/stompwire"
+	wire "github.com/millrace-mq/millrace/internal/wire/stompwire"
 	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/broker/topology"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
-	"github.com/millrace-mq/millrace/server/internal/topology"
 )
 
 const (

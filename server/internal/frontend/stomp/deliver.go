@@ -4,7 +4,7 @@ import (
 	"strconv"
 
 	"github.com/millrace-mq/millrace/internal/message"
-	wire "github.com/millrace-mq/millrace/internal/stompwire"
+	wire "github.com/millrace-mq/millrace/internal/wire/stompwire"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/frontend"

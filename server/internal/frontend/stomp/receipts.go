@@ -4,7 +4,7 @@ import (
 	"slices"
 	"sync"
 
-	wire "github.com/millrace-mq/millrace/internal/stompwire"
+	wire "github.com/millrace-mq/millrace/internal/wire/stompwire"
 )
 
 // receipts holds the frames that wait for a sync: the receipts of SENDs, and the replies behind them. The reader adds to it, and the

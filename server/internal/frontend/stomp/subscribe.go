@@ -6,12 +6,12 @@ import (
 	"strconv"
 	"strings"
 
-	wire "github.com/millrace-mq/millrace/internal/stompwire"
+	wire "github.com/millrace-mq/millrace/internal/wire/stompwire"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/broker/topology"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/queue"
-	"github.com/millrace-mq/millrace/server/internal/topology"
 )
 
 // subscription is a consumer. The writer reads head and mark, which are immutable.

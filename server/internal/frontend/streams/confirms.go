@@ -6,7 +6,7 @@ import (
 	"sync"
 
 	"github.com/millrace-mq/millrace/internal/bundle"
-	wire "github.com/millrace-mq/millrace/internal/streamwire"
+	wire "github.com/millrace-mq/millrace/internal/wire/streamwire"
 )
 
 // confirms holds the PublishConfirm frames that wait for a sync. The reader adds to it, and the broker releases them.

@@ -3,7 +3,7 @@ package streams
 import (
 	"fmt"
 
-	wire "github.com/millrace-mq/millrace/internal/streamwire"
+	wire "github.com/millrace-mq/millrace/internal/wire/streamwire"
 )
 
 const (

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strconv"
 
-	wire "github.com/millrace-mq/millrace/internal/streamwire"
+	wire "github.com/millrace-mq/millrace/internal/wire/streamwire"
 )
 
 // metadata names each stream's leader and replicas. Its response has a code for each stream, and none of its own.

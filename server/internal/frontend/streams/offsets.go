@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/policy"
-	wire "github.com/millrace-mq/millrace/internal/streamwire"
+	wire "github.com/millrace-mq/millrace/internal/wire/streamwire"
 	"github.com/millrace-mq/millrace/server/internal/access"
 )
 

@@ -4,7 +4,7 @@ import (
 	"cmp"
 
 	"github.com/millrace-mq/millrace/internal/refusal"
-	wire "github.com/millrace-mq/millrace/internal/streamwire"
+	wire "github.com/millrace-mq/millrace/internal/wire/streamwire"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 )

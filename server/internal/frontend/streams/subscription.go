@@ -9,13 +9,13 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/refusal"
-	wire "github.com/millrace-mq/millrace/internal/streamwire"
 	"github.com/millrace-mq/millrace/internal/units"
+	wire "github.com/millrace-mq/millrace/internal/wire/streamwire"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/broker/topology"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/queue"
-	"github.com/millrace-mq/millrace/server/internal/topology"
 )
 
 // subscription is a client's consumer. The connection's reader owns it, unless noted otherwise.

@@ -9,10 +9,10 @@ import (
 	"testing"
 	"time"
 
-	wire010 "github.com/millrace-mq/millrace/internal/amqp010"
-	wire1 "github.com/millrace-mq/millrace/internal/amqp1"
 	"github.com/millrace-mq/millrace/internal/dev/amqp091test"
 	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
+	wire010 "github.com/millrace-mq/millrace/internal/wire/amqp010"
+	wire1 "github.com/millrace-mq/millrace/internal/wire/amqp1"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/frontend"

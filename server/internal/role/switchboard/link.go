@@ -5,7 +5,7 @@ import (
 	"maps"
 
 	"github.com/millrace-mq/millrace/internal/schema"
-	wire "github.com/millrace-mq/millrace/internal/streamwire"
+	wire "github.com/millrace-mq/millrace/internal/wire/streamwire"
 )
 
 // link is a connection to one shard.

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	wire "github.com/millrace-mq/millrace/internal/streamwire"
+	wire "github.com/millrace-mq/millrace/internal/wire/streamwire"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/frontend/streams"

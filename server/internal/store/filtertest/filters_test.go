@@ -13,10 +13,10 @@ import (
 	"github.com/millrace-mq/millrace/internal/lookup"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/broker/past"
 	"github.com/millrace-mq/millrace/server/internal/cluster/follower"
-	"github.com/millrace-mq/millrace/server/internal/coretest"
-	"github.com/millrace-mq/millrace/server/internal/past"
 	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/server/internal/rigs/coretest"
 )
 
 // wholeHistory has small files, and keeps them all.

@@ -5,9 +5,9 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/millrace-mq/millrace/internal/amqp010"
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/internal/policy"
+	"github.com/millrace-mq/millrace/internal/wire/amqp010"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )

@@ -5,12 +5,12 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/millrace-mq/millrace/internal/amqp010"
 	"github.com/millrace-mq/millrace/internal/message"
+	"github.com/millrace-mq/millrace/internal/wire/amqp010"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/broker/topology"
 	"github.com/millrace-mq/millrace/server/internal/state"
-	"github.com/millrace-mq/millrace/server/internal/topology"
 )
 
 // argAlternate is the argument that stores an exchange's alternate.

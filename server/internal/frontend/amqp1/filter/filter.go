@@ -6,9 +6,9 @@ import (
 	"math"
 	"unicode/utf8"
 
-	wire "github.com/millrace-mq/millrace/internal/amqp1"
 	"github.com/millrace-mq/millrace/internal/policy"
 	"github.com/millrace-mq/millrace/internal/selector"
+	wire "github.com/millrace-mq/millrace/internal/wire/amqp1"
 	"github.com/millrace-mq/millrace/server/amqp"
 )
 

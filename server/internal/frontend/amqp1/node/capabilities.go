@@ -3,7 +3,7 @@ package node
 import (
 	"slices"
 
-	wire "github.com/millrace-mq/millrace/internal/amqp1"
+	wire "github.com/millrace-mq/millrace/internal/wire/amqp1"
 )
 
 // The capabilities of sources and targets (A1-CAP-06 to A1-CAP-11).

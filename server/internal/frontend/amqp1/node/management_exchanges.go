@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/millrace-mq/millrace/router"
-	"github.com/millrace-mq/millrace/server/internal/topology"
+	"github.com/millrace-mq/millrace/server/internal/broker/topology"
 )
 
 // exchangeName is like pathName, but allows the default exchange, which package topology then refuses.

@@ -4,9 +4,9 @@ import (
 	"strings"
 	"testing"
 
-	wire "github.com/millrace-mq/millrace/internal/amqp1"
+	wire "github.com/millrace-mq/millrace/internal/wire/amqp1"
 	"github.com/millrace-mq/millrace/server/amqp"
-	"github.com/millrace-mq/millrace/server/internal/topology"
+	"github.com/millrace-mq/millrace/server/internal/broker/topology"
 )
 
 func TestSourcesSayHowTheyDistribute(t *testing.T) {

@@ -1,0 +1,421 @@
+package topology
+
+import (
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/millrace-mq/millrace/internal/policy"
+	"github.com/millrace-mq/millrace/internal/refusal"
+	"github.com/millrace-mq/millrace/internal/schema"
+	"github.com/millrace-mq/millrace/router"
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/group"
+	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/server/internal/rules/definitions"
+	"github.com/millrace-mq/millrace/server/internal/state"
+)
+
+// ApplyDefinitions creates and updates what d defines, and returns when that is on disk. Existing queues and exchanges are kept, even if
+// d defines them differently. previous is the last version of the same file, or nil: users, permissions, limits, policies and bridges that
+// only it has are removed. Unsupported definitions are skipped and logged, or are errors if d is strict.
+//
+// Everything is validated first, so a *definitions.Faults means that nothing has changed. Memory limits are checked batch by batch, so a
+// *refusal.Error may leave d partly applied. Calls must not overlap. In a cluster, only group 0 may be called.
+func (r *Registry) ApplyDefinitions(d, previous *definitions.Definitions) error {
+	r.write.Lock()
+	before, firstUsers := r.Access(), !r.cfg.State.Used.Users
+	r.write.Unlock()
+	var faults, skipped definitions.Faults
+	changes, next, err := r.planAccess(d, previous, &skipped)
+	if err != nil {
+		return err
+	}
+	checkNames(&faults, d, next)
+	for _, p := range d.Policies {
+		if complaint := missingLevel(r, &p.Policy); complaint != "" {
+			faults.Add(p.Where, "%s", complaint)
+		}
+	}
+	hosts := hostsOf(d, previous)
+	for _, defs := range hosts {
+		if _, ok := next.VHost(defs.name); ok && !isRemote(before, defs.name) {
+			r.dryRun(&faults, &skipped, defs, r.cfg.State.DefaultTypeIn(next, defs.name))
+		}
+	}
+	if err := r.checkRemote(&faults, &skipped, r.remoteParts(d, previous, hosts, before, next)); err != nil {
+		return err
+	}
+	withBridges := r.checkBridges(&faults, &skipped, d, previous, next)
+	if d.Strict {
+		faults.Join(&skipped)
+	}
+	if err := faults.Err(); err != nil {
+		return err
+	}
+	for _, line := range skipped.Lines() {
+		r.cfg.Logger.Warn("definitions: skipped: " + line)
+	}
+	if err := r.ChangeAccess(changes...); err != nil {
+		return err
+	}
+	r.reportAccess(d, before, changes, firstUsers || !d.Configured)
+	for _, w := range next.Warnings() {
+		r.cfg.Logger.Warn(w.Text, "vhost", w.VHost, "users", w.Users)
+	}
+	done, err := r.defineRemote(r.remoteParts(d, previous, hosts, r.Access(), next))
+	if err != nil {
+		return err
+	}
+	done += len(changes)
+	for _, defs := range hosts {
+		n, err := r.define(defs, d.Configured)
+		if err != nil {
+			return err
+		}
+		done += n
+	}
+	if withBridges {
+		n, err := r.defineBridges(d, previous)
+		if err != nil {
+			return err
+		}
+		done += n
+	}
+	r.cfg.Logger.Info("definitions applied", "changes", done)
+	return nil
+}
+
+// hostDefinitions holds the definitions within one virtual host.
+type hostDefinitions struct {
+	name      string
+	policies  []definitions.Policy
+	dropped   []definitions.Policy // removed from the file
+	exchanges []definitions.Exchange
+	queues    []definitions.Queue
+	bindings  []definitions.Binding
+}
+
+// hostsOf sorts definitions by virtual host.
+func hostsOf(d, previous *definitions.Definitions) []*hostDefinitions {
+	var hosts []*hostDefinitions
+	byName := make(map[string]*hostDefinitions)
+	host := func(name string) *hostDefinitions {
+		if byName[name] == nil {
+			byName[name] = &hostDefinitions{name: name}
+			hosts = append(hosts, byName[name])
+		}
+		return byName[name]
+	}
+	type id struct {
+		vhost, name string
+		operator    bool
+	}
+	present := make(map[id]bool)
+	for _, p := range d.Policies {
+		host(p.VHost).policies = append(host(p.VHost).policies, p)
+		present[id{p.VHost, p.Name, p.Operator}] = true
+	}
+	if previous != nil {
+		for _, p := range previous.Policies {
+			if !present[id{p.VHost, p.Name, p.Operator}] {
+				host(p.VHost).dropped = append(host(p.VHost).dropped, p)
+			}
+		}
+	}
+	for _, x := range d.Exchanges {
+		host(x.VHost).exchanges = append(host(x.VHost).exchanges, x)
+	}
+	for _, q := range d.Queues {
+		host(q.VHost).queues = append(host(q.VHost).queues, q)
+	}
+	for _, x := range d.Bindings {
+		host(x.VHost).bindings = append(host(x.VHost).bindings, x)
+	}
+	return hosts
+}
+
+// checkNames reports definitions in virtual hosts that will not exist.
+func checkNames(faults *definitions.Faults, d *definitions.Definitions, next *access.State) {
+	vhost := func(where definitions.Where, name string) {
+		if _, ok := next.VHost(name); !ok {
+			faults.Add(where, `virtual host %q not found; add it to "vhosts"`, name)
+		}
+	}
+	for _, l := range d.VHostLimits {
+		vhost(l.Where, l.VHost)
+	}
+	for _, p := range d.Policies {
+		vhost(p.Where, p.VHost)
+	}
+	for _, x := range d.Exchanges {
+		vhost(x.Where, x.VHost)
+	}
+	for _, q := range d.Queues {
+		vhost(q.Where, q.VHost)
+	}
+	for _, x := range d.Bindings {
+		vhost(x.Where, x.VHost)
+	}
+}
+
+// dryRun applies defs to a scratch router, records everything that would fail, and removes skipped definitions from defs.
+// defaultType is the default queue type that the host will have.
+func (r *Registry) dryRun(faults, skipped *definitions.Faults, defs *hostDefinitions, defaultType policy.Type) {
+	h := r.host(defs.name)
+	scratch := state.NewRouter(defs.name)
+	if h == nil {
+		h = &Host{Host: &state.Host{Name: defs.name}} // to come; for the texts of errors
+	} else {
+		h.Topology.RLock()
+		for x := range h.Topology.Router.Exchanges() {
+			_, _ = scratch.Declare(x) // the predeclared ones are there
+		}
+		for name, q := range h.Topology.Router.Queues() {
+			_ = scratch.AddQueue(name, q)
+		}
+		h.Topology.RUnlock()
+	}
+	defs.exchanges = slices.DeleteFunc(defs.exchanges, func(defined definitions.Exchange) bool {
+		x := definedExchange(&defined)
+		if _, exists := scratch.Exchange(x.Name); exists {
+			return false
+		}
+		if state.IsReserved(x.Name) {
+			skipped.Add(defined.Where, "exchange '%s' not created: the prefix amq. is reserved", x.Name)
+			return true
+		}
+		err := policy.CheckExchange(h.Name, &x)
+		if err == nil {
+			_, err = scratch.Declare(x)
+		}
+		return skipOrFail(err, faults, skipped, defined.Where, h.exchangeError(err, x.Name))
+	})
+	defs.queues = slices.DeleteFunc(defs.queues, func(defined definitions.Queue) bool {
+		d := definedQueue(&defined)
+		if _, exists := scratch.Queue(d.Name); exists {
+			return false
+		}
+		if state.IsReserved(d.Name) && !(d.ServerNamed && strings.HasPrefix(d.Name, state.GeneratedPrefix)) {
+			skipped.Add(defined.Where, "queue '%s' not created: the prefix amq. is reserved", d.Name)
+			return true
+		}
+		wish := state.Facts(defs.name, &d)
+		wish.DefaultType = defaultType
+		err := h.checkQueue(&d, wish)
+		if skipOrFail(err, faults, skipped, defined.Where, err) {
+			return true
+		}
+		_ = scratch.AddQueue(d.Name, nil)
+		return false
+	})
+	defs.bindings = slices.DeleteFunc(defs.bindings, func(defined definitions.Binding) bool {
+		binding := definedBinding(&defined)
+		_, err := scratch.Bind(binding)
+		return skipOrFail(err, faults, skipped, defined.Where, h.bindingError(err, &binding))
+	})
+}
+
+// skipOrFail records err, if any, and reports whether the definition is skipped. Unsupported features are skipped, and so are
+// bindings with a missing end: RabbitMQ exports the bindings of exclusive queues and internal exchanges without them.
+func skipOrFail(err error, faults, skipped *definitions.Faults, where definitions.Where, worded error) bool {
+	if err == nil {
+		return false
+	}
+	var refused *refusal.Error
+	unknown, noExchange, noQueue := router.UnknownType{}, router.NoExchange{}, router.NoQueue{}
+	if errors.As(err, &unknown) || errors.As(err, &noExchange) || errors.As(err, &noQueue) ||
+		errors.As(err, &refused) && refused.Cause == refusal.NotImplemented {
+		skipped.Add(where, "%s", textOf(worded))
+		return true
+	}
+	faults.Add(where, "%s", textOf(worded))
+	return false
+}
+
+func definedExchange(x *definitions.Exchange) router.Exchange {
+	return router.Exchange{
+		Name: router.CleanName(x.Name), Type: x.Type, Durable: x.Durable, AutoDelete: x.AutoDelete, Internal: x.Internal, Arguments: x.Arguments,
+	}
+}
+
+func definedQueue(q *definitions.Queue) queue.Declaration {
+	return queue.Declaration{
+		Name: router.CleanName(q.Name), Durable: q.Durable, AutoDelete: q.AutoDelete, ServerNamed: q.ServerNamed, Arguments: q.Arguments,
+	}
+}
+
+func definedBinding(d *definitions.Binding) router.Binding {
+	b := router.Binding{Source: router.CleanName(d.Source), Destination: router.CleanName(d.Destination), Key: d.RoutingKey, Arguments: d.Arguments}
+	if d.ToExchange {
+		b.DestinationKind = router.ToExchange
+	}
+	return b
+}
+
+// textOf returns an error's text without its reply code.
+func textOf(err error) string {
+	if refused, ok := errors.AsType[*refusal.Error](err); ok {
+		return refused.Text
+	}
+	return err.Error()
+}
+
+// define creates the missing objects and returns the number of changes. Policies come first, so that new queues start with the
+// right settings.
+func (r *Registry) define(defs *hostDefinitions, unlimited bool) (shared int, err error) {
+	h := r.host(defs.name)
+	if h == nil {
+		return 0, nil // it is in another group, or was deleted with the policies that were to be dropped
+	}
+	if h.unlimited = unlimited; h.Sharded() {
+		if shared, err = h.defineShared(defs); err != nil {
+			return 0, err
+		}
+	}
+	partitions := takePartitions(h, defs)
+	done, lsn, bound, err := h.defineAll(defs)
+	if err == nil && len(partitions) > 0 {
+		var added int
+		added, err = definePartitions(h, partitions)
+		done, lsn = done+added, r.cfg.Log().Last()
+	}
+	if refused, ok := errors.AsType[*refusal.Error](err); ok && refused.Limit {
+		return 0, refusal.AtLimit(refused.Cause, "%s; the import is incomplete, and can be repeated", refused.Text)
+	}
+	if err != nil {
+		return 0, err
+	}
+	for _, c := range bound {
+		if err := r.cfg.Letters.TellHistory(h.Host, &c.Binding); err != nil {
+			return 0, err
+		}
+	}
+	return shared + done, r.settle(true, lsn) // the answer to an import stands on this sync
+}
+
+// defineAll is define without the wait for the sync. It returns the number of changes, the last record, and the new bindings.
+// It releases the topology lock between batches, so each batch checks again what is missing.
+func (h *Host) defineAll(defs *hostDefinitions) (done int, last segment.LSN, bound []*state.Change, err error) {
+	coverJMS := h.of.HasLevel(group.LevelConservation)
+	h.Topology.Lock()
+	defer h.Topology.Unlock()
+	commit := func(changes []*state.Change) error {
+		if len(changes) == 0 {
+			return nil
+		}
+		done += len(changes)
+		last, err = h.commitMany(changes)
+		return err
+	}
+	if changes := h.policyChangesLocked(defs, coverJMS); len(changes) > 0 {
+		if err := commit(changes); err != nil {
+			return 0, 0, nil, err
+		}
+		h.ApplyRules(h.of.cfg.Now(), h.pause)
+	}
+	for some := range slices.Chunk(defs.exchanges, changesAtOnce) {
+		if err := commit(h.missingExchangesLocked(some)); err != nil {
+			return 0, 0, nil, err
+		}
+		h.pause()
+	}
+	if err := commit(h.MissingHoldingLocked()); err != nil {
+		return 0, 0, nil, err
+	}
+	for some := range slices.Chunk(defs.queues, changesAtOnce) {
+		if err := commit(h.missingQueuesLocked(some)); err != nil {
+			return 0, 0, nil, err
+		}
+		h.pause()
+	}
+	for some := range slices.Chunk(defs.bindings, changesAtOnce) {
+		missing := h.missingBindingsLocked(some)
+		if err := commit(missing); err != nil {
+			return 0, 0, nil, err
+		}
+		bound = append(bound, missing...)
+		h.pause()
+	}
+	return done, last, bound, nil
+}
+
+func (h *Host) policyChangesLocked(defs *hostDefinitions, coverJMS bool) []*state.Change {
+	var changes []*state.Change
+	for i := range defs.policies {
+		defined := &defs.policies[i]
+		present, _ := h.Topology.Policies.Policy(defined.Name, defined.Operator)
+		if p, differs := defined.In(h.of.Access(), present); differs {
+			if coverJMS {
+				p.CoverJMS()
+			}
+			changes = append(changes, &state.Change{Op: schema.PutPolicy, Policy: p})
+			h.of.cfg.Logger.Info("definitions: policy set", "policy", p.Name, "vhost", h.Name, "operator", p.Operator)
+		}
+	}
+	for i := range defs.dropped {
+		p := &defs.dropped[i]
+		if _, ok := h.Topology.Policies.Policy(p.Name, p.Operator); ok {
+			changes = append(changes, &state.Change{Op: schema.DeletePolicy, Policy: policy.Policy{Name: p.Name, Operator: p.Operator}})
+			h.of.cfg.Logger.Info("definitions: policy deleted", "policy", p.Name, "vhost", h.Name, "operator", p.Operator)
+		}
+	}
+	return changes
+}
+
+func (h *Host) missingExchangesLocked(defs []definitions.Exchange) []*state.Change {
+	var changes []*state.Change
+	for i := range defs {
+		x := definedExchange(&defs[i])
+		present, exists := h.Topology.Router.Exchange(x.Name)
+		if !exists {
+			changes = append(changes, &state.Change{Op: schema.DeclareExchange, Exchange: x})
+		} else if err := router.Equivalent(present, x); err != nil {
+			h.warnOfMismatch("exchange", x.Name, defs[i].Where, err)
+		}
+	}
+	return changes
+}
+
+func (h *Host) missingQueuesLocked(defs []definitions.Queue) []*state.Change {
+	var changes []*state.Change
+	for i := range defs {
+		d := definedQueue(&defs[i])
+		if present, exists := h.Topology.Router.Queue(d.Name); exists {
+			if err := h.checkEquivalent(&present.Declaration, &d); err != nil {
+				h.warnOfMismatch("queue", d.Name, defs[i].Where, err)
+			}
+			continue
+		}
+		if err := h.checkQueue(&d, h.Wish(&d)); err != nil { // the host's default type has just changed
+			h.of.cfg.Logger.Error("definitions: queue not created",
+				"queue", d.Name, "vhost", h.Name, "where", defs[i].String(), "error", textOf(err))
+			continue
+		}
+		if defs[i].ImplicitType { // a stored queue without a type is classic
+			d.Arguments = maps.Clone(d.Arguments)
+			delete(d.Arguments, "x-queue-type")
+		}
+		changes = append(changes, &state.Change{Op: schema.DeclareQueue, Queue: d})
+	}
+	return changes
+}
+
+func (h *Host) missingBindingsLocked(defs []definitions.Binding) []*state.Change {
+	var changes []*state.Change
+	for i := range defs {
+		binding := definedBinding(&defs[i])
+		if exists, err := h.Topology.Router.CheckBind(binding); err == nil && !exists {
+			changes = append(changes, &state.Change{Op: schema.Bind, Binding: binding})
+		}
+	}
+	return changes
+}
+
+// warnOfMismatch logs an existing queue or exchange that differs from its definition.
+func (h *Host) warnOfMismatch(kind, name string, where definitions.Where, err error) {
+	h.of.cfg.Logger.Warn("definitions: "+kind+" already exists with different properties; not changed",
+		kind, name, "vhost", h.Name, "where", where.String(), "difference", textOf(err))
+}

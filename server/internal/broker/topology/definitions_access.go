@@ -1,0 +1,226 @@
+package topology
+
+import (
+	"cmp"
+	"crypto/rand"
+	"maps"
+	"slices"
+
+	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/group"
+	"github.com/millrace-mq/millrace/server/internal/rules/definitions"
+)
+
+// planAccess returns the changes to users, virtual hosts, permissions and limits that d requires, and the state after them. It removes
+// what only previous has, except virtual hosts, whose queues would be lost. A broker that would have no virtual host gets the default one
+// (CONN-15). Permissions for missing users or virtual hosts are skipped.
+func (r *Registry) planAccess(d, previous *definitions.Definitions, skipped *definitions.Faults) ([]access.Change, *access.State, error) {
+	a := &accessPlan{state: r.Access(), users: make(map[string]bool), canIgnoreHeaders: r.HasLevel(group.LevelConservation)}
+	a.hosts(d, r.cfg.FirstStart.VHost, r.groupsFor(d), skipped)
+	if err := a.putUsers(d); err != nil {
+		return nil, nil, err
+	}
+	if err := a.permissions(d, previous, skipped); err != nil {
+		return nil, nil, err
+	}
+	if previous != nil {
+		a.remove(d, previous)
+	}
+	next, err := a.state.With(a.changes...)
+	return a.changes, next, err
+}
+
+// groupsFor returns the number of groups if d asks for one of them.
+func (r *Registry) groupsFor(d *definitions.Definitions) int {
+	if r.cfg.Groups == nil || !slices.ContainsFunc(d.VHosts, func(v definitions.VHost) bool { return v.Group != nil || v.Shards > 1 }) {
+		return 1
+	}
+	return r.cfg.Groups.Count()
+}
+
+type accessPlan struct {
+	state   *access.State
+	changes []access.Change
+	users   map[string]bool // of the file
+
+	canIgnoreHeaders bool
+}
+
+func (a *accessPlan) add(c access.Change) { a.changes = append(a.changes, c) }
+
+func (a *accessPlan) hosts(d *definitions.Definitions, first access.VHost, groups int, skipped *definitions.Faults) {
+	if len(d.VHosts) == 0 && len(slices.Collect(a.state.VHosts())) == 0 {
+		a.add(access.PutVHost{VHost: first})
+	}
+	for i := range d.VHosts {
+		v := &d.VHosts[i]
+		present, ok := a.state.VHost(v.Name)
+		if !ok {
+			present.Group = access.AnyGroup
+			present.Ignores.TransactionID = v.FromRabbitMQ && a.canIgnoreHeaders
+			if v.FromRabbitMQ && !a.canIgnoreHeaders && v.IgnoreTransactionID == nil {
+				skipped.Add(v.Where, "virtual host %q will hold messages with the header x-transaction-id, because the cluster's feature level is below %d; "+
+					"upgrade all nodes, then run 'millrace vhost ignore-header'", v.Name, group.LevelConservation)
+			}
+		}
+		switch { // only warnings, because an export must also fit a cluster with fewer groups
+		case v.Group == nil || *v.Group == present.Group:
+		case ok:
+			skipped.Add(v.Where, "group %d is ignored, because the virtual host is already in group %d", *v.Group, present.Group)
+		case *v.Group >= groups:
+			skipped.Add(v.Where, "group %d is ignored, because the highest is %d (see --cluster-groups)", *v.Group, groups-1)
+		default:
+			present.Group = *v.Group
+		}
+		switch {
+		case v.Shards == 0 || v.Shards == len(present.Groups()):
+		case ok:
+			skipped.Add(v.Where, "shards is ignored, because the virtual host exists with %d", len(present.Groups()))
+		case v.Shards >= groups:
+			skipped.Add(v.Where, "shards is ignored, because %d shards need a cluster with --cluster-groups %d", v.Shards, v.Shards+1)
+		default:
+			present.Shards = make([]int, v.Shards)
+		}
+		if !ok || v.Changes(present) {
+			a.add(access.PutVHost{VHost: v.ApplyTo(present)})
+		}
+	}
+	for _, p := range d.Parameters {
+		if present, ok := a.state.Parameter(p.Name); !ok || present != p.Parameter {
+			a.add(access.SetParameter{Parameter: p.Parameter})
+		}
+	}
+	for _, l := range d.VHostLimits {
+		if !maps.Equal(l.Limits, a.state.VHostLimits(l.VHost)) {
+			a.add(access.SetVHostLimits{VHost: l.VHost, Limits: l.Limits})
+		}
+	}
+}
+
+func (a *accessPlan) putUsers(d *definitions.Definitions) error {
+	for i := range d.Users {
+		u := &d.Users[i]
+		a.users[u.Name] = true
+		present, ok := a.state.User(u.Name)
+		if samePassword := u.SamePassword(present); !ok || !samePassword || !slices.Equal(u.Tags, present.Tags) {
+			next, err := userOf(u, present, samePassword)
+			if err != nil {
+				return err
+			}
+			a.add(access.PutUser{User: next})
+		}
+		if u.Limits != nil && !maps.Equal(u.Limits, a.state.UserLimits(u.Name)) {
+			a.add(access.SetUserLimits{User: u.Name, Limits: u.Limits})
+		}
+	}
+	return nil
+}
+
+// userOf converts a defined user. It hashes a plain-text password, unless the user already has that password.
+func userOf(u *definitions.User, present access.User, samePassword bool) (access.User, error) {
+	next := u.User
+	next.Hashing = cmp.Or(next.Hashing, access.SHA256)
+	if u.Password == "" {
+		return next, nil
+	}
+	if samePassword {
+		next.PasswordHash, next.Hashing = present.PasswordHash, present.Hashing
+		return next, nil
+	}
+	next.Hashing = access.SHA256
+	var err error
+	next.PasswordHash, err = access.HashPassword(rand.Reader, next.Hashing, u.Password)
+	return next, err
+}
+
+func (a *accessPlan) permissions(d, previous *definitions.Definitions, skipped *definitions.Faults) error {
+	next, err := a.state.With(a.changes...) // what will exist, but for the users that the file does not have any more
+	if err != nil {
+		return err
+	}
+	leaves := make(map[string]bool)
+	if previous != nil {
+		for _, u := range previous.Users {
+			leaves[u.Name] = !a.users[u.Name]
+		}
+	}
+	bothExist := func(where definitions.Where, user, vhost string) bool {
+		if _, ok := next.User(user); !ok || leaves[user] {
+			skipped.Add(where, "user %q not found", user)
+			return false
+		}
+		if _, ok := next.VHost(vhost); !ok {
+			skipped.Add(where, "virtual host %q not found", vhost)
+			return false
+		}
+		return true
+	}
+	for _, p := range d.Permissions {
+		if present, ok := a.state.Permission(p.User, p.VHost); bothExist(p.Where, p.User, p.VHost) && (!ok || present != p.Permission) {
+			a.add(access.SetPermission{Permission: p.Permission})
+		}
+	}
+	for _, p := range d.TopicPermissions {
+		if present, _ := a.state.TopicPermission(p.User, p.VHost, p.Exchange); bothExist(p.Where, p.User, p.VHost) && present != p.TopicPermission {
+			a.add(access.SetTopicPermission{Permission: p.TopicPermission})
+		}
+	}
+	return nil
+}
+
+// topic names a topic permission.
+type topic struct{ user, vhost, exchange string }
+
+func topicOf(p access.TopicPermission) topic { return topic{p.User, p.VHost, p.Exchange} }
+
+// remove removes what the file no longer defines, if it still exists.
+func (a *accessPlan) remove(d, previous *definitions.Definitions) {
+	for _, l := range previous.VHostLimits {
+		gone := !slices.ContainsFunc(d.VHostLimits, func(now definitions.VHostLimits) bool { return now.VHost == l.VHost })
+		if gone && len(a.state.VHostLimits(l.VHost)) > 0 {
+			a.add(access.SetVHostLimits{VHost: l.VHost})
+		}
+	}
+	permitted := make(map[[2]string]bool)
+	for _, p := range d.Permissions {
+		permitted[[2]string{p.User, p.VHost}] = true
+	}
+	for _, p := range previous.Permissions {
+		if a.state.MayEnter(p.User, p.VHost) && !permitted[[2]string{p.User, p.VHost}] {
+			a.add(access.ClearPermission{User: p.User, VHost: p.VHost})
+		}
+	}
+	restricted := make(map[topic]bool)
+	for _, p := range d.TopicPermissions {
+		restricted[topicOf(p.TopicPermission)] = true
+	}
+	for _, p := range previous.TopicPermissions {
+		if _, ok := a.state.TopicPermission(p.User, p.VHost, p.Exchange); ok && !restricted[topicOf(p.TopicPermission)] {
+			a.add(access.ClearTopicPermission{User: p.User, VHost: p.VHost, Exchange: p.Exchange})
+		}
+	}
+	for _, p := range previous.Parameters {
+		gone := !slices.ContainsFunc(d.Parameters, func(now definitions.Parameter) bool { return now.Name == p.Name })
+		if _, ok := a.state.Parameter(p.Name); ok && gone {
+			a.add(access.ClearParameter{Name: p.Name})
+		}
+	}
+	a.removeUsers(d, previous)
+}
+
+// removeUsers comes last, because changes to a deleted user's permissions would be invalid.
+func (a *accessPlan) removeUsers(d, previous *definitions.Definitions) {
+	limited := make(map[string]bool)
+	for _, u := range d.Users {
+		limited[u.Name] = u.Limits != nil
+	}
+	for _, u := range previous.Users {
+		_, exists := a.state.User(u.Name)
+		switch {
+		case exists && !a.users[u.Name]:
+			a.add(access.DeleteUser{Name: u.Name})
+		case exists && u.Limits != nil && !limited[u.Name] && len(a.state.UserLimits(u.Name)) > 0:
+			a.add(access.SetUserLimits{User: u.Name})
+		}
+	}
+}

@@ -1,0 +1,133 @@
+package modeltest
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/dev/testsize"
+	"github.com/millrace-mq/millrace/server/internal/rigs/modeltest/model"
+)
+
+// Two seeds make 100 restores.
+func TestRestoresToRandomTimesMatchTheModel(t *testing.T) {
+	playSeeds(t, testsize.Pick[uint64](1, 2, 100), config{script: playAndRestore, modelled: true})
+}
+
+// restorePoint is a time between two steps, and the state that a crash at that time would have left.
+type restorePoint struct {
+	step    int
+	time    time.Time
+	m       *model.Broker
+	effects model.Effects // of the start
+}
+
+func playAndRestore(r *run) {
+	target, keyFile := r.newFolder(), ""
+	if r.seed%2 == 0 {
+		keyFile = r.newFolder()
+		r.must(os.WriteFile(keyFile, []byte(strings.Repeat("5a", 32)), 0o600))
+	}
+	r.flags = []string{"--backup-to", target, "--backup-key-file", keyFile}
+	points := r.playWithBackup(testsize.Pick(6, 50, 50))
+	r.command("restore", target, "--key-file", keyFile, "--verify")
+	for _, p := range points {
+		r.plan("restore to the time after step %d", p.step)
+		dir := r.newFolder()
+		r.command("restore", target, "--key-file", keyFile, "--data", dir, "--until", p.time.Format(time.RFC3339Nano))
+		r.compareRestored(dir, p)
+		r.must(os.RemoveAll(dir))
+	}
+}
+
+// playWithBackup plays random operations until it has noted enough points, and returns once the backup covers them.
+func (r *run) playWithBackup(count int) (points []restorePoint) {
+	// These operations continue in another data folder, or may compact records that are not uploaded yet.
+	r.table = slices.DeleteFunc(r.table, func(op operation) bool {
+		return op.subject == "follower" || slices.Contains([]string{"back up and restore", "migrate by definitions", "compact the log"}, op.name)
+	})
+	r.insist(restartAndUpload)
+	for range 4 {
+		r.attempt(declareQueue)
+		r.attempt(bindQueue)
+	}
+	// Every seed plays these. A clean stop uploads the last records, which also lets the broker compact the history.
+	essentials := []func(*run){fillHistory, restart, killAfterAnswer, leaveGap, fillHistory, restartAndUpload}
+	for i, essential := range essentials {
+		for len(points) < count*(i+1)/len(essentials) {
+			if r.attempt(r.choose(r.table).play) && r.oneIn(3) {
+				points = r.appendPoint(points)
+			}
+		}
+		r.insist(essential)
+	}
+	return points
+}
+
+// insist plays other operations until the model can predict this one.
+func (r *run) insist(play func(*run)) {
+	for !r.attempt(play) {
+		r.attempt(r.choose(r.table).play)
+	}
+}
+
+// leaveGap compacts records that the backup lacks, so that later restores need a second base.
+func leaveGap(r *run) {
+	restartAndUpload(r)
+	r.writeTimes()
+	r.end(true, "log compact, start")
+	r.forgetHistory()
+	r.copyLogs()
+	r.command("log", "compact", "--data", r.dir)
+	r.resume(r.dir)
+	r.awaitBackup()
+}
+
+func restartAndUpload(r *run) {
+	restart(r)
+	r.awaitBackup()
+}
+
+// awaitBackup returns when the backup leads from a base to the broker's start, which was the last step.
+func (r *run) awaitBackup() {
+	started := r.times[len(r.times)-1]
+	r.eventually(func() string {
+		var overview struct {
+			Backup api.BackupStatus `json:"millrace_backup"`
+		}
+		r.call("GET", "overview", nil, &overview)
+		if b := overview.Backup; b.NewestBase.IsZero() || b.Gap || b.NewestRecord.Before(started) {
+			return fmt.Sprintf("the backup has not caught up: %+v", b)
+		}
+		return ""
+	})
+}
+
+// appendPoint adds the present time, unless the model cannot predict the result of a crash.
+func (r *run) appendPoint(points []restorePoint) []restorePoint {
+	p := restorePoint{step: len(r.log) - 1, m: r.m.Clone()}
+	r.restartIn(p.m, true)
+	if p.effects = p.m.Settle(); p.effects.Unspecified != "" {
+		return points
+	}
+	r.awaitLog()
+	r.attempt(noteTime) // the broker's clock may be a millisecond behind the test's
+	p.time = r.moments[len(r.moments)-1].time.Add(-time.Millisecond)
+	return append(points, p)
+}
+
+// compareRestored starts a second broker on a restored folder, and compares everything.
+func (r *run) compareRestored(dir string, p restorePoint) {
+	restored := newRun(config{binary: r.binary, timeout: r.timeout})
+	restored.client, restored.settings = r.client, r.settings
+	restored.m, restored.pending, restored.unchecked = p.m, p.effects, true
+	defer restored.abandon()
+	restored.resume(dir)
+	if restored.reportedError() {
+		r.failf("the restored broker has reported an error:\n%s", restored.output())
+	}
+}
