@@ -47,7 +47,9 @@ the default exchange, with a prefetch count of 1,000 and one ack per 100 message
 
 Bodies of 16 bytes or more carry a producer id and a sequence number. If any message is lost, duplicated, reordered, misrouted
 or left over, the exit code is 1. Ctrl-C or closing the terminal stops the run, prints the results so far, deletes the queues
-and exits with 130; a second Ctrl-C exits immediately. If a run is killed, the next one cleans up after it.`
+and exits with 130; a second Ctrl-C exits immediately. If a run is killed, the next one cleans up after it.
+
+On a running Millrace, the load displaces older history, so consumed messages may no longer be found or replayed.`
 
 const measureExample = `
   millrace bench                                     10 s of 1 KiB messages on a temporary broker

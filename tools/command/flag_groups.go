@@ -52,7 +52,7 @@ func HelpBySubject(c *cobra.Command, common FlagGroup, subjects []Subject) {
 	c.SetHelpFunc(func(c *cobra.Command, _ []string) {
 		asked := c.Flags().Args()
 		if err := checkSubjects(c, asked); err != nil { // --help succeeds whatever follows it
-			c.PrintErrln(terminal.Of(c.ErrOrStderr()).Fold(c.CommandPath() + ": " + Line(err)))
+			defer c.PrintErrln(terminal.Of(c.ErrOrStderr()).Fold(c.CommandPath() + ": " + Line(err))) // last, or it scrolls away
 			asked = nil
 		}
 		switch out := c.OutOrStdout(); {

@@ -27,7 +27,7 @@ func Root(version string, children ...*cobra.Command) *cobra.Command {
 	root := &cobra.Command{
 		Use:     name,
 		Short:   "a storage-first message broker",
-		Long:    "Millrace is a storage-first message broker. RabbitMQ (AMQP 0-9-1) and MQTT clients work with it unchanged.",
+		Long:    "Millrace is a storage-first message broker. AMQP, MQTT, STOMP and RabbitMQ stream clients work with it unchanged.",
 		Version: version,
 		// Run and help.go replace cobra's own output.
 		SilenceErrors: true, SilenceUsage: true,

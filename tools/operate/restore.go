@@ -329,7 +329,7 @@ func printEffects[T any](c *cobra.Command, answer object, describe func(T) []str
 }
 
 func noteNoDryRun(c *cobra.Command) {
-	note(c, "Note: there was no dry run to keep to. The broker forgets one after 15 minutes, a restart or a change of leader.")
+	note(c, "Note: no dry run was found, so this acts on the current state. A dry run expires after 15 minutes, a restart or a change of leader.")
 }
 
 func queueSeek() *cobra.Command {
