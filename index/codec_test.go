@@ -183,6 +183,7 @@ func FuzzBitmaps(f *testing.F) {
 }
 
 func FuzzDirectory(f *testing.F) {
+	f.Add(appendDirectory(nil, &chunkImage{base: 5, last: 9, lowest: 5, n: 3, live: 3, bundled: 48}))
 	f.Add(appendDirectory(nil, &chunkImage{base: 5, last: 9, lowest: 6, n: 3, live: 2, liveBytes: 20, leastDeadline: 7, hasBitmaps: true}))
 	f.Add([]byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1, 9, 0, 3, 2, 0, 0, 0, 1}) // LSNs wrap
 	f.Fuzz(func(t *testing.T, payload []byte) {
@@ -192,7 +193,7 @@ func FuzzDirectory(f *testing.F) {
 		}
 		image := chunkImage{
 			base: c.base, last: c.last, lowest: c.lowest, n: c.n, live: c.live,
-			transient: c.transient, liveBytes: c.liveBytes, leastDeadline: c.leastDeadline, hasBitmaps: c.hasBitmaps,
+			transient: c.transient, liveBytes: c.liveBytes, leastDeadline: c.leastDeadline, hasBitmaps: c.hasBitmaps, bundled: c.bundled,
 		}
 		if d, err := decodeDirectory(1, testKey, appendDirectory(nil, &image)); err != nil || *d != *c {
 			t.Errorf("round trip: %v", err)
