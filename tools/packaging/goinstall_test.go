@@ -56,7 +56,8 @@ func TestInstallOfATagFromAGitURLGivesThatVersion(t *testing.T) {
 	run(t, "git", "--git-dir", origin, "update-ref", "refs/tags/v"+number, "HEAD")
 	run(t, "git", "clone", "--depth=1", "--branch", "v"+number, "file://"+origin, clone)
 	run(t, "env", "CGO_ENABLED=0", "GOBIN="+bin,
-		"go", "install", "-C", clone, "-trimpath", "-pgo=cmd/millrace/broker.pgo", "-gcflags=all=-dwarf=false", "./cmd/millrace")
+		"go", "install", "-C", clone, "-buildvcs=auto", // the default, which a machine's GOFLAGS may turn off
+		"-trimpath", "-pgo=cmd/millrace/broker.pgo", "-gcflags=all=-dwarf=false", "./cmd/millrace")
 	if err := os.RemoveAll(clone); err != nil {
 		t.Fatal(err)
 	}
