@@ -81,7 +81,7 @@ func scanContests(log *orderLog, bodies, before string) []scanContest {
 			theirs: toolRun{args: []string{"duckdb", "-csv", "-c", query}, want: fmt.Sprintf("found %d.", log.large)},
 		},
 		{
-			name: "`log cat --json`", peer: "commit 2372097e", goal: 1.0 / 3,
+			name: "`log cat --json`", peer: "an earlier build", goal: 1.0 / 3,
 			ours: toolRun{args: cat}, theirs: toolRun{args: append([]string{before}, cat[1:]...)},
 		},
 		{name: "only read and check the files", ours: toolRun{args: log.command("cat", "--unroutable")}},

@@ -39,7 +39,7 @@ func newParts(flags *flag.FlagSet) (parts []part, validate func() error) {
 		{"triage", tests.fromTests("ScaleOfTriage", "seconds", "another client's confirms in ms, p99", "slowest")},
 		{"mqtt", tests.fromTests("ScaleOfMQTT.*", "Millrace", "Mosquitto")},
 		{"stomp", measureSTOMP},
-		{"shovels", tests.fromTests("ShovelsAreCompared", "Millrace, messages/s", "RabbitMQ, messages/s", "ratio", "Millrace, CPU µs/message", "RabbitMQ, CPU µs/message")},
+		{"shovels", tests.fromTests("ShovelsAreCompared", "Millrace, messages/s", "RabbitMQ, messages/s", "Millrace÷RabbitMQ, rate", "Millrace, CPU µs/message", "RabbitMQ, CPU µs/message")},
 		{"cpu", measureCPU},
 		{"memory", backlogs.measureMemory},
 		{"due", backlogs.measureDue},
