@@ -63,28 +63,38 @@ func (s *source) lineAt(ctx context.Context, at time.Time) (offsite.Line, error)
 	return l.Line, nil
 }
 
-// countGroups includes the groups that the bucket has lost.
+// countGroups includes the groups that the bucket has lost. Like a restore, it asks every group, because the mark of group 0 may be older
+// than the others.
 func (s *source) countGroups(ctx context.Context, line string) (int, error) {
 	present, err := s.catalog.Groups(ctx, line)
 	if err != nil {
 		return 0, err
 	}
-	directory := s.catalog.Group(line, 0)
-	mark, err := directory.NewestMark(ctx)
-	if err != nil {
-		return 0, err
-	}
-	count := max(slices.Max(append(present, 0))+1, mark.Groups)
-	if mark.Groups == 0 {
-		bases, err := directory.Bases(ctx)
-		if err != nil && !offsite.Unreadable(err) {
+	count := 1
+	for _, n := range present {
+		known, err := groupsKnownTo(ctx, s.catalog.Group(line, n))
+		if err != nil {
 			return 0, err
 		}
-		for _, base := range bases {
-			count = max(count, base.Groups)
-		}
+		count = max(count, n+1, known)
 	}
 	return min(count, groupdir.Max), nil
+}
+
+// groupsKnownTo returns the number of groups in a group's mark or, without one, in its bases.
+func groupsKnownTo(ctx context.Context, g *offsite.Group) (count int, err error) {
+	mark, err := g.NewestMark(ctx)
+	if err != nil || mark.Groups > 0 {
+		return mark.Groups, err
+	}
+	bases, err := g.Bases(ctx)
+	if err != nil && !offsite.Unreadable(err) {
+		return 0, err
+	}
+	for _, base := range bases {
+		count = max(count, base.Groups)
+	}
+	return count, nil
 }
 
 // Line implements restoring.History.

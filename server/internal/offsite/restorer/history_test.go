@@ -171,3 +171,16 @@ func TestALossOutsideTheRangeDoesNoHarm(t *testing.T) {
 	_, err := f.readInPlace(30, 40)
 	f.says(fmt.Sprint(err), "a/0/log/00000000000000000037", "records 37 to 38 are missing")
 }
+
+func TestLostGroupIsCountedIfAnyOtherKnowsOfIt(t *testing.T) {
+	f := backUp(t,
+		history{line: "a", groups: 1, records: 4, bases: []int{2}},
+		history{line: "a", group: 1, groups: 3, records: 4, bases: []int{2}})
+	f.mark(0, 3, offsite.Mark{Last: 2, Groups: 1})
+	h, err := f.source().History(t.Context(), at(4))
+	f.must(err)
+	defer h.Close()
+	if h.Groups() != 3 {
+		t.Errorf("found %d groups, want 3", h.Groups())
+	}
+}
