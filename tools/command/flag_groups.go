@@ -20,6 +20,8 @@ type FlagGroup struct {
 }
 
 // GroupFlags makes a command's help begin with the first group of flags, and list the others after the examples.
+//
+// Deprecated: Use [HelpBySubject].
 func GroupFlags(c *cobra.Command, groups ...FlagGroup) {
 	c.SetHelpFunc(func(c *cobra.Command, _ []string) { io.WriteString(c.OutOrStdout(), help(c, groups...)) })
 }

@@ -187,30 +187,30 @@ func (r *Renderer) humanBody(p *segment.Publish, flags segment.Flags) {
 	if b.note != "" {
 		r.printf("    (%s)\n", safe(b.note))
 	}
-	octets := b.data
+	data := b.data
 	if b.json {
 		var pretty bytes.Buffer
-		if json.Indent(&pretty, octets, "", "  ") == nil { // it is valid
-			octets = pretty.Bytes()
+		if json.Indent(&pretty, data, "", "  ") == nil { // it is valid
+			data = pretty.Bytes()
 		}
 	}
-	left, text := 0, utf8.Valid(octets)
-	if most := r.cfg.MaxShown; most > 0 && len(octets) > most {
+	left, text := 0, utf8.Valid(data)
+	if most := r.cfg.MaxShown; most > 0 && len(data) > most {
 		if text {
-			for most > 0 && !utf8.RuneStart(octets[most]) { // characters are not cut
+			for most > 0 && !utf8.RuneStart(data[most]) { // characters are not cut
 				most--
 			}
 		}
-		octets, left = octets[:most], len(octets)-most
+		data, left = data[:most], len(data)-most
 	}
 	switch {
-	case len(octets) == 0:
+	case len(data) == 0:
 	case text:
-		for line := range strings.SplitSeq(strings.TrimSuffix(string(octets), "\n"), "\n") {
+		for line := range strings.SplitSeq(strings.TrimSuffix(string(data), "\n"), "\n") {
 			r.print("    " + safe(line) + "\n")
 		}
 	default:
-		r.dump(octets, "    ")
+		r.dump(data, "    ")
 	}
 	if left > 0 {
 		r.printf("    … %s more\n", units.Count(left, "byte"))
@@ -311,32 +311,32 @@ func (r *Renderer) change(change amqp.Table) {
 
 func (r *Renderer) hex(e *Entry) {
 	r.head(e)
-	octets := maskedPayload(e.Record)
+	data := maskedPayload(e.Record)
 	if p, err := e.Record.Publish(); err == nil {
 		r.route(e, &p, e.Record.Flags(), e.Queues)
 		b := r.body(&p, e.Record.Flags())
-		if octets = b.data; b.note != "" {
+		if data = b.data; b.note != "" {
 			r.printf(" (%s)", safe(b.note))
 		}
 	}
 	r.print("\n")
 	left := 0
-	if most := r.cfg.MaxShown; most > 0 && len(octets) > most {
-		octets, left = octets[:most], len(octets)-most
+	if most := r.cfg.MaxShown; most > 0 && len(data) > most {
+		data, left = data[:most], len(data)-most
 	}
-	r.dump(octets, "")
+	r.dump(data, "")
 	if left > 0 {
 		r.printf("… %s more\n", units.Count(left, "byte"))
 	}
 }
 
-// dump prints octets in the manner of hexdump -C.
-func (r *Renderer) dump(octets []byte, indent string) {
+// dump prints data in the manner of hexdump -C.
+func (r *Renderer) dump(data []byte, indent string) {
 	const columns = 78
 	if r.cfg.Width > 0 {
 		indent = indent[:min(len(indent), max(0, r.cfg.Width-columns))]
 	}
-	for line := range strings.Lines(hex.Dump(octets)) {
+	for line := range strings.Lines(hex.Dump(data)) {
 		r.print(indent + line)
 	}
 }
