@@ -66,6 +66,28 @@ func (q *Queue) Undelivered(span segment.Range, reads int, visit func(r segment.
 	return s.reads
 }
 
+// SkipAtMost is like [Queue.Skip] for a queue without bundles, but never reads the disk. It takes the entries of a paged-out chunk to be
+// consecutive records, so it may skip fewer than n, and its result need not be an entry.
+func (q *Queue) SkipAtMost(from segment.LSN, n int) segment.LSN {
+	for _, c := range q.chunks[q.firstReaching(from):] {
+		if c.loaded() {
+			slot := c.search(from) + n
+			if slot < int(c.n) {
+				return c.lsn(slot)
+			}
+			n = slot - int(c.n)
+			continue
+		}
+		first := max(from, c.base)
+		most := min(int(c.n), int(c.last-first+1))
+		if n < most {
+			return first + segment.LSN(n)
+		}
+		n -= most
+	}
+	return max(q.last+1, from)
+}
+
 // gapSearch is the state of [Queue.Undelivered].
 type gapSearch struct {
 	q     *Queue

@@ -21,6 +21,8 @@ const (
 	shortGap  = 32 // messages; a busy queue logs only longer gaps
 	// A search for gaps reads this many chunks from the disk. The next search goes further.
 	busyGapReads, idleGapReads = 4, 256
+	// Only so many searches of a busy lane read the disk in one interval. A selector with few matches needs a search for nearly each delivery.
+	maxReadingSearches = 8
 )
 
 // passing is what the horizon knows about a lane whose messages may be passed over.
@@ -32,6 +34,7 @@ type passing struct {
 	next       uint8           // in recent
 	sent, pace uint32          // as in Horizon
 	waits      uint8           // for a gap to shrink, in this interval
+	searches   uint8           // that could read the disk, in this interval
 	blocked    bool            // a delivery waits for a gap to shrink
 }
 
@@ -45,6 +48,15 @@ func (p *passing) want(lsn segment.LSN) {
 	if !slices.Contains(p.wanted, lsn) {
 		p.wanted = append(p.wanted[max(len(p.wanted)+1-maxWanted, 0):], lsn)
 	}
+}
+
+// takeReads returns how many chunks the next search of a busy lane may read.
+func (p *passing) takeReads() int {
+	if p.searches == maxReadingSearches {
+		return 0
+	}
+	p.searches++
+	return busyGapReads
 }
 
 // places returns the messages after which deliveries are likely to go on, in ascending order.
@@ -104,7 +116,7 @@ func (h *Horizon) moveGaps(moved, reviewed bool) (changed bool) {
 			continue
 		}
 		if reviewed {
-			p.pace, p.waits = take(&p.sent), p.waits/2
+			p.pace, p.waits, p.searches = take(&p.sent), p.waits/2, 0
 			if !waiting {
 				p.wanted = nil
 			}
@@ -140,7 +152,7 @@ func (h *Horizon) findGaps(l *lane, lead int) (gaps []segment.Range, entries int
 		reach = min(max(h.lead(), h.room(), 1)<<(max(p.waits, 1)-1), maxLead)
 	}
 	if h.lead() > 0 || reach > 0 {
-		reads, h.slack = busyGapReads, true
+		reads, h.slack = p.takeReads(), true
 	}
 	var found []gap
 	from := segment.LSN(1)
@@ -153,11 +165,7 @@ func (h *Horizon) findGaps(l *lane, lead int) (gaps []segment.Range, entries int
 	}
 	for _, place := range p.places(lead > 0) {
 		searchTo(place - 1)
-		end, err := l.Skip(place, uint64(reach))
-		if err != nil {
-			return nil, 0
-		}
-		from = max(from, end, place+1)
+		from = max(from, l.SkipAtMost(place, reach), place+1)
 	}
 	searchTo(l.Last())
 	return longest(found)

@@ -2,6 +2,7 @@ package queue_test
 
 import (
 	"math/rand/v2"
+	"runtime"
 	"slices"
 	"testing"
 
@@ -98,5 +99,34 @@ func TestDrainingPrioritiesRarelyWaitsForAGap(t *testing.T) {
 	t.Logf("%d waits", waits)
 	if waits > 10 {
 		t.Errorf("%d deliveries waited %d times for the log", messages, waits)
+	}
+}
+
+// The search for gaps holds the state lock, so all queues of the virtual host wait for its reads. Each read allocates a page.
+func TestGapsAddFewReadsToASelectorsSearch(t *testing.T) {
+	const matches, distance = 300, 1000
+	allocated := func(logsGaps bool) uint64 {
+		f, out := newFixture(t), newOutlet()
+		f.agenda.LogsGaps = logsGaps
+		q := f.queue(queue.Declaration{Durable: true})
+		f.push(q, matches*distance)
+		f.checkpoint(q)
+		for level := range q.Levels() {
+			level.PageOut()
+		}
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		f.consume(q, queue.Consumer{Session: queue.NewSession(1, out), Selector: multipleOf(distance), Limit: matches})
+		for range 2 * matches {
+			f.testSelectors()
+			f.settleDown()
+		}
+		runtime.ReadMemStats(&after)
+		want(t, "deliveries", len(out.deliveries), matches)
+		want(t, "gaps were logged", q.Horizon().Gaps() != "", logsGaps)
+		return after.TotalAlloc - before.TotalAlloc
+	}
+	if with, without := allocated(true), allocated(false); with > 2*without {
+		t.Errorf("the search allocated %d bytes with gaps, and %d without", with, without)
 	}
 }
