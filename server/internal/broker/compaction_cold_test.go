@@ -294,27 +294,39 @@ func BenchmarkColdBacklog(b *testing.B) {
 	}
 }
 
+// sealedBytes returns the size of the log without its active segment and its spares.
+func sealedBytes(f *coretest.Fixture) (all, uncompressed int64) {
+	files := f.Broker.Log().Segments()
+	for _, file := range files[:len(files)-1] {
+		all += file.Size
+		if !file.Old {
+			uncompressed += file.Size
+		}
+	}
+	return all, uncompressed
+}
+
 func benchmarkColdBacklog(b *testing.B, queues int, files string, bodies []string) {
 	cfg, free := coretest.WithFreeSpace(coretest.WithoutSyncs(broker.Config{SegmentSize: 4 << 20, CheckpointEvery: 100 * time.Millisecond}))
 	f := coretest.OpenWith(b, cfg)
 	defer f.Stop()
 	fillInTurn(f, queues, bodies)
-	if files == "tight" {
-		free.Store(32 << 20)
-	}
 	if files != "fresh" {
 		f.Config.Clock.Start = time.Now().Add(untilCold)
 	}
 	f.Restart()
-	size := brokertest.LogBytes(f, f.Config.Data) - cfg.SegmentSize // without the new, empty segment
-	for runs, wait := 0, 7*time.Second; files != "fresh"; wait = 2 * time.Second {
-		time.Sleep(wait) // pause: no event says that the compactor has nothing more to do
-		if f.Broker.CompactionStats().Runs == runs {
-			break
-		}
-		runs = f.Broker.CompactionStats().Runs
+	before, _ := sealedBytes(f)
+	if files == "tight" {
+		free.Store(32 << 20)
 	}
-	b.ReportMetric(float64(size)/float64(brokertest.LogBytes(f, f.Config.Data)-cfg.SegmentSize), "ratio")
+	if files != "fresh" {
+		brokertest.EventuallyWithin(b, time.Minute, "the compression of the backlog", func() bool {
+			_, uncompressed := sealedBytes(f)
+			return uncompressed == 0
+		})
+	}
+	after, _ := sealedBytes(f)
+	b.ReportMetric(float64(before)/float64(after), "ratio")
 
 	cpuTime := func() time.Duration {
 		var usage unix.Rusage
