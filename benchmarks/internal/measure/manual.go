@@ -93,8 +93,6 @@ func (m manual) render(name, number string) (text string, err error) {
 	switch name {
 	case "amqp1", "amqp010":
 		r.Tables[0].addCostOverW3()
-	case "shards":
-		r.Tables[0].without("^share$") // on its page, a higher ratio is always better
 	case "compare":
 		r.Tables[len(r.Tables)-1].linkToLimitOfW12()
 	case "connections":
