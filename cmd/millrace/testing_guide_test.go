@@ -27,8 +27,10 @@ func TestTestingGuideInAnotherGoModule(t *testing.T) {
 	t.Parallel()
 	checkout, err := filepath.Abs(repositoryRoot)
 	check(t, err)
-	// 'go mod tidy' would download what the tests of dependencies need. With our go.mod and go.sum, -mod=mod needs no network.
-	steps := strings.NewReplacer("../millrace", `"$0"`, "go mod tidy", "", "go test", "go test -mod=mod").Replace(testingExample(t, "sh"))
+	// 'go mod tidy' would download the whole module graph. With our go.mod and go.sum and an explicit requirement,
+	// Go loads only the modules that it compiles, and building this test has cached those.
+	const require = "go mod edit -require github.com/millrace-mq/millrace@v0.0.0"
+	steps := strings.NewReplacer("../millrace", `"$0"`, "go mod tidy", require).Replace(testingExample(t, "sh"))
 	cmd := exec.Command("sh", "-ec", `cp "$0"/go.mod "$0"/go.sum .; go mod edit -module shop; `+steps, checkout)
 	// With -trimpath, Go's build cache does not serve our packages to another module. They compile faster without optimisation.
 	flags := os.Getenv("GOFLAGS") + " '-gcflags=github.com/millrace-mq/millrace/...=-N -l -dwarf=false'"
