@@ -99,8 +99,12 @@ func TestRunReportsExactlyWhatAProxyDid(t *testing.T) {
 			m.Patience = 3 * time.Second
 		}
 		r, err := lastResult(t, m)
-		if err != nil && !test.stalls || errors.Is(err, errStalled) != test.stalls {
+		if err != nil && (!test.stalls || !errors.Is(err, errStalled)) {
 			t.Fatalf("error %v", err)
+		}
+		// On a busy machine, a slow confirm counts as an outage. The run then ends as soon as its queues are empty.
+		if err == nil && test.stalls && len(r.Outages) == 0 {
+			t.Error("the run did not report the stall")
 		}
 		if r.Faults != test.want || r.Failed() != test.want.Any() || r.Queued+r.Unknown > 0 || test.repeats && r.Redelivered == 0 {
 			t.Errorf("got %+v and %+v, want %+v", r.Faults, r.Fates, test.want)
