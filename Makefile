@@ -346,6 +346,10 @@ bench-backup: build ## compression of cold backlogs; a continuous backup's secon
 bench-aged: build ## pass 100 GB through a 10 GB disk that is 70% live, then the streams alone beside RabbitMQ 4; needs root; ARGS="-only aged -aged-passes 4"
 	$(FIGURES) -only aged,aged-streams $(ARGS)
 
+.PHONY: bench-volume
+bench-volume: build ## backlogs, publishers and their neighbours on a disk like a cloud volume, beside RabbitMQ 4: 12 minutes; needs root; ARGS="-volume-rows drain,bulk"
+	$(FIGURES) -only volume $(ARGS)
+
 .PHONY: bench-log-tools
 bench-log-tools: build ## scans beside rg, duckdb and an earlier commit, then look-ups in a cold log; needs 25 GB; ARGS="-only scans"
 	$(MAKE) RELEASE=2372097e $(dir $(RELEASE_DIR))2372097e/millrace

@@ -48,7 +48,7 @@ func (a *agedBroker) site() agedSite { return agedSite{a.binary, a.dir + "/data"
 func (r *agedRun) openPast(ctx context.Context) (*pastLoad, error) {
 	const firstID = agedStreamCount + agedClients + 1
 	l, site := &pastLoad{run: r, quiet: series{name: "quiet", id: firstID}}, r.broker.site()
-	c, err := dialAged(ctx, asGuest(site.amqp))
+	c, err := dialAMQP(ctx, asGuest(site.amqp))
 	if err != nil {
 		return nil, err
 	}
@@ -124,7 +124,7 @@ func (l *pastLoad) check(ctx context.Context, stage int, site agedSite) error {
 
 // expectExactly checks that a queue holds a whole series in order, and nothing else.
 func (s agedSite) expectExactly(ctx context.Context, want *series) error {
-	c, err := dialAged(ctx, asGuest(s.amqp))
+	c, err := dialAMQP(ctx, asGuest(s.amqp))
 	if err != nil {
 		return err
 	}

@@ -30,8 +30,8 @@ type queueLoad struct {
 	body             []byte
 }
 
-// dialAged returns a connection that ends with ctx.
-func dialAged(ctx context.Context, address client.Address) (*client.Conn, error) {
+// dialAMQP returns a connection that ends with ctx.
+func dialAMQP(ctx context.Context, address client.Address) (*client.Conn, error) {
 	c, err := client.Dial(ctx, address, client.Config{Product: "millrace bench"})
 	if err == nil {
 		context.AfterFunc(ctx, c.HangUp)
@@ -48,7 +48,7 @@ func (r *agedRun) openQueues(ctx context.Context, number int) (*queueLoad, error
 	if number == agedClients-1 {
 		l.backlog = r.messages(backlogPercent)
 	}
-	c, err := dialAged(ctx, l.address)
+	c, err := dialAMQP(ctx, l.address)
 	if err == nil {
 		_, err = c.Ask(&amqp.QueueDeclare{Queue: l.work.name, Durable: true}, amqp.QueueDeclareOkID)
 	}
@@ -111,7 +111,7 @@ func (l *queueLoad) audit(ctx context.Context, t *tally) error {
 	if err := l.read(ctx); err != nil {
 		return err
 	}
-	c, err := dialAged(ctx, l.address)
+	c, err := dialAMQP(ctx, l.address)
 	if err != nil {
 		return err
 	}

@@ -42,8 +42,9 @@ type streamLoad struct {
 	frame   []byte
 }
 
-func (l *streamLoad) dial(ctx context.Context) (*streamclient.Conn, error) {
-	socket, err := net.Dial("tcp", l.address)
+// dialStreams returns a connection of the stream protocol that ends with ctx.
+func dialStreams(ctx context.Context, address string) (*streamclient.Conn, error) {
+	socket, err := net.Dial("tcp", address)
 	if err != nil {
 		return nil, err
 	}
@@ -54,7 +55,7 @@ func (l *streamLoad) dial(ctx context.Context) (*streamclient.Conn, error) {
 
 func (r *agedRun) openStreams(ctx context.Context, client int) (l *streamLoad, err error) {
 	l = &streamLoad{address: r.broker.streams}
-	if l.conn, err = l.dial(ctx); err != nil {
+	if l.conn, err = dialStreams(ctx, l.address); err != nil {
 		return nil, err
 	}
 	live, shares := r.messages(100), uint64(0)
@@ -152,7 +153,7 @@ type streamReader struct {
 }
 
 func (l *streamLoad) subscribe(ctx context.Context, s *agedStream) (*streamReader, error) {
-	c, err := l.dial(ctx)
+	c, err := dialStreams(ctx, l.address)
 	if err == nil {
 		_, err = c.Call(wire.Subscribe, uint8(0), s.name, wire.Start{Kind: wire.StartFirst}, uint16(0), 0)
 	}

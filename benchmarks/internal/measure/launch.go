@@ -33,7 +33,7 @@ type launcher struct {
 func (l *launcher) declare(flags *flag.FlagSet) {
 	flags.StringVar(&l.millrace, "millrace", "bin/millrace", "executable to measure")
 	flags.StringVar(&l.data, "data", os.TempDir(), "folder for the brokers' temporary data")
-	flags.StringVar(&l.serve, "serve", "", "clusters, aged: more flags of millrace serve, separated by spaces")
+	flags.StringVar(&l.serve, "serve", "", "clusters, aged, volume: more flags of millrace serve, separated by spaces")
 }
 
 // locate makes the executable's path absolute, and returns how it was built.

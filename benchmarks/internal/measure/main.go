@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/benchmarks/internal/lab"
+	"github.com/millrace-mq/millrace/benchmarks/internal/slowdisk"
 	"github.com/millrace-mq/millrace/benchmarks/scorecard"
 	"github.com/millrace-mq/millrace/benchmarks/scratch"
 )
@@ -27,6 +28,7 @@ type program struct {
 
 // Main runs the program, and exits. The command line overrides the default arguments.
 func Main(defaults ...string) {
+	slowdisk.ServeIfChild()
 	if d, err := time.ParseDuration(os.Getenv(spinVariable)); err == nil {
 		spin(d)
 		return

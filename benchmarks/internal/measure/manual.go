@@ -99,7 +99,7 @@ func (m manual) render(name, number string) (text string, err error) {
 		text = "![latency against rate](../results/connections/latency.svg)\n\n"
 	case "aged":
 		for _, c := range agedCharts {
-			text += fmt.Sprintf("![%s over time](results/%s)\n\n", c.title, c.file)
+			text += fmt.Sprintf("![%s over time](../results/%s)\n\n", c.title, c.file)
 		}
 	case "bare":
 		r.Tables[0].without("^millrace") // the part apps has these

@@ -18,7 +18,7 @@ type measureFunc func(context.Context, *trial) error
 // newParts lists the parts and declares their own flags. Call validate once the flags are parsed.
 func newParts(flags *flag.FlagSet) (parts []part, validate func() error) {
 	aged, backlogs, tests := newAgedBench(flags), newBacklogBench(flags), newTestBench(flags)
-	idle, spread := newIdleBench(flags), newSpreadBench(flags)
+	idle, spread, volume := newIdleBench(flags), newSpreadBench(flags), newVolumeBench(flags)
 	parts = []part{
 		{"limit", measureLimit},
 		{"compare", plan{rounds: 3, scale: 0.25, rabbitMQ: true, lavinMQ: true}.measure},
@@ -58,10 +58,11 @@ func newParts(flags *flag.FlagSet) (parts []part, validate func() error) {
 		{"backup", newBackupBench(flags).measure},
 		{"aged", aged.measure},
 		{"aged-streams", aged.measureStreams},
+		{"volume", volume.measure},
 		{"scans", newScanBench(flags).measure},
 		{"lookups", measureLookups},
 		{"micro", measureMicro},
 		{"console", fromBrowser("figures.mjs", "result")},
 	}
-	return parts, func() error { return cmp.Or(backlogs.validate(), aged.validate()) }
+	return parts, func() error { return cmp.Or(backlogs.validate(), aged.validate(), volume.validate()) }
 }

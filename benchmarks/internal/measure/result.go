@@ -19,6 +19,8 @@ type result struct {
 	Tables []*table `json:"tables"`
 	// WithLavinMQ is the last result beside LavinMQ, if this one was measured without it. Only figures of the same run can be compared.
 	WithLavinMQ *result `json:"with_lavinmq,omitempty"`
+	// Volume has the figures behind the tables of the part volume.
+	Volume *volumeFigures `json:"volume,omitempty"`
 }
 
 // origin says where a result comes from.

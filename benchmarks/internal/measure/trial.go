@@ -48,7 +48,7 @@ func (c *commonFlags) declare(flags *flag.FlagSet) {
 	flags.Float64Var(&c.scale, "scale", 1, "suites, limit, scans, lookups: multiply the usual size; below 1, the scale tests run at their smallest")
 	flags.IntVar(&c.rounds, "rounds", 3, "suites, stomp, cpu, transactions, throughput, backup, scans: number of rounds; some suites have their own default")
 	flags.DurationVar(&c.runTime, "run-time", 5*time.Second, "throughput, serial: duration of each run; connections: of each step, 2s by default; suites: its limit, 3s by default")
-	flags.BoolVar(&c.withRabbitMQ, "rabbitmq", true, "suites, connections, stomp, throughput, rolling, aged-streams: also measure the RabbitMQ whose rabbitmq-server is on the PATH")
+	flags.BoolVar(&c.withRabbitMQ, "rabbitmq", true, "suites, connections, stomp, throughput, rolling, aged-streams, volume: also measure the RabbitMQ whose rabbitmq-server is on the PATH")
 	flags.IntVar(&c.messages, "messages", 500_000, "cpu, transactions, backup: messages in each run")
 }
 
