@@ -306,7 +306,7 @@ bench-once: ## every Go benchmark once and with small sizes, so that none rots
 
 # Both brokers and the load generator are built before anything is measured; the generator is that of this checkout.
 .PHONY: bench-workloads
-bench-workloads: build ## CPU a message of W1 to W10 and the suite apps beside commit BASE: what is slower by more than 2 %; ARGS="-only W3,W9 -time 5m", "-only apps" or "-in-turns"
+bench-workloads: build ## CPU time of five workloads beside commit BASE, in up to 10 minutes; fails if one is 2% slower or undecided; ARGS="-only all" before a release
 	@[ -n "$(BASE)" ] || { echo 'say what to compare with: make bench-workloads BASE=main'; exit 2; }
 	work=$$(mktemp -d); \
 	trap 'git worktree remove --force "$$work/tree"; rm -rf "$$work"' EXIT; \

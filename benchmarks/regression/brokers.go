@@ -99,7 +99,6 @@ func measure(ctx context.Context, w load.Workload, broker *contender.Running, su
 	}
 	for i := range results {
 		r := &results[i]
-		sum[i].phase = r.Phase
 		sum[i].perMessage += r.PerMessage(r.Broker.CPU) / runs
 	}
 	return sum, nil

@@ -13,75 +13,138 @@ import (
 	"github.com/millrace-mq/millrace/benchmarks/load"
 )
 
-// row is a phase of a workload: of one with a backlog, publishing and draining are told apart.
-type row struct {
-	id, title  string
-	base, head []float64 // microseconds of CPU time a message, of each round
+// cost is what one build took for one phase of a workload, in one round.
+type cost struct {
+	perMessage float64 // µs of CPU time
+
+	// Only with -in-turns.
+	seconds   float64
+	disturbed bool // other programs used the CPUs
 }
 
-// interval is where the ratio of the two builds lies.
-func (r *row) interval() interval {
+// round gives a workload to both builds, the one or the other first, and returns what each phase cost them.
+type round func(ctx context.Context, w load.Workload, headFirst bool) (base, head []cost, err error)
+
+// rules say how much slower the head may be. Shares are of the base's CPU time.
+type rules struct {
+	rounds    int // that each workload gets before the next one begins
+	tolerance float64
+	// together, unless 0, is the tolerance for publishing and draining a backlog together. Publishing is then not judged alone.
+	together float64
+}
+
+// row is a phase of a workload, or the sum of its phases.
+type row struct {
+	id, title  string
+	limit      float64 // the highest ratio that is fine; 0 if the row has no verdict
+	base, head []cost  // of each round
+}
+
+// interval returns where the ratio of the two builds lies, for one of their figures.
+func (r *row) interval(of func(cost) float64) interval {
 	logs := make([]float64, len(r.base))
 	for i := range logs {
-		logs[i] = math.Log(r.head[i] / r.base[i])
+		logs[i] = math.Log(of(r.head[i]) / of(r.base[i]))
 	}
 	return medianOf(logs)
 }
 
-// cost is what a build took for a phase of a workload, in microseconds of CPU time a message.
-type cost struct {
-	phase      string // "" of a workload that has only one
-	perMessage float64
+func cpuTime(c cost) float64  { return c.perMessage }
+func wallTime(c cost) float64 { return c.seconds }
+
+func (r *row) verdict() verdict {
+	if r.limit == 0 {
+		return unjudged
+	}
+	return r.interval(cpuTime).verdict(r.limit)
 }
 
-// round gives a workload to both builds, the one or the other a little earlier, and returns what each phase cost them.
-type round func(ctx context.Context, w load.Workload, headFirst bool) (base, head []cost, err error)
-
-// compare plays rounds until all rows are settled or the context ends, and returns what there is. A workload's turn comes
-// once in a while, so that a neighbour's busy minutes are spread over all of them.
-func compare(ctx context.Context, workloads []load.Workload, play round, progress func(load.Workload, []*row)) ([]*row, error) {
-	rows := make([][]*row, len(workloads))
-	for n := 0; ; n++ {
-		played := false
-		for i, w := range workloads {
-			if n > 0 && !slices.ContainsFunc(rows[i], func(r *row) bool { return !r.interval().settled() }) {
-				continue
-			}
-			base, head, err := play(ctx, w, n%2 == 1)
-			if ctx.Err() != nil {
-				return slices.Concat(rows...), nil // half a round tells nothing
-			}
-			if err != nil {
-				return slices.Concat(rows...), fmt.Errorf("%s: %w", w.Name, err)
-			}
-			if rows[i], err = add(rows[i], w, base, head); err != nil {
-				return slices.Concat(rows...), err
-			}
-			progress(w, rows[i])
-			played = true
-		}
-		if !played {
-			return slices.Concat(rows...), nil
-		}
-	}
+// comparison is the rounds of one workload.
+type comparison struct {
+	workload load.Workload
+	rows     []*row
 }
 
-// add enters a round into the rows of a workload.
-func add(rows []*row, w load.Workload, base, head []cost) ([]*row, error) {
-	if rows == nil {
-		ids := strings.Split(w.ID, "/")
-		for i, c := range base {
-			rows = append(rows, &row{id: ids[min(i, len(ids)-1)], title: strings.TrimSpace(w.Name + " " + c.phase)})
-		}
+// newComparison makes all rows at once, so that a workload for which no time is left has open verdicts.
+func newComparison(w load.Workload, r rules) *comparison {
+	if w.Mode != load.ModeBacklog {
+		return &comparison{w, []*row{{id: w.ID, title: w.Name, limit: 1 + r.tolerance}}}
 	}
-	if len(base) != len(rows) || len(head) != len(rows) {
-		return rows, errors.New(w.Name + ": the two builds do not have the same phases")
+	ids := strings.Split(w.ID, "/") // the phases may share one id
+	publish := &row{id: ids[0], title: w.Name + " publish", limit: 1 + r.tolerance}
+	drain := &row{id: ids[len(ids)-1], title: w.Name + " drain", limit: 1 + r.tolerance}
+	together := &row{id: strings.Join(ids, "+"), title: w.Name + " together"}
+	if r.together > 0 {
+		publish.limit, together.limit = 0, 1+r.together
 	}
-	for i, r := range rows {
-		if !(base[i].perMessage > 0 && head[i].perMessage > 0) {
-			return rows, errors.New(r.title + ": a broker used no CPU time: the runs are too short")
+	return &comparison{w, []*row{publish, drain, together}}
+}
+
+func (c *comparison) rounds() int { return len(c.rows[0].base) }
+
+func (c *comparison) isOpen() bool {
+	return slices.ContainsFunc(c.rows, func(r *row) bool { return r.verdict() == open })
+}
+
+// compare plays rounds until each row has a verdict or the context ends, and returns the rows of all workloads.
+func compare(ctx context.Context, workloads []load.Workload, r rules, play round, progress func([]*row)) (rows []*row, err error) {
+	var all []*comparison
+	for _, w := range workloads {
+		c := newComparison(w, r)
+		all, rows = append(all, c), append(rows, c.rows...)
+	}
+	for c := next(all, r.rounds); c != nil; c = next(all, r.rounds) {
+		base, head, err := play(ctx, c.workload, c.rounds()%2 == 1)
+		if ctx.Err() != nil {
+			return rows, nil // half a round tells nothing
 		}
-		r.base, r.head = append(r.base, base[i].perMessage), append(r.head, head[i].perMessage)
+		if err == nil {
+			err = c.add(withSum(base), withSum(head))
+		}
+		if err != nil {
+			return rows, fmt.Errorf("%s: %w", c.workload.Name, err)
+		}
+		progress(c.rows)
 	}
 	return rows, nil
+}
+
+// next returns the workload whose turn it is, or nil if all are decided. Each gets its first rounds in one go, because fewer decide
+// nothing. The open ones then take turns, so that one noisy workload cannot use up the time.
+func next(all []*comparison, firstRounds int) (chosen *comparison) {
+	for _, c := range all {
+		if c.rounds() < firstRounds {
+			return c
+		}
+		if c.isOpen() && (chosen == nil || c.rounds() < chosen.rounds()) {
+			chosen = c
+		}
+	}
+	return chosen
+}
+
+// withSum appends the sum of the phases, if there are several. Each phase handles the same messages.
+func withSum(phases []cost) []cost {
+	if len(phases) < 2 {
+		return phases
+	}
+	var sum cost
+	for _, c := range phases {
+		sum = cost{perMessage: sum.perMessage + c.perMessage, seconds: sum.seconds + c.seconds, disturbed: sum.disturbed || c.disturbed}
+	}
+	return append(phases, sum)
+}
+
+// add enters a round into the rows.
+func (c *comparison) add(base, head []cost) error {
+	if len(base) != len(c.rows) || len(head) != len(c.rows) {
+		return errors.New("a build did not run all phases")
+	}
+	if slices.ContainsFunc(slices.Concat(base, head), func(c cost) bool { return !(c.perMessage > 0) }) {
+		return errors.New("a broker used no CPU time: the runs are too short")
+	}
+	for i, r := range c.rows {
+		r.base, r.head = append(r.base, base[i]), append(r.head, head[i])
+	}
+	return nil
 }

@@ -5,8 +5,11 @@
 //
 // On a busy machine, runs of one build vary by more than the difference sought, so a single run proves nothing. Each
 // round restarts both brokers and runs the same load on both at the same time, a few times, so that noise affects them
-// equally. A round yields one ratio, and the brokers swap order between rounds. Rounds cycle through the workloads until
-// each median ratio is precise enough or time is up. This process generates the load for both.
+// equally. A round yields one ratio, and the brokers swap order between rounds. This process generates the load for both.
+//
+// Fewer than six rounds give no interval. So each workload gets six before the next begins, and those that are still open then
+// take turns. The exit code is 0 only if every row is fine. It is 1 if a row is slower, and 2 if a verdict is still open when the time
+// is up, or a run has failed.
 //
 // Two alternatives were tried. Alternating runs took three to five times as long to reach the same confidence interval
 // beside 20 busy processes on two CPUs, with runs of either 0.2 s or 1 s. Time-limited runs count different messages from
@@ -15,8 +18,8 @@
 //	regression -base /tmp/base/millrace -head bin/millrace -only W3,W9 -time 10m
 //
 // Two brokers that run at once share the kernel's threads and the disk, so that mode cannot judge a change to how the log
-// is written. With -in-turns each build runs alone, for a fixed number of rounds, and is charged for the kernel's threads
-// too. The report adds wall time, and a row for publishing and draining a backlog together.
+// is written. With -in-turns each build runs alone, and is charged for the kernel's threads too. The report adds wall time.
+// Such a change may move work from a backlog's drain to its publishing; -together then judges their sum.
 //
 //	regression -base /tmp/base/millrace -head bin/millrace -in-turns -only W4 -scale 8.39  # a backlog of 8 GiB
 //

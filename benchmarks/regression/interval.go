@@ -15,8 +15,8 @@ type interval struct {
 }
 
 const (
-	// tolerance is how much slower a workload may be, and how far the interval may reach to each side.
-	tolerance = 0.02
+	// precision is how far an interval that contains the limit may reach to each side, and still decide.
+	precision = 0.02
 	// doubt is the chance that the interval leaves out the true median, on each side.
 	doubt = 0.025
 )
@@ -33,7 +33,7 @@ func medianOf(logs []float64) interval {
 		}
 	}
 	if len(means) == 0 {
-		return interval{1, 0, math.Inf(1)}
+		return interval{math.NaN(), 0, math.Inf(1)}
 	}
 	slices.Sort(means)
 	last := len(means) - 1
@@ -77,10 +77,13 @@ func (i interval) within(share float64) bool { return (i.high-i.low)/2 <= share*
 type verdict int
 
 const (
-	open   verdict = iota // too much noise to tell
-	fine                  // not slower, or by no more than tolerance
-	slower                // by more than tolerance
+	open verdict = iota // too few rounds, or too much noise
+	fine                // within the limit
+	slower
+	unjudged // the row has no limit
 )
+
+func (v verdict) String() string { return [...]string{"OPEN", "fine", "SLOWER", ""}[v] }
 
 // String formats the interval.
 func (i interval) String() string {
@@ -90,21 +93,14 @@ func (i interval) String() string {
 	return fmt.Sprintf("%.3f to %.3f", i.low, i.high)
 }
 
-// verdict judges by the median once that is known to within tolerance. Of eleven medians that are known so well one may
-// be above it by chance in a quarter of all comparisons; so what looks slower has to be known twice as well, or to have
-// its whole interval above.
-func (i interval) verdict() verdict {
+// verdict compares the interval with the highest ratio that is fine. A precise interval is judged by its median. Of eleven such medians,
+// one is above the limit by chance in a quarter of all comparisons. So a slower one must be twice as precise, or lie wholly above.
+func (i interval) verdict(limit float64) verdict {
 	switch {
-	case i.low > 1+tolerance, i.ratio > 1+tolerance && i.within(tolerance/2):
+	case i.low > limit, i.ratio > limit && i.within(precision/2):
 		return slower
-	case i.high <= 1+tolerance, i.ratio <= 1+tolerance && i.within(tolerance):
+	case i.high <= limit, i.ratio <= limit && i.within(precision):
 		return fine
 	}
 	return open
-}
-
-// settled says whether more rounds would tell nothing that is asked for. A large difference is known well enough to a
-// tenth of it: what takes twice as long would need thirty rounds to be known to 2 %.
-func (i interval) settled() bool {
-	return i.within(max(tolerance, math.Abs(i.ratio-1)/10)) && i.verdict() != open
 }
