@@ -91,8 +91,9 @@ func (b *releasedBroker) tick() {
 }
 
 func writeNodeBackups(t *testing.T, to, binary string) {
-	w := newBackupWriter(t, binary)
-	b := createReleased(t, binary, filepath.Join(t.TempDir(), "data"), w.flags()...)
+	w, dir := newBackupWriter(t, binary), filepath.Join(t.TempDir(), "data")
+	writeGroupedFolder(t, binary, dir)
+	b := createReleased(t, binary, dir, w.flags()...)
 	w.awaitUploads(b.tick)
 	changeReleased(b)
 	w.takeOneOff(b)
@@ -104,7 +105,7 @@ func writeNodeBackups(t *testing.T, to, binary string) {
 
 func writeClusterBackups(t *testing.T, to, binary string) {
 	w := newBackupWriter(t, binary)
-	c := newReleasedCluster(t, binary, "", allSections, w.flags()...)
+	c := newReleasedCluster(t, binary, writeGroupedCluster(t, binary), allSections, w.flags()...)
 	hosts := createHosts(t, c)
 	tick := func() {
 		for _, b := range hosts {

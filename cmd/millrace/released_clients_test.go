@@ -50,7 +50,7 @@ type releasedBroker struct {
 	background         sync.WaitGroup // checks that must finish before the broker stops
 }
 
-// century keeps the sessions and the history in the recorded folders from expiring as the folders age.
+// century keeps the sessions, the history and the pins in the recorded folders from expiring as the folders age.
 const century = "876000h"
 
 // startReleased starts a broker and returns when all its listeners are open.
@@ -58,7 +58,7 @@ func startReleased(t *testing.T, binary, dir string, flags ...string) *releasedB
 	t.Helper()
 	process, err := brokertest.Launch(binary, dir, append([]string{
 		"--http", "127.0.0.1:0", "--mqtt", "127.0.0.1:0", "--stream", "127.0.0.1:0",
-		"--segment-size", "256KiB", "--mqtt-session-expiry", century, "--retain-time", century,
+		"--segment-size", "256KiB", "--mqtt-session-expiry", century, "--retain-time", century, "--undo-time", century,
 	}, flags...)...)
 	b := &releasedBroker{Broker: process, t: t}
 	if process != nil {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -38,6 +39,9 @@ func TestReleasedFolderFoundsACluster(t *testing.T) {
 	wantSameAfterRewind(t, name+".txt", string(want), got)
 }
 
+// hostSections are created in each virtual host of a released cluster.
+var hostSections = append(slices.Clone(workSections), setAsideSection)
+
 // releasedCluster has two raft groups, or three if it has a sharded host. Group N has the virtual host group-N.
 type releasedCluster struct {
 	*brokertest.Cluster
@@ -50,8 +54,10 @@ func newReleasedCluster(t *testing.T, binary, dir string, wanted wantedSections,
 	if wanted(shardsHeading) {
 		groups, flags = 3, append(flags, "--stream", "127.0.0.1:0")
 	}
-	c := brokertest.NewCluster(t, append(flags, "--cluster-groups", fmt.Sprint(groups), "--segment-size", "256KiB", "--retain-time", century,
-		"--cluster-election-timeout", "3s")...) // an election would close the test's connections
+	c := brokertest.NewCluster(t, append([]string{
+		"--cluster-groups", fmt.Sprint(groups), "--segment-size", "256KiB", "--retain-time", century, "--undo-time", century,
+		"--cluster-election-timeout", "3s", // an election would close the test's connections
+	}, flags...)...)
 	for _, n := range c.Nodes {
 		n.Binary = binary
 		if dir != "" {
@@ -59,6 +65,13 @@ func newReleasedCluster(t *testing.T, binary, dir string, wanted wantedSections,
 		}
 	}
 	return releasedCluster{c, groups}
+}
+
+// pack writes an archive of each node's folder into dir.
+func (c releasedCluster) pack(t *testing.T, dir string) {
+	for _, n := range c.Nodes {
+		check(t, pack(n.Dir, filepath.Join(dir, n.Name+".tar.gz")))
+	}
 }
 
 // startHosts starts the nodes that are not running, waits until no leader will move, and returns a client for each virtual host.
@@ -87,25 +100,39 @@ func describeHosts(hosts []*releasedBroker, wanted wantedSections) string {
 	var text strings.Builder
 	printf := func(format string, args ...any) { fmt.Fprintf(&text, format+"\n", args...) }
 	for _, b := range hosts {
-		for _, section := range workSections {
-			printf("# %s: %s", b.vhost, section.name)
-			section.describe(b, printf)
+		for _, section := range hostSections {
+			if heading := fmt.Sprintf("# %s: %s\n", b.vhost, section.name); wanted(heading) {
+				text.WriteString(heading)
+				section.describe(b, printf)
+			}
 		}
 	}
 	if wanted(shardsHeading) {
 		text.WriteString(shardsHeading)
 		describeShards(hosts[0], printf)
 	}
+	if wanted(groupedHeading) {
+		text.WriteString(groupedHeading)
+		describeGrouped(hosts[groupedGroup], printf)
+	}
 	return text.String()
 }
 
-// createHosts starts a new cluster, and fills a virtual host in each group.
-func createHosts(t *testing.T, c releasedCluster) []*releasedBroker {
+// addHosts starts a new cluster, and adds a virtual host to each group.
+func addHosts(t *testing.T, c releasedCluster) []*releasedBroker {
 	hosts := startHosts(t, c)
 	check(t, c.Nodes[0].Request("PUT", "/api/users/ann", map[string]string{"password": "secret", "tags": "administrator"}, nil))
 	for group, b := range hosts {
 		b.inHost(fmt.Sprintf(`PUT /api/vhosts/HOST {"group":%d}`, group), `PUT /api/permissions/HOST/ann {"configure":".*","write":".*","read":".*"}`)
-		for _, section := range workSections {
+	}
+	return hosts
+}
+
+// createHosts starts the cluster of writeGroupedCluster, and fills the virtual host of each group.
+func createHosts(t *testing.T, c releasedCluster) []*releasedBroker {
+	hosts := startHosts(t, c)
+	for _, b := range hosts {
+		for _, section := range hostSections {
 			section.create(b)
 		}
 	}
@@ -116,7 +143,7 @@ func createHosts(t *testing.T, c releasedCluster) []*releasedBroker {
 func changeHosts(hosts []*releasedBroker) {
 	changeShards(hosts)
 	for _, b := range hosts {
-		for _, section := range workSections {
+		for _, section := range hostSections {
 			section.change(b)
 		}
 		b.dialAdmin().store("", "checks", "last") // its confirm commits all earlier records
@@ -126,14 +153,15 @@ func changeHosts(hosts []*releasedBroker) {
 // writeReleasedCluster records a cluster that was killed some time after a checkpoint.
 func writeReleasedCluster(t *testing.T, dir, binary string) {
 	check(t, os.MkdirAll(dir, 0o755))
-	c := newReleasedCluster(t, binary, "", allSections)
+	c := newReleasedCluster(t, binary, writeGroupedCluster(t, binary), allSections)
 	createHosts(t, c)
+	for _, n := range c.Nodes {
+		awaitFilters(t, groupFolder(n.Dir))
+	}
 	c.Stop(t)
 	changeHosts(startHosts(t, c))
 	c.Kill()
-	for _, n := range c.Nodes {
-		check(t, pack(n.Dir, filepath.Join(dir, n.Name+".tar.gz")))
-	}
+	c.pack(t, dir)
 	check(t, os.WriteFile(filepath.Join(dir, "contents.txt"), []byte(describeHosts(startHosts(t, c), allSections)), 0o644))
 	c.Kill()
 }
@@ -150,7 +178,7 @@ func TestReleasedClusterOpensWhole(t *testing.T) {
 	if err != nil || len(dirs) == 0 {
 		t.Fatalf("%d clusters, %v", len(dirs), err)
 	}
-	for _, dir := range testsize.Pick(dirs[len(dirs)-1:], dirs, dirs) {
+	for _, dir := range testsize.Pick(dirs[:1], dirs, dirs) {
 		want, err := os.ReadFile(filepath.Join(dir, "contents.txt"))
 		check(t, err)
 		wanted := sectionsOf(want)

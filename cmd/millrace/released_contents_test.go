@@ -31,12 +31,15 @@ var releasedSections = slices.Concat([]releasedSection{
 	{"bundles, with offsets and ids of the stream protocol", createBundles, changeBundles, describeBundles},
 	{"file pieces", createFiles, changeFiles, describeFiles},
 	{"an MQTT bridge", createMQTTBridge, changeMQTTBridge, describeMQTTBridge},
+	setAsideSection,
 })
 
 // wantedSections reports whether a description has the section with a heading.
 type wantedSections func(heading string) bool
 
 func allSections(string) bool { return true }
+
+func allButGrouped(heading string) bool { return heading != groupedHeading }
 
 func sectionsOf(description []byte) wantedSections {
 	return func(heading string) bool { return strings.Contains(string(description), heading) }

@@ -81,14 +81,30 @@ var releasedScenes = map[string]func(t *testing.T, binary, dir string){
 		brokertest.EventuallyWithin(t, 5*time.Minute, "compressed files", func() bool { return len(brokertest.OldFiles(t, dir)) >= 3 })
 		b.stop()
 	},
+	// Files that the running broker has compacted and given filters. Their blocks are grouped by queue, and they have pinned messages.
+	"grouped": func(t *testing.T, binary, dir string) {
+		writeGroupedFolder(t, binary, dir)
+		b := startDefined(t, binary, dir)
+		awaitFilters(t, dir)
+		b.stop()
+		b = createReleased(t, binary, dir)
+		changeReleased(b)
+		b.stop()
+	},
 }
 
-// createReleased starts a broker on a new folder and creates every kind of content.
-func createReleased(t *testing.T, binary, dir string, flags ...string) *releasedBroker {
+// startDefined starts a broker that has releasedDefinitions.
+func startDefined(t *testing.T, binary, dir string, flags ...string) *releasedBroker {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "definitions.json")
 	check(t, os.WriteFile(file, []byte(releasedDefinitions), 0o600))
-	b := startReleased(t, binary, dir, append(flags, "--definitions", file)...)
+	return startReleased(t, binary, dir, append(flags, "--definitions", file)...)
+}
+
+// createReleased starts a broker and creates the content of every section.
+func createReleased(t *testing.T, binary, dir string, flags ...string) *releasedBroker {
+	t.Helper()
+	b := startDefined(t, binary, dir, flags...)
 	createQueues(b)
 	for _, section := range releasedSections {
 		section.create(b)
@@ -131,6 +147,10 @@ func describeBroker(b *releasedBroker, wanted wantedSections) string {
 			text.WriteString(heading)
 			section.describe(b, printf)
 		}
+	}
+	if wanted(groupedHeading) {
+		text.WriteString(groupedHeading)
+		describeGrouped(b, printf)
 	}
 	b.stop()
 	return text.String()
@@ -185,7 +205,11 @@ func writeReleasedFolders(t *testing.T, to, binary string) {
 	for name := range releasedScenes {
 		dir := filepath.Join(t.TempDir(), "data")
 		check(t, unpack(filepath.Join(to, name+".tar.gz"), dir))
-		text := describeFolder(t, binary, dir, allSections)
+		wanted := allButGrouped
+		if name == "grouped" {
+			wanted = allSections
+		}
+		text := describeFolder(t, binary, dir, wanted)
 		check(t, os.WriteFile(filepath.Join(to, name+".txt"), []byte(text), 0o644))
 	}
 }

@@ -218,6 +218,19 @@ var releasedLines = []string{
 	"file receive parcels DIR/received --url URL",
 	"file clean parcels --data LIVE",
 	"bridge add mqtt second mqtt://no..host second/# --data LIVE",
+	"offset set bundled audit 2 --protocol stream --data LIVE",
+	"offset ls bundled --json --data LIVE",
+	"offset delete bundled audit --dry-run --json --data LIVE",
+	"offset delete bundled audit --json --data LIVE",
+	"offset forget-publishers bundled --keep 0 --dry-run --json --data LIVE",
+	"queue move priority work --dry-run --json --data LIVE",
+	"queue release retrying --all --dry-run --json --data LIVE",
+	"queue cancel retrying --all --dry-run --json --data LIVE",
+	"log cat --json --backup DIR/continuous/backup --key-file KEY",
+	"log ls --json --data DIR/grouped",
+	"log explain --message-id pinned-purge-0 --json --data DIR/grouped",
+	"log explain --correlation-id order-1 --json --data LIVE",
+	"audit --json --data DIR/grouped",
 }
 
 func TestReleasedCommandLineStays(t *testing.T) {
@@ -256,7 +269,7 @@ func startBusyBroker(t *testing.T, binary string) *releasedBroker {
 	c := b.dialAdmin()
 	c.awaitReady("late", 1)
 	c.declare("stamped", nil)
-	c.publish("", "stamped", amqp.Publishing{Timestamp: time.Unix(1, 0)}) // for head_message_timestamp
+	c.publish("", "stamped", amqp.Publishing{Timestamp: time.Unix(1, 0), CorrelationId: "order-1"}) // for head_message_timestamp and timelines
 	_, err := c.QueueDeclare("not durable", false, false, false, false, nil)
 	check(t, err)
 	c.store("", "not durable", "held") // for at_most
@@ -312,7 +325,7 @@ func releasedExamples(t *testing.T) string {
 	dir := t.TempDir()
 	for name, archive := range map[string]string{
 		"stopped": "ade636a/stopped", "killed": "ade636a/killed", "damaged": "ade636a/stopped", "full": "f782ebe/stopped",
-		"work": "894722e/stopped", "continuous": "c7c9e271/backups/continuous",
+		"work": "894722e/stopped", "continuous": "c7c9e271/backups/continuous", "grouped": "2a4105cf/grouped",
 	} {
 		check(t, unpack(filepath.Join(releasedFolders, archive+".tar.gz"), filepath.Join(dir, name)))
 	}

@@ -226,6 +226,47 @@ func describeBridges(b *releasedBroker, printf printLine) {
 	}
 }
 
+var setAsideSection = releasedSection{"set-aside messages", createSetAside, changeSetAside, describeSetAside}
+
+// createSetAside makes a shovel to an exchange that has a binding for only one of two routing keys.
+func createSetAside(b *releasedBroker) {
+	c := b.dialAdmin()
+	for exchange, kind := range map[string]string{"invoices": "fanout", "ledger": "direct"} {
+		check(b.t, c.ExchangeDeclare(exchange, kind, true, false, false, false, nil))
+		c.declare(exchange, nil)
+		check(b.t, c.QueueBind(exchange, "known", exchange, false, nil))
+	}
+	c.store("invoices", "unknown", "refused")
+	c.store("invoices", "known", "accepted")
+	b.inHost(`PUT /api/parameters/shovel/HOST/booking {"value":` +
+		`{"src-uri":"amqp:///HOST","src-queue":"invoices","dest-uri":"amqp:///HOST","dest-exchange":"ledger"}}`)
+	brokertest.Eventually(b.t, "the shovel's acks", func() bool {
+		return strings.Contains(b.inHost("GET /api/queues/HOST/invoices?columns=messages"), `"messages":0`)
+	})
+}
+
+func changeSetAside(b *releasedBroker) {
+	c := b.dialAdmin()
+	check(b.t, c.get("ledger").Ack(false))
+	c.store("invoices", "known", "later")
+	c.awaitReady("ledger", 1)
+}
+
+func describeSetAside(b *releasedBroker, printf printLine) {
+	const queue = "set-aside.booking"
+	c := b.dialAdmin()
+	state, err := c.QueueDeclarePassive(queue, true, false, false, false, nil)
+	check(b.t, err)
+	m := c.get(queue)
+	printf("queue %s: %d messages\n  %s", queue, state.Messages, describeDelivery(m))
+	check(b.t, m.Reject(true))
+	c.awaitReady(queue, state.Messages)
+	c.declare("corrected", nil)
+	check(b.t, c.QueueBind("corrected", "unknown", "ledger", false, nil))
+	b.inHost("POST /api/queues/HOST/" + queue + "/messages/retry {}")
+	printf("a retry delivers %q", c.get("corrected").Body)
+}
+
 func putMQTTBridge(b *releasedBroker, address string) {
 	b.inHost(`PUT /api/parameters/shovel/HOST/uplink {"value":{"uri":"mqtt://other%3Aann:secret@` + address +
 		`","mqtt-client-id":"uplink","mqtt-topics":["# out 2 site/ cloud/"]}}`)

@@ -1,0 +1,228 @@
+package main_test
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/wal"
+)
+
+// groupedHeading begins the description of messages that lie in compacted files, below the history floor. The other sections need the
+// complete history, so a broker with shortHistory writes these messages first, and stops.
+const groupedHeading = "\n# grouped backlogs and pins\n"
+
+var shortHistory = []string{"--retain-time", "0", "--retain-bytes", "256KiB", "--checkpoint-every", "200ms"}
+
+// groupedQueues get groupedRounds messages each, in turns. Only pins keep those of the last two, which are consumed and purged.
+var groupedQueues = []string{"backlog-a", "backlog-b", "backlog-c", "pinned-history", "pinned-purge"}
+
+const groupedRounds = 24
+
+// createGrouped returns when the running brokers have compacted the messages in each of the given log folders.
+func createGrouped(b *releasedBroker, logs ...string) {
+	c := b.dialAdmin()
+	b.inHost(`PUT /api/policies/HOST/pinned {"pattern":"^pinned-history$","apply-to":"queues","definition":{"history-time":"36500d"}}`)
+	for _, queue := range append([]string{"consumed"}, groupedQueues...) {
+		c.declare(queue, nil)
+	}
+	passThrough := func() {
+		c.store("", "consumed", strings.Repeat(" filler", 5000))
+		check(b.t, c.get("consumed").Ack(false))
+	}
+	for round := range groupedRounds {
+		for _, queue := range groupedQueues {
+			id := fmt.Sprint(queue, "-", round)
+			c.publish("", queue, amqp.Publishing{DeliveryMode: amqp.Persistent, MessageId: id, Body: []byte(id + strings.Repeat(" filler", 200))})
+		}
+		check(b.t, c.get("pinned-history").Ack(false))
+		passThrough()
+	}
+	c.purge("pinned-purge")
+	for _, log := range logs {
+		segments := func() []string {
+			names, _ := filepath.Glob(filepath.Join(log, "0*.seg"))
+			return names
+		}
+		purgedIn := slices.Max(segments())
+		brokertest.EventuallyWithin(b.t, 5*time.Minute, "the compaction of "+log, func() bool {
+			if len(segments()) < 16 { // moves the floor, and gives compaction enough to free
+				passThrough()
+			}
+			return segments()[0] > purgedIn
+		})
+	}
+	check(b.t, c.conn.Close())
+}
+
+func describeGrouped(b *releasedBroker, printf printLine) {
+	b.inHost(
+		`POST /api/undo/HOST {"queue":"pinned-purge"}`,
+		`POST /api/replay/HOST {"select":{"queue":"pinned-history"},"to_queue":"consumed"}`,
+	)
+	c := b.dialAdmin()
+	for _, queue := range append([]string{"consumed"}, groupedQueues...) {
+		var ids []string
+		bodies := sha256.New()
+		for range c.declare(queue, nil) {
+			m := c.get(queue)
+			ids = append(ids, m.MessageId)
+			bodies.Write(m.Body)
+			check(b.t, m.Ack(false))
+		}
+		printf("queue %s: %d messages, SHA-256 %x: %s", queue, len(ids), bodies.Sum(nil), ids)
+	}
+}
+
+// writeGroupedFolder leaves a stopped broker's folder with grouped files and pins.
+func writeGroupedFolder(t *testing.T, binary, dir string) {
+	b := startDefined(t, binary, dir, shortHistory...)
+	createGrouped(b, filepath.Join(dir, "log"))
+	b.stop()
+}
+
+// groupedGroup is the group of a cluster that has grouped files and pins.
+const groupedGroup = 1
+
+// writeGroupedCluster returns a folder with the archives of a stopped cluster, for newReleasedCluster.
+func writeGroupedCluster(t *testing.T, binary string) string {
+	c := newReleasedCluster(t, binary, "", allSections, shortHistory...)
+	var logs []string
+	for _, n := range c.Nodes {
+		logs = append(logs, filepath.Join(groupFolder(n.Dir), "log"))
+	}
+	createGrouped(addHosts(t, c)[groupedGroup], logs...)
+	c.Stop(t)
+	dir := t.TempDir()
+	c.pack(t, dir)
+	return dir
+}
+
+func groupFolder(data string) string { return filepath.Join(data, "groups", fmt.Sprint(groupedGroup)) }
+
+// awaitFilters waits until a running broker has built the filter of each compacted file. It does so after an idle minute.
+func awaitFilters(t *testing.T, dir string) {
+	brokertest.EventuallyWithin(t, 5*time.Minute, "the filters", func() bool { return hasFilters(t, dir) })
+}
+
+func hasFilters(t *testing.T, dir string) bool {
+	return !slices.ContainsFunc(brokertest.OldFiles(t, dir), func(file string) bool {
+		_, err := os.Stat(filepath.Join(dir, "filters", filepath.Base(file)+".filter"))
+		return err != nil
+	})
+}
+
+// TestReleasedDataHasGroupedFilesAndPins checks the recordings themselves, because a description does not show how a message was stored.
+func TestReleasedDataHasGroupedFilesAndPins(t *testing.T) {
+	binary := currentBinary(t)
+	t.Parallel()
+	release := filepath.Join(releasedFolders, "2a4105cf")
+	archives := []string{"grouped", "cluster/127.0.0.1", "cluster/127.0.0.2", "cluster/127.0.0.3"}
+	for _, kind := range releasedBackups {
+		archives = append(archives, "backups/"+kind, "backups/cluster/"+kind)
+	}
+	for _, name := range archives {
+		t.Run(name, func(t *testing.T) {
+			dir, archive := filepath.Join(t.TempDir(), "data"), filepath.Join(release, name+".tar.gz")
+			isBackup := strings.HasPrefix(name, "backups/")
+			if isBackup {
+				restoreReleased(t, binary, archive, dir)
+			} else {
+				check(t, unpack(archive, dir))
+			}
+			if strings.Contains(name, "cluster/") {
+				dir = groupFolder(dir)
+			}
+			if !hasGroupedFile(t, dir) {
+				t.Error("no compacted file has blocks that are grouped by queue")
+			}
+			// Not all of the purged messages count, because some were compacted before the purge.
+			if got := countPinned(t, dir); got <= groupedRounds {
+				t.Errorf("pins keep %d messages, want some of both pinned queues", got)
+			}
+			if !isBackup && !hasFilters(t, dir) {
+				t.Error("a compacted file has no filter")
+			}
+		})
+	}
+	for _, name := range []string{"grouped.txt", "cluster/contents.txt", "backups/contents.txt", "backups/cluster/contents.txt"} {
+		text, err := os.ReadFile(filepath.Join(release, name))
+		check(t, err)
+		wanted := []string{"queue set-aside.booking: 1 messages", `a retry delivers "refused"`}
+		for _, queue := range []string{"backlog-a", "backlog-b", "backlog-c", "pinned-purge", "consumed"} {
+			wanted = append(wanted, fmt.Sprintf("queue %s: %d messages", queue, groupedRounds))
+		}
+		for _, want := range wanted {
+			if !strings.Contains(string(text), want) {
+				t.Errorf("%s lacks %q", name, want)
+			}
+		}
+	}
+}
+
+// hasGroupedFile reports whether a compacted file has a block of publishes whose range overlaps that of the previous such block.
+func hasGroupedFile(t *testing.T, dir string) bool {
+	for _, file := range brokertest.OldFiles(t, dir) {
+		data, err := os.ReadFile(file)
+		check(t, err)
+		header, err := segment.ParseOldHeader(data)
+		check(t, err)
+		footer, err := segment.ParseOldFooter(data, header.Epoch)
+		check(t, err)
+		for i := 1; i < footer.Blocks(); i++ {
+			previous := footer.Block(i - 1)
+			if footer.OnlyPublishes(i-1) && footer.OnlyPublishes(i) && footer.Block(i).First < previous.First+segment.LSN(previous.Count) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// countPinned counts the messages that compaction has kept for a queue which they had left.
+func countPinned(t *testing.T, dir string) (pinned int) {
+	log, err := wal.OpenReader(filepath.Join(dir, "log"))
+	check(t, err)
+	defer log.Close()
+	cursor := log.Cursor(0)
+	defer cursor.Close()
+	for cursor.Next() {
+		if cursor.Record().Kind() != segment.KindPublish {
+			continue
+		}
+		queues, err := cursor.Queues(nil)
+		check(t, err)
+		if slices.ContainsFunc(queues, segment.QueueID.IsFormer) {
+			pinned++
+		}
+	}
+	check(t, cursor.Err())
+	return pinned
+}
+
+func TestReleasedFiltersChangeNoAnswer(t *testing.T) {
+	binary := currentBinary(t)
+	t.Parallel()
+	dir := t.TempDir()
+	check(t, unpack(filepath.Join(releasedFolders, "2a4105cf", "grouped.tar.gz"), dir))
+	explain := func() (answers []string) {
+		for _, id := range []string{"backlog-b-7", "pinned-history-0", "pinned-purge-23", "id-0"} {
+			answers = append(answers, mustRun(t, binary, "log", "explain", "--message-id", id, "--json", "--data", dir))
+		}
+		return answers
+	}
+	filtered := explain()
+	check(t, os.RemoveAll(filepath.Join(dir, "filters")))
+	if scanned := explain(); !slices.Equal(filtered, scanned) {
+		t.Errorf("with the filters:\n%s\nwithout them:\n%s", filtered, scanned)
+	}
+}
