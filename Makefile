@@ -320,22 +320,10 @@ bench-workloads: build ## CPU time of five workloads beside commit BASE, in up t
 bench-compare: build ## the workloads of SUITE on Millrace, and on RabbitMQ and LavinMQ if installed, in turns; ARGS="-rounds 1 -match W3,W9"
 	$(FIGURES) -only $(SUITE) $(ARGS)
 
-.PHONY: bench-amqp1
-bench-amqp1: build ## CPU time per persistent message over AMQP 1.0 and 0-9-1, on Millrace and on RabbitMQ 4 if installed: 2 minutes
-	$(FIGURES) -only amqp1 $(ARGS)
-
-.PHONY: bench-amqp010
-bench-amqp010: build ## CPU time per persistent message over AMQP 0-10 and 0-9-1, in alternating rounds: under a minute
-	$(FIGURES) -only amqp010 $(ARGS)
-
-.PHONY: bench-shovel
-bench-shovel: build ## rate and CPU time of a shovel with persistent 1 KiB messages, beside that of RabbitMQ 4; ARGS="-test-flags -shovels.quorum"
-	$(FIGURES) -only shovels $(ARGS)
-
 # Data is below TMPDIR, which must not be a memory file system and needs 12 GiB.
 .PHONY: bench-cluster
-bench-cluster: build ## three nodes on this machine: throughput beside RabbitMQ, fail-over, a rolling restart, catching up, elections, idle CPU; ARGS="-only failover"
-	$(FIGURES) -only throughput,serial,failover,rolling,catchup,elections,idle,idle-groups,groups,shards $(ARGS)
+bench-cluster: build ## clusters on this machine: throughput beside RabbitMQ, serial time, fail-over, groups and shards; ARGS="-only failover"
+	$(FIGURES) -only throughput,serial,failover,groups,shards $(ARGS)
 
 .PHONY: bench-backup
 bench-backup: build ## compression of cold backlogs; a continuous backup's seconds at risk, cost and restore speed; ARGS="-to s3://bucket/prefix"
@@ -350,19 +338,6 @@ bench-aged: build ## pass 100 GB through a 10 GB disk that is 70% live, then the
 bench-volume: build ## backlogs, publishers and their neighbours on a disk like a cloud volume, beside RabbitMQ 4: 12 minutes; needs root; ARGS="-volume-rows drain,bulk"
 	$(FIGURES) -only volume $(ARGS)
 
-.PHONY: bench-log-tools
-bench-log-tools: build ## scans beside rg, duckdb and an earlier commit, then look-ups in a cold log; needs 25 GB; ARGS="-only scans"
-	$(MAKE) RELEASE=2372097e $(dir $(RELEASE_DIR))2372097e/millrace
-	$(FIGURES) -only scans,lookups -before $(dir $(RELEASE_DIR))2372097e/millrace $(ARGS)
-
-.PHONY: bench-groups
-bench-groups: build ## CPU time and disk bytes per node for the same load on 3, 5 and 7 nodes with 22 groups: 8 minutes; ARGS="-groups-rounds 1"
-	$(FIGURES) -only groups $(ARGS)
-
-.PHONY: bench-work-queues
-bench-work-queues: build ## scheduling, retries, deduplication, groups, selectors and transactional messages: CPU time, memory and delays; ARGS="-only cpu"
-	$(FIGURES) -only cpu,memory,due,selector,transactions $(ARGS)
-
 .PHONY: operators
 operators: ## what an operator who looks at a busy broker costs it, beside 10,000 queues and 1,000 connections: 3 minutes
 	go test -count 1 -timeout 20m -v -run '^TestOperatorsWhoLookCostLittle$$' ./internal/e2e -args -operators $(ARGS)
@@ -373,7 +348,7 @@ scrapes: ## what Prometheus costs a busy broker with 10,000 queues, and an idle 
 
 # Data is below TMPDIR, which must not be a memory file system.
 .PHONY: figures
-figures: build ## measure, store the results in docs/results, and render the manual's figures: two hours on a quiet machine; ARGS="-only limit,micro"
+figures: build ## measure, store the results in docs/results, and render the manual's figures; needs root and a quiet machine; ARGS="-only compare,volume"
 	$(FIGURES) -store $(ARGS)
 
 ### Generated files and releases

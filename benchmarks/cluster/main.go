@@ -2,6 +2,4 @@ package main
 
 import "github.com/millrace-mq/millrace/benchmarks/internal/measure"
 
-func main() {
-	measure.Main("-only", "throughput,serial,failover,rolling,catchup,elections,idle,idle-groups,groups,shards")
-}
+func main() { measure.Main("-only", "throughput,serial,failover,groups,shards") }

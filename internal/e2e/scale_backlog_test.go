@@ -24,7 +24,7 @@ import (
 
 // The scale tests measure the resource use and restart time of a broker with a
 // large backlog. Small versions run with the suite and check that nothing is
-// lost. `make figures` runs them at full size.
+// lost. -scale.full runs them at full size, as `make figures` does for some.
 var (
 	scaleFull     = flag.Bool("scale.full", false, "run the tests of scale at full size and hold them to their goals")
 	scaleMessages = flag.String("scale.messages", "1000000,4000000,10000000", "sizes of the backlog at full size")

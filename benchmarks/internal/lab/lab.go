@@ -40,7 +40,7 @@ type Part struct {
 }
 
 // renamed has the released names of parts that are now called otherwise.
-var renamed = map[string]string{"paced": "backup", "cost": "backup", "cost-json": "backup", "restore": "backup", "parts": "micro"}
+var renamed = map[string]string{"paced": "backup", "cost": "backup", "cost-json": "backup", "restore": "backup"}
 
 // Parse adds -only to the flags, parses args, and returns the chosen parts. Numbers and durations must be positive, and the program's own
 // checks must pass. Otherwise Parse writes all faults to the flags' output, and reports false.

@@ -57,15 +57,6 @@ func (l *launcher) withBroker(ctx context.Context, target string, use func(*cont
 	return errors.Join(use(broker), broker.Stop())
 }
 
-// runAlone runs a workload on a new broker.
-func (l *launcher) runAlone(ctx context.Context, w load.Workload) (result load.Result, err error) {
-	err = l.withBroker(ctx, "", func(broker *contender.Running) error {
-		result, err = runLoad(ctx, w, broker.Address, broker.Meter)
-		return err
-	})
-	return result, err
-}
-
 // runLoad runs a checked workload, and returns the result of its first phase with the peak memory of all phases.
 func runLoad(ctx context.Context, w load.Workload, address client.Address, meter load.Meter) (load.Result, error) {
 	results, err := lab.RunChecked(ctx, load.Measurement{Workload: w, Address: address, Meter: meter})
@@ -98,20 +89,7 @@ func (l *launcher) withCluster(ctx context.Context, flags []string, use func(c *
 }
 
 // withNodes is like withCluster for any number of nodes, but does not wait for them.
-func (l *launcher) withNodes(count int, flags []string, use func(*cluster) error) error {
-	return l.withStoppedNodes(count, flags, func(c *cluster) error {
-		for _, n := range c.nodes {
-			n.MQTT = ""
-		}
-		if err := c.nodes.Start(); err != nil {
-			return err
-		}
-		return use(c)
-	})
-}
-
-// withStoppedNodes is like withNodes, but leaves the start to use.
-func (l *launcher) withStoppedNodes(count int, flags []string, use func(*cluster) error) (err error) {
+func (l *launcher) withNodes(count int, flags []string, use func(*cluster) error) (err error) {
 	c := &cluster{}
 	if c.folder, err = scratch.Make(l.data, scratch.Bench); err != nil {
 		return err
@@ -131,7 +109,10 @@ func (l *launcher) withStoppedNodes(count int, flags []string, use func(*cluster
 		return err
 	}
 	for _, n := range c.nodes {
-		n.Prepare = workIn(c.folder)
+		n.MQTT, n.Prepare = "", workIn(c.folder)
+	}
+	if err := c.nodes.Start(); err != nil {
+		return err
 	}
 	return use(c)
 }

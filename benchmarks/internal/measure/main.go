@@ -6,7 +6,6 @@ import (
 	"errors"
 	"flag"
 	"io"
-	"os"
 	"path/filepath"
 	"slices"
 	"time"
@@ -29,10 +28,6 @@ type program struct {
 // Main runs the program, and exits. The command line overrides the default arguments.
 func Main(defaults ...string) {
 	slowdisk.ServeIfChild()
-	if d, err := time.ParseDuration(os.Getenv(spinVariable)); err == nil {
-		spin(d)
-		return
-	}
 	lab.Main(func(ctx context.Context, args []string, out, errOut io.Writer) int {
 		return run(ctx, append(defaults, args...), out, errOut)
 	})
@@ -85,7 +80,7 @@ func (p *program) prepare(flags *flag.FlagSet) error {
 	p.flags.given = map[string]bool{}
 	flags.Visit(func(f *flag.Flag) {
 		p.flags.given[f.Name] = true
-		if !slices.Contains([]string{"millrace", "before", "commit", "store", "data", "only"}, f.Name) {
+		if !slices.Contains([]string{"millrace", "commit", "store", "data", "only"}, f.Name) {
 			p.origin.Flags = append(p.origin.Flags, "-"+f.Name+"="+f.Value.String())
 		}
 	})

@@ -91,8 +91,6 @@ func (m manual) render(name, number string) (text string, err error) {
 		return "`" + name + "` has no stored result yet.\n", err
 	}
 	switch name {
-	case "amqp1", "amqp010":
-		r.Tables[0].addCostOverW3()
 	case "compare":
 		r.Tables[len(r.Tables)-1].linkToLimitOfW12()
 	case "connections":
@@ -101,9 +99,6 @@ func (m manual) render(name, number string) (text string, err error) {
 		for _, c := range agedCharts {
 			text += fmt.Sprintf("![%s over time](../results/%s)\n\n", c.title, c.file)
 		}
-	case "bare":
-		r.Tables[0].without("^millrace") // the part apps has these
-		r.Beside = nil                   // the program has no version
 	}
 	for shown := &r; shown != nil; shown = shown.WithLavinMQ {
 		for i, t := range shown.Tables {

@@ -2,7 +2,6 @@ package measure
 
 import (
 	"cmp"
-	"fmt"
 	"regexp"
 	"slices"
 	"strconv"
@@ -77,19 +76,10 @@ func (t *table) without(pattern string) *table {
 	return t
 }
 
-// addCostOverW3 adds Millrace's CPU time as a multiple of that in the first row, which is plain W3.
-func (t *table) addCostOverW3() {
-	const cost = "millrace µs"
-	for i, row := range t.Rows {
-		t.Rows[i] = append(row, fmt.Sprintf("%.2f×", ratio(t.cell(row, cost), t.cell(t.Rows[0], cost))))
-	}
-	t.Columns = append(t.Columns, "Millrace's CPU time, as a multiple of W3's")
-}
-
 // headingWords spells out the short headings of a suite's report.
 var headingWords = strings.NewReplacer(" : millrace", "÷Millrace, CPU", " /s", ", messages/s",
 	"millrace µs", "Millrace, CPU µs", "rabbitmq µs", "RabbitMQ, CPU µs", "lavinmq µs", "LavinMQ, CPU µs",
-	"bare µs", "bare, CPU µs", "millrace", "Millrace", "rabbitmq", "RabbitMQ", "lavinmq", "LavinMQ")
+	"millrace", "Millrace", "rabbitmq", "RabbitMQ", "lavinmq", "LavinMQ")
 
 // spellOut gives a stored table full headings and no empty cells, and returns t. A workload's id joins its name.
 func (t *table) spellOut() *table {

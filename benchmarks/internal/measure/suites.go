@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -21,11 +20,11 @@ import (
 	"github.com/millrace-mq/millrace/server/client"
 )
 
-// plan says how to run the suite that has the part's name, and beside which brokers if they are installed.
+// plan says how to run the suite that has the part's name, beside RabbitMQ and perhaps LavinMQ, if they are installed.
 type plan struct {
-	rounds            int
-	scale             float64
-	rabbitMQ, lavinMQ bool
+	rounds  int
+	scale   float64
+	lavinMQ bool
 }
 
 func (p plan) measure(ctx context.Context, t *trial) (err error) {
@@ -38,7 +37,7 @@ func (p plan) measure(ctx context.Context, t *trial) (err error) {
 	}
 	var others []string
 	// The protocols that LavinMQ lacks also need version 4 of RabbitMQ.
-	if p.rabbitMQ && t.flags.withRabbitMQ && (proc.RabbitMQ4Home() != "" || p.lavinMQ && proc.RabbitMQHome() != "") {
+	if t.flags.withRabbitMQ && (proc.RabbitMQ4Home() != "" || p.lavinMQ && proc.RabbitMQHome() != "") {
 		config := proc.RabbitMQ{Settings: fmt.Sprintf("log.file.level = warning\nlisteners.ssl.1 = %s\nssl_options.certfile = %s\n"+
 			"ssl_options.keyfile = %s\nssl_options.verify = verify_none\n", rabbitTLS, cert, key)}
 		if t.part == "streams" {
@@ -65,7 +64,7 @@ func (p plan) measure(ctx context.Context, t *trial) (err error) {
 	if err != nil {
 		return err
 	}
-	return runSuite(ctx, t, p, t.part, t.flags.match, client.TLS{CA: cert}, others...)
+	return runSuite(ctx, t, p, client.TLS{CA: cert}, others...)
 }
 
 // startLavinMQ starts LavinMQ on loopback, and returns its addresses without and with TLS.
@@ -85,20 +84,11 @@ func startLavinMQ(t *trial, ports *proc.Ports, cert, key string) (p *proc.Proces
 	return p, fmt.Sprint("127.0.0.1:", free[0]), fmt.Sprint("127.0.0.1:", free[1]), err
 }
 
-// measureBare compares Millrace with a program that makes only the necessary system calls.
-func measureBare(ctx context.Context, t *trial) error {
-	path := filepath.Join(t.folder.Path, "bare")
-	if err := t.command(ctx, "go", "build", "-o", path, "./benchmarks/bare").Run(); err != nil {
-		return err
-	}
-	return runSuite(ctx, t, plan{rounds: 3, scale: 0.5}, "apps", "tasks,rpc,connect", client.TLS{}, path)
-}
-
 // runSuite prints a suite's whole report, and adds its summary to the result. The other brokers are given as to [contender.Parse].
-func runSuite(ctx context.Context, t *trial, p plan, name, only string, trust client.TLS, others ...string) (err error) {
+func runSuite(ctx context.Context, t *trial, p plan, trust client.TLS, others ...string) (err error) {
 	cfg := suite.Config{
 		Contenders: []contender.Contender{t.brokers.contender}, Settings: contender.Settings{Data: t.brokers.data}, Generator: t.brokers.millrace, Patience: load.DefaultPatience,
-		Rounds: p.rounds, Scale: p.scale * t.flags.scale, RunTime: 3 * time.Second, Only: strings.Fields(strings.ReplaceAll(only, ",", " ")),
+		Rounds: p.rounds, Scale: p.scale * t.flags.scale, RunTime: 3 * time.Second, Only: strings.Fields(strings.ReplaceAll(t.flags.match, ",", " ")),
 		Begin: func(c suite.Case, broker string, round int) {
 			fmt.Fprintf(t.progress, "round %d: %s on %s\n", round+1, c.Workload.Name, broker)
 		},
@@ -109,12 +99,12 @@ func runSuite(ctx context.Context, t *trial, p plan, name, only string, trust cl
 	if t.flags.given["run-time"] {
 		cfg.RunTime = t.flags.runTime
 	}
-	cfg.Suite, err = suite.Find(name)
+	cfg.Suite, err = suite.Find(t.part)
 	for _, other := range others {
 		c, parseErr := contender.Parse(other, trust)
 		cfg.Contenders, err = append(cfg.Contenders, c), errors.Join(err, parseErr)
 	}
-	r := suite.Report{Title: "Suite " + name, Notes: append(lab.Notes(), "commit "+cmp.Or(t.sheet.result.Commit, notRecorded), fmt.Sprint("scale ", cfg.Scale))}
+	r := suite.Report{Title: "Suite " + t.part, Notes: append(lab.Notes(), "commit "+cmp.Or(t.sheet.result.Commit, notRecorded), fmt.Sprint("scale ", cfg.Scale))}
 	if err == nil {
 		r.Outcome, err = suite.Run(ctx, cfg)
 	}
@@ -152,17 +142,8 @@ func summarize(report map[string][][]string, brokers int) (tables []*table) {
 		}
 		tables = append(tables, t)
 	}
-	scaling := &table{Columns: []string{"varied", "value: CPU µs"}}
-	for _, title := range slices.Sorted(maps.Keys(report)) {
-		if rows := report[title]; title == "Latency" || title == "Noisy neighbours" {
-			tables = append(tables, (&table{Columns: rows[0], Rows: rows[1:]}).without("^broker$"))
-		} else if axis, ok := strings.CutPrefix(title, "By "); ok {
-			var costs []string
-			for _, row := range rows[1:] {
-				costs = append(costs, row[0]+": "+row[2])
-			}
-			scaling.Rows, tables = append(scaling.Rows, []string{axis, strings.Join(costs, "; ")}), []*table{scaling}
-		}
+	if rows := report["Latency"]; rows != nil {
+		tables = append(tables, (&table{Columns: rows[0], Rows: rows[1:]}).without("^broker$"))
 	}
 	return tables
 }

@@ -6,7 +6,6 @@ import (
 	"io"
 	"os"
 	"os/exec"
-	"strings"
 	"syscall"
 	"time"
 
@@ -44,13 +43,10 @@ type commonFlags struct {
 
 func (c *commonFlags) declare(flags *flag.FlagSet) {
 	flags.BoolVar(&c.store, "store", false, "store the results in docs/results, and render the pages")
-	flags.StringVar(&c.match, "match", "", "suites: only these workloads, such as W3,W9; cpu, memory, due, micro: only the rows that contain this text")
-	flags.Float64Var(&c.scale, "scale", 1, "suites, limit, scans, lookups: multiply the usual size; below 1, the scale tests run at their smallest")
-	flags.IntVar(&c.rounds, "rounds", 3, "suites, stomp, cpu, transactions, throughput, backup, scans: number of rounds; some suites have their own default")
+	flags.StringVar(&c.match, "match", "", "suites: only these workloads, such as W3,W9")
+	flags.Float64Var(&c.scale, "scale", 1, "suites: multiply the usual size; below 1, restarts and mqtt run at their smallest")
+	flags.IntVar(&c.rounds, "rounds", 3, "suites, throughput, backup: number of rounds")
 	flags.DurationVar(&c.runTime, "run-time", 5*time.Second, "throughput, serial: duration of each run; connections: of each step, 2s by default; suites: its limit, 3s by default")
-	flags.BoolVar(&c.withRabbitMQ, "rabbitmq", true, "suites, connections, stomp, throughput, rolling, aged-streams, volume: also measure the RabbitMQ whose rabbitmq-server is on the PATH")
-	flags.IntVar(&c.messages, "messages", 500_000, "cpu, transactions, backup: messages in each run")
+	flags.BoolVar(&c.withRabbitMQ, "rabbitmq", true, "suites, connections, throughput, aged-streams, volume: also measure the RabbitMQ whose rabbitmq-server is on the PATH")
+	flags.IntVar(&c.messages, "messages", 500_000, "backup: messages in each run")
 }
-
-// wanted reports whether -match selects a row.
-func (c *commonFlags) wanted(row string) bool { return strings.Contains(row, c.match) }

@@ -18,7 +18,6 @@ type RabbitMQ struct {
 	Dir      string          // an empty folder
 	Settings string          // further lines of rabbitmq.conf
 	Plugins  []string        // plugins to enable
-	MQTT     bool            // enables that plugin too, with a port for each node
 	Prepare  func(*exec.Cmd) // optional; called before the start of each process
 
 	// Start sets the other fields.
@@ -33,7 +32,6 @@ type RabbitMQ struct {
 type RabbitMQNode struct {
 	*Process        // the latest
 	AMQP     string // host:port
-	MQTT     string // host:port, or empty
 
 	name string
 	env  []string
@@ -74,17 +72,13 @@ func (r *RabbitMQ) configure(epmdPort string, amqpPorts, distributionPorts []int
 	}
 	const private = "-start_epmd false -kernel inet_dist_use_interface {127,0,0,1}"
 	write(".erlang.cookie", rand.Text(), 0o400)
-	plugins := slices.Clone(r.Plugins)
-	if r.MQTT {
-		plugins = append(plugins, "rabbitmq_mqtt")
-	}
 	env := []string{
 		"HOME=" + r.Dir,           // for the cookie
 		"RUNNING_UNDER_SYSTEMD=1", // makes the script exec the broker
 		"ERL_EPMD_ADDRESS=127.0.0.1", "ERL_EPMD_PORT=" + epmdPort,
 		"RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS=" + private, "RABBITMQ_CTL_ERL_ARGS=" + private,
 		"RABBITMQ_CONF_ENV_FILE=" + filepath.Join(r.Dir, "none"),
-		"RABBITMQ_ENABLED_PLUGINS_FILE=" + write("enabled_plugins", "["+strings.Join(plugins, ",")+"].\n", 0o600),
+		"RABBITMQ_ENABLED_PLUGINS_FILE=" + write("enabled_plugins", "["+strings.Join(r.Plugins, ",")+"].\n", 0o600),
 		// Below these two, each node uses its name.
 		"RABBITMQ_MNESIA_BASE=" + filepath.Join(r.Dir, "mnesia"), "RABBITMQ_LOG_BASE=" + filepath.Join(r.Dir, "log"),
 	}
@@ -98,10 +92,6 @@ func (r *RabbitMQ) configure(epmdPort string, amqpPorts, distributionPorts []int
 		if len(r.Nodes) > 1 {
 			file, settings = fmt.Sprintf("rabbitmq-%d.conf", i+1), settings+peers
 		}
-		if r.MQTT {
-			err = errors.Join(err, r.ports.Assign("127.0.0.1", &n.MQTT))
-			settings += "mqtt.listeners.tcp.1 = " + n.MQTT + "\n"
-		}
 		n.env = append(slices.Clone(env), "RABBITMQ_NODENAME="+n.name, fmt.Sprint("RABBITMQ_DIST_PORT=", distributionPorts[i]),
 			"RABBITMQ_CONFIG_FILE="+write(file, settings+r.Settings, 0o600))
 	}
@@ -111,21 +101,13 @@ func (r *RabbitMQ) configure(epmdPort string, amqpPorts, distributionPorts []int
 }
 
 // StartNodes starts all nodes on their folders, and waits until they serve clients. Call it to restart them after they were killed.
-func (r *RabbitMQ) StartNodes(ctx context.Context) error { return r.startNodes(ctx, r.Nodes...) }
-
-// Restart stops a node with SIGTERM, starts it, and waits until it serves clients.
-func (r *RabbitMQ) Restart(ctx context.Context, n *RabbitMQNode) error {
-	n.Stop(ClusterTimeout)
-	return r.startNodes(ctx, n)
-}
-
-func (r *RabbitMQ) startNodes(ctx context.Context, nodes ...*RabbitMQNode) (err error) {
-	for _, n := range nodes {
+func (r *RabbitMQ) StartNodes(ctx context.Context) (err error) {
+	for _, n := range r.Nodes {
 		if n.Process, err = r.start(n.env, filepath.Join(r.Home, "sbin", "rabbitmq-server")); err != nil {
 			return err
 		}
 	}
-	for _, n := range nodes {
+	for _, n := range r.Nodes {
 		if err := n.AwaitAMQP(ctx, n.AMQP); err != nil {
 			return fmt.Errorf("start the RabbitMQ in %s: %w\n%s", r.Home, err, &n.Output)
 		}

@@ -3,6 +3,7 @@ package measure
 import (
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"sync"
 	"time"
@@ -21,13 +22,36 @@ const (
 	matchEvery  = 1000
 	// probeInterval is how often a consumer without a selector asks for a message.
 	probeInterval = 2 * time.Millisecond
+	// leastBacklog keeps that consumer's queue from running empty.
+	leastBacklog = 100_000
+	// maxDelay is the target for the 99th percentile of its waits.
+	maxDelay = 20 * time.Millisecond
 )
 
 // probedQueues are the queue that the selector searches, and another one.
 var probedQueues = [2]string{"jobs", "other"}
 
-// measureSelector measures how long other consumers wait, alone and while a selector searches a backlog.
-func (b *backlogBench) measureSelector(ctx context.Context, t *trial) error {
+// selectorBench measures how long other consumers wait, alone and while a selector searches a backlog.
+type selectorBench struct {
+	messages int
+	watch    time.Duration
+}
+
+func newSelectorBench(flags *flag.FlagSet) *selectorBench {
+	b := &selectorBench{}
+	flags.IntVar(&b.messages, "backlog", 10_000_000, "selector: messages in the queue")
+	flags.DurationVar(&b.watch, "watch", 10*time.Second, "selector: how long waits are measured before the search")
+	return b
+}
+
+func (b *selectorBench) validate() error {
+	if b.messages < leastBacklog {
+		return fmt.Errorf("-backlog must be at least %d", leastBacklog)
+	}
+	return nil
+}
+
+func (b *selectorBench) measure(ctx context.Context, t *trial) error {
 	return t.brokers.withBroker(ctx, "", func(broker *contender.Running) error {
 		jobs := backlog(probedQueues[0], b.messages)
 		jobs.Label = &load.Label{Header: matchHeader, Numeric: true, Value: func(n uint64) uint64 {
@@ -66,7 +90,7 @@ func (b *backlogBench) measureSelector(ctx context.Context, t *trial) error {
 }
 
 // search consumes with a selector until it has the last match.
-func (b *backlogBench) search(ctx context.Context, a client.Address) error {
+func (b *selectorBench) search(ctx context.Context, a client.Address) error {
 	c, err := consume(ctx, a, probedQueues[0], 1000, amqp.Table{"x-selector": matchHeader + " > 0"})
 	if err != nil {
 		return err

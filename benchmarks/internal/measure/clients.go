@@ -11,7 +11,7 @@ import (
 	"github.com/millrace-mq/millrace/server/client"
 )
 
-// w3 returns the workload that features are compared with: persistent 1 KiB messages, confirmed and acked.
+// w3 returns the workload W3: persistent 1 KiB messages, confirmed and acked.
 func w3(messages int) load.Workload {
 	w, _ := load.Find("W3")
 	w.Messages = messages
@@ -31,14 +31,6 @@ func scatter(n uint64) uint64 {
 	n = (n ^ n>>27) * 0x94d049bb133111eb
 	return n ^ n>>31
 }
-
-// cycle returns a label that takes a number of values in turn.
-func cycle(header string, values int) *load.Label {
-	return &load.Label{Header: header, Value: func(n uint64) uint64 { return scatter(n % uint64(values)) }}
-}
-
-// maxDelay is the target for the 99th percentile of a delivery's delay.
-const maxDelay = 20 * time.Millisecond
 
 // consumer reads one message at a time, with its headers. The load generator's consumers see only bodies.
 type consumer struct {
@@ -116,3 +108,5 @@ func delayCells(delays []time.Duration) (cells []string) {
 	}
 	return cells
 }
+
+func mebibytes(n int64) string { return fmt.Sprintf("%.0f", float64(n)/(1<<20)) }

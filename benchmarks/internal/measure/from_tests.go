@@ -9,9 +9,6 @@ import (
 	"os/exec"
 	"slices"
 	"strings"
-	"time"
-
-	"github.com/millrace-mq/millrace/benchmarks/limit"
 )
 
 // testBench takes its figures from the tests of internal/e2e.
@@ -21,7 +18,7 @@ type testBench struct {
 
 func newTestBench(flags *flag.FlagSet) *testBench {
 	b := &testBench{}
-	flags.StringVar(&b.flags, "test-flags", "", "scale tests, shovels: more flags of the tests in internal/e2e")
+	flags.StringVar(&b.flags, "test-flags", "", "restarts, mqtt: more flags of the tests in internal/e2e")
 	return b
 }
 
@@ -29,19 +26,12 @@ func newTestBench(flags *flag.FlagSet) *testBench {
 // they share their checks and helpers with the other black-box tests.
 func (b *testBench) fromTests(pattern string, columns ...string) measureFunc {
 	return func(ctx context.Context, t *trial) error {
-		cmd := t.command(ctx, "go", "test", "-count=1", "-timeout=1h", "-run=^Test"+pattern+"$", "./internal/e2e", "-args", "-scale.dir", t.brokers.data, "-shovels")
+		cmd := t.command(ctx, "go", "test", "-count=1", "-timeout=1h", "-run=^Test"+pattern+"$", "./internal/e2e", "-args", "-scale.dir", t.brokers.data)
 		if t.flags.scale >= 1 {
-			cmd.Args = append(cmd.Args, "-scale.full", "-scale.messages=1000000,10000000", "-bridges.messages=200000")
+			cmd.Args = append(cmd.Args, "-scale.full", "-scale.messages=1000000,10000000")
 		}
 		cmd.Args = slices.Concat(cmd.Args, strings.Fields(b.flags), []string{"-figures"})
 		return readRows(t, cmd, columns...)
-	}
-}
-
-// fromBrowser returns a part that runs a script of the console's tests in Chromium. It needs the packages that 'make console' installs.
-func fromBrowser(script string, columns ...string) measureFunc {
-	return func(ctx context.Context, t *trial) error {
-		return readRows(t, t.command(ctx, "node", "server/internal/admin/console/ui/test/"+script, t.brokers.millrace), columns...)
 	}
 }
 
@@ -66,23 +56,6 @@ func readRows(t *trial, cmd *exec.Cmd, columns ...string) error {
 	}
 	if err == nil && len(t.sheet.result.Tables[0].Rows) == 0 {
 		err = fmt.Errorf("all tests were skipped: %s", cmd)
-	}
-	return err
-}
-
-// measureLimit measures the machine without a broker.
-func measureLimit(ctx context.Context, t *trial) error {
-	limits, err := limit.Measure(ctx, limit.Config{Data: t.brokers.data, Time: time.Duration(3 * t.flags.scale * float64(time.Second))})
-	t.sheet.Table("", "", "MB/s", "CPU µs/KiB", "p50 / p99 / p99.9")
-	for _, l := range limits {
-		cpu, latency := "", ""
-		if l.KiBCPU > 0 {
-			cpu = fmt.Sprintf("%.2f", l.KiBCPU)
-		}
-		if l.P50 > 0 {
-			latency = fmt.Sprintf("%s / %s / %s", short(l.P50), short(l.P99), short(l.P999))
-		}
-		t.sheet.Row(l.Name, fmt.Sprintf("%.0f", l.Bytes/1e6), cpu, latency)
 	}
 	return err
 }
