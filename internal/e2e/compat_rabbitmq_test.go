@@ -36,7 +36,7 @@ func TestScenariosOnRabbitMQ(t *testing.T) {
 	}
 	home := proc.RabbitMQHome()
 	if home == "" {
-		t.Skip("rabbitmq-server is not installed; see internal/e2e/doc.go")
+		t.Fatal("rabbitmq-server is not installed; see internal/e2e/doc.go")
 	}
 	r := brokertest.StartRabbitMQ(t, home)
 	args := append([]string{"test", "-json", "-count", "1", "-timeout", "15m", "-run", *compatRun}, scenarioPackages...)

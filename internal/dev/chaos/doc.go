@@ -51,7 +51,7 @@
 //
 // The command starts itself again in new network and mount namespaces. These have no names, so the kernel removes them with the last
 // process, and the machine's own network, resolver and clock are never changed. It needs root, iproute2, nftables, strace and loop devices.
-// Without them the nodes run on loopback or in plain folders, and the skipped faults are named.
+// A fault that the machine cannot do fails the run. With -loopback or -binary, such faults are skipped and named.
 //
 // One goroutine plays the rounds and owns the nodes. Each client has a goroutine, and others read each broker's log and await its exit.
 // The name server and the stopwatch have one each.

@@ -56,6 +56,9 @@ func runIn(interrupted context.Context, o options, work string, isolated bool) (
 	if len(chosen) == 0 {
 		return fmt.Errorf("no fault to inject; not possible here: %q", skipped)
 	}
+	if len(skipped) > 0 && !o.loopback && o.binary == "" {
+		return fmt.Errorf("not possible here: %q; leave these faults out with -loopback or -fault", skipped)
+	}
 
 	if o.backup {
 		if err := r.setUpBackup(r.ctx, o.backupFolder); err != nil {

@@ -33,7 +33,7 @@ collect() {
 begin_client() {
 	local needed=$1 package=$2 name=$3
 	shift 3
-	if $needed; then begin "$name" "$@"; else skip "$name" "$package is missing; --install gets it"; fi
+	if $needed; then begin "$name" "$@"; else missing "$name" "$package"; fi
 }
 
 closings() { begin_client "$1" "$2" "closing: $3" "${@:4}"; }
@@ -59,7 +59,7 @@ java_closings() {
 	javac -cp "$jars" -d "$work" "$closing/Closings.java" && timeout 120 java -cp "$work:$jars" Closings "$url"
 }
 
-# Erlang's client comes with RabbitMQ; it is run where that is installed.
+# Erlang's client comes with RabbitMQ.
 ERL_LIBS=$(home=$(rabbitmq_home) && echo "$home/plugins")
 export ERL_LIBS
 have_erlang_client() { command -v escript >/dev/null && [ -n "$ERL_LIBS" ]; }

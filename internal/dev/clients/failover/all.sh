@@ -8,7 +8,7 @@ failover_client() {
 	if $1; then
 		failover_clients+=("-$3" "$4=$(printf '%q ' "${@:5}")")
 	else
-		skip "changes of leader: $4" "$2 is missing; --install gets it"
+		missing "changes of leader: $4" "$2"
 	fi
 }
 

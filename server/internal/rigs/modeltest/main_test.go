@@ -98,6 +98,7 @@ func playSeeds(t *testing.T, seeds uint64, c config) {
 }
 
 // playSeed plays one seed. A busy machine can cause an election that the model knows nothing of, and the seed then begins again.
+// That must stay rare, or a fault that causes elections would go unnoticed.
 func playSeed(t *testing.T, c config, seed uint64) (*run, error) {
 	if c.seed, c.test = seed, t; c.clusterTest != nil {
 		c.clusterTest = t
@@ -111,7 +112,7 @@ func playSeed(t *testing.T, c config, seed uint64) (*run, error) {
 		}
 		t.Logf("%s\nstep %s\n%v", r.output(), r.log[len(r.log)-1], err)
 	}
-	t.Skip("each attempt was disturbed by an unplanned election")
+	t.Fatal("the seed was not checked: three attempts failed, each after an unplanned election")
 	return nil, nil
 }
 
