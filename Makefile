@@ -40,6 +40,13 @@ OVERLAP = -p $(AT_ONCE) -parallel $(AT_ONCE)
 # Tests that start the broker use this binary instead of linking their own. Go's test cache then notices when it changes.
 PREBUILT = MILLRACE_TEST_BINARY="$(CURDIR)/bin/millrace"
 
+# .ci/run sets MILLRACE_RESULTS, and the tests then run through a program that notes their results: see internal/dev/gotest/main.go.
+# The argument of NOTED_TEST is a flag of that program. STRICT_TEST always uses it, so that a skipped test fails its target.
+GOTEST      = go run ./internal/dev/gotest
+NOTED_TEST  = $(if $(MILLRACE_RESULTS),$(GOTEST) $(1),go test)
+GO_TEST     = $(strip $(call NOTED_TEST,))
+STRICT_TEST = $(GOTEST) -no-skips
+
 ### Every day
 
 .PHONY: help
@@ -63,8 +70,12 @@ run: plain-build ## build and start the broker on ./millrace-data; ARGS are more
 cluster: plain-build ## build and start three nodes on this machine, with data in ./millrace-cluster; ARGS are more flags of millrace serve
 	@exec tools/packaging/local-cluster bin/millrace millrace-cluster $(ARGS)
 
+.PHONY: changed
+changed: plain-build ## test the packages that differ from BASE (main) and their dependants, and name the other lanes that they need: for every commit
+	@$(PREBUILT) go run ./internal/dev/changed -base $(or $(BASE),main) -flags '$(OVERLAP) -timeout 20m' $(PACKAGES)
+
 .PHONY: quick
-quick: ## the tests that start no process or load generator, at their smallest sizes: for every commit
+quick: ## the tests that start no process or load generator, at their smallest sizes
 	RAPID_CHECKS=20 go test $(OVERLAP) -short $$(echo "$(PACKAGES)" | grep -v /benchmarks)
 
 # With an empty cache, 'make test' must take at most twice as long as 'make run'. Most of its time goes into compiling and linking
@@ -76,16 +87,23 @@ LATER = /benchmarks /internal/dev/ $(addprefix /server/internal/,rigs/permtest c
 test: export MILLRACE_QUICK = 1
 test: export RAPID_CHECKS = 20
 test: plain-build ## the tests of a single broker and its tools at their smallest sizes, and end to end: each protocol, a fail-over, a bridge and a restore; needs only Go
-	$(PREBUILT) go test $(OVERLAP) -short -skip '^TestReleased' $$(echo "$(PACKAGES)" | grep -v $(addprefix -e ,$(LATER)))
-	$(PREBUILT) go test $(OVERLAP) -run '^TestSmoke' ./internal/e2e
+	$(PREBUILT) $(call NOTED_TEST,-note-passed) $(OVERLAP) -short -skip '^TestReleased' $$(echo "$(PACKAGES)" | grep -v $(addprefix -e ,$(LATER)))
+	$(PREBUILT) $(GO_TEST) $(OVERLAP) -run '^TestSmoke' ./internal/e2e
 
 .PHONY: lint
 lint: ## formatting, vet, staticcheck, and the rules for imports, docs and released Go names
+	@$(MAKE) --no-print-directory --keep-going lint-format lint-vet lint-staticcheck lint-rules
+
+.PHONY: lint-format lint-vet lint-staticcheck lint-rules
+lint-format:
 	@unformatted=$$(go tool gofumpt -l .); \
 	if [ -n "$$unformatted" ]; then echo "not formatted, run make fmt:"; echo "$$unformatted"; exit 1; fi
+lint-vet:
 	go vet ./...
+lint-staticcheck:
 	go tool staticcheck ./...
-	go test ./internal/dev/checks
+lint-rules:
+	$(GO_TEST) ./internal/dev/checks
 
 .PHONY: fmt
 fmt: ## format the code
@@ -102,13 +120,14 @@ check: ## what CI runs for each submission: .ci/run
 lint-workflow: ## check the GitHub Actions workflow with actionlint; needs only Go
 	go run github.com/rhysd/actionlint/cmd/actionlint@v1.7.12 .github/workflows/*.yml
 
+# Within one .ci/run, this leaves out the tests that have passed in 'make test' and have only one size.
 .PHONY: unit
 unit: plain-build ## the tests of all packages at their normal sizes, except the rules of 'make lint'; needs only Go
-	$(PREBUILT) go test $(OVERLAP) -timeout 20m $$(echo "$(PACKAGES)" | grep -v -e /permtest -e /dev/checks)
+	$(PREBUILT) $(call NOTED_TEST,-omit-passed) $(OVERLAP) -timeout 20m $$(echo "$(PACKAGES)" | grep -v -e /permtest -e /dev/checks)
 
 .PHONY: models
 models: plain-build ## the model test, the conservation check and the permission matrix; needs only Go
-	$(PREBUILT) go test $(OVERLAP) -count=1 ./server/internal/rigs/modeltest ./server/internal/rigs/permtest
+	$(PREBUILT) $(GO_TEST) $(OVERLAP) -count=1 ./server/internal/rigs/modeltest ./server/internal/rigs/permtest
 
 # Package checks only reads source files, so the race detector has nothing to find in it.
 # It slows models down tenfold, so they run at their smallest sizes here; 'make unit' runs their normal sizes.
@@ -120,11 +139,11 @@ CORE = ./wal ./internal/forward ./server $(addprefix ./server/internal/,broker b
 
 .PHONY: race-core
 race-core: ## the race detector on the log, the broker, front ends, bridges, the server and the cluster
-	go test $(TESTFLAGS) $(OVERLAP) $(CORE)
+	$(GO_TEST) $(TESTFLAGS) $(OVERLAP) $(CORE)
 
 .PHONY: race-rest
 race-rest: ## the race detector on all other packages, except internal/e2e, the model test and tools/packaging
-	go test $(TESTFLAGS) $(OVERLAP) -count=1 $$(echo "$(PACKAGES)" | grep -v /dev/checks | grep -vxF "$$(go list $(CORE))")
+	$(GO_TEST) $(TESTFLAGS) $(OVERLAP) -count=1 $$(echo "$(PACKAGES)" | grep -v /dev/checks | grep -vxF "$$(go list $(CORE))")
 
 .PHONY: race
 race: race-core race-rest ## both
@@ -132,17 +151,17 @@ race: race-core race-rest ## both
 # The fixtures of these packages take their group from grouptest.Lag.
 .PHONY: lagging
 lagging: ## the quick tests of the broker, AMQP, MQTT's wills and restarts, and the API, with records that become safe a random time after their sync
-	MILLRACE_LAG=1 RAPID_CHECKS=50 go test $(OVERLAP) -short $(addprefix ./server/internal/,broker broker/past broker/topology broker/deadletter state/running frontend/amqp091 admin)
-	MILLRACE_LAG=1 go test -short -run 'Will|Crash|Leader' ./server/internal/frontend/mqtt/sessiontest
+	MILLRACE_LAG=1 RAPID_CHECKS=50 $(GO_TEST) $(OVERLAP) -short $(addprefix ./server/internal/,broker broker/past broker/topology broker/deadletter state/running frontend/amqp091 admin)
+	MILLRACE_LAG=1 $(GO_TEST) -short -run 'Will|Crash|Leader' ./server/internal/frontend/mqtt/sessiontest
 
 # Many of these tests wait for the broker, so more of them run at once than a small machine has CPUs.
 .PHONY: e2e
 e2e: plain-build ## all black-box tests; ARGS are more flags of go test
-	$(PREBUILT) go test -timeout 25m -count=1 -parallel 4 ./internal/e2e $(ARGS)
+	$(PREBUILT) $(GO_TEST) -timeout 25m -count=1 -parallel 4 ./internal/e2e $(ARGS)
 
 .PHONY: e2e-race
 e2e-race: ## the same with the race detector
-	go test -race -timeout 28m -count=1 -parallel 4 ./internal/e2e $(ARGS)
+	$(GO_TEST) -race -timeout 28m -count=1 -parallel 4 ./internal/e2e $(ARGS)
 
 # These binaries are never run, and they compile faster without optimisation.
 .PHONY: darwin
@@ -153,22 +172,28 @@ darwin: ## compile and link the program for macOS on ARCHS, and vet all code for
 # Through GOFLAGS, the tag also reaches the binaries that tests build.
 PORTABLE = GOFLAGS="$$(go env GOFLAGS) -tags=portable"
 
-.PHONY: portable
-portable: ## 'make unit' and the smoke tests with the fallbacks for macOS
-	$(PORTABLE) $(MAKE) unit e2e ARGS='-run ^TestSmoke'
+# Package platform, and the packages that import it or whose tests do.
+PLATFORM_USERS = $$(go list -f '{{.ImportPath}} {{join .Imports " "}} {{join .TestImports " "}} {{join .XTestImports " "}} ' $(PACKAGES) | \
+	grep '/internal/sys/platform ' | cut -d ' ' -f 1)
+
+.PHONY: portable portable-tests
+portable: ## the packages that import platform, and the smoke tests, with the fallbacks for macOS
+	$(PORTABLE) $(MAKE) --keep-going portable-tests e2e ARGS='-run ^TestSmoke'
+portable-tests: plain-build
+	$(PREBUILT) $(GO_TEST) $(OVERLAP) -timeout 20m $(PLATFORM_USERS)
 
 .PHONY: matrix-cluster
 matrix-cluster: ## the permission matrix through a follower, and on several raft groups
-	go test -count=1 -timeout 30m -run '^TestMatrix$$' ./server/internal/rigs/permtest -matrix.relay
-	go test -count=1 -timeout 30m -run '^TestMatrix$$' ./server/internal/rigs/permtest -matrix.groups
+	$(STRICT_TEST) -count=1 -timeout 30m -run '^TestMatrix$$' ./server/internal/rigs/permtest -args -matrix.relay
+	$(STRICT_TEST) -count=1 -timeout 30m -run '^TestMatrix$$' ./server/internal/rigs/permtest -args -matrix.groups
 
 .PHONY: contract
 contract: plain-build ## check that all ways to send, carry or bring back messages keep the same promises; ARGS are more flags of go test
-	$(PREBUILT) go test -count=1 -timeout 10m -parallel 6 ./internal/e2e/contract $(ARGS)
+	$(PREBUILT) $(GO_TEST) -count=1 -timeout 10m -parallel 6 ./internal/e2e/contract $(ARGS)
 
 .PHONY: floods
 floods: ## flood a broker that has 256 MiB of memory, beside a client that must keep working; ARGS are more flags of go test
-	go test -count=1 -timeout 10m -parallel 2 ./internal/e2e/floods $(ARGS)
+	$(GO_TEST) -count=1 -timeout 10m -parallel 2 ./internal/e2e/floods $(ARGS)
 
 .PHONY: fuzz
 fuzz: ## every fuzz target for FUZZTIME
@@ -209,16 +234,16 @@ chaos-control: ## the same with a broker that confirms before a majority has syn
 .PHONY: backups
 backups: ## chaos for CHAOS with a backup folder that is emptied, swapped and unmounted, and again with outages of a real SeaweedFS; restores must agree
 	go run ./internal/dev/chaos -backup-folder -fault target -duration $(CHAOS) $(ARGS)
-	go test -count=1 -run SeaweedFS ./internal/bucket ./internal/e2e -seaweedfs
+	$(STRICT_TEST) -count=1 -run SeaweedFS ./internal/bucket ./internal/e2e -args -seaweedfs
 	go run ./internal/dev/chaos -backup -duration $(CHAOS) $(ARGS)
 
-RELEASE     = 32308c4f
+RELEASE     = 2a4105cf
 RELEASE_DIR = $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/millrace/$(RELEASE)
 FROM        = $(RELEASE_DIR)/millrace
 
 .PHONY: upgrade
 upgrade: $(FROM) ## upgrade a running cluster of commit RELEASE node by node under load; FROM=path uses that binary instead of building one
-	go test -count=1 -timeout 10m -run '^TestClusterIsUpgraded' ./internal/e2e $(ARGS) -args -upgrade.from $(abspath $(FROM))
+	$(STRICT_TEST) -count=1 -timeout 10m -run '^TestClusterIsUpgraded' ./internal/e2e $(ARGS) -args -upgrade.from $(abspath $(FROM))
 
 # The release is compiled as the tests are, so the packages that have not changed since are in Go's build cache already.
 $(RELEASE_DIR)/millrace:
@@ -248,12 +273,12 @@ console-test: plain-build ## use the console in Chromium; PICTURES=docs/images a
 ### Other clients and brokers
 
 .PHONY: clients
-clients: ## stock clients of other languages against a broker; ARGS=--install installs those that are missing
+clients: ## stock clients of other languages against a broker; a missing one fails, and ARGS=--install installs it
 	internal/dev/clients/run $(ARGS)
 
 .PHONY: pipes
 pipes: ## the manual's examples with jq and DuckDB; both must be on the PATH
-	go test -count=1 -run '^TestPipesOfTheManual$$' ./internal/e2e -args -duckdb
+	$(STRICT_TEST) -count=1 -run '^TestPipesOfTheManual$$' ./internal/e2e -args -duckdb
 
 .PHONY: compat
 compat: ## the scenarios of the tests on Millrace and on RabbitMQ, and what differs
@@ -262,17 +287,24 @@ compat: ## the scenarios of the tests on Millrace and on RabbitMQ, and what diff
 
 .PHONY: compat-rabbitmq
 compat-rabbitmq: ## the second half of compat: the scenarios on RabbitMQ only
-	go test -count 1 -timeout 20m -v -run '^TestScenariosOnRabbitMQ$$' ./internal/e2e -args -compat $(ARGS)
-	go test -count 1 -run '^TestTranscripts$$/rabbitmq' ./cmd/millrace -args -compat
+	$(STRICT_TEST) -count 1 -timeout 20m -v -run '^TestScenariosOnRabbitMQ$$' ./internal/e2e -args -compat $(ARGS)
+	$(STRICT_TEST) -count 1 -run '^TestTranscripts$$/rabbitmq' ./cmd/millrace -args -compat
+
+# In 'make e2e', these tests skip the part that needs RabbitMQ.
+COMPARED = AreThoseOfRabbitMQ|AnswersAsRabbitMQ|AsTheyDoToRabbitMQ|FromARunningRabbitMQ|RabbitmqctlIsAsScriptsKnowIt|ComeThroughAnArchiveAsTheyAre
+
+.PHONY: compared
+compared: plain-build ## compare logins, events, the API, metrics, rabbitmqctl, a migration and a replay with RabbitMQ 4
+	$(PREBUILT) $(STRICT_TEST) -count=1 -timeout 15m -run '$(COMPARED)' ./internal/e2e $(ARGS)
 
 .PHONY: peers
 peers: plain-build ## check that every way to carry messages keeps one promise with RabbitMQ 4 and Mosquitto; ARGS are more flags of go test
-	$(PREBUILT) go test -count=1 -timeout 15m -parallel 6 -run '^TestCarry$$' ./internal/e2e/contract $(ARGS) -args -peers
-	$(PREBUILT) go test -count=1 -timeout 15m -run '^(TestGuideRehearsesProduction|TestBench.*RabbitMQ)$$' ./internal/e2e $(ARGS) -args -rehearse.rabbitmq
+	$(PREBUILT) $(STRICT_TEST) -count=1 -timeout 15m -parallel 6 -run '^TestCarry$$' ./internal/e2e/contract $(ARGS) -args -peers
+	$(PREBUILT) $(STRICT_TEST) -count=1 -timeout 15m -run '^(TestGuideRehearsesProduction|TestBench.*RabbitMQ)$$' ./internal/e2e $(ARGS) -args -rehearse.rabbitmq
 
 .PHONY: bridges
 bridges: plain-build ## shovels and federation with RabbitMQ 4, through kills and cut connections; PART=ring runs one part
-	$(PREBUILT) go test -count 1 -timeout 1h -v -run '^TestBridgesWithRabbitMQ$$/$(PART)' ./internal/e2e -args -bridges $(ARGS)
+	$(PREBUILT) $(STRICT_TEST) -count 1 -timeout 1h -v -run '^TestBridgesWithRabbitMQ$$/$(PART)' ./internal/e2e -args -bridges $(ARGS)
 
 ### Benchmarks
 
@@ -375,8 +407,8 @@ release: ## build Debian packages and tarballs for Linux and macOS, for amd64 an
 	tools/packaging/build deb tar darwin amd64 arm64
 
 .PHONY: packaging
-packaging: ## build the packages and the image, install them and use them; ARGS are more flags of go test
-	go test -count=1 -timeout 28m ./tools/packaging $(ARGS)
+packaging: ## build the packages and the image, install them and use them; needs root; ARGS are more flags of go test
+	$(STRICT_TEST) -count=1 -timeout 28m ./tools/packaging $(ARGS)
 
 # 'make lint unit' runs these tests too.
 .PHONY: released

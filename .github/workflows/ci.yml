@@ -1,4 +1,4 @@
-# Runs each lane of .ci/run on its own machine, and 'make test' on macOS.
+# Runs each lane of .ci/run on its own machine, and 'make test' on macOS. So here the lane unit leaves out no test.
 # 'make lint-workflow' checks this file, but it has never run on GitHub.
 name: CI
 

@@ -46,7 +46,7 @@
 // An intended difference needs a row in compat_differences_test.go and in docs/spec/conformance.md. Any other difference fails the run. So does
 // a listed one that no longer occurs, unless it is marked "sometimes". `make compat-rabbitmq ARGS=-compat.why` prints how each one fails.
 //
-// Events, the management API and metrics are compared with RabbitMQ 4, or without it with the answers of 4.2.5 in testdata. Their intended
+// `make compared` compares events, the management API and metrics with RabbitMQ 4. Without it, `make e2e` uses the answers of 4.2.5 in testdata. Their intended
 // differences are listed beside the tests, and in docs/reference/events.md, docs/reference/http-api.md and docs/reference/metrics.md. To record the answers again:
 //
 //	go test -count=1 -v ./internal/e2e -run 'AreThoseOfRabbitMQ|AnswersAsRabbitMQ' -update

@@ -7,6 +7,7 @@
 //	manual_test.go    the guides stay short and name no tests, and the index lists every page
 //	clauses_test.go   each clause of a protocol that code cites is explained and tested
 //	sleep_test.go     tests do not sleep
+//	sizes_test.go     only test files choose a test's size
 //	words_test.go     users read plain English
 //	workflow_test.go  the GitHub workflow runs the lanes of .ci/run
 //	generics_test.go  large generic types are not compiled again in each importer; skipped in quick runs

@@ -10,6 +10,9 @@
 // race targets set it.
 // `make soak` runs the largest sizes, which CI does not.
 //
+// In .ci/run, `make unit` leaves out the tests that have passed in `make test` and never ask for the size. So ask in a test file, through this
+// package or testing.Short.
+//
 // A test makes the same assertions at every size. Only tests import this package, and it starts no goroutines.
 //
 //	for seed := range testsize.Pick(1, 10, 200) {
