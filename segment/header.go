@@ -54,8 +54,13 @@ const FeatureBridges uint64 = 1 << 6
 // would take the tables for damaged.
 const FeatureSelective uint64 = 1 << 7
 
+// FeatureComplete is the required feature bit of an old-generation file that has every record of its range, settled messages included.
+// It may be part of the history. A reader that does not know the bit would take the history for shorter than it is.
+const FeatureComplete uint64 = 1 << 8
+
 // The required feature bits that this build sets in every segment and in every old-generation file. It also understands
-// FeatureContinues and FeatureSelective, in a segment FeatureReplicated, and in an old-generation file FeatureMessagesOnly.
+// FeatureContinues and FeatureSelective, in a segment FeatureReplicated, and in an old-generation file FeatureMessagesOnly and
+// FeatureComplete.
 const (
 	RequiredInSegments = SegmentFeatures | FeatureWholeState | FeatureBridges
 	RequiredInOldFiles = OldFeatures | FeatureWholeState | FeatureBridges

@@ -10,8 +10,12 @@ import (
 // A reader decompresses whole blocks. If blocks were cut in log order, the consumer of one queue in a hundred would decompress the
 // other 99 too. So the writer collects a run of records, and gives each set of queues blocks of its own.
 const (
-	// groupedRun is the most raw bytes that are regrouped together. A reader in log order keeps as much in memory.
-	groupedRun = 8 << 20
+	// GroupedRun is how many raw bytes are regrouped together. A reader in log order keeps a whole run in memory.
+	GroupedRun = 8 << 20
+	// With FeatureComplete, a run grows up to longestRun while its groups have less than wantedGroup on average. Other files keep the
+	// fixed length, because a repair must arrive at the blocks that a released version wrote.
+	longestRun  = 4 * GroupedRun
+	wantedGroup = 24 << 10
 	// leastBlock is the size below which groups share a block. A smaller block would compress badly, and still cost a page to read.
 	leastBlock = 8 << 10
 )
@@ -35,9 +39,8 @@ func (g *recordGroup) add(r runRecord) {
 
 func (g *recordGroup) first() LSN { return g.records[0].record.LSN() }
 
-// groupBlocks distributes a run over blocks, and returns them in the order of their first records. Publishes share no block with other
-// records. The result depends only on the records, so that a repair arrives at the same blocks.
-func groupBlocks(run []runRecord) (blocks []recordGroup) {
+// groupRecords returns the records of a run by their group keys.
+func groupRecords(run []runRecord) map[string]*recordGroup {
 	groups := map[string]*recordGroup{}
 	var key []byte
 	for _, r := range run {
@@ -49,6 +52,13 @@ func groupBlocks(run []runRecord) (blocks []recordGroup) {
 		}
 		g.add(r)
 	}
+	return groups
+}
+
+// groupBlocks distributes a run over blocks, and returns them in the order of their first records. Publishes share no block with other
+// records. The result depends only on the records, so that a repair arrives at the same blocks.
+func groupBlocks(run []runRecord) (blocks []recordGroup) {
+	groups := groupRecords(run)
 	var shared recordGroup
 	closeShared := func() {
 		slices.SortFunc(shared.records, func(a, b runRecord) int { return cmp.Compare(a.record.LSN(), b.record.LSN()) })

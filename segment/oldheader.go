@@ -14,7 +14,10 @@ const (
 )
 
 // oldHeader describes the header of an old-generation file; constant after start.
-var oldHeader = headerKind{magic: "MILLROLD", version: OldVersion, required: RequiredInOldFiles | FeatureContinues | FeatureMessagesOnly | FeatureSelective, end: oldFields}
+var oldHeader = headerKind{
+	magic: "MILLROLD", version: OldVersion, end: oldFields,
+	required: RequiredInOldFiles | FeatureContinues | FeatureMessagesOnly | FeatureSelective | FeatureComplete,
+}
 
 // OldHeader is what the first page of an old-generation file says.
 type OldHeader struct {

@@ -27,7 +27,7 @@ type BlockReader struct {
 
 // NewBlockReader returns a BlockReader.
 func NewBlockReader() (*BlockReader, error) {
-	d, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(MaxBatch), zstd.WithDecoderMaxWindow(groupedRun))
+	d, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(MaxBatch), zstd.WithDecoderMaxWindow(GroupedRun))
 	if err != nil {
 		return nil, fmt.Errorf("zstd decoder: %w", err)
 	}

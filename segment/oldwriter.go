@@ -11,7 +11,7 @@ import (
 
 // OldWriter builds an old-generation file. Records are added in the order of their numbers. Take returns the finished
 // bytes, which the caller appends to the file. Finish adds the footer. The writer keeps twelve bytes for each record in memory, and one
-// run of records: a block, or with FeatureSelective in the header up to 8 MiB. It is not safe for concurrent use.
+// run of records: a block, or with FeatureSelective in the header a [GroupedRun]. It is not safe for concurrent use.
 type OldWriter struct {
 	header  OldHeader
 	encoder *zstd.Encoder
@@ -23,6 +23,7 @@ type OldWriter struct {
 	lastMs  int64 // its time
 
 	run    recordGroup // the records that are not in a block yet
+	extra  int         // bytes by which the run may exceed GroupedRun
 	spaces [][]byte    // the memory of run; each has a capacity of blockTarget
 	space  int         // the one that is being filled
 
@@ -55,7 +56,7 @@ func (w *OldWriter) Add(r Record, timeMs int64) error {
 	if lsn <= w.last || lsn < w.header.First || lsn > w.header.Last || timeMs < w.lastMs {
 		return fmt.Errorf("old-generation file: record %d of %d ms cannot follow record %d of %d ms", lsn, timeMs, w.last, w.lastMs)
 	}
-	if len(w.run.records) > 0 && !w.fitsRun(r, timeMs) {
+	if len(w.run.records) > 0 && !w.fitsRun(r, timeMs) && !(w.extendRun() && w.fitsRun(r, timeMs)) {
 		w.closeRun(0)
 	}
 	w.run.add(runRecord{w.copyOf(r), timeMs})
@@ -68,9 +69,18 @@ func (w *OldWriter) Add(r Record, timeMs int64) error {
 func (w *OldWriter) fitsRun(r Record, timeMs int64) bool {
 	limit := blockTarget
 	if w.groups() {
-		limit = groupedRun
+		limit = GroupedRun + w.extra
 	}
 	return w.run.bytes+len(r) <= limit && r.LSN()-w.run.first() <= math.MaxUint32 && timeMs-w.run.records[0].timeMs <= math.MaxUint32
+}
+
+// extendRun makes more room in a run that has so many groups that their blocks would be small. It reports whether it did.
+func (w *OldWriter) extendRun() bool {
+	if w.header.Required&FeatureComplete == 0 || GroupedRun+w.extra == longestRun || w.run.bytes >= wantedGroup*len(groupRecords(w.run.records)) {
+		return false
+	}
+	w.extra += GroupedRun
+	return true
 }
 
 // copyOf returns a copy that is valid until the run is closed. Its padding lies within its capacity.
@@ -180,7 +190,7 @@ func (w *OldWriter) closeRun(lastFlags uint32) {
 		h.put(w.out[start:], w.header.Epoch)
 	}
 	clear(w.run.records)
-	w.run, w.space = recordGroup{records: w.run.records[:0]}, 0
+	w.run, w.extra, w.space = recordGroup{records: w.run.records[:0]}, 0, 0
 	for i := range w.spaces {
 		w.spaces[i] = w.spaces[i][:0]
 	}
@@ -228,7 +238,7 @@ func (w *OldWriter) Take() (bytes []byte, at int64) {
 	bytes, at = w.out, w.at
 	w.at += int64(len(bytes))
 	w.out = w.out[:0]
-	if cap(w.out) > 2*groupedRun {
+	if cap(w.out) > 2*GroupedRun {
 		w.out = nil
 	}
 	return bytes, at

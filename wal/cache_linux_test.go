@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// cachedPages is how many pages of a segment the kernel has in memory.
-func cachedPages(t testing.TB, s *segmentFile) (n int) {
+// residency has a byte for each page of a file, whose lowest bit says that the kernel has it in memory.
+func residency(t testing.TB, s *segmentFile) []byte {
 	t.Helper()
 	data := s.mapping.Bytes()
 	pages := make([]byte, (len(data)+os.Getpagesize()-1)/os.Getpagesize())
@@ -19,10 +19,7 @@ func cachedPages(t testing.TB, s *segmentFile) (n int) {
 		uintptr(unsafe.Pointer(&pages[0]))); errno != 0 {
 		t.Fatalf("mincore: %v", errno)
 	}
-	for _, page := range pages {
-		n += int(page & 1)
-	}
-	return n
+	return pages
 }
 
 // isDirect reports whether a file was opened for direct I/O.

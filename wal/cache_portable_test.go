@@ -7,9 +7,9 @@ import (
 	"testing"
 )
 
-func cachedPages(t testing.TB, _ *segmentFile) int {
+func residency(t testing.TB, _ *segmentFile) []byte {
 	t.Skip("a portable build does not manage the page cache")
-	return 0
+	return nil
 }
 
 func isDirect(*os.File) bool { return false }

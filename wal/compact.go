@@ -44,8 +44,12 @@ type Compaction struct {
 	History func(segment.Record) segment.Record
 	// Urgent lifts Config.RelocationPace.
 	Urgent bool
+	// Optional work frees no space, so it uses only the disk time that clients leave idle.
+	Optional bool
 	// DryRun only passes the records to Filter and History.
 	DryRun bool
+
+	complete bool // see Regroup
 }
 
 // Compact replaces adjacent sealed files by one old-generation file, which holds the records that filter keeps. from is the first
@@ -106,7 +110,7 @@ func (l *Log) compact(ctx context.Context, c Compaction) (Compacted, error) {
 	if from < snapshot && snapshot <= to { // this snapshot must stay at the beginning of a file
 		return Compacted{}, fmt.Errorf("%w: record %d", ErrSnapshotInside, snapshot)
 	}
-	r := compaction{Compaction: c, log: l, ctx: ctx, messagesOnly: to < snapshot}
+	r := compaction{Compaction: c, log: l, ctx: ctx, messagesOnly: to < snapshot && !c.complete}
 	if c.DryRun {
 		err := r.readAll(inputs)
 		return r.done, err
@@ -204,6 +208,12 @@ func (r *compaction) run(inputs []*segmentFile, path string) (*segmentFile, erro
 	case inputs[0].continues: // snapshots of the other inputs would not be at the beginning
 		header.Required |= segment.FeatureContinues
 	}
+	if r.complete {
+		header.Required |= segment.FeatureComplete
+		if newest.reusedIDs { // its records still mean what they meant to the version that wrote them
+			header.Required &^= segment.FeatureWholeState
+		}
+	}
 	var err error
 	if r.writer, err = segment.NewOldWriter(header); err != nil {
 		return nil, err
@@ -241,10 +251,7 @@ func (r *compaction) open(path string, header segment.OldHeader) (*segmentFile, 
 	if err != nil {
 		return nil, err
 	}
-	s := &segmentFile{
-		path: path, base: header.First, epoch: header.Epoch, size: r.done.WrittenBytes, mapping: mapping, logger: r.log.logger,
-		continues: header.Required&segment.FeatureContinues != 0, messagesOnly: header.Required&segment.FeatureMessagesOnly != 0,
-	}
+	s := r.log.fileOf(&candidate{path: path, base: header.First, header: headerOfOld(header, header.First)}, mapping, r.done.WrittenBytes)
 	var footer segment.OldFooter
 	if err := s.guarded(func() error {
 		if footer, err = segment.ParseOldFooter(mapping.Bytes(), header.Epoch); err == nil {
@@ -267,7 +274,9 @@ func (r *compaction) record(record segment.Record, timeMs int64) error {
 		if err == nil {
 			r.sets[id], err = record.AppendRouteSet(nil)
 		}
-		return err
+		if err != nil || !r.complete {
+			return err
+		}
 	case segment.KindTopology, segment.KindHorizon:
 		if r.messagesOnly && r.History != nil && record.Kind() == segment.KindTopology {
 			return r.add(r.History(record), timeMs)

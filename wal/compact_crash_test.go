@@ -49,6 +49,19 @@ func mustHold(t *testing.T, dir string, all []string, last, n segment.LSN) {
 // TestCrashAtEveryStepOfARelocation clones the directory before and after each write and sync of a compaction, and
 // in ready, and opens each clone.
 func TestCrashAtEveryStepOfARelocation(t *testing.T) {
+	crashAtEveryStep(t, 6, func(l *Log, file SegmentInfo, cut func()) (Compacted, error) {
+		return l.Compact(t.Context(), 1, file.Last, every(6), func() error { cut(); return nil })
+	})
+}
+
+func TestCrashAtEveryStepOfARegrouping(t *testing.T) {
+	crashAtEveryStep(t, 1, func(l *Log, file SegmentInfo, _ func()) (Compacted, error) {
+		return l.Regroup(t.Context(), file.Base, file.Last)
+	})
+}
+
+// crashAtEveryStep checks a rewrite that ends with a file, and keeps each n-th record.
+func crashAtEveryStep(t *testing.T, n segment.LSN, rewrite func(l *Log, file SegmentInfo, cut func()) (Compacted, error)) {
 	t.Parallel()
 	var mu sync.Mutex // guards what the disk's hooks use
 	var cuts []string
@@ -80,7 +93,7 @@ func TestCrashAtEveryStepOfARelocation(t *testing.T) {
 	disk.Datasync = func(*os.File) error { cut(); return nil }
 	l := openLog(t, Config{Dir: dir, Disk: disk})
 	all := rotated(t, l, 6)
-	compactFiles(t, l, 0, 1, every(2)) // so that an old-generation file is among the inputs
+	compactFiles(t, l, 0, 1, every(min(n, 2))) // so that an old-generation file is among the inputs
 	awaitSealed(t, l, 4)
 	must(t, l.SyncTo(t.Context(), l.Last()))
 	await(t, "spares", func() bool { return sparesOf(l) == readySpares })
@@ -92,17 +105,17 @@ func TestCrashAtEveryStepOfARelocation(t *testing.T) {
 	}
 	arm(true)
 	last := infos[2].Last
-	if _, err := l.Compact(t.Context(), 1, last, every(6), func() error { cut(); return nil }); err != nil {
+	if _, err := rewrite(l, infos[2], cut); err != nil {
 		t.Fatal(err)
 	}
 	cut()
 	arm(false)
 	closeLog(t, l)
-	if len(cuts) < 8 {
+	if least := 7 + min(int(n)-1, 1); len(cuts) < least { // a regrouping has no call of ready
 		t.Fatalf("%d cuts", len(cuts))
 	}
 	for i, at := range cuts {
-		t.Run(fmt.Sprint(i), func(t *testing.T) { mustHold(t, at, all, last, 6) })
+		t.Run(fmt.Sprint(i), func(t *testing.T) { mustHold(t, at, all, last, n) })
 	}
 	t.Logf("crash: 1 rounds, %d cut points, %d faults, %d looked for, 0 lost", len(cuts), len(cuts), len(cuts)*len(all))
 }

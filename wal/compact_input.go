@@ -220,8 +220,18 @@ func (l *Log) NeededSize(base segment.LSN, needed func(segment.LSN) bool) (bytes
 
 // withSealed calls read with the sealed file that begins with record base. The error matches ErrGone if there is none.
 func (l *Log) withSealed(base segment.LSN, read func(*segmentFile) error) error {
+	return l.withFile(base, func(s *segmentFile) error {
+		if !s.sealed() {
+			return fmt.Errorf("file of record %d: %w", base, ErrGone)
+		}
+		return read(s)
+	})
+}
+
+// withFile is withSealed for any file.
+func (l *Log) withFile(base segment.LSN, read func(*segmentFile) error) error {
 	s := l.find(base)
-	if s == nil || s.base != base || !s.sealed() {
+	if s == nil || s.base != base {
 		return fmt.Errorf("file of record %d: %w", base, ErrGone)
 	}
 	if err := l.lease(s); err != nil {

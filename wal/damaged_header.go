@@ -46,7 +46,7 @@ func (l *Log) rewriteHeader(c *candidate) error {
 		Created: time.Now().UnixMilli(), FileSize: c.size,
 	})
 	if c.old != nil {
-		required := segment.RequiredInOldFiles | c.header.Required&(segment.FeatureContinues|segment.FeatureMessagesOnly|segment.FeatureSelective)
+		required := segment.RequiredInOldFiles | c.header.Required&(segment.FeatureContinues|segment.FeatureMessagesOnly|segment.FeatureSelective|segment.FeatureComplete)
 		if c.old.footer.Digest != 0 { // only that layout has one
 			required |= segment.FeatureSelective
 		}

@@ -110,7 +110,7 @@
 // # Files
 //
 //	00000000000000000001.seg                   a segment, named after its first record
-//	<first>-<last>.old                         an old-generation file: the records of this range that compaction kept
+//	<first>-<last>.old                         an old-generation file: the records of this range that compaction kept, or all
 //	<first>-<last>.retired                     the files of this range are being deleted, this one last
 //	spare-3.seg                                zeroed or used blocks that will become a segment
 //	start-reserve-0                            blocks reserved for a start on a full disk
@@ -154,7 +154,8 @@
 // It writes and syncs its file under a temporary name, which recovery removes. It asks the caller whether to
 // proceed, renames the file and syncs the directory. Only then does it delete the replaced files. A crash leaves the old
 // files, the new one, or both. If Open finds both, it reads the whole new file and uses it if it is intact, otherwise the
-// old ones. A failed write or sync of the temporary file aborts only that compaction.
+// old ones. A failed write or sync of the temporary file aborts only that compaction. [Log.Regroup] is a compaction that keeps every
+// record.
 //
 // The log assumes that fdatasync works, that renames within a directory stay in order, and that a writeback error is
 // reported to the next descriptor that syncs. A failed write or fdatasync stops the log permanently. It is never retried:

@@ -22,6 +22,7 @@ type segmentFile struct {
 	continues    bool        // it does not begin with a topology snapshot: see segment.FeatureContinues
 	reusedIDs    bool        // see SegmentInfo
 	messagesOnly bool        // it tells nothing of the topology: see segment.FeatureMessagesOnly
+	complete     bool        // an old-generation file with all records of its range: see segment.FeatureComplete
 	snapshotEnd  segment.LSN // where its topology snapshot ends, if this process wrote it; guarded by the log's mu
 	mapping      *segment.Mapping
 	logger       *slog.Logger
@@ -237,12 +238,16 @@ type SegmentInfo struct {
 	Continues    bool  // it does not begin with a topology snapshot; an older file does
 	MessagesOnly bool  // it has no topology records; a newer topology snapshot has them
 	ReusedIDs    bool  // a version wrote it that could give a virtual host the id of a deleted one
-	Old          bool  // an old-generation file, which has only some records of its range
+	Old          bool  // an old-generation file, which has only some records of its range unless it is Complete
+	Complete     bool  // an old-generation file with all records of its range: see [Log.Regroup]
 	Records      int   // that an old-generation file holds
 	Bytes        int64 // of them, before compression
 	Batches      int   // counted by Verify only
 	Lost         int   // records lost to corruption; counted by Verify only
 }
+
+// Compacted reports whether the file may lack records of its range.
+func (i SegmentInfo) Compacted() bool { return i.Old && !i.Complete }
 
 // IsShared reports whether a file has a second link, such as a backup's. Removing it from the log then frees no space.
 func IsShared(path string) bool {
@@ -257,7 +262,7 @@ func (s *segmentFile) info() SegmentInfo {
 		ReusedIDs: s.reusedIDs,
 	}
 	if s.old != nil {
-		info.Old, info.Records, info.Bytes = true, s.old.head.Records(), s.old.head.RawBytes
+		info.Old, info.Complete, info.Records, info.Bytes = true, s.complete, s.old.head.Records(), s.old.head.RawBytes
 	}
 	return info
 }

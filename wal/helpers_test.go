@@ -160,3 +160,12 @@ func must(t testing.TB, err error) {
 		t.Fatal(err)
 	}
 }
+
+// cachedPages is how many pages of a segment the kernel has in memory.
+func cachedPages(t testing.TB, s *segmentFile) (n int) {
+	t.Helper()
+	for _, page := range residency(t, s) {
+		n += int(page & 1)
+	}
+	return n
+}

@@ -56,7 +56,7 @@ const fingerprintSize = 12
 
 func (c *candidate) fingerprint() string {
 	hash := sha256.New()
-	fmt.Fprintln(hash, c.header.Shard, c.header.Required&(segment.FeatureContinues|segment.FeatureMessagesOnly))
+	fmt.Fprintln(hash, c.header.Shard, c.header.Required&(segment.FeatureContinues|segment.FeatureMessagesOnly|segment.FeatureComplete))
 	switch {
 	case c.fault != nil:
 		return ""

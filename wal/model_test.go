@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 
@@ -45,6 +46,7 @@ func TestLogBehavesAsItsModel(t *testing.T) {
 			"sync":       m.sync,
 			"retire":     m.retire,
 			"relocate":   m.relocate,
+			"regroup":    m.regroup,
 			"close":      m.reopen,
 			"crash":      m.crash,
 			"lose power": m.losePower,
@@ -171,6 +173,20 @@ func (m *machine) relocate(rt *rapid.T) {
 	}
 	if done.Survivors != left || done.Files != j-i+1 {
 		rt.Fatalf("relocated %+v, model has %d survivors in %d files", done, left, j-i+1)
+	}
+}
+
+// regroup replaces one of the sealed segments, which changes nothing in the model.
+func (m *machine) regroup(rt *rapid.T) {
+	m.ensure()
+	m.sync(rt)
+	infos := slices.DeleteFunc(m.log.Segments(), func(f SegmentInfo) bool { return !f.Sealed || f.Old })
+	if len(infos) == 0 {
+		return
+	}
+	f := rapid.SampledFrom(infos).Draw(rt, "file")
+	if _, err := m.log.Regroup(m.t.Context(), f.Base, f.Last); err != nil {
+		rt.Fatal(err)
 	}
 }
 

@@ -43,6 +43,9 @@ func (c *candidate) readOld(n name, shard uint32, decoder *segment.OldDecoder) e
 		return fmt.Errorf("%s: belongs to shard %d, not %d", path, header.Shard, shard)
 	}
 	c.readOldFooter(decoder)
+	if c.fault != nil && segment.LSN(c.old.footer.Records()) == n.last+1-n.base { // no record is missing, so the history goes on
+		c.header.Required = segment.FeatureContinues | segment.FeatureComplete
+	}
 	return nil
 }
 

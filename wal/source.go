@@ -63,7 +63,7 @@ func (r *Reader) Err() error {
 func placeholder(info SegmentInfo) *segmentFile {
 	s := &segmentFile{
 		path: info.Path, base: info.Base, epoch: info.Epoch, size: info.Size,
-		continues: info.Continues, messagesOnly: info.MessagesOnly, reusedIDs: info.ReusedIDs,
+		continues: info.Continues, messagesOnly: info.MessagesOnly, reusedIDs: info.ReusedIDs, complete: info.Complete,
 	}
 	if info.Old {
 		s.old = &oldFile{head: segment.OldFooter{RawBytes: info.Bytes}}

@@ -11,6 +11,7 @@ type Totals struct {
 	Files, OldFiles int         // all, and the old-generation files among them
 	Bytes, OldBytes int64       // their sizes
 	LastOld         segment.LSN // the last record of the newest old-generation file, or 0
+	LastCompacted   segment.LSN // the last record of the newest file that may lack records, or 0
 }
 
 // TotalsFrom sums up the files that SegmentsFrom yields, without visiting them.
@@ -26,6 +27,9 @@ func (f *fileList) TotalsFrom(lsn segment.LSN) Totals {
 	t := Totals{Files: all.Files - before.Files, OldFiles: all.OldFiles - before.OldFiles, Bytes: all.Bytes - before.Bytes, OldBytes: all.OldBytes - before.OldBytes}
 	if t.OldFiles > 0 {
 		t.LastOld = all.LastOld
+	}
+	if all.LastCompacted > before.LastCompacted {
+		t.LastCompacted = all.LastCompacted
 	}
 	return t
 }
@@ -58,6 +62,9 @@ func (r *runningTotals) followLocked(list []*segmentFile) {
 		t.Files, t.Bytes = t.Files+1, t.Bytes+s.size
 		if s.old != nil {
 			t.OldFiles, t.OldBytes, t.LastOld = t.OldFiles+1, t.OldBytes+s.size, s.lastLSN()
+			if !s.complete {
+				t.LastCompacted = s.lastLSN()
+			}
 		}
 		r.before = append(r.before, t)
 	}

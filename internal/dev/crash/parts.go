@@ -48,7 +48,7 @@ func parts(rounds int) []part {
 		test("cut and removed files", "FileCutShort|FileRemoved|BroughtIn|CannotBeRead|UnreadableFile|CannotBeSent", again, []string{"./wal", black, session}),
 		test("full disk", "FullDisk", again, []string{"./wal", "./index", broker, session, black}),
 		test("I/O errors", "FailedWrite|FailedSync|FailedCommit|DiskThatFails|LogHasStopped|InTheUse", again, []string{"./wal", "./index", broker, black}),
-		test("relocation", "Relocat|Victims|OldFile", again, []string{"./wal", broker}),
+		test("relocation", "Relocat|Regroup|Victims|OldFile", again, []string{"./wal", broker}),
 		// This build never reuses the addresses of a file. Full disks are tested in a separate part.
 		{"use after release", append(append([]string{"test", "-v", "-tags", "leases", "-skip", "FullDisk", "-count", "1", "-timeout", timeout}, race...), "./wal", broker, session), true},
 	}
