@@ -48,6 +48,9 @@
 // gets a copy. It keeps its own files that have the same records as the leader's, and reads them only if it has found damage. Other files
 // cannot stay, even if they have every live message: the leader may have dropped the settlements of their dead ones.
 //
+// A regrouped file has no batches to send either. The leader reports the oldest record that it may still have to send, so that the next
+// leader has those batches too.
+//
 // # Repair
 //
 // A damaged node first fetches just the damaged records, from any member, and keeps its id: see repair.go. If that fails, it sets its files

@@ -181,11 +181,11 @@ func TestFeatureLevelRisesWithTheLastUpgrade(t *testing.T) {
 	running(t, func(s *sim) {
 		for _, m := range s.machines {
 			pass(2 * time.Second)
-			if s.leader().status().FeatureLevel != group.LevelLayouts {
+			if s.leader().status().FeatureLevel != group.LevelRegrouping {
 				t.Fatalf("the level has risen before the upgrade of %s", m.name)
 			}
 			m.stop()
-			m.level = group.LevelLayouts + 1
+			m.level = group.LevelRegrouping + 1
 			m.start()
 			s.awaitHealthy()
 			s.leader().send(m.name)
@@ -193,8 +193,8 @@ func TestFeatureLevelRisesWithTheLastUpgrade(t *testing.T) {
 		m := s.machines[0]
 		s.await("the next level", func() bool { return m.status().FeatureLevel == m.level })
 		m.stop()
-		m.level = group.LevelLayouts
-		s.wantError(m.launch(), fmt.Sprint("feature level ", group.LevelLayouts+1), "upgrade")
+		m.level = group.LevelRegrouping
+		s.wantError(m.launch(), fmt.Sprint("feature level ", group.LevelRegrouping+1), "upgrade")
 		s.wantContents("a", "b", "c")
 	})
 }

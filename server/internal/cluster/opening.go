@@ -130,6 +130,16 @@ func (o *opening) Level() int {
 	return o.replica.state.Membership.Level
 }
 
+// UploadsFrom implements group.Cluster.
+func (o *opening) UploadsFrom(lsn segment.LSN) { o.uploadsFrom.Store(uint64(lsn)) }
+
+// LeaderSendsFrom implements group.Cluster.
+func (o *opening) LeaderSendsFrom() segment.LSN {
+	o.replica.mu.Lock()
+	defer o.replica.mu.Unlock()
+	return o.replica.view.sendsFrom
+}
+
 // Damaged implements group.Cluster.
 func (o *opening) Damaged(err error) bool {
 	r := o.replica
@@ -176,7 +186,12 @@ func (o *opening) followerPositions() (oldest segment.LSN, absent []segment.LSN,
 	if o != r.leading {
 		return 0, nil, 0
 	}
-	oldest = math.MaxUint64
+	oldest, absent = o.followerPositionsLocked()
+	return oldest, absent, r.own.DiskFree
+}
+
+func (o *opening) followerPositionsLocked() (oldest segment.LSN, absent []segment.LSN) {
+	r, oldest := o.replica, segment.LSN(math.MaxUint64)
 	for id, s := range o.senders {
 		switch p := r.peers[id]; {
 		case s.copying != 0:
@@ -188,7 +203,7 @@ func (o *opening) followerPositions() (oldest segment.LSN, absent []segment.LSN,
 			absent = append(absent, p.synced)
 		}
 	}
-	return oldest, absent, r.own.DiskFree
+	return oldest, absent
 }
 
 // close ends the term and closes the folder.
@@ -210,6 +225,7 @@ type leadership struct {
 	leasedUntil atomic.Int64 // since the replica's start
 	room        atomic.Uint64
 	full        atomic.Bool
+	uploadsFrom atomic.Uint64 // see UploadsFrom
 
 	wakeManager chan struct{}
 	changing    chan struct{} // capacity 1; held from deciding on a change of the membership until it is applied

@@ -11,6 +11,7 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/chans"
 )
 
@@ -35,12 +36,15 @@ type report struct {
 	Penalty penalty `json:"penalty,omitempty"`
 	// Members is the leader's view. The others send none.
 	Members []api.MemberStatus `json:"members,omitempty"`
+	// SendsFrom is the first record that the leader's followers or its continuous backup still need. The others send none.
+	SendsFrom segment.LSN `json:"sends_from,omitempty"`
 }
 
 // leaderView is the last report of a leader.
 type leaderView struct {
-	from    memberID
-	members []api.MemberStatus
+	from      memberID
+	members   []api.MemberStatus
+	sendsFrom segment.LSN
 }
 
 const (
@@ -99,6 +103,8 @@ func (r *replica) reportLocked() {
 		o.pastCommits = [2]uint64{r.raft.Commit(), o.pastCommits[0]}
 		o.noteProgressLocked()
 		own.Members = o.membersLocked()
+		oldest, _ := o.followerPositionsLocked()
+		own.SendsFrom = min(oldest, segment.LSN(o.uploadsFrom.Load()), o.member.Committed())
 		o.noteRoomLocked()
 		o.checkFitLocked()
 		o.checkServesLocked()
@@ -176,7 +182,7 @@ func (r *replica) whyUnreachableLocked(p *peer) string {
 func (r *replica) receiveReportLocked(p *peer, got *report) {
 	p.heardAt, p.report = time.Now(), *got
 	if got.Members != nil && p.id == r.leaderLocked() {
-		r.view = leaderView{p.id, got.Members}
+		r.view = leaderView{p.id, got.Members, got.SendsFrom}
 		r.caughtUp = slices.ContainsFunc(got.Members, func(m api.MemberStatus) bool { return m.ID == r.id.String() && m.Votes() && m.CaughtUp })
 		if r.caughtUp {
 			r.readiness.caughtUpAt = p.heardAt

@@ -45,8 +45,8 @@ func (m *machine) sendScattered(messages int) {
 	m.sim.awaitEqual()
 }
 
-// regroup merges a stopped machine's oldest compacted files into one, and returns its path.
-func (m *machine) regroup() string {
+// merge joins a stopped machine's oldest compacted files into one, and returns its path.
+func (m *machine) merge() string {
 	cfg := wal.Config{Dir: filepath.Join(m.data, "log"), SegmentSize: m.segmentSize, Disk: m.disk(), Follows: true}
 	cfg.Catalogue = func() []*segment.Batch { return nil }
 	log, err := wal.Open(cfg)
@@ -93,7 +93,7 @@ func TestCopyKeepsFilesThatWereGroupedDifferently(t *testing.T) {
 		m.start()
 		s.awaitEqual()
 		m.stop()
-		merged, copies := m.regroup(), s.copies()
+		merged, copies := m.merge(), s.copies()
 		leader.outrun()
 		m.start()
 		s.awaitEqual()

@@ -51,6 +51,7 @@ type machine struct {
 	segmentSize int64
 	level       int
 	hub         *cluster.Hub
+	uploader    broker.Uploader
 
 	handoverWait time.Duration
 
@@ -281,7 +282,7 @@ const freeLimit = 1 << 20
 func (m *machine) brokerConfig() broker.Config {
 	cfg := broker.Config{
 		Data: m.data, SegmentSize: m.segmentSize, CheckpointEvery: time.Second, Logger: m.logger(), Disk: m.disk(), IndexFS: store.UnsyncedFS(),
-		Clock: broker.Clock{Wall: m.wall},
+		Clock: broker.Clock{Wall: m.wall}, Uploader: m.uploader,
 	}
 	cfg.Alarms.DiskFree, cfg.Alarms.Sources.Free = freeLimit, cfg.Disk.Free
 	return cfg

@@ -50,6 +50,9 @@ const LevelTracking = 8
 // LevelPartitions is the feature level at which sharded super streams can gain partitions.
 const LevelPartitions = 8
 
+// LevelRegrouping is the feature level from which on the log may have files with segment.FeatureComplete.
+const LevelRegrouping = 9
+
 // Cluster connects a term to the other nodes. The cluster moves the term's Safe with [Term.Commit], and ends the term.
 type Cluster interface {
 	// Member returns the value for the log's Config.Member.
@@ -68,6 +71,12 @@ type Cluster interface {
 	Full() bool
 	// Level returns the feature level that all members understand. It never falls. The caller holds no lock.
 	Level() int
+	// UploadsFrom notes the first record that the leader's continuous backup still needs, which is above all records if there is none. It
+	// takes no lock.
+	UploadsFrom(segment.LSN)
+	// LeaderSendsFrom returns the first record that the leader has last reported as needed by that backup or by a follower, or 0. A follower
+	// keeps the batches from there on, because it may be the next leader. The caller holds no lock.
+	LeaderSendsFrom() segment.LSN
 
 	// Damaged reports that this node's copy of a record is damaged. The node then hands over and is repaired from the others. The caller
 	// must not log the record's removal, which would delete the sound copies too. Damaged returns false if the cluster has no other

@@ -32,6 +32,8 @@ type File struct {
 	Parts  []string `json:"parts"`            // names in the group's folder of parts
 	Stored []int64  `json:"stored,omitempty"` // the sizes of those objects; older versions did not record them
 
+	Complete bool `json:"complete,omitempty"` // an old-generation file of the log that has all records of its range
+
 	// These let the next base share the file without reading it. Each may be missing.
 	Source      string `json:"source,omitempty"`      // inode, size and modification time of the uploaded file
 	Fingerprint string `json:"fingerprint,omitempty"` // see [wal.Contents]; only of a file that was found sound

@@ -32,7 +32,7 @@ func listFiles(dir string, heads *wal.Heads) (files []File, err error) {
 		if err != nil {
 			return err
 		}
-		f := File{Path: name}
+		f := File{Path: name, Complete: wal.IsComplete(filepath.Join(dir, name))}
 		if stat := info.Sys().(*syscall.Stat_t); stat.Nlink > 1 { // a backup links only the files that never change
 			f.Source = fmt.Sprintf("%x-%x-%x", stat.Ino, info.Size(), info.ModTime().UnixNano())
 		}

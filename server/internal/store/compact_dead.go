@@ -7,6 +7,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/state"
 	"github.com/millrace-mq/millrace/wal"
 )
@@ -89,10 +90,16 @@ func (p *pass) survey(ctx context.Context) error {
 		}
 		p.picker.snapshot = s.Log.SnapshotLSN()
 	}
-	p.picker.unneeded = min(p.estimateNeeded(), p.kept.Oldest())
+	p.picker.unneeded = min(p.estimate(), p.kept.Oldest())
 	p.picker.from = min(p.picker.unneeded, p.kept.Pins.Oldest())
-	p.watch.look(p.files, time.Now())
 	return nil
+}
+
+// estimate gives each file its estimates and notes, and marks the quiet ones. It returns the lowest live record.
+func (p *pass) estimate() segment.LSN {
+	lowest := p.estimateNeeded()
+	p.watch.look(p.files, time.Now())
+	return lowest
 }
 
 // candidates returns the files that the next checkpoint will not retire, and that lie below the history.

@@ -16,7 +16,8 @@ import (
 
 // Compactor replaces mostly dead log files with old-generation files that hold only the live records. The log's size then follows the
 // contents of the queues. Otherwise one slow queue would keep everything written since its oldest message. It also compresses the
-// segments of old backlogs and streams: see coldPicker. The fuller the disk, the fuller the files that it rewrites: see pressure.
+// segments of old backlogs and streams: see coldPicker. The fuller the disk, the fuller the files that it rewrites: see pressure. When
+// it has nothing else to do, it regroups scattered backlogs: see regroup.go.
 //
 // A failed or interrupted compaction is harmless, because one rename installs the new file. Before that rename, the log has synced every
 // acknowledgement made before the live records were chosen. So neither an older index nor a rebuilt one brings an acknowledged message
@@ -35,7 +36,7 @@ import (
 //  6. Wait until the settlements are synced and safe, and rename. A sync alone is not enough in a cluster, where the next leader may
 //     cut an uncommitted acknowledgement.
 //
-// Only files below compactableBelow are picked. The history, a replay from the last checkpoint and replication need every record.
+// Only files below compactableBelow are compacted. The history, a replay from the last checkpoint and replication need every record.
 type Compactor struct {
 	store *Store
 	kick  chan struct{} // capacity 1; requests a pass
@@ -52,6 +53,8 @@ type Compactor struct {
 	checks  doubtChecks
 	watch   drainWatch
 	cold    coldState
+
+	regrouping regroupState
 
 	mu struct {
 		sync.Mutex
@@ -98,9 +101,9 @@ func (r *Compactor) Run(stop <-chan struct{}) {
 	default:
 	}
 	pause := time.Duration(0)
-	var due <-chan time.Time                                              // nil while only new records can call for a pass
-	if s := r.store; s.Follows() && s.Log.First() < s.Protected().Floor { // a follower's start causes no checkpoint
-		due = time.After(coldRetry)
+	var due <-chan time.Time                                        // nil while only new records can call for a pass
+	if s := r.store; s.Follows() && s.Log.TotalsFrom(0).Files > 1 { // a follower's start causes no checkpoint
+		due = time.After(restTime)
 	}
 	for {
 		select {
@@ -184,8 +187,12 @@ func (r *Compactor) compactAndCompress(ctx context.Context) (wait, rest time.Dur
 	if r.store.cfg.Offline || r.store.cfg.Failed() != nil || ctx.Err() != nil {
 		return never, 0, err
 	}
+	r.cold.noteFloor(p.kept.Floor)
 	if p.replaced == 0 || !p.pressure.urgent() { // dead files free space faster
 		wait = min(wait, p.compressCold(ctx))
+	}
+	if wait > 0 && err == nil { // otherwise the pass's files may be outdated
+		wait = min(wait, p.regroupScattered(ctx))
 	}
 	return wait, restAfter(len(p.files), p.pressure), err
 }

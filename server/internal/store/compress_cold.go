@@ -13,16 +13,44 @@ const (
 	// samplesPerPass limits the files whose compressed size one pass estimates. After a start, thousands may need an estimate.
 	samplesPerPass = 32
 	samplePause    = time.Second
-	// coldRetry is the pause after a compression that was given up. It doubles with each failure, up to coldAge.
+	// coldRetry is the pause after a rewrite that has failed. It doubles with each failure, up to coldAge.
 	coldRetry = time.Minute
 )
 
-// coldState is what the compactor remembers in order to compress live segments. Guarded by Compactor.passing.
-type coldState struct {
-	floor     segment.LSN
-	floorRose time.Time // zero if it has not since the first pass
+// retry spaces the attempts of a rewrite that can wait.
+type retry struct {
 	notBefore time.Time
 	backoff   time.Duration
+}
+
+// pauseAfter returns the pause after an attempt, and logs the first of a series of failures. interrupted is the pause after one that gave way.
+func (r *retry) pauseAfter(err error, s *Store, interrupted time.Duration, warning string) time.Duration {
+	switch {
+	case err == nil:
+		r.backoff = 0
+	case errors.Is(err, context.Canceled) || isOutdatedGroup(err) || s.handingOver():
+		return interrupted
+	default:
+		if r.backoff == 0 {
+			s.cfg.Logger.Warn(warning, "error", err)
+		}
+		r.backoff = min(max(2*r.backoff, coldRetry), coldAge)
+	}
+	return r.backoff
+}
+
+// coldState is what the compactor remembers in order to compress live segments. Guarded by Compactor.passing.
+type coldState struct {
+	retry
+	floor     segment.LSN
+	floorRose time.Time // zero if it has not since the first pass
+}
+
+func (c *coldState) noteFloor(floor segment.LSN) {
+	if c.floor != 0 && c.floor != floor {
+		c.floorRose = time.Now()
+	}
+	c.floor = floor
 }
 
 // compressCold compresses at most one group of cold segments, so that dead files always go first. It returns when to call it again.
@@ -56,10 +84,6 @@ func (p *pass) compressCold(ctx context.Context) time.Duration {
 
 func (p *pass) newColdPicker() coldPicker {
 	s, c, samples := p.store, &p.cold, 0
-	if c.floor != 0 && c.floor != p.kept.Floor {
-		c.floorRose = time.Now()
-	}
-	c.floor = p.kept.Floor
 	return coldPicker{
 		now: time.UnixMilli(s.cfg.Now()), tight: p.pressure.maxLive() > maxLivePercent, tailWait: coldAge - time.Since(c.floorRose),
 		isBusy: func(f logFile) bool {
@@ -117,16 +141,6 @@ func (p *pass) compress(ctx context.Context, group []logFile) time.Duration {
 	if ctx.Err() != nil {
 		return coldRetry
 	}
-	switch err := p.replace(ctx, v, giveWay); {
-	case err == nil:
-		c.backoff = 0
-	case errors.Is(err, context.Canceled) || isOutdatedGroup(err) || s.handingOver():
-		return coldRetry
-	default:
-		if c.backoff == 0 {
-			s.cfg.Logger.Warn("compression of old log files failed; it will be retried. Until then the log takes more disk space", "error", err)
-		}
-		c.backoff = min(max(2*c.backoff, coldRetry), coldAge)
-	}
-	return c.backoff
+	const warning = "compression of old log files failed; it will be retried. Until then the log takes more disk space"
+	return c.pauseAfter(p.replace(ctx, v, giveWay), s, coldRetry, warning)
 }

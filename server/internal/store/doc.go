@@ -29,7 +29,7 @@
 // from 'millrace log ls', and go down this list. In that output, "retained" means only that no queue has a message in the file, and
 // "held by" ("pins" in JSON) names queues, not holds or pins. No command lists those by file.
 //
-// A whole file stays as it is if:
+// A whole file keeps all its records, though it may be regrouped (regroup.go), if:
 //
 //  1. It reaches the history floor, as the active file always does. See the last history.floor in 'log cat --kind topology'. The floor
 //     keeps --retain-bytes, --retain-time and what a continuous backup lacks (see 'status'), back to a topology snapshot.

@@ -89,6 +89,22 @@ func (s *Store) DiskIsLow() {
 func (s *Store) SetUploaded(last segment.LSN) {
 	s.uploaded.Store(uint64(last))
 	s.freeDue.Store(true) // the log may not grow again
+	s.shareUploads()
+}
+
+// uploadsFrom returns the first record that a continuous backup still needs. Without one, it is above all records.
+func (s *Store) uploadsFrom() segment.LSN {
+	if !s.cfg.Uploads {
+		return ^segment.LSN(0)
+	}
+	return max(segment.LSN(s.uploaded.Load()), 1)
+}
+
+// shareUploads tells a leader's cluster the result of uploadsFrom.
+func (s *Store) shareUploads() {
+	if c := s.cfg.Term.Cluster(); c != nil && !s.Follows() {
+		c.UploadsFrom(s.uploadsFrom())
+	}
 }
 
 // Allowance returns the bytes of history that this disk allows.
@@ -111,7 +127,7 @@ func (s *Store) decideFloor() (f state.Floor, due bool) {
 	pinned := beginPinDecision(s, &kept, &r)
 	r.maxLive = s.pressure().maxLive()
 	if s.cfg.Uploads {
-		r.from = max(segment.LSN(s.uploaded.Load()), 1)
+		r.from = s.uploadsFrom()
 	}
 	floor, files := r.floorIn(s.Log, &kept, time.UnixMilli(s.cfg.Now()))
 	if len(files) == 0 { // the log is closed

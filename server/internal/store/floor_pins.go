@@ -44,7 +44,7 @@ func (d *pinDecision) decide(oldFloor, floor segment.LSN) (c *pins.Change, due b
 	}
 	p := pinPicker{
 		now: s.cfg.Now(), wanted: s.HistoryTimes(), erases: s.cfg.Offline, costs: d.costs, budget: d.budget, last: s.Log.Last(),
-		oldest: fileEdge(s.Log, 0), complete: fileEdge(s.Log, max(oldFloor, s.Log.TotalsFrom(0).LastOld+1)), floor: fileEdge(s.Log, floor),
+		oldest: fileEdge(s.Log, 0), complete: fileEdge(s.Log, max(oldFloor, s.Log.TotalsFrom(0).LastCompacted+1)), floor: fileEdge(s.Log, floor),
 	}
 	if s.cfg.KeepsAudit || s.cfg.Offline {
 		p.auditTime = AuditTime.Milliseconds()

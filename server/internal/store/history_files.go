@@ -63,7 +63,7 @@ func historyFiles(log fileSource, kept *state.History, oldest int) (files []logF
 func logFileOf(info wal.SegmentInfo) logFile {
 	f := logFile{
 		first: info.Base, last: info.Last, size: info.Size, needed: info.Size, raw: info.Size, written: info.End - segment.HeaderSize,
-		old: info.Old, messages: info.MessagesOnly, continues: info.Continues, newest: info.MaxTime,
+		old: info.Old, compacted: info.Compacted(), messages: info.MessagesOnly, continues: info.Continues, newest: info.MaxTime,
 	}
 	if info.Old {
 		f.raw = info.Bytes

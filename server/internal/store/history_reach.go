@@ -27,7 +27,7 @@ type HistoryReach struct {
 // NewHistoryReach returns the reach that the logged floor guarantees. Older records may remain until they are compacted.
 func NewHistoryReach(s *Store) *HistoryReach {
 	kept := s.History()
-	r := &HistoryReach{pins: kept.Pins, now: s.cfg.Now(), complete: fileEdge(s.Log, max(kept.Floor, s.Log.TotalsFrom(0).LastOld+1))}
+	r := &HistoryReach{pins: kept.Pins, now: s.cfg.Now(), complete: fileEdge(s.Log, max(kept.Floor, s.Log.TotalsFrom(0).LastCompacted+1))}
 	if r.complete.Time <= 0 { // its file has no record yet
 		r.complete.Time = r.now
 	}

@@ -30,7 +30,7 @@ func bytesOf(share index.Share) int64 { return share.Bytes + overhead*share.Reco
 // fileNotes is what the compactor has learned about a file since the start. A change of role keeps it: see Carryover.
 type fileNotes struct {
 	epoch     uint64      // identifies the file
-	cleanAsOf segment.LSN // the file has no message that was settled up to this record; 0 for a segment
+	cleanAsOf segment.LSN // the file has no message that was settled up to this record; 0 unless it is compacted
 	suspicion suspicion
 
 	// The last measurement: the bytes on disk of the live messages, and the estimate at that time. The latter is 0 if there was none.
@@ -45,6 +45,12 @@ type fileNotes struct {
 	pinned []pinShare // the records that only pins keep, as of the last compaction or weighing
 
 	compressed int64 // the estimated size of a segment after compression, or 0
+
+	// For regrouping: see scatteredPicker.
+	peak      int64     // the estimate when it last grew
+	grew      time.Time // by the log's clock
+	scattered bool      // regrouping the segment would pay
+	inRuns    int64     // it would not, unless the estimate exceeds this
 }
 
 // sendTime is how long a measurement counts unsent deliveries as needed.
@@ -129,7 +135,7 @@ func (p *pass) estimateNeeded() segment.LSN {
 		f := &p.files[i]
 		if f.notes = p.notes[f.first]; f.notes == nil || f.notes.epoch != f.epoch {
 			f.notes = &fileNotes{epoch: f.epoch}
-			if f.old { // from before the start
+			if f.compacted { // from before the start
 				f.notes.cleanAsOf = f.last
 			}
 			p.notes[f.first] = f.notes

@@ -22,6 +22,8 @@ import (
 // Unacked messages are live, as are those held by the dead-letter worker or an open transaction: all are in flight in their queues.
 type liveRecords struct {
 	from, to segment.LSN
+	// onlyMessages leaves out the queues of the broker's own records. Such a set must not filter.
+	onlyMessages bool
 	// The set reflects all settlements up to record asOf.
 	asOf    segment.LSN
 	entries int                              // live entries within the range
@@ -72,6 +74,16 @@ func (l *liveRange) has(lsn segment.LSN) bool {
 	return l.at == lsn
 }
 
+// all yields the LSNs.
+func (l *liveRange) all(yield func(segment.LSN) bool) {
+	for rest, lsn := l.deltas, segment.LSN(0); len(rest) > 0; {
+		distance, n := binary.Uvarint(rest)
+		if lsn, rest = lsn+segment.LSN(distance), rest[n:]; !yield(lsn) {
+			return
+		}
+	}
+}
+
 // FindLive finds the live records of a range, which must be older than the last checkpoint.
 func (s *Store) FindLive(from, to segment.LSN) (*liveRecords, error) {
 	set := &liveRecords{from: from, to: to, queues: make(map[segment.QueueID][]*liveRange)}
@@ -107,6 +119,9 @@ func (set *liveRecords) gatherQueues(h *state.Host) error {
 	var lsns []segment.LSN
 	var levels []*index.Queue
 	for q := range h.QueuesInTurn {
+		if set.onlyMessages && !q.Rules().Holds.HasMessages() {
+			continue
+		}
 		id := q.ID
 		var ranges []*liveRange
 		levels = slices.AppendSeq(levels[:0], q.Levels())

@@ -21,6 +21,7 @@ type logFile struct {
 	estimate    int64 // live bytes before compression
 	needed      int64 // the part of size that is live
 	old         bool  // an old-generation file
+	compacted   bool  // one that may lack records; the others were only regrouped
 	messages    bool  // it has no topology records
 	continues   bool  // it does not begin with a topology snapshot
 	kept        bool  // the history covers some of it, or the pass is done with it
@@ -32,6 +33,8 @@ type logFile struct {
 	suspicion   suspicion
 	notes       *fileNotes // set by a pass
 }
+
+func (f *logFile) sealed() bool { return f.last != ^segment.LSN(0) }
 
 // hasDeadTopology reports whether the file has topology records that the snapshot at this record makes unnecessary.
 func (f *logFile) hasDeadTopology(snapshot segment.LSN) bool { return !f.messages && f.last < snapshot }
@@ -129,12 +132,12 @@ func (c *filePicker) pick(files []logFile) []fileGroup {
 		if !c.mostlyDead(&files[i]) {
 			continue
 		}
-		size, needed, newest, plain := files[i].size, files[i].needed, i, !files[i].old
+		size, needed, newest, plain := files[i].size, files[i].needed, i, !files[i].compacted
 		for i > 0 && newest-i+1 < maxGroupFiles && files[i].first != c.snapshot && files[newest].suspicion == 0 && c.joins(&files[i-1], size, needed) {
 			i--
 			size += files[i].size
 			needed += files[i].needed
-			plain = plain || !files[i].old
+			plain = plain || !files[i].compacted
 		}
 		if size-needed >= c.minGain || newest-i+1 >= segmentsPerGroup || plain && (c.maxLive == anyPercent || files[newest].last < c.unneeded) {
 			groups = append(groups, fileGroup{files[i].first, files[newest].last, size})
@@ -166,7 +169,7 @@ func (c *filePicker) joins(f *logFile, size, needed int64) bool {
 	}
 	const growth = 4
 	little := c.target / 64
-	return f.old && f.work() <= growth*max(needed, little) && (needed+f.work())*100 <= (size+f.size)*maxLivePercent
+	return f.compacted && f.work() <= growth*max(needed, little) && (needed+f.work())*100 <= (size+f.size)*maxLivePercent
 }
 
 // retention says how much of the log is kept complete as history.
@@ -198,7 +201,7 @@ func (r *retention) floor(files []logFile, now time.Time) segment.LSN {
 
 // needsTopology reports whether a history that begins with one file must include the previous one, for lack of a snapshot.
 func (r *retention) needsTopology(first, previous *logFile) bool {
-	return first.continues && !previous.old && r.allowsHolds()
+	return first.continues && !previous.compacted && r.allowsHolds()
 }
 
 // allowsHolds reports whether any file may be kept for the messages that were removed from it.

@@ -16,6 +16,7 @@ func logOf(words string) (files []logFile) {
 	for i, word := range strings.Fields(words) {
 		f := logFile{first: segment.LSN(10*i + 1), last: segment.LSN(10*i + 10)}
 		word, f.old = strings.CutPrefix(word, "o")
+		f.compacted = f.old
 		f.suspicion = suspicion(strings.Count(word, "!"))
 		if _, err := fmt.Sscanf(strings.TrimRight(word, "!"), "%d/%d", &f.size, &f.needed); err != nil {
 			panic(err)
@@ -91,7 +92,7 @@ func TestRelocationWritesLittleAgainAndGivesTheRestBack(t *testing.T) {
 				}
 				for _, v := range worth.pick(files) {
 					var kept []logFile
-					merged := logFile{first: v.from, last: v.to, old: true}
+					merged := logFile{first: v.from, last: v.to, old: true, compacted: true}
 					for _, f := range files {
 						if f.first < v.from || f.last > v.to {
 							kept = append(kept, f)

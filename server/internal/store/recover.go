@@ -66,7 +66,7 @@ func (s *Store) checkIndexFitsLog() error {
 // file that ends above it proves that. A replay would miss the acknowledgements and topology changes that compaction removed.
 func (s *Store) compactedPastIndex() bool {
 	mark := s.Index.Mark()
-	return mark > 0 && slices.ContainsFunc(s.Log.Segments(), func(f wal.SegmentInfo) bool { return f.Old && f.Last > mark })
+	return mark > 0 && slices.ContainsFunc(s.Log.Segments(), func(f wal.SegmentInfo) bool { return f.Compacted() && f.Last > mark })
 }
 
 // indexTooOld matches [index.ErrOutdated], so that the index is set aside as outdated rather than damaged.

@@ -76,9 +76,9 @@ func (p *pass) awaitReplaceable(ctx context.Context, live *liveRecords, settled 
 	return s.cfg.Term.AwaitSafeAndSynced(ctx, settled)
 }
 
-// isAllLive reports whether a group is one old-generation file from which compaction would drop nothing.
+// isAllLive reports whether a group is one compacted file from which compaction would drop nothing.
 func (p *pass) isAllLive(group []logFile, live *liveRecords, c *wal.Compaction) bool {
-	if len(group) != 1 || !group[0].old || group[0].hasDeadTopology(p.store.Log.SnapshotLSN()) {
+	if len(group) != 1 || !group[0].compacted || group[0].hasDeadTopology(p.store.Log.SnapshotLSN()) {
 		return false
 	}
 	if n := group[0].notes; !n.compacted.IsZero() && n.messages+n.sending+n.others+totalOf(n.pinned) < group[0].size-segment.HeaderSize { // messages have left since
@@ -147,9 +147,9 @@ func (p *pass) noteFailure(group []logFile, err error) {
 	}
 }
 
-// report counts and logs a compaction. A routine one takes the place of retiring its files.
+// report counts and logs a compaction. A routine one only regroups its file, or takes the place of retiring its files.
 func (r *Compactor) report(v fileGroup, got wal.Compacted, routine bool) {
-	returned := v.size - got.WrittenBytes
+	returned := max(v.size-got.WrittenBytes, 0) // a regrouped file may be slightly larger
 	r.mu.Lock()
 	stats := &r.mu.stats
 	stats.Runs++

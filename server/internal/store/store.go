@@ -156,6 +156,7 @@ func (s *Store) openLog() (err error) {
 		cfg.Member = c.Member()
 	}
 	s.checkPeers()
+	s.shareUploads()
 	cfg.HasOlderPeers = func() bool { return !s.peersUpgraded.Load() }
 	cfg.NeededFrom, cfg.GiveRoom = s.neededFrom, func() bool { return s.Index.GiveRoom() }
 	cfg.OnSegment = func() {

@@ -115,7 +115,7 @@ func openExplainer(c *cobra.Command, data string, within selection.Selection) (*
 func (x *explainer) explain(ref messageRef, of int) (*explanation, error) {
 	x.filters.MakeMissing = of > 2
 	e, err := x.explainOne(ref)
-	for again := 0; again < maxRereads && err == nil && !e.story.Ended() && e.compacted != x.log.File(ref.lsn).Old; again++ {
+	for again := 0; again < maxRereads && err == nil && !e.story.Ended() && e.compacted != x.log.File(ref.lsn).Compacted(); again++ {
 		// Its file was compacted during the read, so the record of its removal may be gone.
 		e, err = x.explainOne(ref)
 	}
@@ -312,7 +312,7 @@ func (e *explanation) begin(reader *logscan.Reader, record segment.Record) {
 	e.host, _ = reader.VHostName(e.record.VHost())
 	e.group = groupOf(e.record)
 	e.route, e.fault = reader.Topology.Explain(e.record)
-	e.compacted, e.laterSnapshot = reader.File(reader.LSN()).Old, reader.LaterSnapshot
+	e.compacted, e.laterSnapshot = reader.File(reader.LSN()).Compacted(), reader.LaterSnapshot
 	e.beginDuplicates(reader)
 }
 

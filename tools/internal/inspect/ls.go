@@ -26,6 +26,7 @@ type fileLine struct {
 	Kind       string      `json:"kind"` // file
 	Name       string      `json:"name"`
 	Generation string      `json:"generation"` // active, sealed or old
+	Complete   bool        `json:"complete"`   // it has every record of its range; an old file may
 	First      uint64      `json:"first"`      // its first record
 	Last       uint64      `json:"last"`       // its last
 	Records    int64       `json:"records"`    // that it holds
@@ -57,7 +58,7 @@ type pin struct {
 
 func describeFile(info wal.SegmentInfo) fileLine {
 	f := fileLine{
-		Kind: "file", Name: filepath.Base(info.Path), Generation: "active", First: uint64(info.Base), Last: uint64(info.Last),
+		Kind: "file", Name: filepath.Base(info.Path), Generation: "active", Complete: !info.Compacted(), First: uint64(info.Base), Last: uint64(info.Last),
 		Records: int64(info.Last) - int64(info.Base) + 1, Bytes: info.Size, Raw: info.End, Ratio: 1,
 		From: render.Time{Time: info.MinTime}, To: render.Time{Time: info.MaxTime},
 	}

@@ -107,7 +107,7 @@ func (r *Reader) NewContents() *history.Contents {
 func (r *Reader) compactedFiles() map[string]wal.SegmentInfo {
 	files := make(map[string]wal.SegmentInfo)
 	for _, info := range r.Log.Files() {
-		if info.Old {
+		if info.Compacted() {
 			files[info.Path] = info
 		}
 	}
@@ -156,7 +156,7 @@ func (r *Reader) keepLive(contents *history.Contents, span history.Span) {
 func (r *Reader) CompleteFrom() segment.LSN {
 	from := max(r.Log.First(), 1)
 	for _, info := range r.Log.Files() {
-		if info.Old {
+		if info.Compacted() {
 			from = info.Last + 1
 		}
 	}

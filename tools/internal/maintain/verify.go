@@ -129,8 +129,12 @@ func (v *verification) printReport(report wal.Report, checked indexReport) (err 
 	}
 	for _, f := range report.Segments {
 		if ratio := float64(f.Bytes) / float64(f.Size); f.Old {
+			how := "compacted"
+			if f.Complete {
+				how = "regrouped"
+			}
 			line(verifyLine{Kind: "old", File: f.Path, Raw: f.Bytes, Bytes: f.Size, Ratio: ratio},
-				"%s: compacted, %d of records %d to %d, %d bytes stored in %d, %.1f : 1", f.Path, f.Records, f.Base, f.Last, f.Bytes, f.Size, ratio)
+				"%s: %s, %d of records %d to %d, %d bytes stored in %d, %.1f : 1", f.Path, how, f.Records, f.Base, f.Last, f.Bytes, f.Size, ratio)
 		}
 	}
 	for _, path := range report.Superseded {

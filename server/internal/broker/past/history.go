@@ -45,9 +45,9 @@ type History struct {
 // Complete returns the record from which on the log has all that was written, and when that was. It is not below floor. A restore
 // passes the history floor, because other nodes may lack older records; a reader that changes nothing may pass 0.
 func Complete(log *wal.Log, floor segment.LSN) (from segment.LSN, since time.Time) {
-	from = max(log.First(), floor, log.TotalsFrom(0).LastOld+1) // compaction has left only what was needed
+	from = max(log.First(), floor, log.TotalsFrom(0).LastCompacted+1) // compaction has left only what was needed
 	for f := range log.SegmentsBackward(from) {
-		if !f.Old {
+		if !f.Compacted() {
 			return from, f.MinTime
 		}
 	}

@@ -28,6 +28,7 @@ type Cluster struct {
 	room     atomic.Pointer[uint64]
 	term     atomic.Pointer[ledTerm]
 	terms    atomic.Uint64
+	uploads  atomic.Uint64
 	index    atomic.Uint64 // of the last batch
 
 	asked struct {
@@ -89,8 +90,14 @@ func (c *Cluster) Level() int {
 	if c.Outdated && !c.upgraded.Load() {
 		return 1
 	}
-	return group.LevelLayouts
+	return group.LevelRegrouping
 }
+
+// UploadsFrom implements group.Cluster.
+func (c *Cluster) UploadsFrom(lsn segment.LSN) { c.uploads.Store(uint64(lsn)) }
+
+// LeaderSendsFrom implements group.Cluster.
+func (c *Cluster) LeaderSendsFrom() segment.LSN { return segment.LSN(c.uploads.Load()) }
 
 // Room implements group.Cluster.
 func (c *Cluster) Room() uint64 {

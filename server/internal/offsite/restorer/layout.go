@@ -33,6 +33,9 @@ type piece struct {
 
 func (p *piece) isChunk() bool { return p.chunk.First != 0 }
 
+// isRegrouped reports whether the piece is an old-generation file that has all its records.
+func (p *piece) isRegrouped() bool { return p.file != nil && p.file.Complete }
+
 // layout assigns each record of a group to one object. Chunks have all records, so bases supply only the time before the first chunk, and
 // the gaps. It implements [wal.Source].
 type layout struct {
@@ -56,7 +59,7 @@ func readBaseLog(ctx context.Context, g *offsite.Group, last segment.LSN) (baseL
 	slices.SortFunc(base.Files, func(a, b offsite.File) int { return cmp.Compare(a.Path, b.Path) })
 	for i, f := range slices.Backward(base.Files) {
 		if first, end := wal.FileRange(path.Base(f.Path)); path.Dir(f.Path) == "log" && first != 0 && first <= last {
-			b.pieces = append(b.pieces, piece{first: first, last: min(cmp.Or(end, last), last), group: g, file: &base.Files[i], partial: end != 0})
+			b.pieces = append(b.pieces, piece{first: first, last: min(cmp.Or(end, last), last), group: g, file: &base.Files[i], partial: end != 0 && !f.Complete})
 			last = first - 1
 		}
 	}
@@ -100,7 +103,7 @@ func (h *history) readLayout(ctx context.Context, line offsite.Line, number int,
 		if err != nil {
 			return nil, err
 		}
-		if tail := b.pieces[len(b.pieces)-1]; tail.fault == nil && !tail.partial {
+		if tail := b.pieces[len(b.pieces)-1]; tail.fault == nil && !tail.partial && !tail.isRegrouped() {
 			l.tails[b.last] = tail
 			if wanted.OnlyHeld && b.last <= cmp.Or(wanted.Last, noEnd) && !b.time.After(cmp.Or(wanted.Until, endOfTime)) {
 				bases, start, line.Parent = nil, b.last+1, ""

@@ -68,7 +68,7 @@ func (l *layout) Fetch(lsn segment.LSN) (f wal.Fetched, err error) {
 			f.Parts = append(f.Parts, part)
 		}
 	}
-	if head.partial || head.fault != nil {
+	if head.partial || head.isRegrouped() || head.fault != nil {
 		return f, head.fault
 	}
 	if n := len(f.Entries); n > 0 {

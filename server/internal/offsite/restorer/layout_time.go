@@ -81,8 +81,8 @@ func (l *layout) batchTime(lsn segment.LSN) (time.Time, error) {
 		if first, _ := wal.FileRange(path.Base(p.file.Path)); first != lsn {
 			return time.Time{}, nil
 		}
-		if p.partial {
-			return l.compactedTime(p)
+		if p.partial || p.isRegrouped() {
+			return l.oldFileTime(p)
 		}
 		return l.segmentTime(p)
 	}
@@ -103,8 +103,8 @@ func (l *layout) segmentTime(p *piece) (time.Time, error) {
 	return time.Time{}, nil
 }
 
-// compactedTime reads a compacted file from its end until it has the footer.
-func (l *layout) compactedTime(p *piece) (time.Time, error) {
+// oldFileTime reads an old-generation file from its end until it has the footer.
+func (l *layout) oldFileTime(p *piece) (time.Time, error) {
 	file, err := segment.MapMemory(int(p.file.Size)) // untouched pages take no memory
 	if err != nil {
 		return time.Time{}, err

@@ -161,7 +161,7 @@ func (w *lineWriter) copyTo(ctx context.Context, dir string) (store.Backup, erro
 func (w *lineWriter) logIsWhole() bool {
 	files := w.store.Log.Segments()
 	for i, f := range files {
-		if f.Old || i > 0 && f.Base != files[i-1].Last+1 {
+		if f.Compacted() || i > 0 && f.Base != files[i-1].Last+1 {
 			return false
 		}
 	}

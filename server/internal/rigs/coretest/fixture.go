@@ -138,10 +138,10 @@ func (f *Fixture) CopyData() string {
 	}
 	for {
 		to, first, before := filepath.Join(f.TempDir(), "copy"), f.Broker.Log().First(), tables()
-		covered := max(f.Broker.Internals().Store.Index.Mark(), f.Broker.Log().TotalsFrom(0).LastOld)
+		covered := max(f.Broker.Internals().Store.Index.Mark(), f.Broker.Log().TotalsFrom(0).LastCompacted)
 		err := os.CopyFS(to, os.DirFS(f.Config.Data))
 		// Otherwise the copied index needs what the copied log has recycled or compacted, or its manifest names a table that was not copied.
-		if err == nil && f.Broker.Log().First() == first && f.Broker.Log().TotalsFrom(0).LastOld <= covered && slices.Equal(tables(), before) {
+		if err == nil && f.Broker.Log().First() == first && f.Broker.Log().TotalsFrom(0).LastCompacted <= covered && slices.Equal(tables(), before) {
 			return to
 		}
 		if err != nil && !errors.Is(err, fs.ErrNotExist) { // a file was renamed meanwhile

@@ -56,7 +56,7 @@ func (r *run) playWithBackup(count int) (points []restorePoint) {
 		r.attempt(bindQueue)
 	}
 	// Every seed plays these. A clean stop uploads the last records, which also lets the broker compact the history.
-	essentials := []func(*run){fillHistory, restart, killAfterAnswer, leaveGap, fillHistory, restartAndUpload}
+	essentials := []func(*run){fillHistory, restart, killAfterAnswer, leaveGap, fillHistory, regroup, restartAndUpload}
 	for i, essential := range essentials {
 		for len(points) < count*(i+1)/len(essentials) {
 			if r.attempt(r.choose(r.table).play) && r.oneIn(3) {

@@ -44,7 +44,8 @@
 // If the guarantees allow several results, call unspecifiedIf in the model, which skips the step. Never use that to hide a fault.
 // The model has no clock: a TTL is a millisecond or a day, and scheduled and retried messages wait until an operator releases them.
 // It leaves timers, session expiry, lost records, plug-in exchanges and moves between brokers to other tests. The same goes for the
-// compression of cold files, which waits for an hour. The operation "compact the log" writes the same kind of file.
+// compression of cold files, which waits for an hour. The operation "compact the log" writes the same kind of file. Likewise "regroup
+// the log" stands for the regrouping of scattered backlogs.
 //
 // # Feature pairs
 //

@@ -166,6 +166,7 @@ func operations() []operation {
 		{"restarts", "back up and restore", 2, backUpAndRestore},
 		{"restarts", "migrate by definitions", 1, migrate},
 		{"restarts", "compact the log", 2, compact},
+		{"restarts", "regroup the log", 3, regroup},
 
 		{"follower", "start a follower from a backup", 2, startFollower},
 		{"follower", "compare digests", 10, checkFollower},

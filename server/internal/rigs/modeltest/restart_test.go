@@ -1,8 +1,10 @@
 package modeltest
 
 import (
+	"context"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -10,6 +12,7 @@ import (
 	"slices"
 
 	"github.com/millrace-mq/millrace/server/internal/rigs/modeltest/model"
+	"github.com/millrace-mq/millrace/wal"
 )
 
 // awaitLog returns when the log has all settlements, so that the result of a crash is certain. An undo waits for them before it looks
@@ -125,6 +128,28 @@ func compact(r *run) {
 	r.must(r.unfollow()) // it would need a new backup
 	r.copyLogs()
 	r.command("log", "compact", "--data", r.dir)
+	r.verify()
+	if withoutIndex {
+		r.deleteIndex()
+	}
+	r.resume(r.dir)
+}
+
+// regroup rewrites most segments as a broker does after a while. To the model that is only a restart: the history stays.
+func regroup(r *run) {
+	withoutIndex := r.oneIn(2)
+	r.end(false, map[bool]string{false: "regroup the log, start", true: "regroup the log, delete the index, start"}[withoutIndex])
+	r.must(r.unfollow())                                // it would need a new backup
+	choice := rand.New(rand.NewPCG(r.rand.Uint64(), 0)) // the number of files must not change the later steps
+	log, err := wal.Open(wal.Config{Dir: filepath.Join(r.dir, "log")})
+	r.must(err)
+	for _, file := range log.Segments() {
+		if !file.Old && file.Last < log.Last() && choice.IntN(4) > 0 {
+			_, err := log.Regroup(context.Background(), file.Base, file.Last)
+			r.must(err)
+		}
+	}
+	r.must(log.Close())
 	r.verify()
 	if withoutIndex {
 		r.deleteIndex()

@@ -1,0 +1,62 @@
+package store
+
+import "time"
+
+const (
+	// restTime is how long messages must have waited before their file is regrouped.
+	restTime = 15 * time.Second
+	// floorRestTime is how long the floor must stand still before the files of the history are expected to stay there.
+	floorRestTime = 30 * time.Second
+	// leastWaitingPercent is the share of a file that must be waiting, unless the history keeps the file for long.
+	leastWaitingPercent = 10
+
+	// A rewrite costs one operation for each operationBytes that it reads or writes, as cloud volumes count them, and a few for syncs.
+	operationBytes  = 256 << 10
+	fixedOperations = 16
+)
+
+// rewriteCost returns the disk operations that regrouping the file takes. It is regrouped only if that saves consumers more.
+func (f *logFile) rewriteCost() int64 { return 2*f.written/operationBytes + fixedOperations }
+
+// scatteredPicker decides from estimates which segments may be worth regrouping, and when. Only segments are regrouped, so no message is
+// regrouped twice.
+//
+// Regrouping copies consumed messages too. A file that has mostly those is better left to compaction, which copies only the others and
+// groups them as well. So such a file is regrouped only if the history is going to keep it from compaction.
+type scatteredPicker struct {
+	now         time.Time
+	retainTime  time.Duration
+	floorRested time.Duration // since the floor last rose
+	compactable func(*logFile) bool
+}
+
+// wait returns 0 if the reads that a file's consumers need should be counted now, and otherwise when to ask again.
+func (c *scatteredPicker) wait(f *logFile) time.Duration {
+	if f.old || f.suspicion == damaged || f.estimate < overhead*f.rewriteCost() || f.estimate <= f.notes.inRuns || f.isHalfDead() && c.compactable(f) {
+		return never
+	}
+	age := c.now.Sub(f.newest)
+	if staysLong := age >= coldAge || c.retainTime-age >= coldAge; !staysLong {
+		if f.estimate*100 < f.written*leastWaitingPercent {
+			return coldAge - age
+		}
+		if f.isHalfDead() && c.floorRested < floorRestTime {
+			return floorRestTime - c.floorRested
+		}
+	}
+	// Other traffic keeps the active segment young, however long its backlog has waited.
+	if waited := max(age, c.now.Sub(f.notes.grew)); waited < restTime {
+		return min(restTime-waited, watchTime) // the drain watch needs its looks meanwhile
+	}
+	if !f.quiet {
+		return watchTime
+	}
+	return 0
+}
+
+// noteGrowth notes the time if the file has gained waiting messages.
+func (f *logFile) noteGrowth(now time.Time) {
+	if n := f.notes; n.grew.IsZero() || f.estimate > n.peak+f.written/256 {
+		n.peak, n.grew = f.estimate, now
+	}
+}

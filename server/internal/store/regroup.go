@@ -1,0 +1,192 @@
+package store
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"iter"
+	"sync"
+	"time"
+
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/chans"
+	"github.com/millrace-mq/millrace/server/internal/group"
+	"github.com/millrace-mq/millrace/wal"
+)
+
+// Queues share the log, so the backlog of one queue among many is scattered, and costs a disk read for each message. The compactor
+// regroups such a segment: it writes the same records again, each queue's together. That changes nothing that the log says. So unlike a
+// compaction it needs no live set and no sync of settlements, and it may take files of the history.
+//
+// Each segment becomes one file, whose blocks follow from its records alone. So the members of a cluster arrive at the same files, and a
+// copy for one of them leaves those out.
+
+const (
+	// A regrouping begins only while less than half of its own speed is appended: it could not keep up with more. These are the rate
+	// before the first one, which suits a cloud volume, and the lowest, in bytes per second.
+	firstAppendLimit = 32 << 20
+	leastAppendLimit = 1 << 20
+	// giveWayEvery is how often a running regrouping checks whether other work waits for it.
+	giveWayEvery = 50 * time.Millisecond
+	// The active segment is ended for a regrouping only if at least one in endedShare of it is used.
+	endedShare = 16
+)
+
+var errOvertaken = errors.New("the log grows faster than its files are regrouped")
+
+// regroupState is what the compactor remembers in order to regroup segments. Guarded by Compactor.passing.
+type regroupState struct {
+	retry
+	appendLimit float64 // bytes per second; 0 = firstAppendLimit
+
+	// The last measurement of the appends.
+	at      time.Time
+	written int64
+	rate    float64
+}
+
+// isBusy measures the appends, and reports whether they leave no time for regrouping.
+func (g *regroupState) isBusy(written int64) bool {
+	if elapsed := time.Since(g.at); elapsed >= time.Second {
+		g.at, g.written, g.rate = time.Now(), written, float64(written-g.written)/elapsed.Seconds()
+	}
+	return g.rate > g.limit()
+}
+
+func (g *regroupState) limit() float64 {
+	return max(cmp.Or(g.appendLimit, firstAppendLimit), leastAppendLimit)
+}
+
+// regroupScattered regroups at most one segment, so that dead files always go first. It returns when to call it again.
+func (p *pass) regroupScattered(ctx context.Context) time.Duration {
+	s, g := p.store, &p.regrouping
+	files := p.files
+	if n := len(files); n > 0 && (s.Follows() || files[n-1].written < s.cfg.SegmentSize/endedShare) && !files[n-1].sealed() {
+		files = files[:n-1]
+	}
+	switch {
+	case len(files) == 0 || p.pressure.urgent() || !s.mayRegroup():
+		return never
+	case g.isBusy(s.Log.Written()):
+		return watchTime
+	case time.Now().Before(g.notBefore):
+		return time.Until(g.notBefore)
+	case files[0].notes == nil:
+		p.estimate()
+	}
+	picker := scatteredPicker{
+		now: time.UnixMilli(s.cfg.Now()), retainTime: s.cfg.RetainTime, floorRested: time.Since(p.cold.floorRose),
+		compactable: func(f *logFile) bool { return !f.kept && f.last < p.picker.below },
+	}
+	for i := range files {
+		files[i].noteGrowth(picker.now)
+	}
+	wait, below, checks := never, s.regroupableBelow(), 0
+	for i := range files {
+		f := &files[i]
+		if pending := picker.wait(f); pending > 0 {
+			wait = min(wait, pending)
+			continue
+		}
+		if !f.notes.scattered {
+			if checks++; checks > checksPerPass || ctx.Err() != nil {
+				g.notBefore = time.Now().Add(checkPause)
+				return checkPause
+			}
+			if s.countReads(f); !f.notes.scattered {
+				continue
+			}
+		}
+		switch {
+		case !f.sealed():
+			_ = s.Log.EndSegment(f.first) // a log that cannot begin a segment tells its appenders
+			return watchTime
+		case f.last >= below:
+			return min(wait, 2*watchTime) // nothing wakes a follower when its leader's backup or peers have caught up
+		case p.hasRoomFor(f):
+			const warning = "regrouping of a log file failed; it will be retried. Until then its backlog drains more slowly"
+			wait = g.pauseAfter(p.regroup(ctx, f), s, watchTime, warning)
+			g.notBefore = time.Now().Add(wait)
+			return wait
+		}
+	}
+	return wait
+}
+
+// mayRegroup reports whether the log's files may be regrouped at all. A restore leaves that to the broker that opens its folder.
+func (s *Store) mayRegroup() bool {
+	if c := s.cfg.Term.Cluster(); c != nil {
+		return c.Level() >= group.LevelRegrouping
+	}
+	return !s.Follows()
+}
+
+// regroupableBelow returns the first record whose file must keep its batches. Followers and a continuous backup are sent batches, and a
+// follower may become the leader that sends them. A member's start reads the batch headers after the checkpoint.
+func (s *Store) regroupableBelow() segment.LSN {
+	below := min(s.Index.Mark()+1, s.Log.KeptFrom())
+	if s.Follows() {
+		return min(below, s.cfg.Term.Cluster().LeaderSendsFrom())
+	}
+	return min(below, s.uploadsFrom())
+}
+
+// hasRoomFor reports whether the disk can spare the space for a file's replacement. A backup's hard link keeps the original for good.
+func (p *pass) hasRoomFor(f *logFile) bool {
+	return p.store.Allowance() >= f.size && (p.pressure.maxLive() == maxLivePercent || !wal.IsShared(f.path))
+}
+
+// countReads notes whether regrouping a segment would save its consumers more disk operations than it takes. After an error it would not:
+// the file is gone, or the scrubber or the index reports the damage.
+func (s *Store) countReads(f *logFile) {
+	live := &liveRecords{from: f.first, to: min(f.last, s.Log.Last()), queues: make(map[segment.QueueID][]*liveRange), onlyMessages: true}
+	saved := 0
+	if live.gather(s) == nil {
+		saved, _ = s.Log.ReadsSaved(f.first, live.levels)
+	}
+	if f.notes.scattered = int64(saved) > f.rewriteCost(); !f.notes.scattered {
+		f.notes.inRuns = f.estimate + f.written/8
+	}
+}
+
+// levels yields the records of each level of each queue.
+func (set *liveRecords) levels(yield func(iter.Seq[segment.LSN]) bool) {
+	for _, ranges := range set.queues {
+		for _, live := range ranges {
+			if !yield(live.all) {
+				return
+			}
+		}
+	}
+}
+
+// regroup replaces one segment. It gives way to a backup or a copy, and to the compactions that a growing log needs.
+func (p *pass) regroup(ctx context.Context, f *logFile) error {
+	s, g := p.store, &p.regrouping
+	began, written := time.Now(), s.Log.Written()
+	ctx, cancel := context.WithCancelCause(ctx)
+	var watcher sync.WaitGroup
+	watcher.Go(func() {
+		for chans.Sleep(ctx, giveWayEvery) {
+			if s.Log.Written()-written > 2*s.cfg.SegmentSize {
+				cancel(errOvertaken)
+			} else if s.Log.HoldWanted() || s.pressure().urgent() {
+				cancel(nil)
+			}
+		}
+	})
+	got, err := s.Log.Regroup(ctx, f.first, f.last)
+	cancel(nil)
+	watcher.Wait()
+	switch {
+	case err == nil:
+		g.appendLimit = float64(f.written) / max(time.Since(began), time.Millisecond).Seconds() / 2
+		p.report(fileGroup{f.first, f.last, f.size}, got, true)
+	case errors.Is(context.Cause(ctx), errOvertaken):
+		g.appendLimit = g.limit() / 2
+	default:
+		f.notes.scattered = false // the next attempt may come much later
+		p.noteFailure(within(p.files, f.first, f.last), err)
+	}
+	return err
+}
