@@ -20,9 +20,11 @@ import (
 // The clients in this file end with their context. The load generator cannot fill queues in one run and read one of them in another.
 
 const (
+	// These count a queue's messages, or a stream's chunks. The official clients' credit of 10 would hold RabbitMQ back, whose
+	// chunks are as small as the publishers' batches.
 	volumePrefetch = 1000
 	volumeAckEvery = 100
-	volumeCredit   = 10 // chunks, as in the official clients
+
 	roundsInFlight = 10 // of one message for each stream
 )
 
@@ -175,10 +177,13 @@ func (l interleaved) replay(c *streamclient.Conn, stream int) (wrong error) {
 		return err
 	}
 	var unpacked bytes.Buffer
-	for next, credit := 0, uint16(volumeCredit); next < l.perQueue && wrong == nil; credit = 1 {
+	for next, credit := 0, 0; next < l.perQueue && wrong == nil; credit-- {
 		c.SetTimeout(agedTimeout)
-		if err := c.Send(wire.Credit, uint8(0), credit); err != nil {
-			return err
+		if used := volumePrefetch - credit; used >= volumeAckEvery {
+			if err := c.Send(wire.Credit, uint8(0), uint16(used)); err != nil {
+				return err
+			}
+			credit = volumePrefetch
 		}
 		f, err := c.Expect(wire.Deliver)
 		f.Uint8()

@@ -198,11 +198,17 @@ func (f *volumeFigure) cell(format func(*volumeFigure) string) string {
 // judge reports the rows of Millrace that have not met their goals.
 func (v *volumeFigures) judge(s *sheet) {
 	var missed []string
+	judged := false
 	for _, row := range slices.Concat(rateRows, lightRows) {
 		m, _ := v.of(row)
-		if goal, verdict := v.verdict(row); m != nil && goal != noGoal && verdict != goalMet {
-			missed = append(missed, row.name)
+		if goal, verdict := v.verdict(row); m != nil && goal != noGoal {
+			judged = true
+			if verdict != goalMet {
+				missed = append(missed, row.name)
+			}
 		}
 	}
-	s.noneMissed("each row meets its goal", missed)
+	if judged {
+		s.noneMissed("each measured row meets its goal", missed)
+	}
 }
