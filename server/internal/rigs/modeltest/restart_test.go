@@ -140,21 +140,33 @@ func regroup(r *run) {
 	withoutIndex := r.oneIn(2)
 	r.end(false, map[bool]string{false: "regroup the log, start", true: "regroup the log, delete the index, start"}[withoutIndex])
 	r.must(r.unfollow())                                // it would need a new backup
-	choice := rand.New(rand.NewPCG(r.rand.Uint64(), 0)) // the number of files must not change the later steps
-	log, err := wal.Open(wal.Config{Dir: filepath.Join(r.dir, "log")})
-	r.must(err)
-	for _, file := range log.Segments() {
-		if !file.Old && file.Last < log.Last() && choice.IntN(4) > 0 {
-			_, err := log.Regroup(context.Background(), file.Base, file.Last)
-			r.must(err)
-		}
-	}
-	r.must(log.Close())
+	r.regroupSegments(rand.New(rand.NewPCG(r.rand.Uint64(), 0))) // the number of files must not change the later steps
 	r.verify()
 	if withoutIndex {
 		r.deleteIndex()
 	}
 	r.resume(r.dir)
+}
+
+// regroupSegments works on a copy of the stopped broker's log, because only a started log regroups, and a start begins a segment.
+func (r *run) regroupSegments(choice *rand.Rand) {
+	dir, copied := filepath.Join(r.dir, "log"), r.newFolder()
+	r.must(os.CopyFS(copied, os.DirFS(dir)))
+	log, err := wal.Open(wal.Config{Dir: copied, SegmentSize: segmentBytes})
+	r.must(err)
+	r.must(log.Start())
+	for i, file := range log.Segments() {
+		if file.Old || file.Last >= log.Last() || choice.IntN(4) == 0 {
+			continue
+		}
+		_, err := log.Regroup(context.Background(), file.Base, file.Last)
+		r.must(err)
+		regrouped := log.Segments()[i].Path
+		r.must(os.Link(regrouped, filepath.Join(dir, filepath.Base(regrouped))))
+		r.must(os.Remove(filepath.Join(dir, filepath.Base(file.Path))))
+	}
+	r.must(log.Close())
+	r.must(os.RemoveAll(copied))
 }
 
 // forgetHistory says after a plan that the broker may have lost all history.
