@@ -54,30 +54,38 @@ func (s *segmentFile) cached(from, to int64) bool {
 
 // warmTable is called before a footer's entry for the i-th record is read. It reads no records. The caller holds a lease.
 func (s *segmentFile) warmTable(f *segment.Footer, i int) {
-	shift := s.partShift()
-	part := f.EntryOffset(i) >> shift
-	if s.tableWarmed.has(part) {
+	if s.tableWarmed.has(f.EntryOffset(i) >> s.partShift()) {
 		return
 	}
-	// With the first entry of the next part, which tells where this part's last record ends.
-	if r := s.pages(max(part<<shift, f.EntryOffset(0)), (part+1)<<shift+1); !r.cached() {
+	part, r := s.tablePart(f, i)
+	if !r.cached() {
 		r.request()
 		r.await()
 	}
 	s.tableWarmed.add(part)
 }
 
-// warm is called before the bytes from one offset to another are read. The caller holds a lease.
-func (s *segmentFile) warm(from, to int64) {
+// tablePart returns the part that has a footer's entry for the i-th record. The pages include the first entry of the next part, which
+// tells where this part's last record ends.
+func (s *segmentFile) tablePart(f *segment.Footer, i int) (part int64, pages pageRange) {
+	shift := s.partShift()
+	part = f.EntryOffset(i) >> shift
+	return part, s.pages(max(part<<shift, f.EntryOffset(0)), (part+1)<<shift+1)
+}
+
+// warm is called before the bytes from one offset to another are read. It reports whether it has waited for the disk. The caller holds a
+// lease.
+func (s *segmentFile) warm(from, to int64) (waited bool) {
 	shift := s.partShift()
 	for part := max(from, 0) >> shift; part <= min(to, s.size-1)>>shift; part++ { // a damaged table may name any place
 		if !s.warmed.has(part) {
-			s.warmPart(part, shift)
+			waited = s.warmPart(part, shift) || waited
 		}
 	}
+	return waited
 }
 
-func (s *segmentFile) warmPart(part int64, shift int) {
+func (s *segmentFile) warmPart(part int64, shift int) (waited bool) {
 	if s.coldFor.Load() > 0 {
 		s.readCold.Add(1 << shift)
 		if s.warmed.has(part-1) && s.warmed.has(part-2) {
@@ -86,7 +94,8 @@ func (s *segmentFile) warmPart(part int64, shift int) {
 	}
 	again := s.demand.brought.has(part) // asked first, because another reader may be bringing it in too
 	// The gap before the footer was never written, so it means nothing that it is not cached.
-	if end := (part + 1) << shift; s.mapping.BringIn(part<<shift, end) && end <= s.end.Load() {
+	end := (part + 1) << shift
+	if waited = s.mapping.BringIn(part<<shift, end) && end <= s.end.Load(); waited {
 		s.coldFor.Store(coldRounds)
 		if again {
 			s.demand.rereads.Add(1)
@@ -95,6 +104,7 @@ func (s *segmentFile) warmPart(part int64, shift int) {
 	s.demand.brought.add(part)
 	s.warmed.add(part)
 	s.seen.add(part)
+	return waited
 }
 
 // readFarAhead asks the kernel for huge pages, or withdraws that. From Linux 5.18 on it then reads 4 MiB at a time, in the background

@@ -63,6 +63,9 @@
 // how much is read from the disk. Sealed files are mapped on demand, and may be read only under a lease: see mappings.go.
 // A file that cannot be mapped is unreadable for now, like one on a failing disk; it never counts as retired.
 //
+// A goroutine that serves many clients asks [View.InMemory] before each read. A reader that knows its records in advance calls
+// [View.Preload], which reads them in batches from both kinds of file (preload.go).
+//
 // A failed read is not cached: when a file was skipped for a second after an error,
 // a brief fault cost thousands of messages. Checksums are skipped only for records in the write buffer and for recent,
 // unsynced ones (see recent in file.go), which saves 7% of CPU time with small messages. Synced records at the end of a

@@ -149,7 +149,9 @@ func (e *Entries) read(s *segmentFile, dst *[]byte) (Entry, error) {
 				return &segment.CorruptError{Offset: int64(at), LSN: e.next, Reason: "no batch"}
 			case header.First == e.next:
 				if from, to := int64(at), int64(at+header.Length); (s.sealed() || s.bypassed.Load()) && !s.buffered.has(from, from+1) {
-					s.warm(from, to)
+					if s.warm(from, to) {
+						e.view.waited()
+					}
 				}
 				extended = append(extended, data[at:at+header.Length]...)
 				return nil

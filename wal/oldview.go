@@ -54,19 +54,13 @@ func (v *View) oldRecord(s *segmentFile, lsn segment.LSN) (segment.Record, error
 // blockBeginningWith returns the block whose first record is lsn, or nil. The block table need not be checked, because the record's
 // number and checksum prove the result.
 func (v *View) blockBeginningWith(s *segmentFile, lsn segment.LSN) *cachedBlock {
-	footer := &s.old.head
 	if t := s.old.tables.Load(); t != nil && (t.rebuilt != nil || len(t.damages) > 0) {
 		return nil
 	}
-	s.pages(footer.BlockTable()).fetch()
-	var block segment.OldBlock
-	_ = s.guarded(func() error { // the record table's reader handles a fault
-		if i := footer.SeekBlock(lsn); i >= 0 {
-			block = footer.Block(i)
-		}
-		return nil
-	})
-	if block.First != lsn {
+	s.pages(s.old.head.BlockTable()).fetch()
+	block, found := segment.OldBlock{}, false
+	_ = s.guarded(func() error { block, found = blockFrom(s, lsn); return nil }) // the record table's reader handles a fault
+	if !found {
 		return nil
 	}
 	return s.old.cache.block(s, block, v)
@@ -91,10 +85,15 @@ func (v *View) recordInBlock(s *segmentFile, footer *segment.OldFooter, at segme
 	return v.borrow(b, record), nil
 }
 
-// borrow notes the use of a block, and returns its record or a copy.
-func (o *oldView) borrow(b *cachedBlock, record segment.Record) segment.Record {
+// noteUse makes a block the first one in which the view looks for a record.
+func (o *oldView) noteUse(b *cachedBlock) {
 	o.recent = slices.DeleteFunc(o.recent, func(key blockKey) bool { return key == b.key })
 	o.recent = slices.Insert(o.recent[:min(len(o.recent), viewBlocks-1)], 0, b.key)
+}
+
+// borrow notes the use of a block, and returns its record or a copy.
+func (o *oldView) borrow(b *cachedBlock, record segment.Record) segment.Record {
+	o.noteUse(b)
 	if len(o.blocks) == viewBlocks {
 		return bytes.Clone(record)
 	}
@@ -104,8 +103,8 @@ func (o *oldView) borrow(b *cachedBlock, record segment.Record) segment.Record {
 
 // loadBlock brings the compressed bytes of a block into memory.
 func (v *View) loadBlock(s *segmentFile, b segment.OldBlock) {
-	if b.Offset > 0 && b.Offset < s.size && b.Compressed > 0 { // a damaged table may name any place
-		v.load(s.pages(b.Offset, b.Offset+int64(b.Compressed)))
+	if r := blockPages(s, b); r.to > 0 {
+		v.load(r)
 		v.sparse = false // Prefetch is only for segments
 	}
 }

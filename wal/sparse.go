@@ -136,6 +136,7 @@ func (v *View) load(r pageRange) {
 	if r, ok := v.missing(r); ok {
 		r.request()
 		r.await()
+		v.waited()
 	}
 }
 
@@ -148,7 +149,7 @@ func (v *View) missing(r pageRange) (_ pageRange, ok bool) {
 	case r.to <= run.to:
 		return r, false
 	default:
-		if length := run.to - run.from; length >= shortRun && !v.sparse { // a long run is checked in ever longer steps
+		if length := run.to - run.from; length >= shortRun && !v.sparse && !v.probes { // a long run is checked in ever longer steps
 			r = s.pages(r.from, max(r.to, min(run.to+min(length, denseFrom), s.end.Load())))
 		}
 		r.from, run.to = run.to, r.to
@@ -156,8 +157,12 @@ func (v *View) missing(r pageRange) (_ pageRange, ok bool) {
 	v.sparse = false
 	switch {
 	case s.coldFor.Load() == 0 && s.cached(r.from, r.to):
+	case v.probes && r.cached():
+		v.want(r, time.Now())
 	case s.demand.whole(s.size) && !s.demand.thrashes() && s.warmed.has(r.from>>s.partShift()), v.want(r, time.Now()): // counting more would change nothing
-		s.warm(r.from, r.to-1)
+		if s.warm(r.from, r.to-1) {
+			v.waited()
+		}
 	case !r.cached():
 		r.countMiss()
 		v.sparse = true

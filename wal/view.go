@@ -19,6 +19,7 @@ type View struct {
 	pinned  int // the first files of held; see Pin
 
 	prefetcher
+	preloader
 	fetcher
 	copier
 	sender
@@ -53,7 +54,7 @@ func (v *View) at(lsn segment.LSN) (*segmentFile, error) {
 
 // Release gives all leases back. Records that the view gave are invalid from then on.
 func (v *View) Release() {
-	v.pinned = 0
+	v.pinned, v.preloader = 0, preloader{}
 	v.ReleaseUnpinned()
 	v.releaseBlocks()
 	v.releaseCopies()
