@@ -89,7 +89,9 @@ func (v *View) SendFile(socket uintptr, b Body, from int) (n int, err error) {
 	if file.marked == nil || !b.file.mapping.Maps(file.marked) { // only the mapped file was verified
 		return 0, errors.ErrUnsupported
 	}
-	if closed := file.raw.Control(func(fd uintptr) { n, err = platform.SendFile(socket, fd, b.at+int64(from), b.Size-from) }); closed != nil {
+	at := b.at + int64(from)
+	cached := b.file.cached(at, b.at+int64(b.Size)) // a slow client may have kept the body waiting since it was verified
+	if closed := file.raw.Control(func(fd uintptr) { n, err = platform.SendFile(socket, fd, at, b.Size-from, cached) }); closed != nil {
 		return 0, closed
 	}
 	return n, err

@@ -18,7 +18,8 @@ func Resident(mapped []byte) bool {
 	var resident [64]byte
 	page := os.Getpagesize()
 	for part := range slices.Chunk(mapped, len(resident)*page) {
-		_, _, errno := unix.Syscall(unix.SYS_MINCORE, uintptr(unsafe.Pointer(&part[0])), uintptr(len(part)), uintptr(unsafe.Pointer(&resident)))
+		// The call reads nothing, so it need not notify Go's scheduler: see transfer.
+		_, _, errno := unix.RawSyscall(unix.SYS_MINCORE, uintptr(unsafe.Pointer(&part[0])), uintptr(len(part)), uintptr(unsafe.Pointer(&resident)))
 		if errno == 0 && slices.Contains(resident[:(len(part)+page-1)/page], 0) {
 			return false
 		}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"strconv"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
@@ -48,17 +49,30 @@ func Discard(fd uintptr) (int, unix.Errno) {
 // HasSendFile says that [SendFile] is supported.
 const HasSendFile = true
 
-// SendFile passes a part of a file to a non-blocking socket. The socket refers to the file's pages until the peer has the bytes.
-func SendFile(socket, file uintptr, offset int64, n int) (int, error) {
+// SendFile passes a part of a file to a non-blocking socket. The socket refers to the file's pages until the peer has the bytes. cached
+// says that they are in memory, so that Go's scheduler need not know of the call: see transfer.
+func SendFile(socket, file uintptr, offset int64, n int, cached bool) (int, error) {
+	if cached && strconv.IntSize == 64 { // otherwise the call for large offsets has another number
+		sent, _, errno := unix.RawSyscall6(unix.SYS_SENDFILE, socket, file, uintptr(unsafe.Pointer(&offset)), uintptr(n), 0, 0)
+		if errno != 0 {
+			return 0, errno
+		}
+		return int(sent), nil
+	}
 	sent, err := unix.Sendfile(int(socket), int(file), &offset, n)
 	return max(sent, 0), err
 }
 
 // Cork makes a TCP socket send only full segments, until [Uncork].
-func Cork(fd uintptr) { _ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_CORK, 1) }
+func Cork(fd uintptr) { setCork(fd, 1) }
 
 // Uncork sends what [Cork] has held back.
-func Uncork(fd uintptr) { _ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_CORK, 0) }
+func Uncork(fd uintptr) { setCork(fd, 0) }
+
+// setCork does not wait, so it does not notify Go's scheduler: see transfer.
+func setCork(fd uintptr, on int32) {
+	_, _, _ = unix.RawSyscall6(unix.SYS_SETSOCKOPT, fd, unix.IPPROTO_TCP, unix.TCP_CORK, uintptr(unsafe.Pointer(&on)), unsafe.Sizeof(on), 0)
+}
 
 // QuickAck makes a TCP socket acknowledge its input now.
 func QuickAck(fd uintptr) { _ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_QUICKACK, 1) }

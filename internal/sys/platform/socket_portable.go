@@ -43,7 +43,7 @@ func Discard(fd uintptr) (int, unix.Errno) {
 const HasSendFile = false
 
 // SendFile is unsupported.
-func SendFile(_, _ uintptr, _ int64, _ int) (int, error) { return 0, errors.ErrUnsupported }
+func SendFile(_, _ uintptr, _ int64, _ int, _ bool) (int, error) { return 0, errors.ErrUnsupported }
 
 // Cork does nothing.
 func Cork(uintptr) {}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/sys/platform"
 	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/server/internal/transport"
 	"github.com/millrace-mq/millrace/wal"
 )
 
@@ -19,7 +20,7 @@ func (o *Output) SpliceBody(body []byte, d *queue.Delivery) {
 	o.splices[len(o.splices)-1].body = o.Body
 	if o.fromFiles == nil {
 		o.fromFiles = &fileWriter{out: o}
-		o.fromFiles.try = o.fromFiles.sendSome
+		o.fromFiles.try, o.fromFiles.tryHead = o.fromFiles.sendSome, o.fromFiles.sendHead
 	}
 }
 
@@ -31,6 +32,9 @@ type fileWriter struct {
 	body wal.Body              // being sent
 	sent int                   // bytes of it
 	try  func(fd uintptr) bool // created once, because each method value is an allocation
+
+	head    []byte // the unsent bytes of Buf before the body
+	tryHead func(fd uintptr)
 }
 
 // write writes all that is gathered.
@@ -40,6 +44,12 @@ func (w *fileWriter) write() (written int, err error) {
 	defer o.conn.socket.control(platform.Uncork)
 	from, first := 0, 0 // the next byte of Buf, and the next splice
 	writeUpTo := func(to, end int) error {
+		if from < to && first == end { // usually a chunk's header
+			w.head = o.Buf[from:to]
+			o.conn.socket.control(w.tryHead)
+			sent := to - from - len(w.head)
+			w.head, from, written = nil, from+sent, written+sent
+		}
 		if from == to && first == end {
 			return nil
 		}
@@ -70,6 +80,9 @@ func (w *fileWriter) write() (written int, err error) {
 	err = writeUpTo(len(o.Buf), len(o.splices))
 	return written, err
 }
+
+// sendHead sends what the socket takes at once. Unlike an ordinary write it wakes no thread of Go's scheduler.
+func (w *fileWriter) sendHead(fd uintptr) { w.head = w.head[transport.Send(fd, w.head):] }
 
 // sendSome returns false if the socket is full.
 func (w *fileWriter) sendSome(fd uintptr) (done bool) {
