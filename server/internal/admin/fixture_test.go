@@ -40,7 +40,6 @@ func newFixtureWith(t testing.TB, cfg broker.Config) *fixture {
 	if cfg.Cluster != nil {
 		cfg.Sync, cfg.Replicate = wal.SyncDisk, nil
 	}
-	f := &fixture{TB: t, user: "guest", peer: "127.0.0.1:1000"}
 	b, err := broker.Open(cfg)
 	if err != nil {
 		t.Fatal(err)
@@ -50,7 +49,12 @@ func newFixtureWith(t testing.TB, cfg broker.Config) *fixture {
 			t.Error(err)
 		}
 	})
-	f.broker = b
+	return fixtureOf(t, b)
+}
+
+// fixtureOf returns an API over a broker that the caller closes.
+func fixtureOf(t testing.TB, b *broker.Broker) *fixture {
+	f := &fixture{TB: t, broker: b, user: "guest", peer: "127.0.0.1:1000"}
 	port := &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 5672}
 	f.api = admin.New(admin.Config{
 		Broker: b, Monitor: monitor.New(b), Version: "1.2.3", Logger: slog.New(slog.NewTextHandler(&f.log, nil)),

@@ -153,6 +153,9 @@ func (f *fetch) wantsMore() (bool, error) {
 	return err == nil, err
 }
 
+// preloadedAtOnce bounds the upcoming messages that are looked up in a queue's index.
+const preloadedAtOnce = 1024
+
 func (f *fetch) take(c *connection) error {
 	var out frontend.Output // only for its accounting: the messages go out as JSON
 	out.Bind(&frontend.Conn{Config: &frontend.Config{Broker: f.r.api.Broker}, Client: c.Connection})
@@ -169,6 +172,10 @@ func (f *fetch) take(c *connection) error {
 		}
 		d := c.deliveries[0]
 		c.deliveries = c.deliveries[:0]
+		if !out.View.InMemory(d.LSN) {
+			wanted := make([]segment.LSN, 0, min(f.count-f.written, preloadedAtOnce))
+			out.View.Preload(c.FillWithNext(append(wanted, d.LSN), &d))
+		}
 		err = out.View.Read(d.LSN, func(record segment.Record) error {
 			out.Trace(&d, record)
 			return f.writeMessage(record, &d, object{"redelivered": d.Redelivered, "message_count": d.Remaining})
@@ -202,8 +209,8 @@ func (f *fetch) browseQueue(c *connection) error {
 		if lsns, err = next(lsns[:0]); len(lsns) == 0 {
 			return err
 		}
-		for _, lsn := range lsns {
-			if more, err := f.show(c, lsn, object{"record": lsn}); !more {
+		for i, lsn := range lsns {
+			if more, err := f.show(c, lsns[i:], object{"record": lsn}); !more {
 				return err
 			}
 		}
@@ -213,16 +220,18 @@ func (f *fetch) browseQueue(c *connection) error {
 	}
 }
 
-// show writes a message that stays in its queue, together with the fields in o. It reports whether to go on with the next.
-func (f *fetch) show(c *connection, lsn segment.LSN, o object) (more bool, err error) {
+// show writes the first of some messages, which stays in its queue, together with the fields in o. It reports whether to go on with the
+// next.
+func (f *fetch) show(c *connection, upcoming []segment.LSN, o object) (more bool, err error) {
 	if more, err := f.wantsMore(); !more {
 		return false, err
 	}
 	if err := c.MayUse(access.Read, access.Queue(f.r.names["queue"])); err != nil {
 		return false, err
 	}
-	view := f.r.api.Broker.NewView()
+	view, lsn := f.r.api.Broker.NewView(), upcoming[0]
 	defer view.Release()
+	view.Preload(upcoming[:min(len(upcoming), f.count-f.written)])
 	more = true
 	err = view.Read(lsn, func(record segment.Record) (err error) {
 		if !record.IsBundle() {

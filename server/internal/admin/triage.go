@@ -86,9 +86,9 @@ func (s *queueScan) sendOne(f *fetch, m match) error {
 	}
 	o := object{"kind": "message", "record": m.lsn, "time": timeText(m.time), "cause": m.Cause, "source": m.Source}
 	o["ready"] = s.client.VHost().IsReady(s.queue, m.lsn)
-	view := s.r.api.Broker.NewView()
-	defer view.Release()
-	return view.Read(m.lsn, func(record segment.Record) (err error) {
+	defer s.view.Release()
+	s.view.Preload([]segment.LSN{m.lsn}) // finds what the scan has read, and reads nothing around it
+	return s.view.Read(m.lsn, func(record segment.Record) (err error) {
 		if record.IsBundle() {
 			if record, o["offset"], err = unbundle(&s.bundles, record, func(first uint64) uint64 { return first + uint64(m.place) }); err != nil {
 				return err

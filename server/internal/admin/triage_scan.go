@@ -54,6 +54,7 @@ type queueScan struct {
 	reported time.Time
 	stopped  bool // a page or a limit is full
 	bundles  message.Unbundler
+	view     *wal.View
 }
 
 // match is a message that the filter has chosen.
@@ -194,17 +195,15 @@ func (s *queueScan) each(visit func([]match) error) error {
 	next, err := s.client.Browse(s.queue.Name, queue.BrowsingIn(s.within))
 	var lsns []segment.LSN
 	var found []match
+	s.view = s.r.api.Broker.NewView()
 	for err == nil && !s.stopped {
 		if len(lsns) == 0 {
 			if lsns, err = next(nil); err != nil || len(lsns) == 0 {
 				break
 			}
+			lsns = slices.DeleteFunc(lsns, s.leavesOut)
 		}
-		err = s.r.memory.inTurn(func() (err error) {
-			found, lsns, err = s.appendMatches(found[:0], lsns)
-			return err
-		})
-		if err == nil {
+		if found, lsns, err = s.appendMatches(found[:0], lsns); err == nil {
 			err = cmp.Or(visit(found), s.report())
 		}
 		runtime.Gosched() // otherwise a client may wait 10 ms for this processor
@@ -215,30 +214,48 @@ func (s *queueScan) each(visit func([]match) error) error {
 	return err
 }
 
-// appendMatches applies the filter to the first of lsns, and returns the rest of them.
+// leavesOut reports whether the request names records, but not this one.
+func (s *queueScan) leavesOut(lsn segment.LSN) bool {
+	_, named := slices.BinarySearch(s.records, lsn)
+	return !named && s.records != nil
+}
+
+// appendMatches applies the filter to the first of lsns, and returns the rest of them. It waits for the disk between the user's turns, so
+// that the user's other requests go on.
 func (s *queueScan) appendMatches(found []match, lsns []segment.LSN) (_ []match, rest []segment.LSN, err error) {
-	view, now := s.r.api.Broker.NewView(), s.r.api.Broker.Now()
-	defer view.Release()
-	for size := 0; len(lsns) > 0 && size < scannedAtOnce; lsns = lsns[1:] {
-		lsn, place := lsns[0], 0
-		if _, named := slices.BinarySearch(s.records, lsn); !named && s.records != nil {
-			continue
-		}
-		err := view.Read(lsn, func(record segment.Record) error {
-			return s.bundles.Each(record, func(one segment.Record) bool {
-				key, ok, work := s.match(one, now)
-				if ok && s.hasOffset(record, place) {
-					found = append(found, match{key, lsn, place, one.Time()})
-				}
-				size, place = size+len(one)+work, place+1
-				return work == 0 || s.ctx.Err() == nil // a bundle may take long to decode
-			})
+	defer s.view.Release()
+	now := s.r.api.Broker.Now()
+	for size := 0; err == nil && len(lsns) > 0 && size < scannedAtOnce; {
+		s.view.Preload(lsns)
+		err = s.r.memory.inTurn(func() (err error) {
+			for more := true; more; more = err == nil && len(lsns) > 0 && size < scannedAtOnce && s.view.InMemory(lsns[0]) {
+				var cost int
+				found, cost, err = s.appendMatchesIn(found, lsns[0], now)
+				size, lsns = size+cost, lsns[1:]
+			}
+			return err
 		})
-		if s.line.Scanned += place; err != nil && !errors.Is(err, wal.ErrGone) {
-			return nil, nil, s.r.readError(lsn, err)
-		}
 	}
-	return found, lsns, nil
+	return found, lsns, err
+}
+
+// appendMatchesIn applies the filter to the messages of one record. cost is about the bytes that this has handled.
+func (s *queueScan) appendMatchesIn(found []match, lsn segment.LSN, now int64) (_ []match, cost int, err error) {
+	place := 0
+	err = s.view.Read(lsn, func(record segment.Record) error {
+		return s.bundles.Each(record, func(one segment.Record) bool {
+			key, ok, work := s.match(one, now)
+			if ok && s.hasOffset(record, place) {
+				found = append(found, match{key, lsn, place, one.Time()})
+			}
+			cost, place = cost+len(one)+work, place+1
+			return work == 0 || s.ctx.Err() == nil // a bundle may take long to decode
+		})
+	})
+	if s.line.Scanned += place; err != nil && !errors.Is(err, wal.ErrGone) {
+		return nil, 0, s.r.readError(lsn, err)
+	}
+	return found, cost, nil
 }
 
 // report sends the progress now and then, and returns an error if the request has ended.

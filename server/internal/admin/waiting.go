@@ -108,8 +108,12 @@ func (l *waitingList) write(w http.ResponseWriter, r *request) error {
 		if err != nil {
 			return err
 		}
-		for _, m := range found {
-			if more, err := l.show(c, m.LSN, waitingFields(m)); !more {
+		records := make([]segment.LSN, len(found))
+		for i := range found {
+			records[i] = found[i].LSN
+		}
+		for i, m := range found {
+			if more, err := l.show(c, records[i:], waitingFields(m)); !more {
 				return err
 			}
 		}

@@ -72,8 +72,27 @@ func (r *streamReader) measure(vh *VHost) bool {
 	if !ok {
 		return false
 	}
+	if len(r.sizes.Messages) == 0 || !r.onDisk(r.sizes.Messages[0].LSN) {
+		r.answerSizes(vh)
+		return true
+	}
+	request := r.sizes
+	r.sizes = queue.SizeRequest{}
+	r.loader.Load(recordsOf(request.Messages), func() {
+		r.sizes = request
+		r.answerSizes(vh)
+	})
+	return true
+}
+
+// answerSizes measures the first messages of the request that has been taken. The consumer asks again for the others.
+func (r *streamReader) answerSizes(vh *VHost) {
 	for i := range r.sizes.Messages {
 		m := &r.sizes.Messages[i]
+		if !mayRead(r.view, i, m.LSN) {
+			r.sizes.Messages = r.sizes.Messages[:i]
+			break
+		}
 		var offset uint64
 		if r.sizes.Offsets != nil {
 			offset = r.sizes.Offsets[i]
@@ -87,5 +106,4 @@ func (r *streamReader) measure(vh *VHost) bool {
 	vh.LockQueues()
 	r.sizes.Answer()
 	vh.UnlockAndDispatch()
-	return true
 }

@@ -90,6 +90,9 @@
 //
 // The clock starts a short-lived one for each round of check-backs (check_backs.go).
 //
+// The stream reader and the dead-letter worker serve all consumers, so they never wait for the disk: package preload does that for them.
+// Likewise, a goroutine sends another connection's deliveries only if their records are in memory.
+//
 // A cluster's leader has one more, which passes disk alarms between the broker and the cluster, and stops the others when the term ends.
 //
 // # Leading a cluster

@@ -172,7 +172,7 @@ func (vh *VHost) DeclareUnchecked(name string, arguments map[string]any) error {
 // slowFinder stands for a long turn of the stream reader.
 type slowFinder func()
 
-func (f slowFinder) find([]queue.Message, *streamReader) ([]queue.Message, bool, error) {
+func (f slowFinder) find([]queue.Message, search) ([]queue.Message, bool, error) {
 	f()
 	return nil, false, errCaughtUp
 }

@@ -16,8 +16,23 @@ func (r *streamReader) readKeys(vh *VHost) bool {
 	if !ok {
 		return false
 	}
+	if len(request.Messages) > 0 && r.onDisk(request.Messages[0]) {
+		waiting := request
+		r.loader.Load(waiting.Messages, func() { r.answerKeys(vh, waiting) })
+	} else {
+		r.answerKeys(vh, request)
+	}
+	return true
+}
+
+// answerKeys reads the keys of the first messages of a request. The queue asks again for the others.
+func (r *streamReader) answerKeys(vh *VHost, request queue.KeyRequest) {
 	keys := make([]queue.Key, len(request.Messages))
 	for i, lsn := range request.Messages {
+		if !mayRead(r.view, i, lsn) {
+			request.Messages = request.Messages[:i]
+			break
+		}
 		keys[i] = queue.NoKey
 		err := r.view.Read(lsn, func(record segment.Record) error {
 			keys[i] = state.KeyOf(record, request.Header)
@@ -31,5 +46,4 @@ func (r *streamReader) readKeys(vh *VHost) bool {
 	vh.LockQueues()
 	request.Answer(keys)
 	vh.UnlockAndDispatch()
-	return true
 }

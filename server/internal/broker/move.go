@@ -237,6 +237,9 @@ func (m *mover) step(lsns []segment.LSN) (done int, err error) {
 	m.batch.Begin(c.host)
 	staged := m.result
 	for ; done < min(len(lsns), movedAtOnce) && m.batch.Messages() < movedAtOnce && m.batch.Len() < maxBatchBytes && !m.batch.Wide(); done++ {
+		if m.address != nil { // a discard reads nothing
+			view.Preload(lsns[done:])
+		}
 		if err := m.stage(view, lsns[done], done, &staged); err != nil {
 			return 0, err
 		}

@@ -62,7 +62,8 @@ func (m *mover) findHeldGroups() error {
 		if err != nil || len(holders) == 0 {
 			return err
 		}
-		for _, lsn := range holders {
+		for i, lsn := range holders {
+			view.Preload(holders[i:])
 			if err := m.passOver(view, lsn); err != nil {
 				return err
 			}

@@ -45,8 +45,16 @@ func (h *heldKeys) catchUp(vh *VHost, q *queue.Queue) error {
 		if err != nil {
 			return err
 		}
+		var unread []segment.LSN
 		for _, m := range found {
 			if m.Key == 0 {
+				unread = append(unread, m.LSN)
+			}
+		}
+		for _, m := range found {
+			if m.Key == 0 {
+				view.Preload(unread)
+				unread = unread[1:]
 				err := view.Read(m.LSN, func(record segment.Record) error {
 					m.Key = state.KeyOf(record, h.header)
 					return nil

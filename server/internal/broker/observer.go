@@ -20,8 +20,18 @@ import (
 type finder interface {
 	// find appends the next messages, and returns errNoMoreMessages after the last. No lock is held. If it returns neither messages nor an
 	// error, the caller retries: after the next sync if waits is true, and otherwise at once.
-	find(dst []queue.Message, r *streamReader) (found []queue.Message, waits bool, err error)
+	find(dst []queue.Message, r search) (found []queue.Message, waits bool, err error)
 }
+
+// search is one turn of a finder.
+type search struct {
+	broker *Broker
+	view   *wal.View
+	// mayWait is set on a goroutine of the loader. Otherwise a finder that needs the disk for its next message returns errOnDisk.
+	mayWait bool
+}
+
+var errOnDisk = errors.New("the next record is not in memory")
 
 // errNoMoreMessages ends an observer that has seen every message.
 var errNoMoreMessages = errors.New("no more messages")
@@ -29,10 +39,11 @@ var errNoMoreMessages = errors.New("no more messages")
 // errCaughtUp reports that a browser has seen all current messages. Its queue schedules it again when more arrive.
 var errCaughtUp = errors.New("no more messages yet")
 
-// Limits on the messages found and the records read in one turn of an observer.
+// Limits on the messages found and the records read in one turn of an observer, and on the bytes for which it occupies the loader.
 const (
 	foundAtOnce   = 2048
 	scannedAtOnce = 16 << 10
+	loadedAtOnce  = 2 << 20
 )
 
 // observerReading returns the state for a consumer that browses or replays its queue, or nil for any other consumer. Errors are
@@ -89,12 +100,15 @@ type replay struct {
 	fromOldest bool
 }
 
-func (p *replay) find(dst []queue.Message, r *streamReader) (found []queue.Message, waits bool, err error) {
+func (p *replay) find(dst []queue.Message, r search) (found []queue.Message, waits bool, err error) {
 	if p.failed != nil {
 		return dst, false, p.failed
 	}
 	defer p.cursor.Close() // releases the cursor's file until the next call
-	if found, waits, p.failed = p.walk(dst, r); p.failed != nil && !errors.Is(p.failed, errNoMoreMessages) && r.broker.historyAwaitsRepair(p.next) {
+	if found, waits, err = p.walk(dst, r); errors.Is(err, errOnDisk) {
+		return found, false, err
+	}
+	if p.failed = err; p.failed != nil && !errors.Is(p.failed, errNoMoreMessages) && r.broker.historyAwaitsRepair(p.next) {
 		p.failed = ErrNotLeader
 	}
 	if p.fromOldest && len(found) == 0 && errors.Is(p.failed, wal.ErrGone) {
@@ -111,10 +125,10 @@ func (p *replay) find(dst []queue.Message, r *streamReader) (found []queue.Messa
 	return found, waits, p.failed
 }
 
-func (p *replay) walk(dst []queue.Message, r *streamReader) (found []queue.Message, waits bool, err error) {
+func (p *replay) walk(dst []queue.Message, r search) (found []queue.Message, waits bool, err error) {
 	synced := r.broker.term.Safe()
 	t := turn{now: r.broker.Now()}
-	for looked := 0; looked < scannedAtOnce && len(dst) < foundAtOnce && !t.over(); looked++ {
+	for looked, loaded := 0, 0; looked < scannedAtOnce && loaded < loadedAtOnce && len(dst) < foundAtOnce && !t.over(); looked++ {
 		switch {
 		case p.until != 0 && p.next > p.until:
 			if len(dst) == 0 {
@@ -123,6 +137,11 @@ func (p *replay) walk(dst []queue.Message, r *streamReader) (found []queue.Messa
 			return dst, false, err
 		case p.next > synced: // never deliver a message that a power cut could lose
 			return dst, true, nil
+		case !r.mayWait && !p.cursor.InMemory():
+			if len(dst) == 0 {
+				err = errOnDisk
+			}
+			return dst, false, err
 		case !p.cursor.Next():
 			if err := p.cursor.Err(); err != nil {
 				return dst, false, err
@@ -130,6 +149,9 @@ func (p *replay) walk(dst []queue.Message, r *streamReader) (found []queue.Messa
 			return dst, true, nil
 		case p.cursor.LSN() != p.next:
 			return dst, false, fmt.Errorf("records %d to %d: %w", p.next, p.cursor.LSN()-1, wal.ErrGone)
+		}
+		if r.mayWait {
+			loaded += len(p.cursor.Record())
 		}
 		if p.cursor.Record().Kind() != segment.KindPublish {
 			p.next++
@@ -175,7 +197,7 @@ type browser struct {
 	rest     []segment.LSN
 }
 
-func (b *browser) find(dst []queue.Message, r *streamReader) (found []queue.Message, waits bool, err error) {
+func (b *browser) find(dst []queue.Message, r search) (found []queue.Message, waits bool, err error) {
 	defer r.view.Release()
 	if len(b.rest) == 0 {
 		if err := b.refill(); err != nil || len(b.rest) == 0 {
@@ -186,9 +208,14 @@ func (b *browser) find(dst []queue.Message, r *streamReader) (found []queue.Mess
 	if slices.Max(some) > r.broker.readableTo() {
 		return dst, true, nil
 	}
+	if r.mayWait {
+		r.view.Preload(some)
+	} else if !r.view.InMemory(some[0]) {
+		return dst, false, errOnDisk
+	}
 	t := turn{now: r.broker.Now()}
-	for _, lsn := range some {
-		if t.over() {
+	for i, lsn := range some {
+		if t.over() || !mayRead(r.view, i, lsn) {
 			break
 		}
 		b.rest = b.rest[1:]
@@ -282,25 +309,41 @@ func (r *streamReader) observe() (more bool) {
 		if gone {
 			continue
 		}
-		found, waits, err := c.Reading.Finder.(finder).find(r.found[:0], r)
+		found, waits, err := c.Reading.Finder.(finder).find(r.found[:0], search{broker: r.broker, view: r.view})
 		r.found = found[:0]
-		if len(found) == 0 && err == nil {
-			r.observers = append(r.observers, o)
+		if errors.Is(err, errOnDisk) {
+			r.findOnDisk(o)
+		} else if again := r.show(o, found, err); again {
 			more, follows = more || !waits, follows || waits
-			continue
 		}
-		if len(found) == 0 {
-			if !errors.Is(err, errCaughtUp) {
-				o.host.endObserver(c, err)
-			}
-			continue
-		}
-		o.host.LockQueues() // the next call of find repeats any error
-		o.choice.Show(found)
-		o.host.UnlockAndDispatch()
 	}
 	r.follows.Store(follows)
 	return more
+}
+
+// findOnDisk gives an observer its turn on a goroutine of the loader.
+func (r *streamReader) findOnDisk(o observed) {
+	var found []queue.Message
+	var err error
+	r.loader.Go(func(view *wal.View) {
+		found, _, err = o.choice.Consumer.Reading.Finder.(finder).find(nil, search{broker: r.broker, view: view, mayWait: true})
+	}, func() { r.show(o, found, err) })
+}
+
+// show passes the result of find to an observer. It reports whether the observer still waits for messages.
+func (r *streamReader) show(o observed, found []queue.Message, err error) (again bool) {
+	switch {
+	case len(found) > 0:
+		o.host.LockQueues() // the next call of find repeats any error
+		o.choice.Show(found)
+		o.host.UnlockAndDispatch()
+	case err == nil:
+		r.observers = append(r.observers, o)
+		return true
+	case !errors.Is(err, errCaughtUp):
+		o.host.endObserver(o.choice.Consumer, err)
+	}
+	return false
 }
 
 // endObserver ends an observer that has finished or failed.

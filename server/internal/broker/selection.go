@@ -39,6 +39,9 @@ func (r *streamReader) testSelector(vh *VHost) {
 	retest := false
 	for len(r.wanted) < len(r.choice.Messages) && !t.over() {
 		lsn, matches := r.choice.Messages[len(r.wanted)].LSN, true // the delivery of a permanently damaged message reports the fault
+		if !mayRead(r.view, len(r.wanted), lsn) {
+			break
+		}
 		err := r.view.Read(lsn, func(record segment.Record) error {
 			matches = t.matches(s, record, r.choice.Failures(len(r.wanted))) &&
 				(!r.choice.MayBounce(len(r.wanted)) || t.matches(untravelled, record, 0))

@@ -13,6 +13,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/selector"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/internal/broker/preload"
 	"github.com/millrace-mq/millrace/server/internal/chans"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/wal"
@@ -78,7 +79,8 @@ func (vh *VHost) enrol(q *queue.Queue, c *queue.Consumer) error {
 }
 
 // streamReader reads the data that only the log has, such as the filter values of a stream's messages. It has its own goroutine,
-// because the log must not be read under a state lock.
+// because the log must not be read under a state lock. All consumers share that goroutine, so it reads only records that are in memory. A
+// turn ends before a record that is not, and a turn that would begin with one waits for the loader.
 type streamReader struct {
 	broker *Broker
 	kick   chan struct{} // capacity 1
@@ -88,6 +90,7 @@ type streamReader struct {
 	sizes   queue.SizeRequest
 	wanted  []bool
 	view    *wal.View
+	loader  *preload.Loader
 	bundle  message.Unbundler
 	skipped segment.LSN // the last bundle of the choice in which no message can pass the filter
 
@@ -105,9 +108,12 @@ func (r *streamReader) wake() { chans.Signal(r.kick) }
 func (r *streamReader) run(stop <-chan struct{}) {
 	r.view = r.broker.log.NewView()
 	defer r.view.Release()
+	r.loader = preload.New(r.broker.NewView, r.wake)
+	defer r.loader.Close()
 	for chans.Woken(r.kick, stop) {
 		for more := true; more; {
 			more = false
+			r.loader.Resume()
 			for vh := range r.broker.hosts {
 				more = r.choose(vh) || more
 				more = r.measure(vh) || more
@@ -132,19 +138,61 @@ func (r *streamReader) choose(vh *VHost) bool {
 	if !ok {
 		return false
 	}
-	reading := r.choice.Consumer.Reading
-	if reading == nil {
-		r.testSelector(vh)
-		return true
-	}
-	if reading.Finder != nil {
+	if reading := r.choice.Consumer.Reading; reading != nil && reading.Finder != nil {
 		r.observers = append(r.observers, observed{vh, queue.Choice{Consumer: r.choice.Consumer}})
 		return true
+	}
+	if len(r.choice.Messages) == 0 || !r.onDisk(r.choice.Messages[0].LSN) {
+		r.test(vh)
+		return true
+	}
+	choice := r.choice
+	r.choice = queue.Choice{}
+	vh.LockQueues()
+	choice.AwaitDisk()
+	vh.UnlockAndDispatch()
+	r.loader.Load(recordsOf(choice.Messages), func() {
+		r.choice = choice
+		r.test(vh)
+	})
+	return true
+}
+
+// onDisk reports whether a turn that begins with a record must wait for the loader.
+func (r *streamReader) onDisk(first segment.LSN) bool {
+	if r.view.InMemory(first) {
+		return false
+	}
+	r.view.Release()
+	return true
+}
+
+// mayRead reports whether a turn may read its i-th record. The first one is read in any case, so that work goes on even if the loader
+// could not bring it into memory.
+func mayRead(view *wal.View, i int, lsn segment.LSN) bool { return view.InMemory(lsn) || i == 0 }
+
+// recordsOf returns the records of messages. The messages of a bundle share one.
+func recordsOf(messages []queue.Message) []segment.LSN {
+	records := make([]segment.LSN, len(messages))
+	for i := range messages {
+		records[i] = messages[i].LSN
+	}
+	return slices.Compact(records)
+}
+
+// test makes the choice that has been taken.
+func (r *streamReader) test(vh *VHost) {
+	if r.choice.Consumer.Reading == nil {
+		r.testSelector(vh)
+		return
 	}
 	r.wanted = r.wanted[:0]
 	t := turn{now: r.broker.Now()}
 	r.skipped = 0
 	for i, m := range r.choice.Messages {
+		if m.LSN != r.skipped && !r.bundle.Has(m.LSN) && !mayRead(r.view, i, m.LSN) {
+			break
+		}
 		if r.wanted = append(r.wanted, m.LSN != r.skipped && r.wants(i, &t)); t.over() {
 			break
 		}
@@ -155,7 +203,6 @@ func (r *streamReader) choose(vh *VHost) bool {
 	r.choice.SkipRestOf(r.skipped)
 	r.choice.Choose(func(i int) bool { return r.wanted[i] })
 	vh.UnlockAndDispatch()
-	return true
 }
 
 // wants reports whether a message of the choice passes its consumer's filter and selector. An unreadable message does, so that its sender

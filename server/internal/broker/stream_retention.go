@@ -9,8 +9,8 @@ import (
 	"github.com/millrace-mq/millrace/wal"
 )
 
-// retentionWorker applies the retention limits of streams. It does not share the stream reader's goroutine: one turn of a filter can read
-// hundreds of records from the disk, and the disk would fill while each stream waits for such a turn.
+// retentionWorker applies the retention limits of streams. It does not share the stream reader's goroutine: it waits for the disk, and
+// the disk would fill while each stream waits for the turns of many filters.
 type retentionWorker struct {
 	broker *Broker
 	kick   chan struct{} // capacity 1

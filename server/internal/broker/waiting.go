@@ -230,11 +230,16 @@ func (f *waiterFilter) nextByID(vh *VHost, q *queue.Queue, buf []queue.Waiter, a
 func (f *waiterFilter) readIDs(b *Broker, candidates []queue.Waiter) (named []queue.Waiter, _ error) {
 	view := b.NewView()
 	defer view.Release()
+	records := make([]segment.LSN, len(candidates))
+	for i := range candidates {
+		records[i] = candidates[i].LSN
+	}
 	for i, w := range candidates {
 		if f.records[w.LSN] {
 			named = append(named, w)
 			continue
 		}
+		view.Preload(records[i:])
 		key, wanted := queue.NoKey, false
 		err := view.Read(w.LSN, func(record segment.Record) error {
 			m, err := message.Stored(record)

@@ -241,16 +241,16 @@ func (o *Outbox) takeLocked(out *sequence) {
 	o.recountLocked()
 }
 
-// takeFew is take for a few small items, which may include deliveries if the caller allows it. It takes nothing and
+// takeFew is take for a few small items, which may include deliveries whose records the caller accepts. It takes nothing and
 // returns false if the outbox holds anything else.
-func (o *Outbox) takeFew(out *sequence, deliveries bool) bool {
+func (o *Outbox) takeFew(out *sequence, accepts func(segment.LSN) bool) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if len(o.mu.items) > InlineItems || len(o.mu.frames) > SpliceFrom || len(o.mu.blocks)+len(o.mu.calls) > 0 || o.mu.closed {
 		return false
 	}
 	for i := range o.mu.items {
-		if it := &o.mu.items[i]; it.frames == 0 && (!deliveries || it.delivery.Size >= SpliceFrom) {
+		if it := &o.mu.items[i]; it.frames == 0 && (it.delivery.Size >= SpliceFrom || !accepts(it.delivery.LSN)) {
 			return false
 		}
 	}

@@ -158,7 +158,7 @@ func (w *Writer) SendLater() {
 }
 
 // SendNow implements [broker.Sender]. Waking a goroutine costs more than a message. So the caller writes a few small
-// items itself, if the connection is idle and the socket takes them at once.
+// items itself, if the connection is idle and the socket takes them at once. It serves other clients too, so it never waits for the disk.
 func (w *Writer) SendNow(syncer bool) {
 	if !w.sendInline(!syncer) {
 		w.SendLater()
@@ -171,7 +171,11 @@ func (w *Writer) sendInline(deliveries bool) bool {
 		return false
 	}
 	defer w.mu.Unlock()
-	if w.out.failed || w.out.Pending() || !w.takeFew(&w.taken, deliveries) {
+	if w.out.failed || w.out.Pending() {
+		return false
+	}
+	if !w.takeFew(&w.taken, func(lsn segment.LSN) bool { return deliveries && w.out.View.InMemory(lsn) }) {
+		w.out.View.Release()
 		return false
 	}
 	if len(w.taken.items) == 0 {

@@ -24,6 +24,7 @@ type deadLetters struct {
 	refusals int       // in this round
 
 	listed, refusing bool // on the agenda's lists
+	paused           bool // see [Queue.PauseDeaths]
 }
 
 const (
@@ -88,7 +89,9 @@ func (a *Agenda) TakeDeaths(dst []Death, now int64) []Death {
 		if l == nil { // the queue has been deleted
 			continue
 		}
-		l.listed = false
+		if l.listed = false; l.paused {
+			continue
+		}
 		wasFull := l.full()
 		dst = l.take(dst, min(deadLettersPerQueue, limit-len(dst)))
 		if wasFull && !l.full() {
@@ -103,6 +106,15 @@ func (a *Agenda) TakeDeaths(dst []Death, now int64) []Death {
 		}
 	}
 	return dst
+}
+
+// PauseDeaths makes TakeDeaths pass over the queue, or ends that. The worker may then keep the queue's deaths while it takes others.
+func (q *Queue) PauseDeaths(paused bool) {
+	if l := q.letters; l != nil {
+		if l.paused = paused; !paused {
+			l.notifyWorker()
+		}
+	}
 }
 
 // take appends up to limit dead messages.

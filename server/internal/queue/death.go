@@ -6,7 +6,7 @@ import (
 )
 
 // Death is a dead message that the dead-letter worker has taken. It stays in flight in its queue until the log has the dead letter. The
-// worker must call Finish, Drop or Refuse before it takes more.
+// worker must call Finish, Drop or Refuse before it takes more of that queue.
 type Death struct {
 	Queue *Queue
 	LSN   segment.LSN

@@ -22,7 +22,7 @@ type line struct {
 	q         *Queue
 	selecting []*Consumer    // the consumers that have selections
 	consumers []*Consumer    // highest priority first, and then the one that was served longest ago
-	choices   int            // asked for and not yet made
+	choices   int            // asked for and not yet made, except those that wait for the disk
 	reserved  []reservedFrom // during a walk, for each lane in order
 }
 
@@ -62,7 +62,7 @@ func without(consumers []*Consumer, c *Consumer) []*Consumer {
 func (n *line) leave(c *Consumer) {
 	n.consumers = without(n.consumers, c)
 	if s := c.selection; s != nil {
-		if n.selecting = without(n.selecting, c); s.choosing {
+		if n.selecting = without(n.selecting, c); s.choosing && !s.onDisk {
 			n.choices--
 		}
 	}

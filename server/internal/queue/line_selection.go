@@ -17,6 +17,7 @@ type selection struct {
 	places   map[byte]*place // by level
 	choosing bool            // a Choice has been asked for
 	fresh    bool            // that Choice has just been made, so its messages go out before the next is asked for
+	onDisk   bool            // that Choice waits for the disk, and is not counted in line.choices
 	costly   bool            // the last Choice was so slow that consumers of the same priority do not wait for the next
 }
 
@@ -248,6 +249,16 @@ func (c *Choice) Keep(n int) {
 	c.Messages = c.Messages[:n]
 }
 
+// AwaitDisk says that the choice must wait for the disk. The queue's other consumers do not wait for it, unless their priority is lower.
+func (c *Choice) AwaitDisk() {
+	if s, q := c.Consumer.selection, c.Consumer.queue; s != nil && q != nil {
+		s.onDisk, s.costly = true, true
+		if q.line.choices--; q.line.choices == 0 {
+			q.agenda.schedule(q)
+		}
+	}
+}
+
 // Retest has a queue test all its messages again later, because one of this choice could not be read. Streams do not support it.
 func (c *Choice) Retest() {
 	if q := c.Consumer.queue; q != nil {
@@ -268,7 +279,10 @@ func (c *Choice) chooseMatches(wants func(i int) bool) {
 	}
 	s.choosing, s.fresh = false, true
 	if q := c.Consumer.queue; q != nil {
-		if q.line.choices--; q.line.choices == 0 {
+		if !take(&s.onDisk) {
+			q.line.choices--
+		}
+		if q.line.choices == 0 {
 			q.agenda.schedule(q)
 		}
 	}

@@ -64,6 +64,26 @@ func TestSelectorKeepsPrioritiesAndSeesDueMessages(t *testing.T) {
 	want(t, "deliveries", out.words(), "c:4 c:2 c:6")
 }
 
+func TestSelectorThatWaitsForTheDiskHoldsUpNoOther(t *testing.T) {
+	f, out := newFixture(t), newOutlet()
+	q, s := f.durable(), queue.NewSession(1, out)
+	f.push(q, 3)
+	f.consume(q, queue.Consumer{Tag: "live", Session: s, Selector: multipleOf(4)})
+	f.testSelectors()
+	f.consume(q, queue.Consumer{Tag: "cold", Session: s, Selector: multipleOf(3)})
+	var waiting queue.Choice
+	want(t, "a choice", f.agenda.TakeChoosing(&waiting), true)
+	waiting.AwaitDisk()
+	f.push(q, 1)
+	f.testSelectors()
+	want(t, "deliveries meanwhile", out.words(), "live:4")
+	waiting.Choose(func(i int) bool { return waiting.Messages[i].LSN == 3 })
+	f.dispatch()
+	f.push(q, 4)
+	f.testSelectors()
+	want(t, "later deliveries", out.words(), "cold:3 live:8 cold:6")
+}
+
 func TestEqualSelectorsTakeTurns(t *testing.T) {
 	f, out := newFixture(t), newOutlet()
 	q, s := f.durable(), queue.NewSession(1, out)

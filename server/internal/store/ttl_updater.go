@@ -63,7 +63,8 @@ func (r *TTLUpdater) step(h *state.Host) bool {
 	}
 	h.UnlockQuiet()
 	r.entered = r.entered[:0]
-	for _, lsn := range r.lsns {
+	for i, lsn := range r.lsns {
+		r.view.Preload(r.lsns[i:])
 		if e, ok := r.read(lsn); ok {
 			r.entered = append(r.entered, e)
 		}

@@ -10,5 +10,6 @@
 //
 // The worker also empties a queue that dead-letters its messages when it is deleted: see [Worker.Evacuate].
 //
-// The [Worker] has the only goroutine; everything else runs in the caller's. Package broker documents the lock order.
+// The [Worker] has one goroutine, and leaves waiting for the disk to package preload (cold.go). Everything else runs in the caller's
+// goroutine. Package broker documents the lock order.
 package deadletter

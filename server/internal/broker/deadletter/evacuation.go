@@ -1,6 +1,7 @@
 package deadletter
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"time"
@@ -17,6 +18,9 @@ type evacuation struct {
 	queue.Evacuation
 	host *state.Host
 	then func(error)
+
+	rest    []queue.Death // taken from the queue, but not in memory at that time
+	loading bool          // the loader is reading the first of rest
 }
 
 // Evacuate has the worker dead-letter the messages of a queue that is about to be deleted. It does not wait. Afterwards the worker calls
@@ -45,6 +49,10 @@ func (w *Worker) evacuateSome() (more, waits bool) {
 		if started[v.Queue] {
 			return false
 		}
+		if v.loading || w.cold[v.Queue] != nil { // the loader wakes the worker
+			started[v.Queue] = true
+			return false
+		}
 		if !begin(v.host) {
 			waits = true
 			return false
@@ -68,7 +76,12 @@ func (w *Worker) evacuate(v *evacuation) (over bool, err error) {
 		return false, nil
 	}
 	h.LockQueues()
-	w.deaths, over, err = v.Take(w.deaths[:0])
+	loaded := len(v.rest) > 0
+	if loaded {
+		w.deaths, v.rest = slices.DeleteFunc(v.rest, hasLeft), nil
+	} else {
+		w.deaths, over, err = v.Take(w.deaths[:0])
+	}
 	h.UnlockAndDispatch()
 	defer clear(w.deaths)
 	now := time.UnixMilli(w.cfg.Now())
@@ -78,17 +91,32 @@ func (w *Worker) evacuate(v *evacuation) (over bool, err error) {
 			drop(h, d)
 			continue
 		}
+		if inMemory := w.view.InMemory(d.LSN); !inMemory && (i > 0 || !loaded) {
+			if err = w.flushEvacuated(h, now); err != nil {
+				drop(h, d)
+				continue
+			}
+			v.rest, v.loading = slices.Clone(w.deaths[i:]), true
+			w.loader.Load(recordsIn(v.rest, v.Queue), func() { v.loading = false })
+			return false, nil
+		}
 		w.stage(h, d, now)
 		if d.Refused() {
 			err = ErrNotEvacuated
 		}
 		if err != nil || i == len(w.deaths)-1 || w.batch.Len() >= batchBytes || w.batch.Wide() {
-			staged := slices.Clone(w.carried)
-			if failed := w.flush(h, now); failed != nil {
-				markDeaths(h, staged)
-				err = failed
-			}
+			err = cmp.Or(w.flushEvacuated(h, now), err)
 		}
 	}
 	return over || err != nil, err
+}
+
+// flushEvacuated is flush. After an error the staged messages go back to their queue.
+func (w *Worker) flushEvacuated(h *state.Host, now time.Time) error {
+	staged := slices.Clone(w.carried)
+	err := w.flush(h, now)
+	if err != nil {
+		markDeaths(h, staged)
+	}
+	return err
 }

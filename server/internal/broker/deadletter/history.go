@@ -29,7 +29,8 @@ func (w *Worker) TellHistory(h *state.Host, b *router.Binding) error {
 	var batch state.Batch
 	in := intake.Intake{Keeps: w.cfg.KeepsUnroutable}
 	var memory []byte
-	for _, lsn := range remembered {
+	for i, lsn := range remembered {
+		view.Preload(remembered[i:])
 		p, err := storedMessage(view, lsn, &memory)
 		if err != nil {
 			if !errors.Is(err, wal.ErrGone) { // newer messages may have replaced it

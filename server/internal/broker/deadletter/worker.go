@@ -12,6 +12,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/broker/intake"
+	"github.com/millrace-mq/millrace/server/internal/broker/preload"
 	"github.com/millrace-mq/millrace/server/internal/chans"
 	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/queue"
@@ -51,6 +52,9 @@ type Worker struct {
 	evacuations []*evacuation
 	deaths      []queue.Death                 // being carried
 	held        map[*state.Host][]queue.Death // taken from their queues, and waiting for room in the host's index
+	cold        map[*queue.Queue]*coldDeaths
+	resumed     int // the first of deaths, which have waited in cold
+	loader      *preload.Loader
 	batch       state.Batch
 	carried     []queue.Death // of the batch
 	successors  []int         // the place in the batch that each of carried has become, counted from 1
@@ -74,6 +78,7 @@ const (
 // New makes a worker that does nothing until Run is called.
 func New(cfg Config) *Worker {
 	w := &Worker{cfg: cfg, kick: make(chan struct{}, 1), held: make(map[*state.Host][]queue.Death)}
+	w.cold, w.loader = make(map[*queue.Queue]*coldDeaths), preload.New(cfg.NewView, w.Wake)
 	w.intake.Keeps = cfg.KeepsUnroutable
 	return w
 }
@@ -89,6 +94,10 @@ func (w *Worker) Run(stop <-chan struct{}) {
 		for h, deaths := range w.held {
 			markDeaths(h, deaths)
 		}
+		for _, c := range w.cold {
+			markDeaths(c.host, c.deaths)
+		}
+		w.loader.Close()
 	}()
 	retry := time.NewTimer(0)
 	retry.Stop()
@@ -122,8 +131,10 @@ func (w *Worker) Run(stop <-chan struct{}) {
 func (w *Worker) carryAll(stop <-chan struct{}) (refused bool) {
 	w.unread = 0
 	maps.DeleteFunc(w.held, func(h *state.Host, _ []queue.Death) bool { return !slices.Contains(w.cfg.State.Hosts(), h) })
+	maps.DeleteFunc(w.cold, func(_ *queue.Queue, c *coldDeaths) bool { return !slices.Contains(w.cfg.State.Hosts(), c.host) })
 	for more := true; more; {
 		more, refused = false, false
+		w.loader.Resume()
 		for _, h := range w.cfg.State.Hosts() {
 			if chans.Closed(stop) {
 				return false // the next start finds what is left
@@ -146,7 +157,7 @@ func (w *Worker) carryAll(stop <-chan struct{}) (refused bool) {
 			}
 			clear(w.deaths)
 			h.LockQueues()
-			more = more || h.Queues.Agenda.HasDeaths() || w.held[h] != nil
+			more = more || h.Queues.Agenda.HasDeaths() || w.held[h] != nil || w.hasLoaded(h)
 			refused = refused || h.Queues.Agenda.HasRefused()
 			h.UnlockQuiet()
 		}
@@ -167,12 +178,20 @@ func (w *Worker) take(h *state.Host, now time.Time) {
 	h.LockQueues()
 	defer h.UnlockAndDispatch() // there may be room for more of them
 	if held := w.held[h]; held != nil {
-		// An undo may have removed some meanwhile.
-		w.deaths = slices.DeleteFunc(held, func(d queue.Death) bool { return d.Queue.Deleted() || !d.Queue.Has(d.LSN) && d.Queue.Err() == nil })
+		w.deaths, w.resumed = slices.DeleteFunc(held, hasLeft), 0
 		delete(w.held, h)
 		return
 	}
-	w.deaths = h.Queues.Agenda.TakeDeaths(w.deaths[:0], now.UnixMilli())
+	loaded := w.takeLoaded(h)
+	w.deaths = h.Queues.Agenda.TakeDeaths(w.deaths, now.UnixMilli())
+	for _, q := range loaded { // only now, or a delayed message would be taken twice
+		q.PauseDeaths(false)
+	}
+}
+
+// hasLeft reports whether a death that the worker has kept is out of date: an undo may have removed its message. It needs the state lock.
+func hasLeft(d queue.Death) bool {
+	return d.Queue.Deleted() || !d.Queue.Has(d.LSN) && d.Queue.Err() == nil
 }
 
 // markDeaths records deaths that were taken but not carried, so that the next start dead-letters them.
@@ -187,8 +206,8 @@ func markDeaths(h *state.Host, deaths []queue.Death) {
 // carry brings the dead messages of one host on their way, in the order in which they died (DLX-12).
 func (w *Worker) carry(h *state.Host, now time.Time) error {
 	for i := range w.deaths {
-		if w.view.WantsPrefetch() {
-			w.prefetch(w.deaths[i:])
+		if !w.isReady(h, i) {
+			continue
 		}
 		w.stage(h, &w.deaths[i], now)
 		if w.batch.Len() < batchBytes && !w.batch.Wide() {
@@ -203,16 +222,6 @@ func (w *Worker) carry(h *state.Host, now time.Time) error {
 		}
 	}
 	return w.flush(h, now)
-}
-
-func (w *Worker) prefetch(deaths []queue.Death) {
-	w.view.Prefetch(func(yield func(segment.LSN) bool) {
-		for i := range deaths {
-			if !yield(deaths[i].LSN) {
-				return
-			}
-		}
-	})
 }
 
 // stage adds what becomes of one message to the batch.

@@ -18,6 +18,15 @@ import (
 // The log lacks the acks of transient messages, and compaction drops the others. So a copy counts as consumed if its queue no longer has it,
 // and the log shows no other way in which it left.
 
+// LoadCopies brings the records into memory in which FindFinished and FindLetters look for copies. Those searches hold up consumers and
+// dead letters, so they should not wait for the disk. Errors are left to them.
+func LoadCopies(h History, found *Lost) {
+	if letters := &found.letters.records; !letters.IsEmpty() {
+		h.Damaged = nil
+		_ = h.walk(segment.LSN(letters.Minimum()), h.Log.Barrier(), func(segment.Record, []segment.QueueID) error { return nil })
+	}
+}
+
 // FindFinished counts the finished messages of a loss, and leaves them out unless they are wanted. It calls hold for each queue before it
 // looks at that queue's copies. The result is valid for as long as those queues deliver nothing.
 func (h History) FindFinished(l *Loss, found *Lost, wanted bool, hold func(*queue.Queue)) error {

@@ -76,7 +76,7 @@ func (h History) Forecast(t Target, messages *state.Messages) (*Forecast, error)
 	room.messages, room.bytes = room.messages-displaced.Messages, room.bytes-displaced.Bytes
 	f, expired := &Forecast{Displaced: displaced.Messages}, t.Rules.ExpiredBy(t.Now)
 	var m segment.Restored // escapes, so there is only one
-	for m = range t.byPrecedence(messages) {
+	for m = range values.preloading(t.byPrecedence(messages)) {
 		over, replaced := expired(&m), false
 		if over && t.SkipsExpired {
 			f.Stale++
@@ -170,13 +170,25 @@ func (h History) lastValues(t Target) (*lastValues, error) {
 		return nil, err
 	}
 	defer v.view.Release()
-	for it := ready.Iterator(); it.HasNext(); {
-		if _, err := v.add(segment.LSN(it.Next())); err != nil && !errors.Is(err, segment.ErrCorrupt) { // a damaged message has no key
+	upcoming := lookAhead(v.view, func(yield func(segment.LSN) bool) {
+		for it := ready.Iterator(); it.HasNext() && yield(segment.LSN(it.Next())); {
+		}
+	}, func(lsn segment.LSN) segment.LSN { return lsn })
+	for lsn := range upcoming {
+		if _, err := v.add(lsn); err != nil && !errors.Is(err, segment.ErrCorrupt) { // a damaged message has no key
 			return nil, err
 		}
 	}
 	v.queued = maps.Clone(v.newest)
 	return v, nil
+}
+
+// preloading has the records of messages read in batches, if their keys are needed.
+func (v *lastValues) preloading(messages iter.Seq[segment.Restored]) iter.Seq[segment.Restored] {
+	if v.header == "" {
+		return messages
+	}
+	return lookAhead(v.view, messages, restoredRecord)
 }
 
 // superseded counts the queued messages that restored ones replace.

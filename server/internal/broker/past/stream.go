@@ -2,6 +2,7 @@ package past
 
 import (
 	"fmt"
+	"iter"
 
 	"github.com/millrace-mq/millrace/internal/bundle"
 	"github.com/millrace-mq/millrace/internal/refusal"
@@ -34,7 +35,11 @@ func (h History) StreamState(l *Loss, messages *state.Messages) (queue.StreamSta
 	next, last := s.First, l.Records.To
 	for i := range messages.Lists {
 		list := &messages.Lists[i]
-		for m := range list.All {
+		all := iter.Seq[segment.Restored](list.All)
+		if missing != 0 || messages.Bundles {
+			all = lookAhead(view, all, restoredRecord)
+		}
+		for m := range all {
 			if m.LSN <= s.After {
 				continue
 			}

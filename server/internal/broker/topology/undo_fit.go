@@ -77,6 +77,7 @@ func (f frozenQueues) release(h *Host) {
 func (h *Host) chooseMessages(u *Undone, dryRun bool) (resume func(), err error) {
 	resume, hold := func() {}, func(*queue.Queue) {}
 	if u.HasLetters() && !dryRun {
+		past.LoadCopies(h.history(), u.Lost)
 		resumeTransfers, err := h.pauseTransfers()
 		if err != nil {
 			return resume, err

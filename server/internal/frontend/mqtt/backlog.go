@@ -177,6 +177,20 @@ func (w *writer) nextRetained() (next retained, ok bool) {
 	return retained{}, false
 }
 
+// upcomingRetained returns the records of the next retained messages that have been found.
+func (w *writer) upcomingRetained() (records []segment.LSN) {
+	const most = 1024
+	o := &w.conn.out
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if b := o.mu.backlog; b != nil {
+		for _, r := range b.ready[:min(len(b.ready), most)] {
+			records = append(records, r.record)
+		}
+	}
+	return records
+}
+
 // advance returns the next results of a search, in log order. s.from is empty after the last ones.
 func (w *writer) advance(s *search) (found []retained) {
 	c := w.conn
@@ -195,6 +209,9 @@ func (w *writer) advance(s *search) (found []retained) {
 // sendRetained appends retained messages, as far as the client's quota allows.
 func (w *writer) sendRetained() {
 	for next, ok := w.nextRetained(); ok; next, ok = w.nextRetained() {
+		if !w.View.InMemory(next.record) {
+			w.View.Preload(w.upcomingRetained())
+		}
 		done := true
 		err := w.View.Read(next.record, func(r segment.Record) error {
 			p, err := r.Publish()

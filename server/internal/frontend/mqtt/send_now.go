@@ -36,6 +36,12 @@ func (c *conn) SendNow(syncer bool) {
 	w := c.borrowWriter()
 	w.takeLocked()
 	o.mu.Unlock()
+	for i := range w.deliveries {
+		if !w.View.InMemory(w.deliveries[i].LSN) { // the caller serves other clients too
+			go w.flushAll()
+			return
+		}
+	}
 	w.encode(math.MaxInt) // properties may be long
 	w.sendNow()
 	switch {
