@@ -62,7 +62,7 @@ func serve(dir string) error {
 		},
 		MountOptions: fuse.MountOptions{
 			DirectMountStrict: true, DisableXAttrs: true, MaxWrite: maxOperation,
-			MaxBackground: 1024, ExtraCapabilities: capAsyncDirectIO, // many operations may wait at once
+			MaxBackground: 1024, ExtraCapabilities: fuse.CAP_ASYNC_DIO, // many operations may wait at once
 		},
 	})
 	if err != nil {
@@ -76,9 +76,6 @@ func serve(dir string) error {
 	server.Wait()
 	return err
 }
-
-// capAsyncDirectIO is FUSE_ASYNC_DIO, which package fuse declares only on Linux.
-const capAsyncDirectIO = 1 << 15
 
 // useImage keeps a file system on the image mounted until the standard input ends.
 func useImage(image, folder string) (err error) {
