@@ -1,9 +1,10 @@
 package alarm
 
 import (
-	"bufio"
+	"cmp"
 	"errors"
 	"fmt"
+	"iter"
 	"math"
 	"os"
 	"path/filepath"
@@ -57,41 +58,89 @@ func Usable() uint64 {
 	if err != nil {
 		limit = math.MaxUint64
 	}
-	file, err := os.Open(platform.ProcPath("self/cgroup"))
-	if err != nil {
-		return limit
-	}
-	defer file.Close()
-	for lines := bufio.NewScanner(file); lines.Scan(); {
-		limit = min(limit, groupLimit("/sys/fs/cgroup", lines.Text()))
+	for line := range ownGroups() {
+		limit = min(limit, groupLimit(groupRoot, line))
 	}
 	return limit
+}
+
+// Cacheable is the memory that the page cache may take, including what it has: all that is not otherwise in use, in the machine and in
+// the process's control groups. It is 0 if the system does not tell.
+func Cacheable() uint64 {
+	room := number(platform.ProcPath("meminfo"), "MemAvailable:") << 10
+	for line := range ownGroups() {
+		room = min(room, groupRoom(groupRoot, line))
+	}
+	return room
+}
+
+const groupRoot = "/sys/fs/cgroup"
+
+// ownGroups yields the lines of /proc/self/cgroup.
+func ownGroups() iter.Seq[string] {
+	text, _ := os.ReadFile(platform.ProcPath("self/cgroup")) // without the file there are no groups
+	return strings.SplitSeq(string(text), "\n")
 }
 
 // groupLimit is the memory that the groups of one line of /proc/self/cgroup allow, which is the least that
 // the group or any around it does.
 func groupLimit(root, line string) uint64 {
-	limit := uint64(math.MaxUint64)
-	_, rest, _ := strings.Cut(line, ":")
-	controllers, group, ok := strings.Cut(rest, ":")
-	name := "memory.max" // version 2 has one hierarchy and names no controllers
-	switch {
-	case !ok:
-		return limit
-	case controllers == "memory":
-		root, name = filepath.Join(root, "memory"), "memory.limit_in_bytes"
-	case controllers != "":
-		return limit
+	least := uint64(math.MaxUint64)
+	for _, limit := range memoryGroups(root, line) {
+		least = min(least, limit)
 	}
-	for group = filepath.Clean("/" + group); ; group = filepath.Dir(group) {
-		text, err := os.ReadFile(filepath.Join(root, group, name))
-		if err == nil {
-			if n, err := strconv.ParseUint(strings.TrimSpace(string(text)), 10, 64); err == nil { // or "max"
-				limit = min(limit, n)
+	return least
+}
+
+// groupRoom is groupLimit without the memory that each group uses for other things than the page cache.
+func groupRoom(root, line string) uint64 {
+	least := uint64(math.MaxUint64)
+	for dir, limit := range memoryGroups(root, line) {
+		stat := filepath.Join(dir, "memory.stat")
+		used, prefix := number(filepath.Join(dir, "memory.current"), ""), ""
+		if used == 0 {
+			used, prefix = number(filepath.Join(dir, "memory.usage_in_bytes"), ""), "total_"
+		}
+		if high := number(filepath.Join(dir, "memory.high"), ""); high > 0 {
+			limit = min(limit, high)
+		}
+		used -= min(used, number(stat, prefix+"active_file ")+number(stat, prefix+"inactive_file "))
+		least = min(least, limit-min(limit, used))
+	}
+	return least
+}
+
+// memoryGroups yields the folder and the limit of a line's memory group, and of each group around it.
+func memoryGroups(root, line string) iter.Seq2[string, uint64] {
+	return func(yield func(string, uint64) bool) {
+		_, rest, _ := strings.Cut(line, ":")
+		controllers, group, ok := strings.Cut(rest, ":")
+		root, name := root, "memory.max" // version 2 has one hierarchy and names no controllers
+		switch {
+		case !ok:
+			return
+		case controllers == "memory":
+			root, name = filepath.Join(root, "memory"), "memory.limit_in_bytes"
+		case controllers != "":
+			return
+		}
+		for group = filepath.Clean("/" + group); ; group = filepath.Dir(group) {
+			dir := filepath.Join(root, group)
+			if !yield(dir, cmp.Or(number(filepath.Join(dir, name), ""), math.MaxUint64)) || group == "/" {
+				return
 			}
 		}
-		if group == "/" {
-			return limit
+	}
+}
+
+// number returns the number that follows a prefix on a line of a file. It returns 0 if there is none, as for the limit "max".
+func number(path, prefix string) uint64 {
+	text, _ := os.ReadFile(path) // most groups lack most files
+	for line := range strings.Lines(string(text)) {
+		if rest, ok := strings.CutPrefix(line, prefix); ok {
+			n, _ := strconv.ParseUint(strings.TrimSuffix(strings.TrimSpace(rest), " kB"), 10, 64)
+			return n
 		}
 	}
+	return 0
 }

@@ -224,6 +224,16 @@ type Message struct {
 // Push adds a message at the tail. To a deleted queue it is a no-op (CONF-06).
 func (q *Queue) Push(m Message) { q.push(&m) }
 
+// Backlogged reports whether a new message is likely to wait long: others wait and the queue has no consumer, or more wait than a
+// consumer that keeps up ever leaves.
+func (q *Queue) Backlogged() bool {
+	const farBehind = 64 << 20 // bytes
+	if q.consumers.len() == 0 || q.paused.Load() {
+		return q.rules.Holds <= ForLater && q.lanes.ready() > 0
+	}
+	return q.stalled && q.stream == nil && q.lanes.readyBytes() > farBehind
+}
+
 // push returns the message's place. The position is 0 if the queue has not taken it.
 func (q *Queue) push(m *Message) (*lane, index.Position) {
 	if q.deleted {

@@ -232,22 +232,31 @@ func (b *Batch) Commit(log Log, h *Host) (c Committed, err error) {
 	b.names.Appended(b.first)
 	h.IndexMemory.add(b.indexBytes)
 	c.First, c.Last = b.first, b.first+segment.LSN(b.Count()-1)
+	backlog := int64(0)
 	for i := range b.publishes {
 		p := &b.publishes[i]
 		if p.message.LSN = b.first + segment.LSN(i); p.message.Redelivered {
 			h.of.repeats.add(p.message.LSN)
 		}
+		waits := false
 		for _, q := range p.queues {
+			waits = waits || q.Backlogged()
 			if header := q.KeyHeader(); header == "" {
 				q.Push(p.message)
 			} else {
 				q.PushKeyed(p.message, KeyOf(b.Record(i), header))
 			}
 		}
+		if waits {
+			backlog += int64(p.message.Size)
+		}
 		if p.message.Due != 0 {
 			h.IndexMemory.countScheduledLocked(len(p.queues))
 		}
 		c.Time = max(c.Time, p.message.Time)
+	}
+	if backlog > 0 {
+		h.of.Backlog.Add(backlog)
 	}
 	if b.bundles != nil {
 		for _, m := range b.streamed {
