@@ -12,6 +12,8 @@ import (
 	"syscall"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/millrace-mq/millrace/internal/sys/pace"
 )
 
 // disk is the file system that Pebble sees. It hides failed writes.
@@ -162,7 +164,7 @@ func (d *disk) Create(name string, category vfs.DiskWriteCategory) (vfs.File, er
 	}
 	f := &file{disk: d, name: name, table: strings.HasSuffix(name, tableSuffix)}
 	if d.do(func() (err error) { f.File, err = d.reserve.create(name, category); return err }) {
-		return f, nil
+		return f.paced(), nil
 	}
 	return d.createInMemory(f, category)
 }
@@ -181,7 +183,7 @@ func (d *disk) createInMemory(f *file, category vfs.DiskWriteCategory) (_ vfs.Fi
 func (d *disk) ReuseForWrite(old, name string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	f := &file{disk: d, name: name}
 	if d.do(func() (err error) { f.File, err = d.FS.ReuseForWrite(old, name, category); return err }) {
-		return f, nil
+		return f.paced(), nil
 	}
 	return d.createInMemory(f, category)
 }
@@ -275,8 +277,18 @@ type file struct {
 	disk     *disk
 	name     string
 	size     int64
-	table    bool // after a failed write Pebble writes the table again, so it gets the error
+	job      *pace.Job // nil if the file is not on a disk
+	table    bool      // after a failed write Pebble writes the table again, so it gets the error
 	inMemory bool
+}
+
+// paced makes the file's writes yield the disk to clients. A large checkpoint or table would otherwise reach the disk all at once.
+func (f *file) paced() *file {
+	if f.Fd() != vfs.InvalidFd {
+		f.job = pace.On(f.name).NewJob()
+		f.job.KeepsUp = true
+	}
+	return f
 }
 
 // do runs fn, which changes the file on the disk.
@@ -295,17 +307,24 @@ func (f *file) Write(p []byte) (int, error) {
 		return f.File.Write(p)
 	}
 	err := f.do(func() error {
-		n, err := f.File.Write(p)
-		f.size += int64(n)
-		if err == nil && n < len(p) {
-			err = io.ErrShortWrite
+		if f.job == nil {
+			return f.write(p)
 		}
-		return err
+		return f.job.Write(f.Fd(), p, f.write)
 	})
 	if err != nil {
 		return 0, err
 	}
 	return len(p), nil
+}
+
+func (f *file) write(p []byte) error {
+	n, err := f.File.Write(p)
+	f.size += int64(n)
+	if err == nil && n < len(p) {
+		err = io.ErrShortWrite
+	}
+	return err
 }
 
 func (f *file) Sync() error {

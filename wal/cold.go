@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/sys/pace"
 	"github.com/millrace-mq/millrace/internal/sys/platform"
 	"github.com/millrace-mq/millrace/segment"
 )
@@ -58,10 +59,7 @@ func (s *segmentFile) warmTable(f *segment.Footer, i int) {
 		return
 	}
 	part, r := s.tablePart(f, i)
-	if !r.cached() {
-		r.request()
-		r.await()
-	}
+	r.fetch()
 	s.tableWarmed.add(part)
 }
 
@@ -88,14 +86,14 @@ func (s *segmentFile) warm(from, to int64) (waited bool) {
 func (s *segmentFile) warmPart(part int64, shift int) (waited bool) {
 	if s.coldFor.Load() > 0 {
 		s.readCold.Add(1 << shift)
-		if s.warmed.has(part-1) && s.warmed.has(part-2) {
-			s.readFarAhead(true)
+		if _, alone := s.device().ReadLimit(); alone || s.warmed.has(part-1) && s.warmed.has(part-2) {
+			s.readFarAhead(!alone)
 		}
 	}
 	again := s.demand.brought.has(part) // asked first, because another reader may be bringing it in too
 	// The gap before the footer was never written, so it means nothing that it is not cached.
 	end := (part + 1) << shift
-	if waited = s.mapping.BringIn(part<<shift, end) && end <= s.end.Load(); waited {
+	if waited = s.readPart(s.pages(part<<shift, end)) && end <= s.end.Load(); waited {
 		s.coldFor.Store(coldRounds)
 		if again {
 			s.demand.rereads.Add(1)
@@ -106,6 +104,35 @@ func (s *segmentFile) warmPart(part int64, shift int) (waited bool) {
 	s.seen.add(part)
 	return waited
 }
+
+// readPart reads pages unless they are cached, and reports whether it had to. The kernel may read ahead, if the disk has time for that.
+func (s *segmentFile) readPart(r pageRange) (missed bool) {
+	if r.cached() {
+		return false
+	}
+	switch _, alone := s.device().ReadLimit(); {
+	case alone:
+		r.read()
+	case s.farAhead.Load():
+		s.device().Read(farAheadBytes/pace.ReadBytes, r.await)
+	default:
+		s.device().Read(r.reads(), r.await)
+	}
+	return true
+}
+
+// device returns the disk that holds the file.
+func (s *segmentFile) device() *pace.Disk {
+	d := s.onDevice.Load()
+	if d == nil {
+		d = pace.On(s.path)
+		s.onDevice.Store(d)
+	}
+	return d
+}
+
+// farAheadBytes is what the kernel reads at once for readFarAhead.
+const farAheadBytes = 2 * hugePage
 
 // readFarAhead asks the kernel for huge pages, or withdraws that. From Linux 5.18 on it then reads 4 MiB at a time, in the background
 // and whatever the device's read-ahead is set to. That suits a file that is read in order, and would waste the disk otherwise.

@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/sys/pace"
 	"github.com/millrace-mq/millrace/segment"
 )
 
@@ -110,7 +112,7 @@ func (l *Log) compact(ctx context.Context, c Compaction) (Compacted, error) {
 	if from < snapshot && snapshot <= to { // this snapshot must stay at the beginning of a file
 		return Compacted{}, fmt.Errorf("%w: record %d", ErrSnapshotInside, snapshot)
 	}
-	r := compaction{Compaction: c, log: l, ctx: ctx, messagesOnly: to < snapshot && !c.complete}
+	r := compaction{Compaction: c, log: l, ctx: ctx, job: c.newJob(l), messagesOnly: to < snapshot && !c.complete}
 	if c.DryRun {
 		err := r.readAll(inputs)
 		return r.done, err
@@ -185,6 +187,7 @@ type compaction struct {
 	Compaction
 	log    *Log
 	ctx    context.Context
+	job    *pace.Job
 	file   *os.File
 	writer *segment.OldWriter
 	done   Compacted
@@ -330,18 +333,24 @@ func (r *compaction) publish(record segment.Record, timeMs int64) error {
 	return r.writer.AddPublish(record, live, timeMs)
 }
 
-// step writes finished blocks, after read bytes of input, and waits for the rate limit.
+// newJob returns the job that paces the compaction's reads and writes.
+func (c Compaction) newJob(l *Log) *pace.Job {
+	job := l.device.NewJob()
+	job.Least, job.KeepsUp, job.CountsCPU = l.cfg.RelocationPace, true, true
+	if c.Optional {
+		job.Least, job.KeepsUp = 0, false
+	}
+	job.Hurry = func() bool { return c.Urgent || l.cfg.RelocationPace == 0 }
+	return job
+}
+
+// step writes finished blocks, after read bytes of input.
 func (r *compaction) step(read int64) error {
-	before := r.done.WrittenBytes
-	if err := r.write(); err != nil {
+	if err := r.write(); err != nil || read == 0 {
 		return err
 	}
 	r.done.ReadBytes += read
-	moved := read + r.done.WrittenBytes - before
-	if moved == 0 {
-		return nil
-	}
-	return r.log.compactionLimiter.take(r.ctx, moved, r.log.Written, func() bool { return r.Urgent })
+	return r.ctx.Err()
 }
 
 // write appends finished blocks to the file.
@@ -354,7 +363,11 @@ func (r *compaction) write() error {
 		return nil
 	}
 	r.done.WrittenBytes += int64(len(bytes))
-	return r.log.spares.writeOld(r.file, bytes, at)
+	return r.job.Write(r.file.Fd(), bytes, func(piece []byte) error {
+		err := r.log.spares.writeOld(r.file, piece, at)
+		at += int64(len(piece))
+		return cmp.Or(err, r.ctx.Err())
+	})
 }
 
 // replaceFiles gives the new file its name and replaces the inputs by it in the list. Then release gives our leases on the inputs

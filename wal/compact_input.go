@@ -37,14 +37,15 @@ func (s *segmentFile) loadTables() *segment.Footer {
 // readBatches reads all batches of a segment. Each must be sound and follow the one before.
 func (r *compaction) readBatches(s *segmentFile) error {
 	data := s.mapping.Bytes()[:s.end.Load()]
-	next := s.base
+	next, plan := s.base, readPlan{file: s, job: r.job}
+	plan.add(0, int64(len(data)))
 	for at := segment.HeaderSize; at < len(data); {
-		s.warm(int64(at), int64(at+blockSize))
+		plan.loadTo(int64(at + blockSize))
 		batch, err := segment.ParseBatch(data, at, s.epoch)
 		if err != nil {
 			return err
 		}
-		s.warm(int64(at), int64(at+batch.Length))
+		plan.loadTo(int64(at + batch.Length))
 		for place, record := range batch.Records() {
 			if record.LSN() != next || !record.Valid() {
 				return errMisplaced(int64(place), next)
@@ -100,7 +101,7 @@ func (r *compaction) selectRecords(footer *segment.Footer) (records []selected) 
 
 // readSelected reads the records of selectRecords, and the headers of their batches.
 func (r *compaction) readSelected(s *segmentFile, footer *segment.Footer) error {
-	records, plan := r.selectRecords(footer), readPlan{file: s}
+	records, plan := r.selectRecords(footer), readPlan{file: s, job: r.job}
 	for _, sel := range records {
 		first, at := footer.At(int(sel.batch)), footer.At(int(sel.record))
 		plan.add(first-segment.BatchHeaderSize, first)
@@ -165,7 +166,7 @@ func (r *compaction) readBlocks(s *segmentFile) error {
 	if err := footer.Check(); err != nil { // again, as in read
 		return err
 	}
-	wanted, plan := make([]bool, footer.Blocks()), readPlan{file: s}
+	wanted, plan := make([]bool, footer.Blocks()), readPlan{file: s, job: r.job}
 	for at := range footer.All() {
 		wanted[at.Block] = wanted[at.Block] || r.Needed == nil || !footer.OnlyPublishes(at.Block) || r.Needed(at.LSN)
 	}

@@ -225,8 +225,7 @@ func TestAnAbandonedRelocationChangesNothing(t *testing.T) {
 			cancel()
 			return ctx, nil
 		}, nil, context.Canceled},
-		{"context ended on the way", func(t *testing.T, l *Log, _ *faulty) (context.Context, CompactionFilter) {
-			l.compactionLimiter.perSecond = 1
+		{"context ended on the way", func(t *testing.T, _ *Log, _ *faulty) (context.Context, CompactionFilter) {
 			ctx, cancel := context.WithCancel(t.Context())
 			return ctx, keep(func(lsn segment.LSN) bool { cancel(); return true })
 		}, nil, context.Canceled},

@@ -46,12 +46,18 @@ type Config struct {
 	Direct      DirectWrites
 	WriteBuffer int64
 
+	// Backlog returns the total size of the appended messages that nobody was about to read. FreeMemory returns how many bytes the page
+	// cache may take, including those that it has. If both are set, DirectAuto writes a growing backlog through the page cache. They are
+	// called without a lock.
+	Backlog    func() int64
+	FreeMemory func() uint64
+
 	// KeepFree is how many bytes the log leaves free on its file system. With less free it creates no new file, and it is full
 	// when its spares are used up.
 	KeepFree uint64
 
-	// RelocationPace limits compaction to this many bytes a second, read and written, plus twice what is appended meanwhile; 0 = no
-	// limit.
+	// RelocationPace is how many bytes a second compaction may read and write while clients wait for the disk, plus twice what is synced
+	// meanwhile. It gets more if the disk has time to spare. 0 = compaction never yields.
 	RelocationPace int64
 
 	// Repair opens a log in spite of unreadable segments, whose records are lost, and of damaged headers that do not follow from the

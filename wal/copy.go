@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/millrace-mq/millrace/internal/sys/pace"
 	"github.com/millrace-mq/millrace/internal/sys/platform"
 	"github.com/millrace-mq/millrace/segment"
 )
@@ -125,7 +126,7 @@ func notLinkable(err error) bool {
 }
 
 func (p part) copyBytes(ctx context.Context, path string) (err error) {
-	const piece = 8 << 20 // bytes between two checks of ctx
+	const piece = 1 << 20 // bytes between two checks of ctx
 	from, err := os.Open(p.path)
 	if err != nil {
 		return err
@@ -136,11 +137,12 @@ func (p part) copyBytes(ctx context.Context, path string) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, to.Close()) }()
+	in, out := pace.On(p.path).NewJob().Reader(from), pace.On(path).NewJob().Writer(to)
 	for rest := p.size; rest > 0; {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		n, err := io.CopyN(to, from, min(rest, piece))
+		n, err := io.CopyN(out, in, min(rest, piece))
 		if err != nil {
 			return fmt.Errorf("copy %s at %d: %w", p.path, p.size-rest+n, err)
 		}

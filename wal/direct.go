@@ -19,7 +19,7 @@ type DirectWrites int
 const (
 	// DirectNever writes everything through the page cache.
 	DirectNever DirectWrites = iota
-	// DirectAuto bypasses the page cache while the log grows quickly and the disk keeps up.
+	// DirectAuto bypasses the page cache while the log grows quickly and the disk keeps up, except for a backlog: see Config.Backlog.
 	DirectAuto
 	// DirectAlways bypasses it at any rate.
 	DirectAlways
@@ -45,6 +45,7 @@ type direct struct {
 	wake    chan struct{}               // wakes the flusher; nil = this log never writes directly
 	sector  atomic.Int64                // the alignment of direct reads; 0 = there are none
 	rule    bypassRule                  // guarded by the log's mu
+	backlog backlogRule                 // owned by the flusher
 }
 
 // sectorSize returns the alignment of direct reads, or 0 if there are none.
@@ -95,6 +96,8 @@ func (d *direct) runFlusher() {
 			d.addWriteBuffer()
 		} else if err == nil && (reviewDue || b.refused.Load()) {
 			err = d.reviewWriteBuffer(b)
+		} else if err == nil && d.backlog.due(d.log.Written()) && d.backlogWantsCache() {
+			err = d.removeWriteBuffer()
 		}
 		if err != nil {
 			d.log.fail(err)
@@ -111,7 +114,7 @@ func (d *direct) addWriteBuffer() {
 	d.log.mu.Lock()
 	wanted := d.rule.wanted(d.log.cfg.Direct)
 	d.log.mu.Unlock()
-	if !wanted {
+	if !wanted || d.backlogWantsCache() {
 		return
 	}
 	b, err := newWriteBuffer(d.log.cfg.WriteBuffer, d.log.disk)
@@ -123,6 +126,16 @@ func (d *direct) addWriteBuffer() {
 	}
 	d.rule.begin(d.log.mu.timeMs, d.log.Written())
 	d.buffer.Store(b)
+}
+
+func (d *direct) backlogWantsCache() bool {
+	return d.backlog.wantsCache(&d.log.cfg, d.log.cfg.Now(), d.log.Written())
+}
+
+func (d *direct) removeWriteBuffer() error {
+	d.log.mu.Lock()
+	defer d.log.mu.Unlock()
+	return d.removeWriteBufferLocked()
 }
 
 // reviewWriteBuffer returns to the page cache if direct writes no longer pay.

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/millrace-mq/millrace/internal/sys/pace"
 	"github.com/millrace-mq/millrace/internal/sys/platform"
 	"github.com/millrace-mq/millrace/segment"
 )
@@ -63,6 +64,14 @@ func (d Disk) write(file *os.File, p []byte, offset int64) (int, error) {
 func (d Disk) writeFull(file *os.File, p []byte, offset int64) error {
 	_, err := d.write(file, p, offset)
 	return err
+}
+
+// writePaced is writeFull in the steps of a job. An error may be that of a sync: see [pace.Job.Write].
+func (d Disk) writePaced(job *pace.Job, file *os.File, p []byte, offset int64) error {
+	return job.Write(file.Fd(), p, func(piece []byte) error {
+		offset += int64(len(piece))
+		return d.writeFull(file, piece, offset-int64(len(piece)))
+	})
 }
 
 // writeVectors writes pieces one behind the other, in one system call if it can.
@@ -122,7 +131,7 @@ func fill(file *os.File, size int64, rest func(int64) error) error {
 		if _, err := file.WriteAt(zeros[:n], at); err != nil {
 			return err
 		}
-		if err := platform.WriteBack(file, at, n); err != nil {
+		if err := platform.WriteBack(file.Fd(), true); err != nil {
 			return err
 		}
 		if err := rest(n); err != nil {

@@ -7,13 +7,16 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/millrace-mq/millrace/internal/sys/pace"
 	"github.com/millrace-mq/millrace/internal/sys/platform"
 )
 
-// diskImage reads parts of a file past the page cache. It sees what the disk holds, and evicts nothing that consumers need. Each part
-// lies at its own offset in data, so the usual parsers apply. The rest of data reads as zeros and takes no memory.
+// diskImage reads parts of a file past the page cache. It sees what the disk holds, and evicts nothing that consumers need. It reads
+// in the steps of a background job. Each part lies at its own offset in data, so the usual parsers apply. The rest of data
+// reads as zeros and takes no memory.
 type diskImage struct {
 	file   *os.File
+	job    *pace.Job
 	data   []byte
 	loaded int64 // where the last read has ended
 	read   int64 // bytes so far
@@ -31,7 +34,7 @@ func openImage(path string, size int64) (*diskImage, error) {
 	if err != nil {
 		return nil, errors.Join(err, file.Close())
 	}
-	return &diskImage{file: file, data: data}, nil
+	return &diskImage{file: file, job: pace.On(path).NewJob(), data: data}, nil
 }
 
 // load reads at least the given range, as far as the file has it. Ranges must come in ascending order.
@@ -43,7 +46,9 @@ func (m *diskImage) load(at int64, length int) error {
 	}
 	m.loaded = min(max(to, from+leastRead), int64(len(m.data)))
 	for from < m.loaded {
-		n, err := unix.Pread(int(m.file.Fd()), m.data[from:m.loaded], from)
+		m.job.Begin()
+		n, err := unix.Pread(int(m.file.Fd()), m.data[from:min(from+m.job.StepSize(), m.loaded)], from)
+		m.job.End(int64(max(n, 0)))
 		switch {
 		case errors.Is(err, unix.EINTR):
 			continue

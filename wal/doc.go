@@ -44,11 +44,20 @@
 // from the disk. direct_rule.go says when this pays. Dropping cached pages close behind the writer was tried instead: it
 // avoids only the cost of unused memory, and gained less than a tenth with consumers that keep up.
 //
+// A growing backlog goes through the page cache at any rate while memory is free, because it will be read: see
+// direct_backlog.go. A follower cannot know of backlogs, so it decides by the rate alone.
+//
 // A batch is only in this process until it is flushed: before each sync, after 1 MiB, or after 10 ms. So a kill can lose
 // unsynced records as a power cut can, and a Reader sees them that much later. The files are still written in order.
 //
 // The log uses the page cache at SyncOS, on file systems other than ext4 and XFS, and after the kernel has refused
 // a direct write.
+//
+// # Sharing the disk
+//
+// Compaction, spares, footers, deletions, checks and copies work in small steps, and rest while syncs or reads wait for
+// the disk. After [Log.FavourSyncs], readers keep only a few milliseconds of reads in flight. Package internal/sys/pace
+// has both rules, and lists all background work. Callers that append much throttle themselves: see [Log.Behind].
 //
 // # Topology snapshots
 //

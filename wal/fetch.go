@@ -40,6 +40,7 @@ type fetchBatch struct {
 	parts   []aio.Part
 	sector  int64
 	read    aio.Read
+	started bool
 }
 
 var fetchBatches = sync.Pool{New: func() any { return new(fetchBatch) }}
@@ -62,13 +63,29 @@ func (v *View) FetchesAhead() bool { return v.ahead != nil }
 func (v *View) fetch() bool {
 	if b := v.ahead; b != nil {
 		v.ahead = nil
-		if v.adopt(b, v.log.direct.awaitRead(&b.read, b.sector) && len(v.prefetched) > 0 && b.records[0] == v.prefetched[0]) {
+		if v.adopt(b, v.await(b) && len(v.prefetched) > 0 && b.records[0] == v.prefetched[0]) {
 			return true
 		}
 	}
 	b := fetchBatches.Get().(*fetchBatch)
 	b.records = append(b.records, v.prefetched...)
-	return v.adopt(b, v.start(b) && v.log.direct.awaitRead(&b.read, b.sector))
+	return v.adopt(b, v.plan(b) && v.await(b))
+}
+
+// await waits for a planned batch, which it starts if necessary. It reports whether the read has succeeded.
+func (v *View) await(b *fetchBatch) (ok bool) {
+	v.log.device.Read(len(b.parts), func() {
+		b.start()
+		ok = v.log.direct.awaitRead(&b.read, b.sector)
+	})
+	return ok
+}
+
+func (b *fetchBatch) start() {
+	if !b.started {
+		b.started = true
+		b.read.Start(b.parts)
+	}
 }
 
 // adopt frees a batch. If that is usable, its records become the prefetched ones.
@@ -83,17 +100,21 @@ func (v *View) adopt(b *fetchBatch, usable bool) bool {
 
 // fetchAhead starts to read the records that follow the prefetched ones.
 func (v *View) fetchAhead(records iter.Seq[segment.LSN]) {
+	if _, alone := v.readLimit(); alone {
+		return
+	}
 	b := fetchBatches.Get().(*fetchBatch)
-	b.records = appendPrefetch(b.records, records, len(v.prefetched))
-	if len(b.records) < minAhead || !v.start(b) {
+	b.records = v.appendPrefetch(b.records, records, len(v.prefetched))
+	if len(b.records) < minAhead || !v.plan(b) {
 		b.free()
 		return
 	}
+	b.start()
 	v.ahead = b
 }
 
-// start shortens a batch to the records that should be fetched, and starts to read them. It reports whether there are any.
-func (v *View) start(b *fetchBatch) bool {
+// plan shortens a batch to the records that should be fetched, and reports whether there are any.
+func (v *View) plan(b *fetchBatch) bool {
 	if v.log == nil || len(v.spaces) == maxSpaces {
 		return false
 	}
@@ -102,11 +123,8 @@ func (v *View) start(b *fetchBatch) bool {
 	}
 	b.space = fetchSpaces.Get().(*[fetchSpace]byte)
 	_ = v.use(nil, func(segment.Record) error { v.planParts(b); return nil })
-	if b.records = b.records[:len(b.copies)]; len(b.records) == 0 {
-		return false
-	}
-	b.read.Start(b.parts)
-	return true
+	b.records = b.records[:len(b.copies)]
+	return len(b.records) > 0
 }
 
 // planParts fills a batch's parts and copies. It may fault.

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/sys/pace"
 	"github.com/millrace-mq/millrace/segment"
 )
 
@@ -41,9 +42,10 @@ type segmentFile struct {
 	seen        warmParts                  // the parts that have ever been warm
 	reading     atomic.Pointer[descriptor] // see descriptors
 	demand      demand
-	coldFor     atomic.Int32 // rounds of the page releaser for which it counts as read from disk
-	readCold    atomic.Int64 // bytes read from the disk since uncacheDrained ran last
-	farAhead    atomic.Bool  // see readFarAhead
+	onDevice    atomic.Pointer[pace.Disk] // see device
+	coldFor     atomic.Int32              // rounds of the page releaser for which it counts as read from disk
+	readCold    atomic.Int64              // bytes read from the disk since uncacheDrained ran last
+	farAhead    atomic.Bool               // see readFarAhead
 	wasFarAhead atomic.Bool
 	piecemeal   atomic.Int64 // bytes that were read from the disk page by page
 	replayed    atomic.Int64 // bytes of bodies that could have been sent from the file

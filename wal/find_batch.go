@@ -71,7 +71,6 @@ func (s *segmentFile) firstBatchIn(data []byte, from, to segment.LSN) (_ batchPl
 // bringIn reads the pages of some bytes before the segment's end from the disk, and no others.
 func (s *segmentFile) bringIn(at, length int) {
 	if r := s.pages(int64(at), min(int64(at+length), s.end.Load())); !r.cached() {
-		r.request()
-		r.await()
+		r.read()
 	}
 }

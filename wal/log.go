@@ -11,6 +11,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/locktime"
 	"github.com/millrace-mq/millrace/internal/sys/filelock"
+	"github.com/millrace-mq/millrace/internal/sys/pace"
 	"github.com/millrace-mq/millrace/segment"
 )
 
@@ -26,6 +27,7 @@ type Log struct {
 	// Immutable after Open.
 	cfg      Config
 	disk     Disk
+	device   *pace.Disk     // that holds dir
 	lock     *filelock.Lock // on dir
 	dir      *os.File       // synced to make file names durable
 	recovery Recovery
@@ -67,15 +69,14 @@ type Log struct {
 	pages     pageReleaser
 	adopter   adopter
 
-	compacting        longLock       // one Compact or Hold at a time; before retiring
-	held              bool           // nothing is retired; guarded by retiring
-	compactionLimiter rateLimiter    // guarded by compacting
-	inventory         savedInventory // guarded by compacting
-	holds             atomic.Int32   // see HoldWanted
-	wakePreallocator  chan struct{}
-	backgroundCtx     context.Context // ends with Close
-	stopBackground    context.CancelFunc
-	background        sync.WaitGroup
+	compacting       longLock       // one Compact or Hold at a time; before retiring
+	held             bool           // nothing is retired; guarded by retiring
+	inventory        savedInventory // guarded by compacting
+	holds            atomic.Int32   // see HoldWanted
+	wakePreallocator chan struct{}
+	backgroundCtx    context.Context // ends with Close
+	stopBackground   context.CancelFunc
+	background       sync.WaitGroup
 
 	stats stats // immutable but for its atomics
 }
@@ -100,7 +101,6 @@ func Open(cfg Config) (*Log, error) {
 	l.syncer.init(l)
 	l.stats.opened = time.Now()
 	l.logger, l.wakePageReleaser, l.wakeUncacher = cfg.Logger, make(chan struct{}, 1), make(chan struct{}, 1)
-	l.compactionLimiter = rateLimiter{perSecond: cfg.RelocationPace, most: maxCredit, tick: limiterTick, at: time.Now()}
 	l.mu.sets = map[uint64]struct{}{}
 	l.backgroundCtx, l.stopBackground = context.WithCancel(context.Background())
 	var err error
@@ -112,7 +112,7 @@ func Open(cfg Config) (*Log, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open log: %w", err)
 	}
-	l.lock, l.dir = lock, lock.File
+	l.lock, l.dir, l.device = lock, lock.File, pace.On(cfg.Dir)
 	if err = l.recover(); errors.Is(err, errStalePages) {
 		l.logger.Warn("an earlier write did not reach the disk; reading the end of the log again", "folder", cfg.Dir)
 		l.found = found{}

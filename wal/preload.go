@@ -189,15 +189,15 @@ func (v *View) pagesOf(lsn segment.LSN) pageRange {
 	return pageRange{}
 }
 
-// loadTogether requests all ranges before it waits for any.
+// loadTogether has the disk read the ranges at once, as far as its limit allows, and waits for all.
 func (v *View) loadTogether(ranges []pageRange) {
 	if len(ranges) == 0 {
 		return
 	}
 	for _, r := range ranges {
 		r.countMiss()
-		r.request()
 	}
+	readTogether(ranges, len(ranges))
 	for _, r := range slices.Backward(ranges) {
 		if !r.cached() {
 			r.await()

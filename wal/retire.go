@@ -15,7 +15,8 @@ import (
 //
 // The files become spares, or are deleted if a reader holds a lease. Readers keep what they hold. While the log is held (Hold)
 // nothing is removed.
-func (l *Log) Retire(floor segment.LSN) error {
+func (l *Log) Retire(floor segment.LSN) (err error) {
+	defer func() { err = errors.Join(err, l.spares.deleteSurplus()) }() // it rests, so it must not hold retiring
 	floor = l.retireFloor(floor)
 	l.retiring.Lock()
 	defer l.retiring.Unlock()
@@ -82,7 +83,8 @@ func (l *Log) retire(s *segmentFile) error {
 	if err := l.dropOldest(1, func() (err error) { path, err = l.renameToSpare(s, s.path); return err }); err != nil {
 		return err
 	}
-	return l.recycle(s, path)
+	l.spares.deleteLater(l.recycle(s, path))
+	return nil
 }
 
 // retireTogether removes files of which some need the topology snapshot of the first: a crash must leave all of them or none. So
@@ -103,7 +105,7 @@ func (l *Log) retireTogether(files []*segmentFile) error {
 		if err == nil {
 			path, err = l.renameToSpare(s, s.path)
 		}
-		err = errors.Join(err, l.recycle(s, path))
+		l.spares.deleteLater(l.recycle(s, path))
 	}
 	if err == nil {
 		if err = l.disk.sync(l.dir); err != nil {
@@ -114,7 +116,8 @@ func (l *Log) retireTogether(files []*segmentFile) error {
 	if err == nil {
 		path, err = l.renameToSpare(first, marker)
 	}
-	return errors.Join(err, l.recycle(first, path))
+	l.spares.deleteLater(l.recycle(first, path))
+	return err
 }
 
 // dropOldest takes the oldest files from the list, once rename has taken the first one's name. The caller holds l.retiring.
@@ -138,7 +141,10 @@ func (l *Log) discard(s *segmentFile, replaced bool) error {
 	if !replaced {
 		path, err = l.renameToSpare(s, s.path)
 	}
-	return errors.Join(err, l.recycle(s, path))
+	if surplus := l.recycle(s, path); surplus != "" {
+		return os.Remove(surplus)
+	}
+	return err
 }
 
 // renameToSpare renames a segment from its present name to that of a spare, and returns the new path. An old-generation file is
@@ -154,9 +160,9 @@ func (l *Log) renameToSpare(s *segmentFile, from string) (path string, err error
 	return path, nil
 }
 
-// recycle closes the mapping of a file that has left the list. The file at path, if there is one, becomes a spare or is
-// deleted.
-func (l *Log) recycle(s *segmentFile, path string) error {
+// recycle closes the mapping of a file that has left the list. The file at path, if there is one, becomes a spare. Otherwise its
+// path is returned, and the caller must delete it.
+func (l *Log) recycle(s *segmentFile, path string) (surplus string) {
 	l.mu.Lock()
 	err := l.direct.closeWindowsLocked(s) // they hold a lease too
 	l.mu.Unlock()
@@ -169,7 +175,7 @@ func (l *Log) recycle(s *segmentFile, path string) error {
 		l.cache.forget(s)
 	}
 	if path == "" || reuse && s.size == l.cfg.SegmentSize && l.spares.recycle(path) {
-		return nil
+		return ""
 	}
-	return os.Remove(path)
+	return path
 }

@@ -3,6 +3,7 @@ package wal
 import (
 	"errors"
 	"fmt"
+	"os"
 	"sync/atomic"
 	"time"
 
@@ -107,9 +108,7 @@ func (se *sealer) writeFooter(s *segmentFile, mapped []byte, at int64, closed bo
 		appendFooter = segment.AppendFlaggedFooter
 	}
 	bytes := appendFooter(nil, summary, s.places.Load().offsets, sets, at)
-	if err := se.log.disk.writeFull(s.file, bytes, at); noRoom(err) {
-		return full(err)
-	} else if err != nil {
+	if err := se.write(s.file, bytes, at); err != nil {
 		return err
 	}
 	if err := se.log.disk.sync(s.file); err != nil {
@@ -131,6 +130,18 @@ func (se *sealer) writeFooter(s *segmentFile, mapped []byte, at int64, closed bo
 		return fmt.Errorf("close %s: %w", s.path, err)
 	}
 	return nil
+}
+
+// write writes a footer, which has megabytes if the records are small. It does not rest, because the next spare waits for it. Only a
+// failed write may become ErrFull: a failed write-back is a failed sync.
+func (se *sealer) write(file *os.File, footer []byte, at int64) error {
+	job := se.log.device.NewJob()
+	job.Hurry = func() bool { return true }
+	return job.Write(file.Fd(), footer, func(piece []byte) error {
+		err := se.log.disk.writeFull(file, piece, at)
+		at += int64(len(piece))
+		return asFull(err)
+	})
 }
 
 // sealAll writes the missing footers, the active segment's included. The goroutines have ended and appends are refused, so it needs

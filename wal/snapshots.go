@@ -160,13 +160,14 @@ func (sn *snapshots) beginPreparedLocked() error {
 	return sn.log.rotateLocked(nil) // which waits for no spare then: only the preallocator makes them
 }
 
-// writePrepared writes a topology snapshot without its record numbers and syncs it, under the rate limit for spares.
+// writePrepared writes a topology snapshot without its record numbers and syncs it, at the pace of spares.
 func (sn *snapshots) writePrepared(ready *spare, snapshot *segment.Batch) error {
+	job := sn.log.spares.newJob()
 	for at, body := range snapshot.Bodies() {
-		if err := sn.log.disk.writeFull(ready.file, body, segment.HeaderSize+at); err != nil {
+		if err := sn.log.disk.writePaced(job, ready.file, body, segment.HeaderSize+at); err != nil {
 			return err
 		}
-		if err := sn.log.spares.limitPreallocation(int64(len(body))); err != nil {
+		if err := sn.log.backgroundCtx.Err(); err != nil {
 			return err
 		}
 	}

@@ -1,12 +1,12 @@
 package wal
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/millrace-mq/millrace/segment"
 )
@@ -32,6 +32,7 @@ type sparePool struct {
 	// Guarded by the log's mu.
 	ready        []*spare
 	recycled     []string      // paths of retired files that must be wiped first
+	surplus      []string      // paths of retired files that Retire is about to delete
 	next         uint64        // number of the next spare file
 	needed       int64         // least size that the newest segment needed
 	wanted       int64         // size of the spare that an append waits for, or 0
@@ -44,12 +45,11 @@ type sparePool struct {
 	// Owned by the preallocator's goroutine.
 	allocated    int             // files since Start
 	wiped        map[string]bool // the found spares that need no wipe, until they are taken
-	limiter      rateLimiter
-	reportedFull int64 // when the full disk was last logged, in ms; 0 is never
+	reportedFull int64           // when the full disk was last logged, in ms; 0 is never
 }
 
 func (sp *sparePool) init(l *Log) {
-	sp.log, sp.room.L, sp.limiter = l, &l.mu, rateLimiter{perSecond: preallocationRate, at: time.Now()}
+	sp.log, sp.room.L = l, &l.mu
 	sp.keepFree.Store(l.cfg.KeepFree)
 }
 
@@ -102,6 +102,37 @@ func (sp *sparePool) recycle(path string) bool {
 	sp.recycled, sp.err = append(sp.recycled, path), nil
 	wake(sp.log.wakePreallocator)
 	return true
+}
+
+// deleteLater leaves a retired file to deleteSurplus. The path may be empty.
+func (sp *sparePool) deleteLater(path string) {
+	sp.log.mu.Lock()
+	defer sp.log.mu.Unlock()
+	if path != "" {
+		sp.surplus = append(sp.surplus, path)
+	}
+}
+
+// deleteSurplus deletes retired files, with rests in between unless the disk is full. A file system may discard their blocks, and syncs
+// wait for that. The files have the names of spares, so a start finds those that a crash leaves.
+func (sp *sparePool) deleteSurplus() (err error) {
+	sp.log.mu.Lock()
+	paths := sp.surplus
+	sp.surplus = nil
+	sp.log.mu.Unlock()
+	job := sp.log.device.NewJob()
+	job.KeepsUp, job.Hurry = true, func() bool {
+		sp.log.mu.Lock()
+		defer sp.log.mu.Unlock()
+		return sp.err != nil || sp.log.mu.closed
+	}
+	for i, path := range paths {
+		if i > 0 {
+			job.End(sp.log.cfg.SegmentSize)
+		}
+		err = errors.Join(err, os.Remove(path))
+	}
+	return err
 }
 
 func (sp *sparePool) usageLocked() (files int, bytes int64) {

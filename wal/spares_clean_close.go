@@ -1,6 +1,9 @@
 package wal
 
-import "slices"
+import (
+	"os"
+	"slices"
+)
 
 // CleanClose proves that this process has closed a log with all its footers and file names synced. The files cannot prove that, because
 // they may be read from the page cache. The next log in the directory need not repeat those syncs: see Config.After.
@@ -28,6 +31,9 @@ func (sp *sparePool) addFoundLocked() {
 		} else {
 			used = append(used, path)
 		}
+	}
+	for ; len(used) > maxSpares+gentleSpares; used = used[1:] { // a crash has interrupted deleteSurplus
+		_ = os.Remove(used[0]) // otherwise the next start tries again
 	}
 	sp.recycled = append(used, wiped...)
 }

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/millrace-mq/millrace/internal/sys/pace"
 	"github.com/millrace-mq/millrace/segment"
 )
 
@@ -19,11 +20,7 @@ const (
 	readySpares  = readyReserve + 2 // kept ready for rotation
 	maxSpares    = readySpares + 2  // with those waiting to be wiped; what Retire frees beyond is deleted
 
-	preallocationRate = 32 << 20 // bytes a second, unless an append needs the spare soon
-
-	// While heavy publishers are throttled (see Tight), less is written at once: the syncs of light ones wait behind it.
-	gentleCredit = 1 << 20
-	gentleTick   = 2 * time.Millisecond
+	// While heavy publishers are throttled (see Tight), fewer files are deleted.
 	gentleSpares = 4           // see sparePool.limit
 	gentleFor    = time.Second // after it was asked
 
@@ -151,7 +148,9 @@ func (sp *sparePool) create(size int64, recycled string, number uint64) (*spare,
 			return discard(err)
 		}
 		sp.log.pages.uncacheConsumed(size)
-		if err := sp.log.disk.Allocate(file, size, sp.limitPreallocation); err != nil {
+		job := sp.newJob()
+		rest := func(written int64) error { job.End(written); return sp.log.backgroundCtx.Err() }
+		if err := sp.log.disk.Allocate(file, size, rest); err != nil {
 			return discard(err)
 		}
 		sp.allocated++
@@ -193,21 +192,18 @@ func hasOtherNames(info os.FileInfo) bool {
 	return ok && stat.Nlink > 1
 }
 
-// limitPreallocation limits the rate at which spares are filled with zeros, where they must be, so that syncs do not wait behind them. There is no limit while
-// a spare is needed soon: when an append waits for one, or the active segment is half full and no spare is ready.
-func (sp *sparePool) limitPreallocation(written int64) error {
-	p := &sp.limiter
-	p.most, p.tick = maxCredit, limiterTick
-	if sp.throttled() {
-		p.most, p.tick = gentleCredit, gentleTick
-	}
-	return p.take(sp.log.backgroundCtx, written, sp.log.Written, func() bool {
+// newJob returns a job for writing to a spare. It does not rest while a spare is needed soon: when an append waits for one, or the active
+// segment is half full and no spare is ready.
+func (sp *sparePool) newJob() *pace.Job {
+	job := sp.log.device.NewJob()
+	job.KeepsUp, job.Hurry = true, func() bool {
 		sp.log.mu.Lock()
 		defer sp.log.mu.Unlock()
 		active := sp.log.mu.active
 		return sp.wanted > 0 || active == nil ||
 			active.end.Load() > active.size/2 && !sp.hasLocked(sp.log.cfg.SegmentSize, readyReserve)
-	})
+	}
+	return job
 }
 
 // checkFreeSpace fails like a full disk if a new file of this size would leave less free than Config.KeepFree. The first segment

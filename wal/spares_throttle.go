@@ -6,8 +6,8 @@ package wal
 // active segment is more than half full and no spare is ready, it returns a channel, which is closed when that may have
 // changed: the other half of the segment is for callers that append little.
 //
-// If the disk has no room for another segment it returns nil, and Append returns ErrFull. For a second after each call, spares
-// are written in small steps.
+// If the disk has no room for another segment it returns nil, and Append returns ErrFull. For a second after each call, the log
+// keeps more spares.
 func (l *Log) Tight() <-chan struct{} {
 	l.spares.throttledAt.Store(l.cfg.Now())
 	l.mu.Lock()
@@ -25,6 +25,9 @@ func (l *Log) Tight() <-chan struct{} {
 	wake(l.wakePreallocator)
 	return l.spares.roomChanged
 }
+
+// FavourSyncs says that a caller that appends little is waiting for a sync. For the next two seconds, readers keep the disk's queue short.
+func (l *Log) FavourSyncs() { l.device.FavourSyncs() }
 
 // throttled reports whether Tight was called recently.
 func (sp *sparePool) throttled() bool {

@@ -1,7 +1,6 @@
 package wal
 
 import (
-	"cmp"
 	"iter"
 	"sync"
 	"sync/atomic"
@@ -9,6 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/millrace-mq/millrace/internal/sys/pace"
 	"github.com/millrace-mq/millrace/internal/sys/platform"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/wal/internal/aio"
@@ -123,6 +123,65 @@ func (r pageRange) await() {
 	platform.Populate(r.file.mapping.Bytes()[r.from:r.to])
 }
 
+// reads returns how many small reads cost the disk as much as these pages.
+func (r pageRange) reads() int { return int(roundUp(r.to-r.from, pace.ReadBytes) / pace.ReadBytes) }
+
+// read reads the pages, and no others, in batches that the disk's limit allows.
+func (r pageRange) read() {
+	for disk := r.file.device(); r.from < r.to; {
+		limit, _ := disk.ReadLimit()
+		batch := pageRange{r.file, r.from, min(r.from+roundUp(int64(limit)*pace.ReadBytes, directPage), r.to)}
+		disk.Read(batch.reads(), func() { batch.request(); batch.await() })
+		r.from = batch.to
+	}
+}
+
+// fetch reads the pages unless they are cached, and no others.
+func (r pageRange) fetch() {
+	if r.from < r.to && !r.cached() {
+		r.read()
+	}
+}
+
+// readTogether has the disk read scattered ranges at once, in batches that its limit allows. It waits for the ranges that the caller
+// will use at once, which are the first, and for all if the disk must not be left busy.
+func readTogether(ranges []pageRange, used int) {
+	for len(ranges) > 0 {
+		disk := ranges[0].file.device()
+		limit, alone := disk.ReadLimit()
+		if used < len(ranges) && !alone {
+			requestAll(ranges)
+			awaitAll(ranges[:used])
+			return
+		}
+		n, reads := 0, 0
+		for ; n < len(ranges) && reads+ranges[n].reads() <= limit; n++ {
+			reads += ranges[n].reads()
+		}
+		if batch := ranges[:n]; n > 0 {
+			disk.Read(reads, func() { requestAll(batch); awaitAll(batch) })
+		} else {
+			ranges[0].read()
+			n = 1
+		}
+		ranges, used = ranges[n:], max(used-n, 0)
+	}
+}
+
+func requestAll(ranges []pageRange) {
+	for _, r := range ranges {
+		r.request()
+	}
+}
+
+func awaitAll(ranges []pageRange) {
+	for i, r := range ranges {
+		if i == len(ranges)-1 || r.to-r.from > maxCopied { // small records are copied, and will hardly arrive after the last one
+			r.await()
+		}
+	}
+}
+
 // prefetcher is a view's state for reading page by page.
 type prefetcher struct {
 	loaded     pageRange     // the adjacent pages that were wanted last; reset by Release
@@ -134,8 +193,7 @@ type prefetcher struct {
 // load brings the pages of a record into memory.
 func (v *View) load(r pageRange) {
 	if r, ok := v.missing(r); ok {
-		r.request()
-		r.await()
+		r.read()
 		v.waited()
 	}
 }
@@ -188,57 +246,62 @@ func (v *View) WantsPrefetch() bool { return v.sparse && v.taken == len(v.prefet
 // Errors are left to those reads. It may iterate a second time, to have the following records read meanwhile.
 func (v *View) Prefetch(records iter.Seq[segment.LSN]) {
 	v.forgetFetched()
-	v.prefetched, v.taken = appendPrefetch(v.prefetched[:0], records, 0), 0
+	v.prefetched, v.taken = v.appendPrefetch(v.prefetched[:0], records, 0), 0
 	if v.fetch() {
 		v.fetchAhead(records)
 		return
 	}
-	ranges := v.request()
-	for i, r := range ranges {
-		if i == len(ranges)-1 || r.to-r.from > maxCopied { // small records are copied, and will hardly arrive after the last one
-			r.await()
-		}
-	}
+	ranges := v.missingRanges()
+	readTogether(ranges, len(ranges))
 }
 
 // appendPrefetch appends as many records as one Prefetch requests, after skipping some.
-func appendPrefetch(dst []segment.LSN, records iter.Seq[segment.LSN], skip int) []segment.LSN {
+func (v *View) appendPrefetch(dst []segment.LSN, records iter.Seq[segment.LSN], skip int) []segment.LSN {
+	limit, _ := v.readLimit()
 	for lsn := range records {
 		if skip > 0 {
 			skip--
-		} else if dst = append(dst, lsn); len(dst) == prefetchRecords {
+		} else if dst = append(dst, lsn); len(dst) == limit {
 			break
 		}
 	}
 	return dst
 }
 
+// readLimit returns how many records the view may read at once, and whether it must wait for all that it requests.
+func (v *View) readLimit() (records int, alone bool) {
+	if v.log == nil {
+		return prefetchRecords, false
+	}
+	records, alone = v.log.device.ReadLimit()
+	return min(records, prefetchRecords), alone
+}
+
 // ReadAhead starts to bring the first of these records into the page cache, for whichever view will read them. It waits only for the
-// first. They count as demand when they are read.
+// first, unless the disk is slow and a light publisher needs it. They count as demand when they are read.
 func (v *View) ReadAhead(records []segment.LSN) {
-	var first pageRange
+	limit, _ := v.readLimit()
+	ranges := make([]pageRange, 0, min(len(records), limit))
 	_ = v.use(nil, func(segment.Record) error {
-		for i, bytes := 0, int64(0); i < len(records) && bytes < prefetchBytes; i++ {
+		for i, bytes := 0, int64(0); i < len(records) && len(ranges) < limit && bytes < prefetchBytes; i++ {
 			s, at, end := v.locate(records[i])
 			if s == nil {
 				break
 			}
 			if r := s.pages(at, min(end, at+prefetchBytes)); !r.cached() {
 				r.countMiss()
-				r.request()
-				first = cmp.Or(first, r)
+				ranges = append(ranges, r)
 			}
 			bytes += end - at
 		}
 		return nil
 	})
-	if v.sparse = false; first.file != nil {
-		first.await()
-	}
+	v.sparse = false
+	readTogether(ranges, 1)
 }
 
-// request starts to read the pages of the prefetched records that are not cached, and returns them.
-func (v *View) request() []pageRange {
+// missingRanges returns the pages of the prefetched records that are not cached.
+func (v *View) missingRanges() []pageRange {
 	ranges, bytes := make([]pageRange, 0, len(v.prefetched)), int64(0)
 	_ = v.use(nil, func(segment.Record) error {
 		for i, lsn := range v.prefetched {
@@ -263,9 +326,6 @@ func (v *View) request() []pageRange {
 		return nil
 	})
 	v.sparse = len(ranges) > 0
-	for _, r := range ranges {
-		r.request()
-	}
 	return ranges
 }
 

@@ -78,6 +78,9 @@ func (v *View) PinnedFiles() int { return v.pinned }
 // disk space even after compaction has deleted it.
 func (v *View) ReleaseUnpinned() {
 	for _, s := range v.held[v.pinned:] {
+		if s.coldFor.Load() > 0 && v.log != nil && !v.inOrder {
+			v.log.device.NoteRead()
+		}
 		v.files.markRead(s)
 		s.mapping.Release()
 	}

@@ -149,7 +149,7 @@ func (f *serveFlags) storage(flags *pflag.FlagSet) {
 	flags.StringVar(&f.sync, "sync", "disk",
 		"when to confirm a message: disk (after fdatasync) or os (once the kernel has it)")
 	flags.StringVar(&f.cfg.DirectWrites, "direct-writes", "auto",
-		"bypass the page cache when writing the log: auto (at high rates), always or never; saves CPU, but backlogs are read from disk")
+		"bypass the page cache when writing the log: auto (at high rates), always or never; saves CPU, but later reads come from disk")
 	flags.Var(sizeVar(&f.cfg.SegmentSize, 64<<20), "segment-size", "size of each log file, 16KiB to 4GiB")
 	flags.DurationVar(&f.cfg.SyncGather, "sync-gather", 5*time.Millisecond, "maximum time to delay a sync to batch publishers that are not waiting for confirms; 0 disables it")
 	flags.Var(sizeVar(&f.cfg.RetainBytes, 1<<30), "retain-bytes",

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/millrace-mq/millrace/internal/sys/pace"
 	"github.com/millrace-mq/millrace/internal/sys/platform"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/wal"
@@ -100,7 +101,12 @@ func (d Folder) write(file wal.SegmentInfo, b *Builder) error {
 	}
 	unfinished := strings.TrimSuffix(d.Path(file), suffix) + temporary
 	defer os.Remove(unfinished)
-	if err := os.WriteFile(unfinished, data, 0o640); err != nil {
+	out, err := os.OpenFile(unfinished, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o640)
+	if err != nil {
+		return err
+	}
+	_, err = pace.On(unfinished).NewJob().Writer(out).Write(data)
+	if err := errors.Join(err, out.Close()); err != nil {
 		return err
 	}
 	return os.Rename(unfinished, d.Path(file))

@@ -36,14 +36,14 @@ func fallocate(file *os.File, mode uint32, at, n int64) error {
 	}
 }
 
-// WriteBack starts writing a part of a file to disk, and waits for the part before it. So the disk always has something to do, but
-// never so much that others wait long. It writes data only: one commit of the file system's journal at the end is enough.
-func WriteBack(file *os.File, at, n int64) error {
-	err := unix.SyncFileRange(int(file.Fd()), at, n, unix.SYNC_FILE_RANGE_WRITE)
-	if before := max(at-n, 0); err == nil && before < at {
-		err = unix.SyncFileRange(int(file.Fd()), before, at-before,
-			unix.SYNC_FILE_RANGE_WAIT_BEFORE|unix.SYNC_FILE_RANGE_WRITE|unix.SYNC_FILE_RANGE_WAIT_AFTER)
+// WriteBack waits for the earlier write-back of a file, and starts to write its dirty pages. With wait it also waits for those. It writes
+// data only: one commit of the file system's journal at the end is enough.
+func WriteBack(fd uintptr, wait bool) error {
+	flags := unix.SYNC_FILE_RANGE_WAIT_BEFORE | unix.SYNC_FILE_RANGE_WRITE
+	if wait {
+		flags |= unix.SYNC_FILE_RANGE_WAIT_AFTER
 	}
+	err := unix.SyncFileRange(int(fd), 0, 0, flags)
 	if errors.Is(err, unix.ENOSYS) || errors.Is(err, unix.ESPIPE) {
 		return nil // the sync at the end does it all
 	}

@@ -22,7 +22,7 @@ func Reserve(*os.File, int64, int64) error { return errors.ErrUnsupported }
 func Extend(*os.File, int64, int64) error { return errors.ErrUnsupported }
 
 // WriteBack leaves the work to the next sync.
-func WriteBack(*os.File, int64, int64) error { return nil }
+func WriteBack(uintptr, bool) error { return nil }
 
 // WriteInPlace does nothing.
 func WriteInPlace(*os.File) {}

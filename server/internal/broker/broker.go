@@ -349,6 +349,7 @@ func newBroker(cfg Config) *Broker {
 		Log: wal.Config{
 			Sync: cfg.Sync, KeepFree: cfg.Alarms.DiskFree, Disk: cfg.Disk, OnSegment: b.alarms.Notice, OnSynced: b.logSynced, OnFailure: b.logFailed,
 			Direct: cfg.Direct, WriteBuffer: WriteBuffer(b.alarms.MemoryLimit(), cfg.Logs),
+			FreeMemory: func() uint64 { return alarm.Cacheable() / uint64(max(cfg.Logs, 1)) },
 		},
 	})
 	b.connected.init()

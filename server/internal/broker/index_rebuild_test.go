@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/dev/pacetest"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/alarm"
 	"github.com/millrace-mq/millrace/server/internal/broker"
@@ -73,6 +74,34 @@ func TestDamagedIndexIsRebuiltWhileConsumersAreServed(t *testing.T) {
 	}
 	f.WantIndexSetAside("damaged")
 	t.Logf("crash: 1 rounds, 0 cut points, 1 faults, %d looked for, 0 lost", 2*sent)
+}
+
+func TestIndexRebuildYieldsTheDisk(t *testing.T) {
+	f := coretest.OpenWith(t, broker.Config{SegmentSize: 4 << 20, Alarms: alarm.Config{Every: 10 * time.Millisecond}})
+	c := f.Client()
+	const sent = 60_000
+	c.Durable("q")
+	for n := range sent {
+		c.Stage(c.Ch, "", "q", coretest.Persistent, "m")
+		if n%1000 == 999 {
+			c.MustFlush()
+		}
+	}
+	f.Checkpoint()
+	f.Restart()
+	f.Restart() // what was in Pebble's log is in tables now
+	c = f.Client()
+	f.DamageIndex(f.Config.Data)
+	steps, _ := pacetest.Count(f.Config.Data, func() {
+		c.MustConsume("q", queue.Consumer{Tag: "c"})
+		for got := 0; got < sent; {
+			got += len(strings.Fields(c.Received(1)))
+		}
+	})
+	f.Eventually("a whole index", func() bool { return indexIsWhole(f) })
+	if steps < sent/10 { // each replayed record is one, and the undamaged entries need none
+		t.Errorf("the replay took %d steps", steps)
+	}
 }
 
 // Entries that are restored from the log keep their delivery counts.

@@ -13,6 +13,7 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 
 	"github.com/millrace-mq/millrace/internal/groupdir"
+	"github.com/millrace-mq/millrace/internal/sys/pace"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/wal"
 )
@@ -57,6 +58,13 @@ func (h *copyHead) bytes() (n int64) {
 // slowestCopy is the least rate at which a follower must store a copy and check it, in bytes per second.
 const slowestCopy = 5 << 20
 
+// copyJob paces the reads or writes of a copy. The copy must keep up with the log, or its receiver would need the next one at once.
+func copyJob(dir string) *pace.Job {
+	job := pace.On(dir).NewJob()
+	job.KeepsUp = true
+	return job
+}
+
 // sendCopy makes a copy, sends it, and waits until the follower has installed it.
 func (s *sender) sendCopy() (head copyHead, err error) {
 	r := s.opening.replica
@@ -82,16 +90,12 @@ func (s *sender) sendCopy() (head copyHead, err error) {
 	if err := errors.Join(c.writeJSON(&head), s.readCopyResult(c, dir, &head)); err != nil {
 		return head, err
 	}
-	buf := make([]byte, frameTarget)
+	buf, job := make([]byte, frameTarget), copyJob(dir)
 	s.unsent.Store(head.bytes())
 	defer s.unsent.Store(0)
 	for _, f := range head.Files {
 		allow(f.Size)
-		file, err := os.Open(filepath.Join(dir, f.Name))
-		if err != nil {
-			return head, err
-		}
-		if err := errors.Join(copyBytes(c.Conn, file, f.Size, buf), file.Close()); err != nil {
+		if err := f.send(c.Conn, dir, job, buf); err != nil {
 			return head, err
 		}
 		s.unsent.Add(-f.Size)
@@ -99,6 +103,15 @@ func (s *sender) sendCopy() (head copyHead, err error) {
 	}
 	allow(total)
 	return head, s.readCopyResult(c, dir, &head)
+}
+
+// send sends a file of the copy in dir.
+func (f copyFile) send(to io.Writer, dir string, job *pace.Job, buf []byte) error {
+	file, err := os.Open(filepath.Join(dir, f.Name))
+	if err != nil {
+		return err
+	}
+	return errors.Join(copyBytes(to, job.Reader(file), f.Size, buf), file.Close())
 }
 
 // readCopyResult reads an answer about the copy in dir, and leaves in head only the files that the follower lacks.

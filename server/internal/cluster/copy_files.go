@@ -200,7 +200,7 @@ func (f folder) storeFiles(files []copyFile, c *conn, log *wal.Assembly) (err er
 		if err != nil {
 			return err
 		}
-		if err := copyBytes(file, c.in, want.Size, buf); err != nil {
+		if err := copyBytes(copyJob(path).Writer(file), c.in, want.Size, buf); err != nil {
 			return errors.Join(err, file.Close(), os.Remove(path))
 		}
 		written <- file

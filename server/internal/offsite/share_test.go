@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/bucket"
+	"github.com/millrace-mq/millrace/internal/dev/pacetest"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/wal"
 )
@@ -197,4 +198,10 @@ func TestPartsArePutTogetherUnlessTheLinkIsSlow(t *testing.T) {
 			b.wantSound(base)
 		})
 	}
+}
+
+func TestBaseIsReadInSmallSteps(t *testing.T) {
+	const size = 2 << 20
+	b := newBackup(t, "")
+	pacetest.WantSteps(t, t.TempDir(), size, func() { b.upload(1, make([]byte, size)) })
 }

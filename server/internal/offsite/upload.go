@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/millrace-mq/millrace/internal/bucket"
+	"github.com/millrace-mq/millrace/internal/sys/pace"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/wal"
 )
@@ -31,7 +32,7 @@ func (g *Group) UploadFiles(ctx context.Context, dir string, member Member) (Bas
 	if base.Files, err = listFiles(dir, member.Heads); err != nil {
 		return Base{}, err
 	}
-	u := upload{group: g, last: base.Last, parts: newPartWriter(g.catalog)}
+	u := upload{group: g, last: base.Last, parts: newPartWriter(g.catalog), job: pace.On(dir).NewJob()}
 	newest, err := u.findParts(ctx)
 	if err != nil {
 		return Base{}, err
@@ -123,25 +124,27 @@ type upload struct {
 	stored map[string]string // the names of parts, by hash
 	listed map[string]string // the names in the newest base, by hash. A lost part is uploaded under its old name, so older bases work again
 	parts  *partWriter
+	job    *pace.Job
 	buf    [partBytes]byte
 }
 
 // file starts the uploads of a file's missing parts, and completes its entry.
 func (u *upload) file(ctx context.Context, path string, f *File) error {
-	if f.Fingerprint != "" && wal.VerifyFile(path) != nil { // otherwise later bases would take it for a sound copy
-		f.Fingerprint, f.Digest = "", 0
-	}
 	file, err := os.Open(path)
 	if err != nil {
 		return err
 	}
 	defer file.Close()
-	for ctx.Err() == nil {
-		n, err := file.ReadAt(u.buf[:], f.Size)
-		if err != nil && err != io.EOF {
+	for in := u.job.Reader(file); ctx.Err() == nil; {
+		n, err := io.ReadFull(in, u.buf[:])
+		if err != nil && err != io.EOF && err != io.ErrUnexpectedEOF {
 			return err
 		}
 		if n == 0 {
+			// Later bases must not take a damaged file for a sound copy. The check is not paced, so it comes when the file is cached.
+			if f.Fingerprint != "" && wal.VerifyFile(path) != nil {
+				f.Fingerprint, f.Digest = "", 0
+			}
 			return nil
 		}
 		hash := hex.EncodeToString(mac(u.group.catalog.keys.sealing().naming, u.buf[:n]))

@@ -8,6 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/millrace-mq/millrace/index"
+	"github.com/millrace-mq/millrace/internal/sys/pace"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
@@ -63,11 +64,13 @@ func (s *Store) replayInto(past *state.State, lost []index.LostEntries) error {
 	}
 	cursor := s.Log.Cursor(max(from, 1))
 	defer cursor.Close()
+	job := pace.On(s.cfg.logDir()).NewJob()
 	_, err = r.Run(cursor, state.Filter{
 		Record: func(record segment.Record) (bool, error) {
 			if s.stopping() {
 				return false, ErrStopped
 			}
+			job.End(int64(len(record)))
 			kind := record.Kind()
 			return kind != segment.KindTopologySnapshot && kind != segment.KindHorizon, nil
 		},

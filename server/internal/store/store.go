@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/millrace-mq/millrace/internal/sys/filelock"
+	"github.com/millrace-mq/millrace/internal/sys/pace"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/chans"
 	"github.com/millrace-mq/millrace/server/internal/group"
@@ -159,13 +160,14 @@ func (s *Store) openLog() (err error) {
 	s.shareUploads()
 	cfg.HasOlderPeers = func() bool { return !s.peersUpgraded.Load() }
 	cfg.NeededFrom, cfg.GiveRoom = s.neededFrom, func() bool { return s.Index.GiveRoom() }
+	cfg.Backlog = s.Backlog.Load
 	cfg.OnSegment = func() {
 		s.Segments.Add(1)
 		chans.Signal(s.Compactor.full)
 		s.cfg.Log.OnSegment()
 	}
 	if !s.cfg.Offline {
-		cfg.RelocationPace = 32 << 20 // bytes per second, so that compaction leaves the disk to clients
+		cfg.RelocationPace = pace.DefaultLeast
 	}
 	if s.Log, err = wal.Open(cfg); err != nil {
 		return err

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/millrace-mq/millrace/internal/groupdir"
+	"github.com/millrace-mq/millrace/internal/sys/pace"
 )
 
 // pieceSize is the number of bytes between two reports of progress.
@@ -32,14 +33,14 @@ func SendFiles(to io.Writer, dir string, progress func()) error {
 	return files.Close()
 }
 
-// eachFile opens the files below a folder, one at a time.
+// eachFile opens the files below a folder, one at a time. Reading them yields the disk to clients.
 func eachFile(dir string, use func(name string, size int64, file io.Reader) error) error {
-	folder := os.DirFS(dir)
-	return fs.WalkDir(folder, ".", func(name string, entry fs.DirEntry, err error) error {
+	job := pace.On(dir).NewJob()
+	return fs.WalkDir(os.DirFS(dir), ".", func(name string, entry fs.DirEntry, err error) error {
 		if err != nil || entry.IsDir() {
 			return err
 		}
-		file, err := folder.Open(name)
+		file, err := os.Open(filepath.Join(dir, name))
 		if err != nil {
 			return err
 		}
@@ -48,7 +49,7 @@ func eachFile(dir string, use func(name string, size int64, file io.Reader) erro
 		if err != nil {
 			return err
 		}
-		return use(name, info.Size(), file)
+		return use(name, info.Size(), job.Reader(file))
 	})
 }
 
@@ -78,7 +79,7 @@ func ReceiveFiles(from io.Reader, to string) error {
 		if err != nil {
 			return err
 		}
-		_, err = io.Copy(file, files)
+		_, err = io.Copy(pace.On(dir).NewJob().Writer(file), files)
 		if err := errors.Join(err, file.Sync(), file.Close()); err != nil {
 			return err
 		}

@@ -7,6 +7,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/millrace-mq/millrace/internal/dev/pacetest"
 )
 
 func FuzzReceiveFiles(f *testing.F) {
@@ -42,4 +44,19 @@ func FuzzReceiveFiles(f *testing.F) {
 			t.Fatal(err)
 		}
 	})
+}
+
+func TestFilesAreSentAndReceivedInSmallSteps(t *testing.T) {
+	const size = 2 << 20
+	dir := t.TempDir()
+	check := func(err error) {
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	check(os.Mkdir(filepath.Join(dir, "log"), 0o750))
+	check(os.WriteFile(filepath.Join(dir, "log", "1.seg"), make([]byte, size), 0o600))
+	var stream bytes.Buffer
+	pacetest.WantSteps(t, dir, size, func() { check(SendFiles(&stream, dir, func() {})) })
+	pacetest.WantSteps(t, dir, size, func() { check(ReceiveFiles(&stream, t.TempDir())) })
 }
