@@ -22,6 +22,10 @@ import (
 // neither light nor heavy. Nor is one that waits for each confirm before it sends the next message, however large:
 // others wait for at most one of its messages, and would wait just as long for each if it sent fewer per second.
 //
+// On a slow disk, many connections fill it long before one of them is heavy. So a connection that does not wait for its confirms is also
+// throttled if syncs are slow and it sends several times more than the lightest publisher: see [flow.crowds]. The disk's queue takes long
+// to drain, so that lasts for two windows after the light publisher's last batch.
+//
 // Tried and rejected: a single threshold of 6 MiB/s between light and heavy, or treating every connection as light
 // until it has published that much (ordinary publishers throttled each other and lost 25 to 40%); creating segments at
 // nice 10 (p99 of 12 ms, once 100 ms).
@@ -29,7 +33,13 @@ const (
 	// lightRate is the most bytes per second that a light publisher sends, in both the previous and the current window.
 	lightRate = 4 << 20
 	// heavyRate is the fewest bytes per second that a heavy publisher sends, excluding time spent throttled.
-	heavyRate = 8 * lightRate
+	heavyRate = heavyFactor * lightRate
+	// heavyFactor is the gap between a light publisher's rate and that of those which are throttled for it.
+	heavyFactor = 8
+	// crowdRate is the fewest bytes per second of a connection that is throttled because syncs are slow.
+	crowdRate = 256 << 10
+	// crowdMemory is how long such a connection counts as one after the last sign of it, in ms.
+	crowdMemory = 10 * flowWindow
 	// flowWindow is the period over which bytes are counted, in ms. A connection that is silent for two windows counts as
 	// new again, because its next burst may be of any size.
 	flowWindow = 1000
@@ -43,6 +53,8 @@ const (
 	shortestTurn = time.Millisecond
 	// turnBytes is [allowance.bytes] at the lowest rate.
 	turnBytes = 64 << 10
+	// leastTurnBytes is the smallest share of that.
+	leastTurnBytes = 16 << 10
 )
 
 // Throttle keeps a busy connection from slowing down light publishers, and lets a steady publisher's messages share syncs. Its
@@ -61,16 +73,25 @@ type flow struct {
 	rate          int64 // bytes per second in the previous window; negative if there was none
 	pipelinedRate int64 // pipelined bytes per second in the previous window
 	lightSince    int64 // when it last counted as light, in ms
+	slowSyncs     int64 // the log's time in slow syncs at the start of the window, in ms
+	crowdsUntil   int64 // see crowds
 }
 
-// count accounts for a batch. lockstep means that the batch is a single message, sent after all earlier ones were confirmed.
-func (f *flow) count(bytes int, lockstep bool, now int64) {
-	switch elapsed := now - f.since; {
-	case elapsed >= 2*flowWindow+f.paused:
-		*f = flow{since: now, rate: -1, lightSince: f.lightSince}
+// count accounts for a batch. lockstep means that the batch is a single message, sent after all earlier ones were confirmed. slowSyncs
+// is the log's total time in slow syncs, in ms.
+func (f *flow) count(bytes int, lockstep bool, now, slowSyncs int64) {
+	switch elapsed, slow := now-f.since, slowSyncs-f.slowSyncs; {
+	case f.since == 0, elapsed >= 2*flowWindow+f.paused+slow:
+		*f = flow{since: now, rate: -1, lightSince: f.lightSince, slowSyncs: slowSyncs, crowdsUntil: f.crowdsUntil}
 	case elapsed >= flowWindow:
 		free := max(elapsed-f.paused, elapsed/16) // the clock is coarse
-		*f = flow{since: now, rate: f.bytes * 1000 / free, pipelinedRate: f.pipelined * 1000 / free, lightSince: f.lightSince}
+		if f.pipelined*1000/free >= crowdRate && (slow >= elapsed/4 || f.crowds(now) && f.paused >= elapsed/16) {
+			f.crowdsUntil = now + crowdMemory
+		}
+		*f = flow{
+			since: now, rate: f.bytes * 1000 / free, pipelinedRate: f.pipelined * 1000 / free,
+			lightSince: f.lightSince, slowSyncs: slowSyncs, crowdsUntil: f.crowdsUntil,
+		}
 	}
 	f.bytes += int64(bytes)
 	if !lockstep {
@@ -84,15 +105,44 @@ func (f *flow) light() bool { return f.rate >= 0 && max(f.rate, f.bytes) < light
 // heavy reports whether the connection published heavily, without waiting for confirms, in the current or the previous window.
 func (f *flow) heavy() bool { return max(f.pipelinedRate, f.pipelined) >= heavyRate }
 
+// crowds reports whether the connection has recently pipelined into a queue at the disk. Throttling ends that queue, so this stays true
+// for as long as the connection is held back.
+func (f *flow) crowds(now int64) bool { return now < f.crowdsUntil }
+
 // turns schedules heavy publishers. It is used by the connections' readers.
 type turns struct {
-	light   atomic.Int64 // time of the latest light publish, in ms
-	durable atomic.Int64 // time of the latest light publish that needed a sync
+	light    atomic.Int64 // time of the latest light publish, in ms
+	durable  atomic.Int64 // time of the latest light publish that needed a sync
+	waiting  atomic.Int64 // connections between Turn and EndTurn
+	lightest lightest
 
 	mu struct {
 		sync.Mutex
 		next time.Time // when the next heavy publisher may continue
 	}
+}
+
+// lightest is the publisher with the lowest rate among the light ones that need syncs. Its fields may briefly describe different ones.
+type lightest struct {
+	flow atomic.Pointer[flow] // only compared
+	rate atomic.Int64         // bytes per second
+	at   atomic.Int64         // of its latest batch, in ms
+}
+
+func (l *lightest) active(now int64) bool { return now-l.at.Load() < 2*flowWindow }
+
+// offer is called for a durable batch of a light publisher.
+func (l *lightest) offer(f *flow, now int64) {
+	if rate := max(f.rate, f.bytes); rate <= l.rate.Load() || l.flow.Load() == f || !l.active(now) {
+		l.flow.Store(f)
+		l.rate.Store(rate)
+		l.at.Store(now)
+	}
+}
+
+// crowdedBy reports whether a connection fills the disk, and sends several times more than the lightest publisher.
+func (l *lightest) crowdedBy(f *flow, now int64) bool {
+	return f.crowds(now) && l.active(now) && l.flow.Load() != f && max(f.pipelinedRate, f.pipelined) >= heavyFactor*l.rate.Load()
 }
 
 // lightActive reports whether a light publisher was active recently.
@@ -113,38 +163,60 @@ func (t *turns) take(bytes int, now time.Time, rate int64) time.Duration {
 
 // countBatch accounts for a batch that the connection has published.
 func (t *Throttle) countBatch(bytes int, durable bool, now int64) {
+	b := t.conn.vhost.broker
+	if t.classify(bytes, durable, now, b.log.SlowSyncTime()) && b.cfg.HeavyRate > 0 {
+		b.log.FavourSyncs()
+	}
+}
+
+// classify counts a batch, and reports whether a light publisher waits for its sync. It reports that once in a millisecond at most.
+func (t *Throttle) classify(bytes int, durable bool, now int64, slowSyncs time.Duration) bool {
 	f, turns := &t.conn.flow, &t.conn.vhost.broker.turns
-	f.count(bytes, t.conn.Confirms.inLockstep(), now)
+	f.count(bytes, t.conn.Confirms.inLockstep(), now, slowSyncs.Milliseconds())
 	if !f.light() || f.lightSince == now {
-		return
+		return false
 	}
 	f.lightSince = now
 	turns.light.Store(now)
 	if durable {
 		turns.durable.Store(now)
+		turns.lightest.offer(f, now)
 	}
+	return durable
 }
 
-// ShouldPause reports whether the connection must pause before it handles more input, because it is a heavy
-// publisher and a light one is active. A connection that was itself light a moment ago does not wait for itself.
+// ShouldPause reports whether the connection must pause before it handles more input, because it is a heavy publisher or crowds the
+// disk, and a light one is active. A connection that was itself light a moment ago does not wait for itself.
 func (t *Throttle) ShouldPause(now int64) bool {
-	c := t.conn
-	return c.vhost.broker.cfg.HeavyRate > 0 && c.flow.heavy() && c.vhost.broker.turns.lightActive(now) && now-c.flow.lightSince >= lightMemory
+	f, b := &t.conn.flow, t.conn.vhost.broker
+	return b.cfg.HeavyRate > 0 && (f.heavy() && b.turns.lightActive(now) && now-f.lightSince >= lightMemory || b.turns.lightest.crowdedBy(f, now))
+}
+
+// delaysSyncs reports whether a light publisher may wait for a sync of what the connection publishes now.
+func (t *Throttle) delaysSyncs(now int64) bool {
+	turns := &t.conn.vhost.broker.turns
+	return now-turns.durable.Load() < lightMemory || turns.lightest.crowdedBy(&t.conn.flow, now)
 }
 
 // Turn returns how long the connection must pause before it handles the given number of bytes, and how many it may read next.
+// The caller must then call EndTurn. Connections that wait for the same sync continue together, so they share the allowance.
 func (t *Throttle) Turn(bytes int) (pause time.Duration, next int) {
 	b := t.conn.vhost.broker
 	b.allowance.review(b.clock.time.elapsed())
-	return b.turns.take(bytes, time.Now(), b.allowance.scale(b.sharedRate())), int(b.allowance.bytes())
+	share := max(b.allowance.bytes()/b.turns.waiting.Add(1), leastTurnBytes)
+	return b.turns.take(bytes, time.Now(), b.allowance.scale(b.sharedRate())), int(share)
 }
 
-// WaitedForCPU records how long a throttled connection took to continue after it had let the others run.
-func (t *Throttle) WaitedForCPU(d time.Duration) { t.conn.vhost.broker.allowance.waitedForCPU(d) }
+// EndTurn ends a pause. It records how long the connection took to continue after it had let the others run.
+func (t *Throttle) EndTurn(waitedForCPU time.Duration) {
+	b := t.conn.vhost.broker
+	b.turns.waiting.Add(-1)
+	b.allowance.waitedForCPU(waitedForCPU)
+}
 
 // timeConfirm measures how long a durable batch takes to become safe, if that is what a light publisher would wait for.
 func (t *Throttle) timeConfirm(last segment.LSN, delay time.Duration, now int64) {
-	if b := t.conn.vhost.broker; b.allowance.probe.Load() == 0 && now-b.turns.durable.Load() < lightMemory {
+	if b := t.conn.vhost.broker; b.allowance.probe.Load() == 0 && t.delaysSyncs(now) {
 		b.allowance.startProbe(last, b.clock.time.elapsed()+delay)
 		if b.term.Safe() >= last { // another sync has covered it, and the next may be far off
 			b.allowance.probe.CompareAndSwap(uint64(last), 0)
@@ -162,7 +234,7 @@ func (t *Throttle) LogBackpressure(now int64) <-chan struct{} {
 	if tight := b.log.Tight(); tight != nil {
 		return tight
 	}
-	if now-b.turns.durable.Load() >= lightMemory {
+	if !t.delaysSyncs(now) {
 		return nil
 	}
 	return b.log.Behind(b.allowance.bytes())

@@ -18,7 +18,8 @@ const (
 
 	// allowanceWindow is the time between two changes of the allowance.
 	allowanceWindow = 50 * time.Millisecond
-	// One in lateShare samples of a window may be late. A single stall of the disk would also have happened at a lower rate.
+	// One in lateShare samples of a window may be late. A single stall of the disk would also have happened at a lower rate,
+	// unless it lasts for half of the window: no other batch is timed meanwhile.
 	lateShare = 8
 	// The allowance changes by these factors in each window. It doubles until something is late for the first time.
 	allowanceRise, allowanceFall = 1.1, 0.8
@@ -72,7 +73,7 @@ func (a *allowance) review(now time.Duration) {
 	switch held := a.held.Swap(false); {
 	case factor == 0 || now-a.since >= allowanceGap:
 		factor, a.fallen = 1, false
-	case a.batches.tooLate() || a.cpus.tooLate():
+	case a.batches.tooLate() || a.cpus.tooLate() || a.probe.Load() != 0 && now-a.started > max(a.goal(), allowanceWindow/2):
 		factor, a.fallen = factor*allowanceFall, a.fallen || factor > 1
 	case held && a.fallen:
 		factor *= allowanceRise
@@ -82,6 +83,9 @@ func (a *allowance) review(now time.Duration) {
 	a.percent.Store(int64(100 * min(max(factor, 1), maxAllowance)))
 	a.since, a.batches, a.cpus = now, samples{}, samples{}
 }
+
+// goal returns the time after which a batch is late. The caller holds mu.
+func (a *allowance) goal() time.Duration { return max(confirmGoal, 2*a.usual) }
 
 func (a *allowance) waitedForCPU(took time.Duration) {
 	a.mu.Lock()
@@ -109,7 +113,7 @@ func (a *allowance) endProbe(now time.Duration) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.probe.Store(0)
-	took, goal := max(now-a.started, 0), max(confirmGoal, 2*a.usual)
+	took, goal := max(now-a.started, 0), a.goal()
 	if a.percent.Load() <= 100 || now-a.since >= allowanceGap {
 		a.usual += (min(took, 2*goal) - a.usual) / 8 // one stall of the disk is not usual
 	}

@@ -41,3 +41,16 @@ func TestHeavyPublishersGetWhatLatencyAllows(t *testing.T) {
 		}
 	}
 }
+
+func TestAllowanceDoesNotRiseWhileABatchIsStuck(t *testing.T) {
+	t.Parallel()
+	var a allowance
+	a.startProbe(1, time.Hour)
+	for now := time.Hour; now < time.Hour+time.Second; now += allowanceWindow {
+		a.held.Store(true)
+		a.review(now)
+	}
+	if got := a.scale(1); got != 1 {
+		t.Errorf("%d times the lowest rate", got)
+	}
+}

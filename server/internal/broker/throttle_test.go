@@ -36,7 +36,7 @@ func TestFlowTellsLightFromHeavyPublishers(t *testing.T) {
 			for _, p := range c.parts {
 				for range p.batches {
 					if p.bytes > 0 {
-						f.count(p.bytes, c.patient, now)
+						f.count(p.bytes, c.patient, now, 0)
 						f.paused = max(f.paused, c.held)
 					}
 					now += 10
@@ -62,8 +62,8 @@ func TestOnlyHeavyPublishersYieldAndOnlyWhileALightOneIsAtWork(t *testing.T) {
 	now := int64(1_000_000)
 	floods := func() { // for a second and more
 		for range 101 {
-			heavy.Throttle.countBatch(heavyRate/100+1, true, now)
-			equal.Throttle.countBatch(heavyRate/100+1, true, now)
+			heavy.Throttle.classify(heavyRate/100+1, true, now, 0)
+			equal.Throttle.classify(heavyRate/100+1, true, now, 0)
 			now += 10
 		}
 	}
@@ -80,10 +80,10 @@ func TestOnlyHeavyPublishersYieldAndOnlyWhileALightOneIsAtWork(t *testing.T) {
 	}
 	floods()
 	yields("among themselves", false)
-	light.Throttle.countBatch(100, true, now)
+	light.Throttle.classify(100, true, now, 0)
 	yields("beside one that is new", false)
 	floods()
-	light.Throttle.countBatch(100, true, now)
+	light.Throttle.classify(100, true, now, 0)
 	yields("beside a light one", true)
 	b.cfg.HeavyRate = -1
 	yields("where nobody is held back", false)
@@ -91,8 +91,8 @@ func TestOnlyHeavyPublishersYieldAndOnlyWhileALightOneIsAtWork(t *testing.T) {
 	now += lightMemory
 	yields("when it has stopped", false)
 	floods()
-	light.Throttle.countBatch(100, false, now)
-	light.Throttle.countBatch(heavyRate, false, now)
+	light.Throttle.classify(100, false, now, 0)
+	light.Throttle.classify(heavyRate, false, now, 0)
 	if light.Throttle.ShouldPause(now) {
 		t.Error("it yields to what it was itself a moment ago")
 	}
@@ -114,5 +114,56 @@ func TestHeavyPublishersShareARate(t *testing.T) {
 	}
 	if wait := turns.take(each, now, 2*turnRate); wait != longestTurn {
 		t.Errorf("a turn after a very long one comes after %v", wait)
+	}
+}
+
+// The disk takes 50 MiB a second, and pipelining connections share it. Each case counts those that yield to another connection.
+func TestPublishersThatFillASlowDiskYieldToAMuchLighterOne(t *testing.T) {
+	t.Parallel()
+	const disk, tick = 50 << 20, 10 // ms
+	for _, c := range []struct {
+		name            string
+		bulk            int
+		slow            bool
+		otherRate, want int
+		otherEvery      int64 // ms
+	}{
+		{name: "eight", bulk: 8, slow: true, otherRate: 100 << 10, otherEvery: tick, want: 8},
+		{name: "so many that each is light", bulk: 40, slow: true, otherRate: 100 << 10, otherEvery: tick, want: 40},
+		{name: "for one that rarely publishes", bulk: 8, slow: true, otherRate: 1000, otherEvery: 700, want: 8},
+		{name: "not while syncs are fast", bulk: 8, otherRate: 100 << 10, otherEvery: tick},
+		{name: "not for one of their own kind", bulk: 40, slow: true, otherRate: disk / 80, otherEvery: tick},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			vh := &VHost{broker: &Broker{cfg: Config{HeavyRate: turnRate}}}
+			conns := make([]*Connection, 1+c.bulk)
+			for i := range conns {
+				conn := &Connection{vhost: vh, reader: &reader{}}
+				conn.Throttle.conn, conn.Confirms.conn, conns[i] = conn, conn, conn
+			}
+			other, now, slow := &conns[0].Throttle, int64(1_000_000), time.Duration(0)
+			for end := now + 3*crowdMemory; now < end; now += tick {
+				if now%c.otherEvery == 0 {
+					other.classify(c.otherRate*int(c.otherEvery)/1000, true, now, slow)
+				}
+				yielding := 0
+				for _, conn := range conns[1:] {
+					if conn.Throttle.ShouldPause(now) {
+						yielding++
+						conn.Throttle.NotePause(tick / 2 * time.Millisecond)
+					}
+					conn.Throttle.classify(disk/c.bulk*tick/1000, true, now, slow)
+				}
+				if c.slow && yielding == 0 { // throttling makes the syncs fast
+					slow += tick * time.Millisecond
+				}
+				if settled := now > end-2*crowdMemory-5*flowWindow; settled && yielding != c.want || other.ShouldPause(now) {
+					t.Fatalf("%d ms before the end, %d yield; the other one does: %v", end-now, yielding, other.ShouldPause(now))
+				}
+			}
+			if conns[1].Throttle.ShouldPause(now + 2*flowWindow) {
+				t.Error("they yield to a publisher that has stopped")
+			}
+		})
 	}
 }

@@ -48,7 +48,7 @@ func (c *Conn) awaitTurn(bytes int) {
 	}
 	yielded := time.Now()
 	transport.Yield()
-	c.Client.Throttle.WaitedForCPU(time.Since(yielded))
+	c.Client.Throttle.EndTurn(time.Since(yielded))
 	if held {
 		c.Client.Throttle.NotePause(time.Since(began))
 	}
