@@ -2,6 +2,7 @@ package wal
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"iter"
 	"path/filepath"
@@ -9,22 +10,37 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 )
 
+// ErrWideRoutes reports that a segment is not regrouped because its messages went to too many queues. A segment lists those once, in a
+// route set, but the new file would list them in each message.
+var ErrWideRoutes = errors.New("the lists of queues would be larger than the segment")
+
 // Regroup replaces the sealed segment of records from to to by an old-generation file that has all of them, grouped by queue. The
 // consumer of one queue then reads its messages in runs. Since no record is dropped, the segment may be part of the history.
 //
 // Records keep their numbers and times, but their batches are gone: [Log.Entries] and [Log.Walk] report ErrGone for them. Regrouping uses
 // only disk time that clients leave idle. Its errors and its crash safety are those of [Log.Compact].
 func (l *Log) Regroup(ctx context.Context, from, to segment.LSN) (Compacted, error) {
-	if s := l.find(from); s == nil || s.old != nil || s.base != from || s.lastLSN() != to {
+	s := l.find(from)
+	if s == nil || s.old != nil || s.base != from || s.lastLSN() != to {
 		return Compacted{}, fmt.Errorf("regroup records %d to %d: no segment has just these: %w", from, to, ErrGone)
 	}
-	return l.RunCompaction(ctx, Compaction{
-		From: from, To: to, Optional: true, complete: true, Ready: func() error { return nil },
-		Filter: func(_ segment.Record, queues []segment.QueueID) ([]segment.QueueID, bool) { return queues, true },
-	})
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	room := s.end.Load() // for queue ids, which take a byte or more each
+	keep := func(_ segment.Record, queues []segment.QueueID) ([]segment.QueueID, bool) {
+		if room -= int64(len(queues)); room < 0 {
+			cancel()
+		}
+		return queues, room >= 0
+	}
+	done, err := l.RunCompaction(ctx, Compaction{From: from, To: to, Filter: keep, Ready: ctx.Err, Optional: true, complete: true})
+	if room < 0 {
+		return Compacted{}, fmt.Errorf("regroup records %d to %d: %w", from, to, ErrWideRoutes)
+	}
+	return done, err
 }
 
-// Readers get the bytes between two of their records for nothing, if the gap is under a page or up to skippedShare times the first record.
+// A consumer needs no further read for its next record if the gap is under a page, or under skippedShare times the previous record.
 const skippedShare = 3
 
 // ReadsSaved estimates how many disk reads Regroup would save consumers of the segment that begins with record base. Each consumer reads

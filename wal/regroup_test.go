@@ -209,3 +209,25 @@ func TestOnlyScatteredRecordsSaveReads(t *testing.T) {
 		}
 	}
 }
+
+func TestBroadcastsAreNotRegrouped(t *testing.T) {
+	t.Parallel()
+	l, wide := openLog(t, Config{Dir: t.TempDir()}), &segment.RouteSet{ID: 1}
+	for q := range segment.QueueID(500) {
+		wide.Queues = append(wide.Queues, q+1)
+	}
+	for len(l.list()) < 2 {
+		var b segment.Batch
+		b.BeginPublish(segment.PublishHead{Set: wide, Keys: testKeys})
+		b.EndPublish()
+		must(t, l.Append(&b, func(segment.LSN) {}))
+	}
+	awaitSealed(t, l, 1)
+	must(t, l.SyncTo(t.Context(), l.Last()))
+	if _, err := l.Regroup(t.Context(), 1, l.Segments()[0].Last); !errors.Is(err, ErrWideRoutes) || l.Segments()[0].Old {
+		t.Errorf("got %v, and the file %+v", err, l.Segments()[0])
+	}
+	if left, _ := filepath.Glob(filepath.Join(l.cfg.Dir, "*"+temporarySuffix)); len(left) > 0 {
+		t.Errorf("left behind: %v", left)
+	}
+}

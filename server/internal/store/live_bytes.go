@@ -113,7 +113,7 @@ func (s *Store) estimateLive(files []logFile) segment.LSN {
 		}
 	})
 	for i := range files {
-		files[i].estimate = bytesOf(shares[i])
+		files[i].estimate, files[i].entries = bytesOf(shares[i]), shares[i].Records
 	}
 	return lowest
 }

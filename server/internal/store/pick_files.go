@@ -19,6 +19,7 @@ type logFile struct {
 	written     int64 // bytes of batches or blocks
 	raw         int64 // size before compression
 	estimate    int64 // live bytes before compression
+	entries     int64 // estimated messages in queues; one in several queues counts for each
 	needed      int64 // the part of size that is live
 	old         bool  // an old-generation file
 	compacted   bool  // one that may lack records; the others were only regrouped

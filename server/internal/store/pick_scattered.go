@@ -9,6 +9,8 @@ const (
 	floorRestTime = 30 * time.Second
 	// leastWaitingPercent is the share of a file that must be waiting, unless the history keeps the file for long.
 	leastWaitingPercent = 10
+	// mostEntries bounds the time and memory for counting a file's reads. Only broadcasts make more, and their consumers share the reads.
+	mostEntries = 16 << 20
 
 	// A rewrite costs one operation for each operationBytes that it reads or writes, as cloud volumes count them, and a few for syncs.
 	operationBytes  = 256 << 10
@@ -32,7 +34,10 @@ type scatteredPicker struct {
 
 // wait returns 0 if the reads that a file's consumers need should be counted now, and otherwise when to ask again.
 func (c *scatteredPicker) wait(f *logFile) time.Duration {
-	if f.old || f.suspicion == damaged || f.estimate < overhead*f.rewriteCost() || f.estimate <= f.notes.inRuns || f.isHalfDead() && c.compactable(f) {
+	switch {
+	case f.old, f.suspicion == damaged, f.isHalfDead() && c.compactable(f):
+		return never
+	case f.entries < f.rewriteCost(), f.entries > mostEntries, f.estimate <= f.notes.inRuns: // an entry saves at most one read
 		return never
 	}
 	age := c.now.Sub(f.newest)

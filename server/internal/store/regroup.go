@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"iter"
+	"math"
 	"sync"
 	"time"
 
@@ -182,6 +183,9 @@ func (p *pass) regroup(ctx context.Context, f *logFile) error {
 	case err == nil:
 		g.appendLimit = float64(f.written) / max(time.Since(began), time.Millisecond).Seconds() / 2
 		p.report(fileGroup{f.first, f.last, f.size}, got, true)
+	case errors.Is(err, wal.ErrWideRoutes):
+		f.notes.inRuns = math.MaxInt64
+		return nil
 	case errors.Is(context.Cause(ctx), errOvertaken):
 		g.appendLimit = g.limit() / 2
 	default:
