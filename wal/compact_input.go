@@ -220,8 +220,8 @@ func (l *Log) NeededSize(base segment.LSN, needed func(segment.LSN) bool) (bytes
 }
 
 // withSealed calls read with the sealed file that begins with record base. The error matches ErrGone if there is none.
-func (l *Log) withSealed(base segment.LSN, read func(*segmentFile) error) error {
-	return l.withFile(base, func(s *segmentFile) error {
+func (f *fileList) withSealed(base segment.LSN, read func(*segmentFile) error) error {
+	return f.withFile(base, func(s *segmentFile) error {
 		if !s.sealed() {
 			return fmt.Errorf("file of record %d: %w", base, ErrGone)
 		}
@@ -230,15 +230,15 @@ func (l *Log) withSealed(base segment.LSN, read func(*segmentFile) error) error 
 }
 
 // withFile is withSealed for any file.
-func (l *Log) withFile(base segment.LSN, read func(*segmentFile) error) error {
-	s := l.find(base)
+func (f *fileList) withFile(base segment.LSN, read func(*segmentFile) error) error {
+	s := f.find(base)
 	if s == nil || s.base != base {
 		return fmt.Errorf("file of record %d: %w", base, ErrGone)
 	}
-	if err := l.lease(s); err != nil {
+	if err := f.lease(s); err != nil {
 		return err
 	}
 	defer s.mapping.Release()
-	defer l.markRead(s)
+	defer f.markRead(s)
 	return s.guarded(func() error { return read(s) })
 }

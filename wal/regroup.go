@@ -43,10 +43,10 @@ func (l *Log) Regroup(ctx context.Context, from, to segment.LSN) (Compacted, err
 // A consumer needs no further read for its next record if the gap is under a page, or under skippedShare times the previous record.
 const skippedShare = 3
 
-// ReadsSaved estimates how many disk reads Regroup would save consumers of the segment that begins with record base. Each consumer reads
+// ReadsSaved estimates how many disk reads [Log.Regroup] would save consumers of the segment that begins with record base. Each consumer reads
 // one of the ascending lists of records. The segment need not be sealed, and only its tables are read.
-func (l *Log) ReadsSaved(base segment.LSN, consumers iter.Seq[iter.Seq[segment.LSN]]) (saved int, err error) {
-	err = l.withFile(base, func(s *segmentFile) error {
+func (f *fileList) ReadsSaved(base segment.LSN, consumers iter.Seq[iter.Seq[segment.LSN]]) (saved int, err error) {
+	err = f.withFile(base, func(s *segmentFile) error {
 		if s.old != nil {
 			return nil
 		}

@@ -23,6 +23,12 @@ type retry struct {
 	backoff   time.Duration
 }
 
+// pause puts off the next attempt by d, and returns d.
+func (r *retry) pause(d time.Duration) time.Duration {
+	r.notBefore = time.Now().Add(d)
+	return d
+}
+
 // pauseAfter returns the pause after an attempt, and logs the first of a series of failures. interrupted is the pause after one that gave way.
 func (r *retry) pauseAfter(err error, s *Store, interrupted time.Duration, warning string) time.Duration {
 	switch {
@@ -78,8 +84,7 @@ func (p *pass) compressCold(ctx context.Context) time.Duration {
 	if p.pressure.urgent() {
 		wait = min(wait, compactionRetryMax)
 	}
-	c.notBefore = time.Now().Add(wait)
-	return wait
+	return c.pause(wait)
 }
 
 func (p *pass) newColdPicker() coldPicker {

@@ -87,24 +87,8 @@ func (s *Store) DiskIsLow() {
 // SetUploaded lets the floor rise to the last record that a continuous backup has. That record stays, so that the next term can compare it
 // with the backup's. Before the first call, only the disk's allowance raises the floor.
 func (s *Store) SetUploaded(last segment.LSN) {
-	s.uploaded.Store(uint64(last))
+	s.uploads.set(max(last, 1))
 	s.freeDue.Store(true) // the log may not grow again
-	s.shareUploads()
-}
-
-// uploadsFrom returns the first record that a continuous backup still needs. Without one, it is above all records.
-func (s *Store) uploadsFrom() segment.LSN {
-	if !s.cfg.Uploads {
-		return ^segment.LSN(0)
-	}
-	return max(segment.LSN(s.uploaded.Load()), 1)
-}
-
-// shareUploads tells a leader's cluster the result of uploadsFrom.
-func (s *Store) shareUploads() {
-	if c := s.cfg.Term.Cluster(); c != nil && !s.Follows() {
-		c.UploadsFrom(s.uploadsFrom())
-	}
 }
 
 // Allowance returns the bytes of history that this disk allows.
@@ -127,7 +111,7 @@ func (s *Store) decideFloor() (f state.Floor, due bool) {
 	pinned := beginPinDecision(s, &kept, &r)
 	r.maxLive = s.pressure().maxLive()
 	if s.cfg.Uploads {
-		r.from = s.uploadsFrom()
+		r.from = s.uploads.from()
 	}
 	floor, files := r.floorIn(s.Log, &kept, time.UnixMilli(s.cfg.Now()))
 	if len(files) == 0 { // the log is closed

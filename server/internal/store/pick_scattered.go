@@ -32,10 +32,10 @@ type scatteredPicker struct {
 	compactable func(*logFile) bool
 }
 
-// wait returns 0 if the reads that a file's consumers need should be counted now, and otherwise when to ask again.
+// wait returns 0 if the reads that a segment's consumers need should be counted now, and otherwise when to ask again.
 func (c *scatteredPicker) wait(f *logFile) time.Duration {
 	switch {
-	case f.old, f.suspicion == damaged, f.isHalfDead() && c.compactable(f):
+	case f.suspicion == damaged, f.isHalfDead() && c.compactable(f):
 		return never
 	case f.entries < f.rewriteCost(), f.entries > mostEntries, f.estimate <= f.notes.inRuns: // an entry saves at most one read
 		return never

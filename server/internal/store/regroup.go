@@ -6,6 +6,7 @@ import (
 	"errors"
 	"iter"
 	"math"
+	"slices"
 	"sync"
 	"time"
 
@@ -60,13 +61,9 @@ func (g *regroupState) limit() float64 {
 
 // regroupScattered regroups at most one segment, so that dead files always go first. It returns when to call it again.
 func (p *pass) regroupScattered(ctx context.Context) time.Duration {
-	s, g := p.store, &p.regrouping
-	files := p.files
-	if n := len(files); n > 0 && (s.Follows() || files[n-1].written < s.cfg.SegmentSize/endedShare) && !files[n-1].sealed() {
-		files = files[:n-1]
-	}
+	s, g, files := p.store, &p.regrouping, p.regroupCandidates()
 	switch {
-	case len(files) == 0 || p.pressure.urgent() || !s.mayRegroup():
+	case len(files) == 0 || p.pressure.urgent() || !p.mayRegroup():
 		return never
 	case g.isBusy(s.Log.Written()):
 		return watchTime
@@ -79,57 +76,66 @@ func (p *pass) regroupScattered(ctx context.Context) time.Duration {
 		now: time.UnixMilli(s.cfg.Now()), retainTime: s.cfg.RetainTime, floorRested: time.Since(p.cold.floorRose),
 		compactable: func(f *logFile) bool { return !f.kept && f.last < p.picker.below },
 	}
-	for i := range files {
-		files[i].noteGrowth(picker.now)
-	}
-	wait, below, checks := never, s.regroupableBelow(), 0
-	for i := range files {
-		f := &files[i]
+	wait, below, checks := never, p.regroupableBelow(), 0
+	for _, f := range files {
+		f.noteGrowth(picker.now)
 		if pending := picker.wait(f); pending > 0 {
 			wait = min(wait, pending)
 			continue
 		}
 		if !f.notes.scattered {
 			if checks++; checks > checksPerPass || ctx.Err() != nil {
-				g.notBefore = time.Now().Add(checkPause)
-				return checkPause
+				return g.pause(checkPause)
 			}
-			if s.countReads(f); !f.notes.scattered {
-				continue
-			}
+			p.countReads(f)
 		}
 		switch {
+		case !f.notes.scattered:
 		case !f.sealed():
 			_ = s.Log.EndSegment(f.first) // a log that cannot begin a segment tells its appenders
-			return watchTime
+			wait = min(wait, watchTime)
 		case f.last >= below:
-			return min(wait, 2*watchTime) // nothing wakes a follower when its leader's backup or peers have caught up
+			return min(wait, watchTime) // nothing wakes a follower when its leader's backup or peers have caught up
 		case p.hasRoomFor(f):
 			const warning = "regrouping of a log file failed; it will be retried. Until then its backlog drains more slowly"
-			wait = g.pauseAfter(p.regroup(ctx, f), s, watchTime, warning)
-			g.notBefore = time.Now().Add(wait)
-			return wait
+			return g.pause(g.pauseAfter(p.regroup(ctx, f), s, watchTime, warning))
 		}
 	}
 	return wait
 }
 
+// regroupCandidates returns the segments, oldest first. The active one comes before them if it may be ended: that is quick, and the
+// followers must wait for it.
+func (p *pass) regroupCandidates() (files []*logFile) {
+	for i := range p.files {
+		switch f := &p.files[i]; {
+		case f.old:
+		case f.sealed():
+			files = append(files, f)
+		case i == len(p.files)-1 && !p.store.Follows() && f.written >= p.store.cfg.SegmentSize/endedShare:
+			files = slices.Insert(files, 0, f)
+		}
+	}
+	return files
+}
+
 // mayRegroup reports whether the log's files may be regrouped at all. A restore leaves that to the broker that opens its folder.
-func (s *Store) mayRegroup() bool {
-	if c := s.cfg.Term.Cluster(); c != nil {
+func (p *pass) mayRegroup() bool {
+	if c := p.store.cfg.Term.Cluster(); c != nil {
 		return c.Level() >= group.LevelRegrouping
 	}
-	return !s.Follows()
+	return !p.store.Follows()
 }
 
 // regroupableBelow returns the first record whose file must keep its batches. Followers and a continuous backup are sent batches, and a
 // follower may become the leader that sends them. A member's start reads the batch headers after the checkpoint.
-func (s *Store) regroupableBelow() segment.LSN {
+func (p *pass) regroupableBelow() segment.LSN {
+	s := p.store
 	below := min(s.Index.Mark()+1, s.Log.KeptFrom())
 	if s.Follows() {
 		return min(below, s.cfg.Term.Cluster().LeaderSendsFrom())
 	}
-	return min(below, s.uploadsFrom())
+	return min(below, s.uploads.from())
 }
 
 // hasRoomFor reports whether the disk can spare the space for a file's replacement. A backup's hard link keeps the original for good.
@@ -139,7 +145,8 @@ func (p *pass) hasRoomFor(f *logFile) bool {
 
 // countReads notes whether regrouping a segment would save its consumers more disk operations than it takes. After an error it would not:
 // the file is gone, or the scrubber or the index reports the damage.
-func (s *Store) countReads(f *logFile) {
+func (p *pass) countReads(f *logFile) {
+	s := p.store
 	live := &liveRecords{from: f.first, to: min(f.last, s.Log.Last()), queues: make(map[segment.QueueID][]*liveRange), onlyMessages: true}
 	saved := 0
 	if live.gather(s) == nil {

@@ -58,7 +58,7 @@ type Store struct {
 	freeDue     atomic.Bool // see DiskIsLow
 	lowDiskScan time.Time   // when DiskIsLow last scanned the queues; guarded by deciding
 
-	uploaded atomic.Uint64 // see SetUploaded
+	uploads uploadMark // see SetUploaded
 }
 
 // Config says where the data folder is, how much history to keep, and how the store reaches its owner.
@@ -157,7 +157,7 @@ func (s *Store) openLog() (err error) {
 		cfg.Member = c.Member()
 	}
 	s.checkPeers()
-	s.shareUploads()
+	s.uploads.begin(s)
 	cfg.HasOlderPeers = func() bool { return !s.peersUpgraded.Load() }
 	cfg.NeededFrom, cfg.GiveRoom = s.neededFrom, func() bool { return s.Index.GiveRoom() }
 	cfg.Backlog = s.Backlog.Load
