@@ -139,7 +139,7 @@ func compact(r *run) {
 func regroup(r *run) {
 	withoutIndex := r.oneIn(2)
 	r.end(false, map[bool]string{false: "regroup the log, start", true: "regroup the log, delete the index, start"}[withoutIndex])
-	r.must(r.unfollow())                                // it would need a new backup
+	r.must(r.unfollow())                                         // it would need a new backup
 	r.regroupSegments(rand.New(rand.NewPCG(r.rand.Uint64(), 0))) // the number of files must not change the later steps
 	r.verify()
 	if withoutIndex {
