@@ -13,7 +13,13 @@ func TestTotalsFollowTheFiles(t *testing.T) {
 	l := logOfFiles(t, 10)
 	retire := func() { must(t, l.Retire(l.First()+2)) }
 	grow := func() { addFiles(t, l, 3) }
-	for step, change := range []func(){grow, retire, grow, func() { compactFiles(t, l, 2, 3, every(2)) }, grow, retire, retire} {
+	compact := func() { compactFiles(t, l, 2, 3, every(2)) }
+	regroup := func() {
+		file := l.Segments()[3]
+		_, err := l.Regroup(t.Context(), file.Base, file.Last)
+		must(t, err)
+	}
+	for step, change := range []func(){grow, retire, grow, compact, grow, regroup, retire, retire} {
 		change()
 		for lsn := range l.Last() + 2 {
 			var want Totals
@@ -21,6 +27,9 @@ func TestTotalsFollowTheFiles(t *testing.T) {
 				want.Files, want.Bytes = want.Files+1, want.Bytes+f.Size
 				if f.Old {
 					want.OldFiles, want.OldBytes, want.LastOld = want.OldFiles+1, want.OldBytes+f.Size, f.Last
+				}
+				if f.Compacted() {
+					want.LastCompacted = f.Last
 				}
 			}
 			if got := l.TotalsFrom(lsn); got != want {
