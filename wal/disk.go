@@ -24,7 +24,8 @@ type Disk struct {
 	Allocate func(file *os.File, size int64, rest func(written int64) error) error
 	// Free is how many bytes the file system of a folder has room for.
 	Free func(folder string) (uint64, error)
-	// ReadWaited is called by each reader of records that has waited for the disk. Tests count those waits, or prolong them.
+	// ReadWaited is called after a wait for the disk in a read of a record or an entry, or in [View.Preload]. Tests count those waits, or
+	// prolong them.
 	ReadWaited func()
 
 	vectored bool // WriteAt is the operating system's, so pwritev may stand in for it

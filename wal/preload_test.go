@@ -2,6 +2,7 @@ package wal
 
 import (
 	"math/rand/v2"
+	"slices"
 	"sync/atomic"
 	"testing"
 
@@ -95,6 +96,25 @@ func TestPreloadServesAnyViewWithFewWaits(t *testing.T) {
 			t.Errorf("%d of %d pages were read for one queue", cached, all)
 		}
 	})
+}
+
+func TestReadingPreloadedRecordsAgainReadsNoOthers(t *testing.T) {
+	t.Parallel()
+	l := openInterleaved(t, 60, false)
+	v := l.NewView()
+	defer v.Release()
+	for some := range slices.Chunk(l.wanted, 50) {
+		for range 3 { // as a retry does, which first chooses its messages
+			for i, lsn := range some {
+				v.Preload(some[i:])
+				_, err := v.Record(lsn)
+				must(t, err)
+			}
+		}
+	}
+	if cached, all := cachedPages(t, l.file), int(l.file.size/directPage); cached > all/4 {
+		t.Errorf("%d of %d pages were read for one queue", cached, all)
+	}
 }
 
 func TestACursorReadsInRunsAndKnowsWhenItWillWait(t *testing.T) {

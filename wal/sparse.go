@@ -72,6 +72,13 @@ func (d *demand) dense(now time.Time) bool {
 	return now.Sub(d.last) <= demandMemory && d.denseLocked()
 }
 
+// spans reports whether pages lie within the range in which others were wanted.
+func (d *demand) spans(r pageRange, now time.Time) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return now.Sub(d.last) <= demandMemory && d.from <= r.from && r.to <= d.to
+}
+
 func (d *demand) denseLocked() bool {
 	return d.bytes.Load() >= max((d.to-d.from)/denseShare, denseFrom)
 }
@@ -216,7 +223,9 @@ func (v *View) missing(r pageRange) (_ pageRange, ok bool) {
 	switch {
 	case s.coldFor.Load() == 0 && s.cached(r.from, r.to):
 	case v.probes && r.cached():
-		v.want(r, time.Now())
+		if now := time.Now(); !s.demand.spans(r, now) { // a command reads a record twice, and a sparse file must not look dense then
+			v.want(r, now)
+		}
 	case s.demand.whole(s.size) && !s.demand.thrashes() && s.warmed.has(r.from>>s.partShift()), v.want(r, time.Now()): // counting more would change nothing
 		if s.warm(r.from, r.to-1) {
 			v.waited()
