@@ -95,6 +95,7 @@ type reading struct {
 	// See gather.go.
 	await     func(fd uintptr) bool // created once, like receive
 	gather    int                   // the bytes that the next read waits for, or 0
+	gatherFor time.Duration         // the longest that it waits for them
 	gathering bool                  // the socket's low-water mark is raised
 	blocked   bool                  // the last read found no input at first
 

@@ -73,16 +73,19 @@ func (r *AckRun) review(want int) {
 // GatherAcks is called when a read has been handled, with the number of single acks in it, or 0 if it had anything else. Each ack has size
 // bytes. The next read may then wait briefly for several.
 func (c *Conn) GatherAcks(run *AckRun, acks, size int) {
-	c.gather = size * run.Next(acks, c.blocked, c.Client.AckSlack)
+	c.GatherInput(size*run.Next(acks, c.blocked, c.Client.AckSlack), gatherTime)
 }
 
-// awaitGathered waits until c.gather bytes have arrived, gatherTime has passed or the reader is woken. The next read reports any error.
+// GatherInput makes the next read wait until this many bytes have arrived, but no longer than most. 0 bytes means no such wait.
+func (c *Conn) GatherInput(bytes int, most time.Duration) { c.gather, c.gatherFor = bytes, most }
+
+// awaitGathered waits until c.gather bytes have arrived, c.gatherFor has passed or the reader is woken. The next read reports any error.
 func (c *Conn) awaitGathered() {
 	if c.await == nil {
 		c.await = c.reading.awaitOnce
 	}
 	if deadline := c.deadline; !c.reasonSeen { // a closing connection has little time for its last read
-		c.SetReadDeadline(time.Now().Add(gatherTime))
+		c.SetReadDeadline(time.Now().Add(c.gatherFor))
 		_ = c.socket.raw.Read(c.await)
 		c.SetReadDeadline(deadline)
 	}

@@ -39,6 +39,7 @@ type conn struct {
 
 	gathered gathered
 	confirms confirms
+	credits  creditRun
 
 	correlation uint32 // of the last request to the client
 	deliverV2   bool
@@ -90,6 +91,7 @@ func (c *conn) Classify(input []byte) (channel uint16, class frontend.FrameClass
 }
 
 func (c *conn) handleFrame(f wire.Frame) error {
+	c.credits.other = c.credits.other || f.Key != wire.Credit
 	switch {
 	case f.Version == 0 || f.Version > f.Key.MaxVersion():
 		return unknownFrame(&f)
@@ -142,6 +144,7 @@ func (c *conn) FinishInput() error {
 		c.In.Shrink()
 	}
 	c.Recount(&c.In, c.PostponedBytes()+c.gathered.memory()+c.confirms.memory()-min(c.reserved, c.In.Size()))
+	c.GatherInput(c.credits.next()*creditFrameSize, gatherCreditsFor)
 	return c.Out.AwaitDrain()
 }
 

@@ -81,6 +81,7 @@ func (c *conn) AppendDelivery(out *frontend.Output, d *queue.Delivery, record se
 	}
 	u.noteRecord(time, size)
 	s.chunk, s.frame, s.head, s.writes, s.tag = chunk, frame, head, writes, d.Tag
+	u.chunkSize.Store(int64(chunk.Size))
 	u.sent.Add(uint64(messages))
 	u.next.Store(offset + uint64(messages))
 	return nil

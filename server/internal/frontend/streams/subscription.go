@@ -37,6 +37,7 @@ type subscription struct {
 
 	// Shared with the writer.
 	unspent    atomic.Int64  // the client's credit, less the chunks that were sent
+	chunkSize  atomic.Int64  // the bytes of the last one
 	sent, next atomic.Uint64 // messages, and the offset after them
 }
 
@@ -130,6 +131,7 @@ func (u *subscription) setConsumer(consumer *queue.Consumer) {
 func (c *conn) credit(f *wire.Frame) error {
 	id, chunks := f.Uint8(), int64(f.Uint16())
 	if u := c.mu.subscriptions[id]; u != nil {
+		c.credits.add(chunks, u.fullWindow())
 		u.unspent.Add(chunks)
 		u.grant(chunks)
 	} else {
