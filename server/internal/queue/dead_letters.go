@@ -24,7 +24,7 @@ type deadLetters struct {
 	refusals int       // in this round
 
 	listed, refusing bool // on the agenda's lists
-	paused           bool // see [Queue.PauseDeaths]
+	paused           bool // see [Agenda.PauseDeaths]
 }
 
 const (
@@ -108,8 +108,8 @@ func (a *Agenda) TakeDeaths(dst []Death, now int64) []Death {
 	return dst
 }
 
-// PauseDeaths makes TakeDeaths pass over the queue, or ends that. The worker may then keep the queue's deaths while it takes others.
-func (q *Queue) PauseDeaths(paused bool) {
+// PauseDeaths makes TakeDeaths pass over a queue, or ends that. The worker may then keep the queue's deaths while it takes others.
+func (*Agenda) PauseDeaths(q *Queue, paused bool) {
 	if l := q.letters; l != nil {
 		if l.paused = paused; !paused {
 			l.notifyWorker()

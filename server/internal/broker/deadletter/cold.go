@@ -37,7 +37,7 @@ func (w *Worker) isReady(h *state.Host, i int) bool {
 		return true
 	}
 	h.LockQueues()
-	d.Queue.PauseDeaths(true)
+	h.Queues.Agenda.PauseDeaths(d.Queue, true)
 	h.UnlockQuiet()
 	c := &coldDeaths{host: h, deaths: []queue.Death{*d}}
 	w.cold[d.Queue] = c

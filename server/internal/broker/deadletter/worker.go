@@ -185,7 +185,7 @@ func (w *Worker) take(h *state.Host, now time.Time) {
 	loaded := w.takeLoaded(h)
 	w.deaths = h.Queues.Agenda.TakeDeaths(w.deaths, now.UnixMilli())
 	for _, q := range loaded { // only now, or a delayed message would be taken twice
-		q.PauseDeaths(false)
+		h.Queues.Agenda.PauseDeaths(q, false)
 	}
 }
 
