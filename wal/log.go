@@ -27,7 +27,6 @@ type Log struct {
 	// Immutable after Open.
 	cfg      Config
 	disk     Disk
-	device   *pace.Disk     // that holds dir
 	lock     *filelock.Lock // on dir
 	dir      *os.File       // synced to make file names durable
 	recovery Recovery
@@ -60,6 +59,7 @@ type Log struct {
 	}
 
 	// The parts.
+	sharing
 	spares    sparePool
 	snapshots snapshots
 	tail      tail

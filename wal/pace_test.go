@@ -117,7 +117,7 @@ func TestCompactionYieldsToClientsUnlessItMustKeepUp(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				l := &Log{cfg: Config{RelocationPace: pace.DefaultLeast}, device: new(pace.Disk)}
+				l := &Log{cfg: Config{RelocationPace: pace.DefaultLeast}, sharing: sharing{device: new(pace.Disk)}}
 				job, began := Compaction{Urgent: c.urgent, Optional: c.optional}.newJob(l), time.Now()
 				steps := 0
 				for ; time.Since(began) < time.Second; steps++ {

@@ -26,9 +26,6 @@ func (l *Log) Tight() <-chan struct{} {
 	return l.spares.roomChanged
 }
 
-// FavourSyncs says that a caller that appends little is waiting for a sync. For the next two seconds, readers keep the disk's queue short.
-func (l *Log) FavourSyncs() { l.device.FavourSyncs() }
-
 // throttled reports whether Tight was called recently.
 func (sp *sparePool) throttled() bool {
 	at := sp.throttledAt.Load()

@@ -2,6 +2,7 @@ package wal
 
 import (
 	"iter"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -138,7 +139,7 @@ func (r pageRange) read() {
 	for disk := r.file.device(); r.from < r.to; {
 		limit, _ := disk.ReadLimit()
 		batch := pageRange{r.file, r.from, min(r.from+roundUp(int64(limit)*pace.ReadBytes, directPage), r.to)}
-		disk.Read(batch.reads(), func() { batch.request(); batch.await() })
+		disk.ReadUnless(batch.cached, batch.reads(), func() { batch.request(); batch.await() })
 		r.from = batch.to
 	}
 }
@@ -166,7 +167,8 @@ func readTogether(ranges []pageRange, used int) {
 			reads += ranges[n].reads()
 		}
 		if batch := ranges[:n]; n > 0 {
-			disk.Read(reads, func() { requestAll(batch); awaitAll(batch) })
+			cached := func() bool { return !slices.ContainsFunc(batch, func(r pageRange) bool { return !r.cached() }) }
+			disk.ReadUnless(cached, reads, func() { requestAll(batch); awaitAll(batch) })
 		} else {
 			ranges[0].read()
 			n = 1

@@ -33,7 +33,6 @@ type syncer struct {
 	covered  atomic.Int64  // how many of the log's written bytes are durable, at least
 	rare     atomic.Bool   // over a second passed between the last two syncs
 	lastSync atomic.Int64  // how many bytes the last sync has covered
-	slow     atomic.Int64  // see Log.SlowSyncTime
 
 	mu struct {
 		sync.Mutex
@@ -233,7 +232,7 @@ func (sy *syncer) syncOnce(force bool) error {
 		force = force || sy.mu.wanted > durable
 		sy.mu.Unlock()
 		if force || sy.log.cfg.Sync == SyncDisk {
-			if err := sy.measuredSync(durable, target, bytes-sy.covered.Load()); err != nil {
+			if err := sy.log.measure(bytes-sy.covered.Load(), func() error { return sy.syncFiles(durable, target) }); err != nil {
 				return err
 			}
 			sy.durable.Store(uint64(target))
@@ -260,31 +259,6 @@ func (sy *syncer) syncOnce(force bool) error {
 	}
 	return nil
 }
-
-// A sync is slow if the disk takes this long for at least this many bytes. A confirm may wait for two syncs.
-const (
-	slowSync      = 8 * time.Millisecond
-	slowSyncBytes = 256 << 10
-)
-
-// measuredSync is syncFiles for about this many bytes. It tells background work and [Log.SlowSyncTime] of the sync.
-func (sy *syncer) measuredSync(durable, target segment.LSN, bytes int64) error {
-	sy.log.device.BeginSync()
-	defer sy.log.device.EndSync(bytes)
-	if bytes < slowSyncBytes {
-		return sy.syncFiles(durable, target)
-	}
-	began := sy.log.stats.now()
-	err := sy.syncFiles(durable, target)
-	if took := sy.log.stats.now() - began; took >= slowSync {
-		sy.slow.Add(int64(took))
-	}
-	return err
-}
-
-// SlowSyncTime returns the total time of the syncs that were slow because they had much to write. It grows about as fast as time passes
-// while appends have a queue at the disk.
-func (l *Log) SlowSyncTime() time.Duration { return time.Duration(l.syncer.slow.Load()) }
 
 // syncFiles flushes the write buffer. Then it syncs the segments with records above durable and up to target, and the directory when one
 // of them is new. The syncs run concurrently, so that a rotation does not triple the wait for a confirm. Recovery cannot rely on their

@@ -42,10 +42,17 @@ func (d *Disk) ReadLimit() (limit int, alone bool) {
 }
 
 // Read calls batch, which makes or awaits this many reads, and learns the disk's speed from it. batch must not call Read.
-func (d *Disk) Read(count int, batch func()) {
+func (d *Disk) Read(count int, batch func()) { d.ReadUnless(nil, count, batch) }
+
+// ReadUnless is Read for pages that another reader may bring in while this one waits for its turn. It does nothing if cached then returns
+// true, because such a batch would make the disk seem fast.
+func (d *Disk) ReadUnless(cached func() bool, count int, batch func()) {
 	if _, alone := d.ReadLimit(); alone {
 		d.reads.turn.Lock()
 		defer d.reads.turn.Unlock()
+		if cached != nil && cached() {
+			return
+		}
 	}
 	began := time.Now()
 	batch()

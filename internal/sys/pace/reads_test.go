@@ -34,6 +34,10 @@ func TestReadsInFlightFollowTheDisksSpeed(t *testing.T) {
 		want("on a slow disk", 11, 13, true)
 		drain(10, 100)
 		want("on a very slow disk", 8, 8, true)
+		for range 100 {
+			disk.ReadUnless(func() bool { return true }, 8, func() {})
+		}
+		want("when other readers have brought the pages in", 8, 8, true)
 		time.Sleep(2 * time.Second)
 		want("without a light publisher", pace.MaxReads, pace.MaxReads, false)
 		drain(40, 200_000)

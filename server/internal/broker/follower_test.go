@@ -287,12 +287,10 @@ func TestFollowerDiskAndMemoryStayBounded(t *testing.T) {
 	c.Durable("slow")
 	c.Queue(topology.QueueDeclaration{Name: "durable", Durable: true, Arguments: amqp.Table{"x-max-length": 1}})
 	c.Queue(topology.QueueDeclaration{Name: "not durable", Arguments: amqp.Table{"x-max-length": 1}})
-	files := 0 // at the last call of logBytes
 	logBytes := func() (bytes int64) {
 		reader, err := wal.OpenReader(filepath.Join(r.cfg.Data, "log"))
 		r.leader.Succeeds(err)
 		defer reader.Close()
-		files = len(reader.Files())
 		for _, file := range reader.Files() {
 			bytes += max(file.Size, segment.HeaderSize)
 		}
@@ -318,7 +316,7 @@ func TestFollowerDiskAndMemoryStayBounded(t *testing.T) {
 		bytes := reachableBytes(reflect.ValueOf(closed), make(map[uintptr]bool))
 		t.Logf("round %d: %d bytes written, %d in the log, %d in memory", round, f.Broker.Log().Written(), logBytes(), bytes)
 		r.start()
-		return bytes - files<<10 // their number depends on how far compaction has come, and is bounded above
+		return bytes
 	}
 	// The index of the slow queue grows by at most 16 bytes a round. Keeping only the id of each deleted queue would take 88.
 	rounds := testsize.Pick(200, 600, 4000)

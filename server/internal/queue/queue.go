@@ -226,7 +226,7 @@ func (q *Queue) Push(m Message) { q.push(&m) }
 
 // Backlogged reports whether a new message is likely to wait long: others wait and the queue has no consumer, or more wait than a
 // consumer that keeps up ever leaves.
-func (q *Queue) Backlogged() bool {
+func Backlogged(q *Queue) bool {
 	const farBehind = 64 << 20 // bytes
 	if q.consumers.len() == 0 || q.paused.Load() {
 		return q.rules.Holds <= ForLater && q.lanes.ready() > 0

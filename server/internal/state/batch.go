@@ -240,7 +240,7 @@ func (b *Batch) Commit(log Log, h *Host) (c Committed, err error) {
 		}
 		waits := false
 		for _, q := range p.queues {
-			waits = waits || q.Backlogged()
+			waits = waits || queue.Backlogged(q)
 			if header := q.KeyHeader(); header == "" {
 				q.Push(p.message)
 			} else {
