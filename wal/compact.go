@@ -335,7 +335,7 @@ func (r *compaction) publish(record segment.Record, timeMs int64) error {
 
 // newJob returns the job that paces the compaction's reads and writes.
 func (c Compaction) newJob(l *Log) *pace.Job {
-	job := l.device.NewJob()
+	job := l.Sharing.device.NewJob()
 	job.Least, job.KeepsUp, job.CountsCPU = l.cfg.RelocationPace, true, true
 	if c.Optional {
 		job.Least, job.KeepsUp = 0, false

@@ -56,7 +56,7 @@
 // # Sharing the disk
 //
 // Compaction, spares, footers, deletions, checks and copies work in small steps, and rest while syncs or reads wait for
-// the disk. After [Log.FavourSyncs], readers keep only a few milliseconds of reads in flight. Package internal/sys/pace
+// the disk. After [Sharing.FavourSyncs], readers keep only a few milliseconds of reads in flight. Package internal/sys/pace
 // has both rules, and lists all background work. Callers that append much throttle themselves: see [Log.Behind].
 //
 // # Topology snapshots

@@ -74,7 +74,7 @@ func (v *View) fetch() bool {
 
 // await waits for a planned batch, which it starts if necessary. It reports whether the read has succeeded.
 func (v *View) await(b *fetchBatch) (ok bool) {
-	v.log.device.Read(len(b.parts), func() {
+	v.log.Sharing.device.Read(len(b.parts), func() {
 		b.start()
 		ok = v.log.direct.awaitRead(&b.read, b.sector)
 	})

@@ -59,7 +59,7 @@ type Log struct {
 	}
 
 	// The parts.
-	sharing
+	Sharing   Sharing
 	spares    sparePool
 	snapshots snapshots
 	tail      tail
@@ -112,7 +112,7 @@ func Open(cfg Config) (*Log, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open log: %w", err)
 	}
-	l.lock, l.dir, l.device = lock, lock.File, pace.On(cfg.Dir)
+	l.lock, l.dir, l.Sharing.device = lock, lock.File, pace.On(cfg.Dir)
 	if err = l.recover(); errors.Is(err, errStalePages) {
 		l.logger.Warn("an earlier write did not reach the disk; reading the end of the log again", "folder", cfg.Dir)
 		l.found = found{}

@@ -117,14 +117,14 @@ func TestCompactionYieldsToClientsUnlessItMustKeepUp(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				l := &Log{cfg: Config{RelocationPace: pace.DefaultLeast}, sharing: sharing{device: new(pace.Disk)}}
+				l := &Log{cfg: Config{RelocationPace: pace.DefaultLeast}, Sharing: Sharing{device: new(pace.Disk)}}
 				job, began := Compaction{Urgent: c.urgent, Optional: c.optional}.newJob(l), time.Now()
 				steps := 0
 				for ; time.Since(began) < time.Second; steps++ {
 					time.Sleep(2 * time.Millisecond) // pause: fake time
 					if c.synced >= 0 {
-						l.device.BeginSync()
-						l.device.EndSync(c.synced)
+						l.Sharing.device.BeginSync()
+						l.Sharing.device.EndSync(c.synced)
 					}
 					job.End(pacetest.Step)
 				}
@@ -150,7 +150,7 @@ func TestOnlyLargeSlowSyncsCountAsSlow(t *testing.T) {
 			delay.Store(int64(c.took))
 			appendSized(t, l, 1, c.bytes)
 			must(t, l.SyncTo(t.Context(), l.Last()))
-			if got := l.SlowSyncTime(); got != c.want {
+			if got := l.Sharing.SlowSyncTime(); got != c.want {
 				t.Errorf("after a sync of %d bytes in %v: %v", c.bytes, c.took, got)
 			}
 		}
@@ -176,11 +176,11 @@ func TestSyncsAndColdReadsMakeBackgroundWorkYield(t *testing.T) {
 func ownDevice(t *testing.T, l *Log) *pace.Disk {
 	must(t, l.SyncTo(t.Context(), l.Last()))
 	await(t, "spares", func() bool { return sparesOf(l) == readySpares })
-	l.device = new(pace.Disk)
+	l.Sharing.device = new(pace.Disk)
 	for _, s := range l.list() {
-		s.onDevice.Store(l.device)
+		s.onDevice.Store(l.Sharing.device)
 	}
-	return l.device
+	return l.Sharing.device
 }
 
 func TestReadersKeepASlowDisksQueueShortForALightPublisher(t *testing.T) {
@@ -218,7 +218,7 @@ func TestReadersKeepASlowDisksQueueShortForALightPublisher(t *testing.T) {
 				for range 3 {
 					disk.Read(1, func() { time.Sleep(time.Second) })
 				}
-				l.FavourSyncs()
+				l.Sharing.FavourSyncs()
 				read(t, v, wanted)
 			})
 		})

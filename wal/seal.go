@@ -135,7 +135,7 @@ func (se *sealer) writeFooter(s *segmentFile, mapped []byte, at int64, closed bo
 // write writes a footer, which has megabytes if the records are small. It does not rest, because the next spare waits for it. Only a
 // failed write may become ErrFull: a failed write-back is a failed sync.
 func (se *sealer) write(file *os.File, footer []byte, at int64) error {
-	job := se.log.device.NewJob()
+	job := se.log.Sharing.device.NewJob()
 	job.Hurry = func() bool { return true }
 	return job.Write(file.Fd(), footer, func(piece []byte) error {
 		err := se.log.disk.writeFull(file, piece, at)

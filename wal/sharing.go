@@ -13,21 +13,21 @@ const (
 	slowSyncBytes = 256 << 10
 )
 
-// sharing is what a log's callers and its background work use to share the disk.
-type sharing struct {
+// Sharing is the part of a log through which its callers share the disk.
+type Sharing struct {
 	device *pace.Disk   // that holds the log's folder; immutable after Open
 	slow   atomic.Int64 // see SlowSyncTime
 }
 
 // FavourSyncs says that a caller that appends little is waiting for a sync. For the next two seconds, readers keep the disk's queue short.
-func (s *sharing) FavourSyncs() { s.device.FavourSyncs() }
+func (s *Sharing) FavourSyncs() { s.device.FavourSyncs() }
 
 // SlowSyncTime returns the total time of the syncs that were slow because they had much to write. It grows about as fast as time passes
 // while appends have a queue at the disk.
-func (s *sharing) SlowSyncTime() time.Duration { return time.Duration(s.slow.Load()) }
+func (s *Sharing) SlowSyncTime() time.Duration { return time.Duration(s.slow.Load()) }
 
 // measure calls sync, which covers about this many bytes, and tells background work and SlowSyncTime of it.
-func (s *sharing) measure(bytes int64, sync func() error) error {
+func (s *Sharing) measure(bytes int64, sync func() error) error {
 	s.device.BeginSync()
 	defer s.device.EndSync(bytes)
 	if bytes < slowSyncBytes {

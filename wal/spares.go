@@ -120,7 +120,7 @@ func (sp *sparePool) deleteSurplus() (err error) {
 	paths := sp.surplus
 	sp.surplus = nil
 	sp.log.mu.Unlock()
-	job := sp.log.device.NewJob()
+	job := sp.log.Sharing.device.NewJob()
 	job.KeepsUp, job.Hurry = true, func() bool {
 		sp.log.mu.Lock()
 		defer sp.log.mu.Unlock()

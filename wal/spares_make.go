@@ -195,7 +195,7 @@ func hasOtherNames(info os.FileInfo) bool {
 // newJob returns a job for writing to a spare. It does not rest while a spare is needed soon: when an append waits for one, or the active
 // segment is half full and no spare is ready.
 func (sp *sparePool) newJob() *pace.Job {
-	job := sp.log.device.NewJob()
+	job := sp.log.Sharing.device.NewJob()
 	job.KeepsUp, job.Hurry = true, func() bool {
 		sp.log.mu.Lock()
 		defer sp.log.mu.Unlock()

@@ -284,7 +284,7 @@ func (v *View) readLimit() (records int, alone bool) {
 	if v.log == nil {
 		return prefetchRecords, false
 	}
-	records, alone = v.log.device.ReadLimit()
+	records, alone = v.log.Sharing.device.ReadLimit()
 	return min(records, prefetchRecords), alone
 }
 

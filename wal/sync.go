@@ -232,7 +232,7 @@ func (sy *syncer) syncOnce(force bool) error {
 		force = force || sy.mu.wanted > durable
 		sy.mu.Unlock()
 		if force || sy.log.cfg.Sync == SyncDisk {
-			if err := sy.log.measure(bytes-sy.covered.Load(), func() error { return sy.syncFiles(durable, target) }); err != nil {
+			if err := sy.log.Sharing.measure(bytes-sy.covered.Load(), func() error { return sy.syncFiles(durable, target) }); err != nil {
 				return err
 			}
 			sy.durable.Store(uint64(target))

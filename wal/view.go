@@ -79,7 +79,7 @@ func (v *View) PinnedFiles() int { return v.pinned }
 func (v *View) ReleaseUnpinned() {
 	for _, s := range v.held[v.pinned:] {
 		if s.coldFor.Load() > 0 && v.log != nil && !v.inOrder {
-			v.log.device.NoteRead()
+			v.log.Sharing.device.NoteRead()
 		}
 		v.files.markRead(s)
 		s.mapping.Release()

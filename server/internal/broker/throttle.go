@@ -164,8 +164,8 @@ func (t *turns) take(bytes int, now time.Time, rate int64) time.Duration {
 // countBatch accounts for a batch that the connection has published.
 func (t *Throttle) countBatch(bytes int, durable bool, now int64) {
 	b := t.conn.vhost.broker
-	if t.classify(bytes, durable, now, b.log.SlowSyncTime()) && b.cfg.HeavyRate > 0 {
-		b.log.FavourSyncs()
+	if t.classify(bytes, durable, now, b.log.Sharing.SlowSyncTime()) && b.cfg.HeavyRate > 0 {
+		b.log.Sharing.FavourSyncs()
 	}
 }
 
