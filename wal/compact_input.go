@@ -200,7 +200,7 @@ func (r *compaction) readBlocks(s *segmentFile) error {
 // NeededSize returns how many bytes of a sealed file the needed records take, their entries in the footer included. base is the file's
 // first record. It reads only the file's tables, and assumes that the records of a block compress equally well.
 func (l *Log) NeededSize(base segment.LSN, needed func(segment.LSN) bool) (bytes int64, err error) {
-	err = l.withSealed(base, func(s *segmentFile) error {
+	err = withSealed(&l.fileList, base, func(s *segmentFile) error {
 		if s.old != nil {
 			s.pages(s.end.Load(), s.size).fetch()
 			bytes = s.oldTables().footer.SizeOf(needed)
@@ -220,8 +220,8 @@ func (l *Log) NeededSize(base segment.LSN, needed func(segment.LSN) bool) (bytes
 }
 
 // withSealed calls read with the sealed file that begins with record base. The error matches ErrGone if there is none.
-func (f *fileList) withSealed(base segment.LSN, read func(*segmentFile) error) error {
-	return f.withFile(base, func(s *segmentFile) error {
+func withSealed(f *fileList, base segment.LSN, read func(*segmentFile) error) error {
+	return withFile(f, base, func(s *segmentFile) error {
 		if !s.sealed() {
 			return fmt.Errorf("file of record %d: %w", base, ErrGone)
 		}
@@ -230,7 +230,7 @@ func (f *fileList) withSealed(base segment.LSN, read func(*segmentFile) error) e
 }
 
 // withFile is withSealed for any file.
-func (f *fileList) withFile(base segment.LSN, read func(*segmentFile) error) error {
+func withFile(f *fileList, base segment.LSN, read func(*segmentFile) error) error {
 	s := f.find(base)
 	if s == nil || s.base != base {
 		return fmt.Errorf("file of record %d: %w", base, ErrGone)

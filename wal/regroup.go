@@ -45,8 +45,8 @@ const skippedShare = 3
 
 // ReadsSaved estimates how many disk reads [Log.Regroup] would save consumers of the segment that begins with record base. Each consumer reads
 // one of the ascending lists of records. The segment need not be sealed, and only its tables are read.
-func (f *fileList) ReadsSaved(base segment.LSN, consumers iter.Seq[iter.Seq[segment.LSN]]) (saved int, err error) {
-	err = f.withFile(base, func(s *segmentFile) error {
+func (v *View) ReadsSaved(base segment.LSN, consumers iter.Seq[iter.Seq[segment.LSN]]) (saved int, err error) {
+	err = withFile(v.files, base, func(s *segmentFile) error {
 		if s.old != nil {
 			return nil
 		}

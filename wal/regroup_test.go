@@ -198,7 +198,7 @@ func TestOnlyScatteredRecordsSaveReads(t *testing.T) {
 		{queues: 10, run: 1, bodySize: 100},
 	} {
 		l, records := fillInTurn(t, 2<<20, c.queues, c.run, c.bodySize)
-		saved, err := l.ReadsSaved(1, func(yield func(iter.Seq[segment.LSN]) bool) {
+		saved, err := l.NewView().ReadsSaved(1, func(yield func(iter.Seq[segment.LSN]) bool) {
 			for _, queue := range records {
 				yield(slices.Values(queue))
 			}

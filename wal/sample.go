@@ -20,7 +20,7 @@ const (
 func (l *Log) CompressedSize(base segment.LSN) (int64, error) {
 	var sample []byte
 	var info SegmentInfo
-	if err := l.withSealed(base, func(s *segmentFile) (err error) {
+	if err := withSealed(&l.fileList, base, func(s *segmentFile) (err error) {
 		if s.old != nil {
 			return ErrGone
 		}

@@ -150,7 +150,7 @@ func (p *pass) countReads(f *logFile) {
 	live := &liveRecords{from: f.first, to: min(f.last, s.Log.Last()), queues: make(map[segment.QueueID][]*liveRange), onlyMessages: true}
 	saved := 0
 	if live.gather(s) == nil {
-		saved, _ = s.Log.ReadsSaved(f.first, live.levels)
+		saved, _ = s.Log.NewView().ReadsSaved(f.first, live.levels)
 	}
 	if f.notes.scattered = int64(saved) > f.rewriteCost(); !f.notes.scattered {
 		f.notes.inRuns = f.estimate + f.written/8
