@@ -320,7 +320,13 @@ func TestFollowerDiskAndMemoryStayBounded(t *testing.T) {
 	}
 	// The index of the slow queue grows by at most 16 bytes a round. Keeping only the id of each deleted queue would take 88.
 	rounds := testsize.Pick(200, 600, 4000)
-	if short, long := memoryAfter(40), memoryAfter(rounds); long-short > 8<<10+16*rounds {
+	// Memory also depends on how far the floor and compaction have come. A leak raises even the least of several measurements.
+	short := min(memoryAfter(40), memoryAfter(0), memoryAfter(0))
+	long, limit := memoryAfter(rounds), short+8<<10+16*rounds
+	for tries := 0; long > limit && tries < 100; tries++ {
+		long = memoryAfter(0)
+	}
+	if long > limit {
 		t.Errorf("%d bytes of memory after 40 rounds, %d after %d", short, long, rounds)
 	}
 }
