@@ -309,7 +309,7 @@ func TestFollowerDiskAndMemoryStayBounded(t *testing.T) {
 			r.catchUp()
 			r.leader.Succeeds(errors.Join(f.Broker.Internals().Store.Checkpoints.Write(), f.Compact()))
 			r.compare()
-			return logBytes() < 20*segmentSize+int64(round)*64
+			return logBytes() < 6*segmentSize+int64(round)*64 // each file that still awaits compaction takes memory too
 		})
 		closed := r.Follower
 		r.stop()
@@ -320,13 +320,7 @@ func TestFollowerDiskAndMemoryStayBounded(t *testing.T) {
 	}
 	// The index of the slow queue grows by at most 16 bytes a round. Keeping only the id of each deleted queue would take 88.
 	rounds := testsize.Pick(200, 600, 4000)
-	// Memory also depends on how far the floor and compaction have come. A leak raises even the least of several measurements.
-	short := min(memoryAfter(40), memoryAfter(0), memoryAfter(0))
-	long, limit := memoryAfter(rounds), short+8<<10+16*rounds
-	for tries := 0; long > limit && tries < 100; tries++ {
-		long = memoryAfter(0)
-	}
-	if long > limit {
+	if short, long := memoryAfter(40), memoryAfter(rounds); long-short > 8<<10+16*rounds {
 		t.Errorf("%d bytes of memory after 40 rounds, %d after %d", short, long, rounds)
 	}
 }
