@@ -228,6 +228,9 @@ func (q *Queue) Push(m Message) { q.push(&m) }
 // consumer that keeps up ever leaves.
 func Backlogged(q *Queue) bool {
 	const farBehind = 64 << 20 // bytes
+	if q.deleted {             // a commit may name one
+		return false
+	}
 	if q.consumers.len() == 0 || q.paused.Load() {
 		return q.rules.Holds <= ForLater && q.lanes.ready() > 0
 	}
