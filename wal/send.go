@@ -90,7 +90,7 @@ func (v *View) SendFile(socket uintptr, b Body, from int) (n int, err error) {
 		return 0, errors.ErrUnsupported
 	}
 	at := b.at + int64(from)
-	cached := b.file.cached(at, b.at+int64(b.Size)) // a slow client may have kept the body waiting since it was verified
+	cached := b.file.pages(at, b.at+int64(b.Size)).cached() // a slow client may have kept the body waiting since it was verified
 	if closed := file.raw.Control(func(fd uintptr) { n, err = platform.SendFile(socket, fd, at, b.Size-from, cached) }); closed != nil {
 		return 0, closed
 	}
