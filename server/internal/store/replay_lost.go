@@ -65,6 +65,7 @@ func (s *Store) replayInto(past *state.State, lost []index.LostEntries) error {
 	cursor := s.Log.Cursor(max(from, 1))
 	defer cursor.Close()
 	job := pace.On(s.cfg.logDir()).NewJob()
+	job.KeepsUp = true // the cursor must reach the end of a growing log
 	_, err = r.Run(cursor, state.Filter{
 		Record: func(record segment.Record) (bool, error) {
 			if s.stopping() {
