@@ -231,3 +231,28 @@ func TestBroadcastsAreNotRegrouped(t *testing.T) {
 		t.Errorf("left behind: %v", left)
 	}
 }
+
+func TestARepairCountsOnlyTheDamagedRecordsOfARegroupedFile(t *testing.T) {
+	t.Parallel()
+	l := fillWithEveryKind(t)
+	file, lost := regroupFirst(t, l), 0
+	closeLog(t, l)
+	edit(t, file.Path, func(data []byte) []byte {
+		epoch, _ := segment.TrailerEpoch(data)
+		footer, err := segment.ParseOldFooter(data, epoch)
+		must(t, err)
+		for i := range footer.Blocks() {
+			if b := footer.Block(i); footer.OnlyPublishes(i) {
+				lost = b.Count
+				return flip(int(b.Offset) + b.Compressed/2)(data)
+			}
+		}
+		return data
+	})
+	var repairs []Repaired
+	must(t, repairLog(t, l.cfg.Dir, filepath.Join(t.TempDir(), "aside"), func(r Repaired) error { repairs = append(repairs, r); return nil }))
+	if len(repairs) != 1 || repairs[0].Lost != lost {
+		t.Errorf("got %+v, want one file with %d lost records", repairs, lost)
+	}
+	verify(t, l.cfg.Dir)
+}

@@ -151,6 +151,7 @@ func (m *repairer) file(s, next *segmentFile) error {
 	last := first
 	cursor := m.log.Cursor(s.base)
 	defer cursor.Close()
+	unneeded := 0 // route sets
 	for read := 0; cursor.Next() && cursor.LSN() <= header.Last; read++ {
 		if read%1024 == 0 && m.ctx.Err() != nil {
 			return m.ctx.Err()
@@ -165,6 +166,8 @@ func (m *repairer) file(s, next *segmentFile) error {
 			return err
 		case kept:
 			done.Kept++
+		default:
+			unneeded++
 		}
 		if err := out.write(); err != nil {
 			return err
@@ -174,7 +177,7 @@ func (m *repairer) file(s, next *segmentFile) error {
 		return err
 	}
 	if s.old != nil {
-		done.Lost = max(0, s.old.head.Records()-done.Kept)
+		done.Lost = max(0, s.old.head.Records()-done.Kept-unneeded)
 	}
 	out.writer.Finish(first, last)
 	m.maxTime = last
