@@ -170,12 +170,27 @@ const keepFor = 10 * time.Second
 // so the follower soon catches up.
 func (o *opening) needed() segment.LSN {
 	oldest, absent, free := o.followerPositions()
+	givenUp := segment.LSN(0)
 	for _, synced := range absent {
 		if worthKeeping(o.log, synced, store.HistoryAllowance(free, o.replica.cfg.DiskFree())) {
 			oldest = min(oldest, synced)
+		} else {
+			givenUp = max(givenUp, synced)
 		}
 	}
+	o.givenUp.Store(uint64(givenUp))
 	return oldest
+}
+
+// sendsFromLocked returns report.SendsFrom. It cannot ask the log, so it goes by what needed has last decided about absent followers.
+func (o *opening) sendsFromLocked() segment.LSN {
+	oldest, absent := o.followerPositionsLocked()
+	for _, synced := range absent {
+		if uint64(synced) > o.givenUp.Load() {
+			oldest = min(oldest, synced)
+		}
+	}
+	return min(oldest, segment.LSN(o.uploadsFrom.Load()), o.member.Committed())
 }
 
 // followerPositions returns the oldest record that an active follower needs, the last records of the others, and this disk's free bytes.
@@ -226,6 +241,7 @@ type leadership struct {
 	room        atomic.Uint64
 	full        atomic.Bool
 	uploadsFrom atomic.Uint64 // see UploadsFrom
+	givenUp     atomic.Uint64 // no segments are kept for an absent follower whose log ends here or earlier
 
 	wakeManager chan struct{}
 	changing    chan struct{} // capacity 1; held from deciding on a change of the membership until it is applied

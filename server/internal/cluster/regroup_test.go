@@ -97,6 +97,25 @@ func TestFollowersCatchUpFromRegroupedFiles(t *testing.T) {
 	})
 }
 
+func TestANewLeaderHasTheSegmentsThatWereKeptForAnAbsentFollower(t *testing.T) {
+	evenCluster(t, func(s *sim) {
+		leader := s.leader()
+		leader.sendScattered(80) // a copy could cost these compacted files
+		absent, next, copies := s.others(leader)[0], s.others(leader)[1], s.copies()
+		absent.kill()
+		leader.sendInterleaved(2)
+		pass(2 * time.Minute)
+		leader.kill()
+		absent.start()
+		s.await("a new leader", func() bool { return s.leader() == next })
+		leader.start()
+		s.awaitEqual()
+		if s.copies() != copies {
+			t.Error("a follower that has missed little got a copy")
+		}
+	})
+}
+
 func (s *sim) wantNothingRegrouped(when string) {
 	s.Helper()
 	pass(time.Minute)

@@ -102,9 +102,7 @@ func (r *replica) reportLocked() {
 	if o := r.leading; o != nil {
 		o.pastCommits = [2]uint64{r.raft.Commit(), o.pastCommits[0]}
 		o.noteProgressLocked()
-		own.Members = o.membersLocked()
-		oldest, _ := o.followerPositionsLocked()
-		own.SendsFrom = min(oldest, segment.LSN(o.uploadsFrom.Load()), o.member.Committed())
+		own.Members, own.SendsFrom = o.membersLocked(), o.sendsFromLocked()
 		o.noteRoomLocked()
 		o.checkFitLocked()
 		o.checkServesLocked()
