@@ -170,6 +170,26 @@ func TestASmallBacklogIsRegroupedIfTheHistoryKeepsItFromCompaction(t *testing.T)
 	})
 }
 
+// A segment keeps its size when it is ended, so the history would hold a sixteenth of --retain-bytes.
+func TestASegmentThatWasEndedShrinksEvenIfItsConsumersCome(t *testing.T) {
+	withColdFiles(t, broker.Config{SegmentSize: 1 << 20, RetainBytes: 1 << 30}, func(f *coldFixture) {
+		fillInTurn(f.Fixture, scatteredQueues, randomBodies(100))
+		for waited := 0; len(f.Broker.Log().Segments()) == 1; waited++ {
+			if waited == 6000 {
+				f.Fatal("the segment was not ended within a minute")
+			}
+			coretest.Elapse(10 * time.Millisecond)
+		}
+		for i := range scatteredQueues {
+			f.Client().Empty(fmt.Sprint("q", i))
+		}
+		coretest.Elapse(time.Minute)
+		if file := f.Broker.Log().Segments()[0]; file.Size > 200<<10 {
+			f.Errorf("100 KB take %d bytes", file.Size)
+		}
+	})
+}
+
 func TestRegroupedFilesStayInTheHistory(t *testing.T) {
 	withColdFiles(t, someHistory, func(f *coldFixture) {
 		began, bodies := time.Now(), randomBodies(1100)

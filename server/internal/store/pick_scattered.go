@@ -29,6 +29,7 @@ type scatteredPicker struct {
 	now         time.Time
 	retainTime  time.Duration
 	floorRested time.Duration // since the floor last rose
+	follows     bool          // the store is a follower's
 	compactable func(*logFile) bool
 }
 
@@ -37,6 +38,8 @@ func (c *scatteredPicker) wait(f *logFile) time.Duration {
 	switch {
 	case f.suspicion == damaged, f.isHalfDead() && c.compactable(f):
 		return never
+	case f.notes.scattered && f.sealed() && f.written < f.size/2: // it was ended for this, and only the rewrite frees its unused part
+		return 0
 	case f.entries < f.rewriteCost(), f.entries > mostEntries, f.estimate <= f.notes.inRuns: // an entry saves at most one read
 		return never
 	}
@@ -50,7 +53,11 @@ func (c *scatteredPicker) wait(f *logFile) time.Duration {
 		}
 	}
 	// Other traffic keeps the active segment young, however long its backlog has waited.
-	if waited := max(age, c.now.Sub(f.notes.grew)); waited < restTime {
+	waited := max(age, c.now.Sub(f.notes.grew))
+	if c.follows && !f.sealed() && waited >= watchTime { // before the leader ends it
+		return 0
+	}
+	if waited < restTime {
 		return min(restTime-waited, watchTime) // the drain watch needs its looks meanwhile
 	}
 	if !f.quiet {

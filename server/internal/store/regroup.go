@@ -73,7 +73,7 @@ func (p *pass) regroupScattered(ctx context.Context) time.Duration {
 		p.estimate()
 	}
 	picker := scatteredPicker{
-		now: time.UnixMilli(s.cfg.Now()), retainTime: s.cfg.RetainTime, floorRested: time.Since(p.cold.floorRose),
+		now: time.UnixMilli(s.cfg.Now()), retainTime: s.cfg.RetainTime, floorRested: time.Since(p.cold.floorRose), follows: s.Follows(),
 		compactable: func(f *logFile) bool { return !f.kept && f.last < p.picker.below },
 	}
 	wait, below, checks := never, p.regroupableBelow(), 0
@@ -91,8 +91,11 @@ func (p *pass) regroupScattered(ctx context.Context) time.Duration {
 		}
 		switch {
 		case !f.notes.scattered:
+		case !f.sealed() && (s.Follows() || !p.hasRoomFor(f)):
 		case !f.sealed():
-			_ = s.Log.EndSegment(f.first) // a log that cannot begin a segment tells its appenders
+			if f.first < below { // otherwise its unused part would take space for as long as the backup or a follower is behind
+				_ = s.Log.EndSegment(f.first) // a log that cannot begin a segment tells its appenders
+			}
 			wait = min(wait, watchTime)
 		case f.last >= below:
 			return min(wait, watchTime) // nothing wakes a follower when its leader's backup or peers have caught up
@@ -105,14 +108,14 @@ func (p *pass) regroupScattered(ctx context.Context) time.Duration {
 }
 
 // regroupCandidates returns the segments, oldest first. The active one comes before them if it may be ended: that is quick, and the
-// followers must wait for it.
+// followers must wait for it. A follower only counts its reads, so as to know why the leader has ended it.
 func (p *pass) regroupCandidates() (files []*logFile) {
 	for i := range p.files {
 		switch f := &p.files[i]; {
 		case f.old:
 		case f.sealed():
 			files = append(files, f)
-		case i == len(p.files)-1 && !p.store.Follows() && f.written >= p.store.cfg.SegmentSize/endedShare:
+		case i == len(p.files)-1 && f.written >= p.store.cfg.SegmentSize/endedShare:
 			files = slices.Insert(files, 0, f)
 		}
 	}
