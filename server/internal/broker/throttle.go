@@ -102,6 +102,10 @@ func (f *flow) count(bytes int, lockstep bool, now, slowSyncs int64) {
 // light reports whether the connection's rate is low in both the current and the previous window.
 func (f *flow) light() bool { return f.rate >= 0 && max(f.rate, f.bytes) < lightRate }
 
+// beginsLight reports whether a connection in its first window has awaited each confirm, and sent little. That is too little evidence
+// for throttling other publishers. It is enough for limiting reads, which costs little; and many connections never get a second window.
+func (f *flow) beginsLight() bool { return f.rate < 0 && f.pipelined == 0 && f.bytes < lightRate }
+
 // heavy reports whether the connection published heavily, without waiting for confirms, in the current or the previous window.
 func (f *flow) heavy() bool { return max(f.pipelinedRate, f.pipelined) >= heavyRate }
 
@@ -169,12 +173,13 @@ func (t *Throttle) countBatch(bytes int, durable bool, now int64) {
 	}
 }
 
-// classify counts a batch, and reports whether a light publisher waits for its sync. It reports that once in a millisecond at most.
+// classify counts a batch, and reports whether a light publisher waits for its sync. For an established one it reports that once in a
+// millisecond at most.
 func (t *Throttle) classify(bytes int, durable bool, now int64, slowSyncs time.Duration) bool {
 	f, turns := &t.conn.flow, &t.conn.vhost.broker.turns
 	f.count(bytes, t.conn.Confirms.inLockstep(), now, slowSyncs.Milliseconds())
 	if !f.light() || f.lightSince == now {
-		return false
+		return durable && f.beginsLight()
 	}
 	f.lightSince = now
 	turns.light.Store(now)

@@ -49,6 +49,20 @@ func TestFlowTellsLightFromHeavyPublishers(t *testing.T) {
 	}
 }
 
+func TestReadsAreLimitedFromAWaitingPublishersFirstMessage(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		bytes          int
+		lockstep, want bool
+	}{{1000, true, true}, {1000, false, false}, {lightRate, true, false}} {
+		var f flow
+		f.count(c.bytes, c.lockstep, 1_000_000, 0)
+		if got := f.beginsLight(); got != c.want {
+			t.Errorf("%+v: got %v", c, got)
+		}
+	}
+}
+
 func TestOnlyHeavyPublishersYieldAndOnlyWhileALightOneIsAtWork(t *testing.T) {
 	t.Parallel()
 	b := &Broker{cfg: Config{HeavyRate: turnRate}}
