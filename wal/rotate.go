@@ -10,12 +10,13 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 )
 
-// EndSegment tries to begin a new segment, with a topology snapshot, if a record is in the active one. It does nothing in a replica.
+// EndSegment tries to begin a new segment, with a topology snapshot, if a record is in the active one. A follower's
+// segments are its leader's, so there it does nothing.
 // The caller must hold no lock that forbids an append.
 func (l *Log) EndSegment(record segment.LSN) error {
 	l.mu.Lock()
 	s := l.mu.active
-	if l.isReplica() || s == nil || s.base > record {
+	if l.cfg.Follows || s == nil || s.base > record {
 		l.mu.Unlock()
 		return nil
 	}

@@ -69,6 +69,27 @@ func TestAllMembersRegroupAlike(t *testing.T) {
 	})
 }
 
+func TestALeaderEndsItsSegmentForARegrouping(t *testing.T) {
+	simulate(t, func(s *sim) {
+		for _, m := range s.machines {
+			m.segmentSize = 256 << 10
+		}
+		s.startAll()
+		s.leader().declare()
+		s.leader().sendInterleaved(2) // a quarter of these segments
+		want := s.contents()
+		pass(time.Minute)
+		for _, m := range s.machines { // without a history, compaction may come first; it groups the messages too
+			if files, _ := filepath.Glob(filepath.Join(m.data, "log", "*.old")); len(files) == 0 {
+				t.Errorf("%s still has the backlog in a segment", m.name)
+			}
+		}
+		s.awaitEqual()
+		s.leader().kill()
+		s.wantContents(want...)
+	})
+}
+
 func TestFollowersCatchUpFromRegroupedFiles(t *testing.T) {
 	evenCluster(t, func(s *sim) {
 		leader := s.leader()

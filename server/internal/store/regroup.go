@@ -93,7 +93,7 @@ func (p *pass) regroupScattered(ctx context.Context) time.Duration {
 		case !f.notes.scattered:
 		case !f.sealed() && (s.Follows() || !p.hasRoomFor(f)):
 		case !f.sealed():
-			if f.first < below { // otherwise its unused part would take space for as long as the backup or a follower is behind
+			if f.first < below && !s.handingOver() { // otherwise its unused part would take space for as long as the backup or a follower is behind
 				_ = s.Log.EndSegment(f.first) // a log that cannot begin a segment tells its appenders
 			}
 			wait = min(wait, watchTime)

@@ -134,7 +134,7 @@ func (w *lineWriter) uploadCopy(ctx context.Context) (base offsite.Base, err err
 	})
 	base, err = w.group.UploadFiles(ctx, dir, w.member())
 	if err == nil && base.Last < min(copied.Last, w.progress.get().gapEnd) { // it would not close the gap, and be due again at once
-		err = cmp.Or(w.store.Log.EndSegment(base.Last+1), fmt.Errorf("the log is damaged after record %d", base.Last))
+		err = cmp.Or(w.endDamagedSegment(base.Last+1), fmt.Errorf("the log is damaged after record %d", base.Last))
 	}
 	base.Created, base.Whole = copied.Time.UTC(), whole
 	return base, cmp.Or(context.Cause(ctx), err) // after a cancellation, files may have been missed

@@ -158,7 +158,7 @@ func (w *lineWriter) trace(ctx context.Context) (offsite.Chain, error) {
 // leaveFile makes sure that the newest batch is in a later file than a lost record, because a restore cannot append to a damaged file.
 func (w *lineWriter) leaveFile(lost segment.LSN) error {
 	log := w.store.Log
-	if err := log.EndSegment(lost); err != nil {
+	if err := w.endDamagedSegment(lost); err != nil {
 		return err
 	}
 	for _, file := range log.Segments() {
@@ -167,6 +167,14 @@ func (w *lineWriter) leaveFile(lost segment.LSN) error {
 		}
 	}
 	return errors.New("it is not ready yet")
+}
+
+// endDamagedSegment ends the segment of a damaged record on a single node. A cluster repairs the record instead.
+func (w *lineWriter) endDamagedSegment(record segment.LSN) error {
+	if w.store.Term().Cluster() != nil {
+		return nil
+	}
+	return w.store.Log.EndSegment(record)
 }
 
 // skipToEnd continues with the newest batch, so that even an idle log gets a chunk to compare. known is a record that the bucket has, or 0.
