@@ -8,7 +8,7 @@
 // The table "bring back" is in the back_*_test.go files. Its ways are undo, seek, backfill, rescue, move, retry, replay and import, and its
 // cases are the histories that messages can have. Each message must come back once and in order, and the dry run, the report and the queue
 // must agree. back_coverage_test.go fails if the product has a command or a POST route with neither a row nor a reason. It cannot find a new
-// flag or argument: add a row if that changes which messages come back.
+// flag or argument: add a row if that changes which messages come back. One more column, on a node, has the records in a regrouped file.
 //
 // The table "in and out" is in the inout_*_test.go files. A message goes in by one protocol and out by another, past an obstacle such as a
 // limit, an alarm or a kill. It must arrive intact, or its sender must be told. Each obstacle has a node of its own.

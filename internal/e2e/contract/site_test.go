@@ -28,8 +28,8 @@ type site struct {
 	hosts  atomic.Int32       // made so far
 }
 
-func startNode(t *testing.T) *site {
-	s := brokertest.StartSite(t, nil, "--stream", "127.0.0.1:0")
+func startNode(t *testing.T, flags ...string) *site {
+	s := brokertest.StartSite(t, nil, append(flags, "--stream", "127.0.0.1:0")...)
 	return &site{broker: s.Millrace, api: "http://guest:guest@" + s.HTTP}
 }
 
