@@ -74,7 +74,7 @@ func (w *OldWriter) fitsRun(r Record, timeMs int64) bool {
 	return w.run.bytes+len(r) <= limit && r.LSN()-w.run.first() <= math.MaxUint32 && timeMs-w.run.records[0].timeMs <= math.MaxUint32
 }
 
-// extendRun makes more room in a run that has so many groups that their blocks would be small. It reports whether it did.
+// extendRun enlarges the run if its groups would otherwise get small blocks. It reports whether it did.
 func (w *OldWriter) extendRun() bool {
 	if w.header.Required&FeatureComplete == 0 || GroupedRun+w.extra == longestRun || w.run.bytes >= wantedGroup*len(groupRecords(w.run.records)) {
 		return false

@@ -46,8 +46,6 @@ type Compaction struct {
 	History func(segment.Record) segment.Record
 	// Urgent lifts Config.RelocationPace.
 	Urgent bool
-	// Optional work frees no space, so it uses only the disk time that clients leave idle.
-	Optional bool
 	// DryRun only passes the records to Filter and History.
 	DryRun bool
 
@@ -337,7 +335,7 @@ func (r *compaction) publish(record segment.Record, timeMs int64) error {
 func (c Compaction) newJob(l *Log) *pace.Job {
 	job := l.Sharing.device.NewJob()
 	job.Least, job.KeepsUp, job.CountsCPU = l.cfg.RelocationPace, true, true
-	if c.Optional {
+	if c.complete { // it frees no space, so it uses only the disk time that clients leave idle
 		job.Least, job.KeepsUp = 0, false
 	}
 	job.Hurry = func() bool { return c.Urgent || l.cfg.RelocationPace == 0 }

@@ -219,7 +219,7 @@ func (l *Log) NeededSize(base segment.LSN, needed func(segment.LSN) bool) (bytes
 	return bytes, err
 }
 
-// withSealed calls read with the sealed file that begins with record base. The error matches ErrGone if there is none.
+// withSealed is withFile for a file that must be sealed.
 func withSealed(f *fileList, base segment.LSN, read func(*segmentFile) error) error {
 	return withFile(f, base, func(s *segmentFile) error {
 		if !s.sealed() {
@@ -229,7 +229,7 @@ func withSealed(f *fileList, base segment.LSN, read func(*segmentFile) error) er
 	})
 }
 
-// withFile is withSealed for any file.
+// withFile calls read with the file that begins with record base. The error matches ErrGone if there is none.
 func withFile(f *fileList, base segment.LSN, read func(*segmentFile) error) error {
 	s := f.find(base)
 	if s == nil || s.base != base {

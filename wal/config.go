@@ -46,8 +46,8 @@ type Config struct {
 	Direct      DirectWrites
 	WriteBuffer int64
 
-	// Backlog returns the total size of the appended messages that nobody was about to read. FreeMemory returns how many bytes the page
-	// cache may take, including those that it has. If both are set, DirectAuto writes a growing backlog through the page cache. They are
+	// Backlog returns the total size of the appended messages that have to wait for a consumer. FreeMemory returns the free memory plus
+	// the size of the page cache. If both are set, DirectAuto writes a growing backlog through the page cache. They are
 	// called without a lock.
 	Backlog    func() int64
 	FreeMemory func() uint64

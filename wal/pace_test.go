@@ -34,9 +34,9 @@ func noisyLog(t *testing.T, cfg Config, sealed int) *Log {
 func TestBackgroundWorkTakesSmallSteps(t *testing.T) {
 	l := noisyLog(t, Config{RelocationPace: pace.DefaultLeast}, 2)
 	first, second := l.Segments()[0], l.Segments()[1]
-	compact := func(file SegmentInfo, optional bool) error {
+	compact := func(file SegmentInfo, complete bool) error {
 		_, err := l.RunCompaction(t.Context(), Compaction{
-			From: file.Base, To: file.Last, Filter: every(1), Ready: func() error { return nil }, Optional: optional,
+			From: file.Base, To: file.Last, Filter: every(1), Ready: func() error { return nil }, complete: complete,
 		})
 		return err
 	}
@@ -107,18 +107,18 @@ func TestCompactionYieldsToClientsUnlessItMustKeepUp(t *testing.T) {
 	for _, c := range []struct {
 		name                     string
 		synced                   int64 // -1 = no client
-		urgent, optional, yields bool
+		urgent, complete, yields bool
 	}{
-		{name: "alone", synced: -1, optional: true},
+		{name: "alone", synced: -1, complete: true},
 		{name: "beside a light publisher", yields: true},
 		{name: "urgent", urgent: true},
 		{name: "beside a busy log", synced: 2 * pacetest.Step},
-		{name: "optional, beside a busy log", synced: 2 * pacetest.Step, optional: true, yields: true},
+		{name: "regrouping, beside a busy log", synced: 2 * pacetest.Step, complete: true, yields: true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				l := &Log{cfg: Config{RelocationPace: pace.DefaultLeast}, Sharing: Sharing{device: new(pace.Disk)}}
-				job, began := Compaction{Urgent: c.urgent, Optional: c.optional}.newJob(l), time.Now()
+				job, began := Compaction{Urgent: c.urgent, complete: c.complete}.newJob(l), time.Now()
 				steps := 0
 				for ; time.Since(began) < time.Second; steps++ {
 					time.Sleep(2 * time.Millisecond) // pause: fake time

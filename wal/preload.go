@@ -163,12 +163,9 @@ func (v *View) planPreload(records []segment.LSN) (ranges []pageRange) {
 		if r.to = min(r.to, r.from+prefetchBytes); r.cached() {
 			continue
 		}
-		if n := len(ranges) - 1; n >= 0 && ranges[n].file == r.file && ranges[n].from <= r.from && r.from <= ranges[n].to {
-			r.from, ranges[n].to = min(ranges[n].to, r.to), max(ranges[n].to, r.to)
-		} else {
-			ranges = append(ranges, r)
-		}
-		bytes += r.to - r.from
+		var added int64
+		ranges, added = appendPages(ranges, r)
+		bytes += added
 	}
 	return ranges
 }

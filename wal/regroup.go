@@ -21,7 +21,7 @@ var ErrWideRoutes = errors.New("the lists of queues would be larger than the seg
 // only disk time that clients leave idle. Its errors and its crash safety are those of [Log.Compact].
 func (l *Log) Regroup(ctx context.Context, from, to segment.LSN) (Compacted, error) {
 	s := l.find(from)
-	if s == nil || s.old != nil || s.base != from || s.lastLSN() != to {
+	if s == nil || s.old != nil || s.lastLSN() != to { // the compaction checks the rest
 		return Compacted{}, fmt.Errorf("regroup records %d to %d: no segment has just these: %w", from, to, ErrGone)
 	}
 	ctx, cancel := context.WithCancel(ctx)
@@ -33,7 +33,7 @@ func (l *Log) Regroup(ctx context.Context, from, to segment.LSN) (Compacted, err
 		}
 		return queues, room >= 0
 	}
-	done, err := l.RunCompaction(ctx, Compaction{From: from, To: to, Filter: keep, Ready: ctx.Err, Optional: true, complete: true})
+	done, err := l.RunCompaction(ctx, Compaction{From: from, To: to, Filter: keep, Ready: ctx.Err, complete: true})
 	if room < 0 {
 		return Compacted{}, fmt.Errorf("regroup records %d to %d: %w", from, to, ErrWideRoutes)
 	}

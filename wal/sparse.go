@@ -151,6 +151,17 @@ func (r pageRange) fetch() {
 	}
 }
 
+// appendPages adds r to a batch of reads, as a part of the last read if it continues that one. It also returns how many bytes are new.
+func appendPages(ranges []pageRange, r pageRange) (_ []pageRange, added int64) {
+	n := len(ranges) - 1
+	if n < 0 || ranges[n].file != r.file || r.from < ranges[n].from || r.from > ranges[n].to {
+		return append(ranges, r), r.to - r.from
+	}
+	added = max(r.to-ranges[n].to, 0)
+	ranges[n].to += added
+	return ranges, added
+}
+
 // readTogether has the disk read scattered ranges at once, in batches that its limit allows. It waits for the ranges that the caller
 // will use at once, which are the first, and for all if the disk must not be left busy.
 func readTogether(ranges []pageRange, used int) {
@@ -325,13 +336,8 @@ func (v *View) missingRanges() []pageRange {
 				continue
 			}
 			r, ok := v.missing(s.pages(at, end))
-			if bytes += end - at; !ok {
-				continue
-			}
-			if n := len(ranges) - 1; n >= 0 && ranges[n].file == r.file && ranges[n].to == r.from {
-				ranges[n].to = r.to
-			} else {
-				ranges = append(ranges, r)
+			if bytes += end - at; ok {
+				ranges, _ = appendPages(ranges, r)
 			}
 		}
 		return nil

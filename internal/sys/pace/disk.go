@@ -11,7 +11,7 @@ import (
 // clientMemory is how long a disk counts as needed by clients after one has waited for it.
 const clientMemory = time.Second
 
-// Disk records how clients use one device. It is safe for concurrent use, and the zero value is a disk that nobody uses.
+// Disk records how clients use one device. It is safe for concurrent use, and the zero value is an idle disk.
 type Disk struct {
 	syncing  atomic.Int32 // syncs in progress
 	waited   moment       // when a client last waited

@@ -43,7 +43,7 @@ func (m *machine) regrouped() map[string]string {
 	return files
 }
 
-// wantSameRegrouped checks that all machines have the same regrouped files, and at least so many.
+// wantSameRegrouped checks that all machines have the same regrouped files, and that there are no fewer than least.
 func (s *sim) wantSameRegrouped(least int) {
 	s.Helper()
 	want := s.leader().regrouped()

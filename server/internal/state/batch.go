@@ -2,6 +2,7 @@ package state
 
 import (
 	"errors"
+	"slices"
 
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/segment"
@@ -232,31 +233,27 @@ func (b *Batch) Commit(log Log, h *Host) (c Committed, err error) {
 	b.names.Appended(b.first)
 	h.IndexMemory.add(b.indexBytes)
 	c.First, c.Last = b.first, b.first+segment.LSN(b.Count()-1)
-	backlog := int64(0)
+	var backlog backlogMeter
 	for i := range b.publishes {
 		p := &b.publishes[i]
 		if p.message.LSN = b.first + segment.LSN(i); p.message.Redelivered {
 			h.of.repeats.add(p.message.LSN)
 		}
-		waits := false
+		backlog.add(p)
 		for _, q := range p.queues {
-			waits = waits || queue.Backlogged(q)
 			if header := q.KeyHeader(); header == "" {
 				q.Push(p.message)
 			} else {
 				q.PushKeyed(p.message, KeyOf(b.Record(i), header))
 			}
 		}
-		if waits {
-			backlog += int64(p.message.Size)
-		}
 		if p.message.Due != 0 {
 			h.IndexMemory.countScheduledLocked(len(p.queues))
 		}
 		c.Time = max(c.Time, p.message.Time)
 	}
-	if backlog > 0 {
-		h.of.Backlog.Add(backlog)
+	if backlog.bytes > 0 {
+		h.of.Backlog.Add(backlog.bytes)
 	}
 	if b.bundles != nil {
 		for _, m := range b.streamed {
@@ -273,6 +270,25 @@ func (b *Batch) Commit(log Log, h *Host) (c Committed, err error) {
 		b.applyBranches(h)
 	}
 	return c, nil
+}
+
+// backlogMeter adds up the sizes of a batch's messages that are likely to wait long. It asks the queues only when the route changes.
+type backlogMeter struct {
+	bytes int64
+	route **queue.Queue // the first element of the previous message's queues
+	waits bool
+}
+
+func (m *backlogMeter) add(p *publish) {
+	if len(p.queues) == 0 {
+		return
+	}
+	if m.route != &p.queues[0] {
+		m.route, m.waits = &p.queues[0], slices.ContainsFunc(p.queues, queue.Backlogged)
+	}
+	if m.waits {
+		m.bytes += int64(p.message.Size)
+	}
 }
 
 // append appends the batch. It routes it again if it has missed a binding, and drops the steps that have lost a race for their branch.
