@@ -16,6 +16,10 @@ import (
 // It must visit every queue for which Dirty reports true. A failed Commit does no
 // harm: the next checkpoint stores the same changes. One goroutine uses it at a time.
 type Checkpoint struct {
+	// Compact lets the checkpoint append to stored chunks, and use a shorter encoding. Set it before the first Queue, unless a version
+	// that cannot read those may get a copy of the view.
+	Compact bool
+
 	store      *Store
 	generation uint64
 	dropped    []segment.QueueID
@@ -60,6 +64,7 @@ type chunkImage struct {
 	n, live, transient            uint16
 	hasBitmaps                    bool
 	entries                       []entry        // nil = stored already
+	storedBefore                  uint16         // these first entries need not be written again
 	deadlines                     []int64        // nil = none
 	waits                         []segment.Wait // copied, as are the keys: both can change
 	keys                          []uint64
@@ -164,6 +169,9 @@ func (d *deletedChunks) with(number uint64) *deletedChunks {
 	return d
 }
 
+// leastAppendedTo is the number of entries up to which a chunk costs no more to write again than its other keys do.
+const leastAppendedTo = 32
+
 // chunk copies the changes of one chunk.
 func (c *Checkpoint) chunk(from *chunk, committed uint64) {
 	// What was copied for a checkpoint that did not commit is copied again.
@@ -179,6 +187,9 @@ func (c *Checkpoint) chunk(from *chunk, committed uint64) {
 	}
 	if p.entries != nil && (again || from.savedN != from.n) {
 		to.entries = p.entries[:from.n:from.n]
+		if c.Compact && !again && from.n > leastAppendedTo && from.n < chunkSlots { // a full chunk is written once more, in one piece
+			to.storedBefore = from.savedN
+		}
 		if from.leastDeadline != noDeadline {
 			to.deadlines = p.deadlines()[:from.n:from.n]
 		}
@@ -323,7 +334,7 @@ func (c *Checkpoint) encode(batch batchWriter, mark segment.LSN) error {
 			}
 		}
 		for i := range chunks[:q.chunks] {
-			c.encodeChunk(put, q.id, &chunks[i], &tail)
+			faults = append(faults, c.encodeChunk(batch, put, q.id, &chunks[i], &tail))
 		}
 		chunks, forgotten = chunks[q.chunks:], forgotten[q.forgotten:]
 		c.key = appendMetaKey(c.key[:0], q.id)
@@ -361,18 +372,25 @@ func (t *bitmapTail) take(from *chunkImage) bitmaps {
 }
 
 // encodeChunk puts the keys of one chunk.
-func (c *Checkpoint) encodeChunk(put func([]byte), id levelID, from *chunkImage, tail *bitmapTail) {
+func (c *Checkpoint) encodeChunk(batch batchWriter, put func([]byte), id levelID, from *chunkImage, tail *bitmapTail) (err error) {
 	c.key = appendChunkKey(c.key[:0], id, kindDirectory, from.number)
 	c.value = appendDirectory(beginValue(c.value), from)
 	put(c.key)
 	if from.entries != nil {
 		c.key = appendChunkKey(c.key[:0], id, kindEntries, from.number)
-		c.value = appendEntries(beginValue(c.value), slots{from.base, from.entries, from.deadlines, from.waits, from.keys, from.keyRule, from.bundles})
-		put(c.key)
+		all := slots{from.base, from.entries, from.deadlines, from.waits, from.keys, from.keyRule, from.bundles}
+		if from.storedBefore > 0 {
+			c.value = sealTail(appendEntries(c.value[:0], all.from(int(from.storedBefore)), true))
+			err = batch.Merge(c.key, c.value, nil)
+		} else {
+			c.value = appendEntries(beginValue(c.value), all, c.Compact)
+			put(c.key)
+		}
 	}
 	if from.writeBitmaps {
 		c.key = appendChunkKey(c.key[:0], id, kindBitmaps, from.number)
 		c.value = appendBitmaps(beginValue(c.value), tail.take(from))
 		put(c.key)
 	}
+	return err
 }

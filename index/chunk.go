@@ -172,6 +172,13 @@ func (c *chunk) unsaved(committed uint64) bool {
 	return c.savedN != c.n || c.bitsDirty || c.generation > committed
 }
 
+// changed has the next checkpoint store all entries again, if it has stored this slot before.
+func (c *chunk) changed(slot int) {
+	if slot < int(c.savedN) {
+		c.savedN = 0
+	}
+}
+
 // stored says that all entries are in the store.
 func (c *chunk) stored(committed uint64) bool {
 	return c.savedN == c.n && c.generation <= committed

@@ -1,6 +1,7 @@
 package index
 
 import (
+	"cmp"
 	"encoding/binary"
 	"math"
 	"slices"
@@ -24,8 +25,9 @@ const (
 	flagWaits
 	flagKeys
 	flagBundles
+	flagConsecutive // each LSN follows the previous one, so their distances are left out
 
-	entriesKnown = flagDeadlines | flagWaits | flagKeys | flagBundles
+	entriesKnown = flagDeadlines | flagWaits | flagKeys | flagBundles | flagConsecutive
 )
 
 // Bits of a directory entry's flags.
@@ -47,9 +49,57 @@ type slots struct {
 	bundles   []uint16 // nil = none
 }
 
-// appendEntries encodes the entries of a chunk.
-func appendEntries(dst []byte, s slots) []byte {
+// from returns the slots from one on, as if they were a chunk of their own. They share their columns with s, except the entries.
+func (s slots) from(slot int) slots {
+	skipped := s.entries[slot].delta
+	s.base, s.entries = s.base+segment.LSN(skipped), slices.Clone(s.entries[slot:])
+	for i := range s.entries {
+		s.entries[i].delta -= skipped
+	}
+	s.deadlines, s.waits, s.keys, s.bundles = tailOf(s.deadlines, slot), tailOf(s.waits, slot), tailOf(s.keys, slot), tailOf(s.bundles, slot)
+	return s
+}
+
+func tailOf[T any](column []T, slot int) []T {
+	if column == nil {
+		return nil
+	}
+	return column[slot:]
+}
+
+// join is the inverse of from. It reports whether the tail fits.
+func (s *slots) join(tail *slots) bool {
+	n, more := len(s.entries), len(tail.entries)
+	skipped := tail.base - s.base
+	if tail.base <= s.base+segment.LSN(s.entries[n-1].delta) || skipped > segment.LSN(math.MaxUint32-tail.entries[more-1].delta) || n+more > chunkSlots ||
+		s.keys != nil && tail.keys != nil && s.keyRule != tail.keyRule {
+		return false
+	}
+	for _, e := range tail.entries {
+		s.entries = append(s.entries, entry{e.delta + uint32(skipped), e.size})
+	}
+	s.deadlines, s.waits = joined(s.deadlines, n, tail.deadlines, more), joined(s.waits, n, tail.waits, more)
+	s.keys, s.bundles = joined(s.keys, n, tail.keys, more), joined(s.bundles, n, tail.bundles, more)
+	s.keyRule = cmp.Or(s.keyRule, tail.keyRule)
+	return true
+}
+
+// joined joins two columns of n and more values. A nil column stands for zeros.
+func joined[T any](column []T, n int, tail []T, more int) []T {
+	if column == nil && tail == nil {
+		return nil
+	}
+	column = append(column, make([]T, n+more-len(column))...)
+	copy(column[n:], tail)
+	return column
+}
+
+// appendEntries encodes the entries of a chunk. Versions before [Checkpoint.Compact] cannot read the compact form.
+func appendEntries(dst []byte, s slots, compact bool) []byte {
 	flags := uint64(0)
+	if n := len(s.entries); compact && int(s.entries[n-1].delta) == n-1 {
+		flags |= flagConsecutive
+	}
 	if s.deadlines != nil {
 		flags |= flagDeadlines
 	}
@@ -70,7 +120,9 @@ func appendEntries(dst []byte, s slots) []byte {
 		if i == 0 {
 			dst = binary.AppendUvarint(dst, uint64(e.size))
 		} else {
-			dst = binary.AppendUvarint(dst, uint64(e.delta-last.delta))
+			if flags&flagConsecutive == 0 {
+				dst = binary.AppendUvarint(dst, uint64(e.delta-last.delta))
+			}
 			dst = binary.AppendUvarint(dst, zigzag(int64(e.size)-int64(last.size)))
 		}
 		last = e
@@ -141,26 +193,39 @@ func (d *decoder) keys(s *slots, n int) {
 	}
 }
 
-// decodeEntries is the inverse of appendEntries. It allocates at most one chunk.
+// decodeEntries is the inverse of appendEntries, and joins the tails that follow: see sealTail. It allocates in proportion to one chunk.
 func decodeEntries(key, payload []byte) (slots, error) {
 	d := decoder{rest: payload}
+	s := d.slots()
+	for len(d.rest) > 0 {
+		d.bytes(crcLen)
+		if tail := d.slots(); d.bad == "" && !s.join(&tail) {
+			d.fault("appended entries do not fit")
+		}
+	}
+	if err := d.finish(key); err != nil {
+		return slots{}, err
+	}
+	return s, nil
+}
+
+func (d *decoder) slots() slots {
 	base := segment.LSN(d.uvarint())
 	n := d.bounded(chunkSlots, "number of entries")
 	flags := d.bounded(entriesKnown, "flags")
 	if n == 0 || base == 0 {
 		d.fault("no entries")
 	}
-	// The first entry takes a byte or more, each further one two, a deadline one.
-	if d.bad == "" && uint64(len(d.rest)) < 1+2*(n-1)+n*(flags&flagDeadlines) {
+	if d.bad == "" && uint64(len(d.rest)) < n+n*(flags&flagDeadlines) { // an entry and a deadline each take a byte or more
 		d.fault("payload too short")
 	}
 	if d.bad != "" {
-		return slots{}, d.finish(key)
+		return slots{}
 	}
 	s := slots{base: base}
-	last := d.entries(&s, int(n))
+	last := d.entries(&s, int(n), flags&flagConsecutive != 0)
 	if flags&flagDeadlines != 0 && d.bad == "" {
-		s.deadlines = decodeTimes[int64](&d, int(n))
+		s.deadlines = decodeTimes[int64](d, int(n))
 	}
 	if flags&flagWaits != 0 && d.bad == "" {
 		s.waits = d.waits(int(n))
@@ -177,19 +242,19 @@ func decodeEntries(key, payload []byte) (slots, error) {
 	if uint64(base) > math.MaxUint64-last {
 		d.fault("LSN out of range")
 	}
-	if err := d.finish(key); err != nil {
-		return slots{}, err
-	}
-	return s, nil
+	return s
 }
 
 // entries reads n entries and returns the delta of the last.
-func (d *decoder) entries(s *slots, n int) uint64 {
+func (d *decoder) entries(s *slots, n int, consecutive bool) uint64 {
 	entries := make([]entry, n)
 	delta, size := uint64(0), int64(d.bounded(math.MaxUint32, "size"))
 	entries[0].size = uint32(size)
 	for i := 1; i < len(entries); i++ {
-		step := d.bounded(math.MaxUint32, "LSN delta")
+		step := uint64(1)
+		if !consecutive {
+			step = d.bounded(math.MaxUint32, "LSN delta")
+		}
 		delta += step
 		size += unzigzag(d.bounded(math.MaxUint32<<1, "size delta"))
 		if step == 0 || delta > math.MaxUint32 {

@@ -10,8 +10,11 @@ import (
 // checks.
 const valueVersion = 1
 
-// envelopeLen is what a value has around its payload: version and checksum.
-const envelopeLen = 1 + 4
+const (
+	crcLen = 4
+	// envelopeLen is what a value has around its payload: version and checksum.
+	envelopeLen = 1 + crcLen
+)
 
 // valueCRC covers the key as well, so that a value under another's key is damage.
 func valueCRC(key, body []byte) uint32 {
@@ -27,6 +30,13 @@ func beginValue(dst []byte) []byte {
 // sealValue closes a value begun by beginValue.
 func sealValue(key, value []byte) []byte {
 	return binary.LittleEndian.AppendUint32(value, valueCRC(key, value))
+}
+
+// sealTail closes bytes that Pebble is to append to a stored value. The result is again one value, whose payload includes the previous
+// checksum. That needs no read, because the CRC of any data followed by its own CRC is the same constant.
+func sealTail(tail []byte) []byte {
+	sealed := valueCRC(nil, make([]byte, crcLen)) // the CRC of no data is 0
+	return binary.LittleEndian.AppendUint32(tail, crc32.Update(sealed, crc32.MakeTable(crc32.Castagnoli), tail))
 }
 
 // openValue checks a stored value and returns its payload, which aliases it.

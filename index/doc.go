@@ -111,10 +111,12 @@
 //	          gaps: as in a horizon record; level 0 has those of horizon, and level 1 those of redeliveredTo
 //	dir     = base last-base lowest-base n live transient liveBytes least flags
 //	          least: earliest deadline, 0 = none; flags: 1 bitmaps are stored, 2 the number of further messages in live bundles follows
-//	entries = base n flags size0 (lsn delta, zigzag size delta) * (n-1) deadlines waits keys
+//	entries = part (crc:4 part)*           later checkpoints append parts, each after the value's previous checksum
+//	part    = base n flags size0 (lsn delta, zigzag size delta) * (n-1) deadlines waits keys
 //	          flags: 1 deadlines follow, one for each entry: 0 = none, otherwise
 //	          1 + zigzag of the difference from the previous deadline; 2 waits follow, in
-//	          the same form; 4 keys follow: rule:8 key:8*n, little endian; 8 each entry's further messages follow
+//	          the same form; 4 keys follow: rule:8 key:8*n, little endian; 8 each entry's further messages follow;
+//	          16 the lsn deltas are all 1, and are left out
 //	bitmaps = n which:1 words:8* for each bitmap named in which (1 live,
 //	          2 redelivered, 4 transient), little endian; 8 return counts follow:
 //	          their number, then (slots skipped, count - 1) for each; live entries only

@@ -21,7 +21,8 @@ func (q *Queue) SetKey(p Position, rule, key uint64) {
 	optional := c.page.makeOptional()
 	if optional.keys == nil || optional.keyRule != rule {
 		optional.keys, optional.keyRule = make([]uint64, len(c.page.entries)), rule
+		c.changed(0)
 	}
-	optional.keys[slot] = key
-	c.savedN, q.dirty = 0, true
+	optional.keys[slot], q.dirty = key, true
+	c.changed(slot)
 }

@@ -35,6 +35,7 @@ func pebbleOf(s *Store) *pebble.DB { return s.db.(*pebble.DB) }
 // batchWriter is a *pebble.Batch. See pebbleOf.
 type batchWriter interface {
 	Set(key, value []byte, _ *pebble.WriteOptions) error
+	Merge(key, value []byte, _ *pebble.WriteOptions) error // appends to the value
 	Delete(key []byte, _ *pebble.WriteOptions) error
 	DeleteRange(start, end []byte, _ *pebble.WriteOptions) error
 }
@@ -131,6 +132,8 @@ func options(cfg Config, d *disk) *pebble.Options {
 	if cfg.CacheBytes > 0 {
 		opts.CacheSize = cfg.CacheBytes
 	}
+	// Blocks keep their default size. Larger ones would compress the entries of broadcasts better, but Pebble's search for a flipped bit
+	// in a damaged block is quadratic: it takes seconds for 64 KiB, while the state lock is held.
 	// A page is read once as a rule: reads must not set off compactions.
 	opts.Experimental.ReadSamplingMultiplier = -1
 	opts.Experimental.CompactionScheduler = compactions

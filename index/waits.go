@@ -162,8 +162,8 @@ func (q *Queue) setWait(c *chunk, slot int, w segment.Wait) {
 	if w.Released() {
 		q.clearDeadline(c, slot)
 	}
-	optional.waits[slot] = w
-	c.savedN, q.dirty = 0, true
+	optional.waits[slot], q.dirty = w, true
+	c.changed(slot)
 	if all := q.makeWaits(); w.Kind() == segment.WaitScheduled {
 		all.latestDue = max(all.latestDue, w.Until())
 	}
