@@ -46,6 +46,13 @@ func (c *Cursor) Time() time.Time {
 // seekBatch finds the batch of the present record, or the last sound one before it.
 func (c *Cursor) seekBatch(s *segmentFile) {
 	lsn := c.LSN()
+	if at := c.skim.batchOf(s, lsn); at != 0 {
+		c.batch = batchPlace{}
+		c.walkBatches(s, int(at))
+		if c.batch.file != nil {
+			return
+		}
+	}
 	if c.batch.file == s && lsn >= c.batch.First {
 		c.walkBatches(s, c.batch.at+c.batch.Length)
 		return

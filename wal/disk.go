@@ -24,6 +24,8 @@ type Disk struct {
 	Allocate func(file *os.File, size int64, rest func(written int64) error) error
 	// Free is how many bytes the file system of a folder has room for.
 	Free func(folder string) (uint64, error)
+	// Refused, if set, is called with the size of a write or an allocation for which the disk had no space. It must not block.
+	Refused func(bytes int64)
 	// ReadWaited is called after a wait for the disk in a read of a record or an entry, or in [View.Preload]. Tests count those waits, or
 	// prolong them.
 	ReadWaited func()
@@ -57,9 +59,16 @@ func (d Disk) write(file *os.File, p []byte, offset int64) (int, error) {
 		err = fmt.Errorf("%w: %w", err, unix.ENOSPC)
 	}
 	if err != nil {
+		d.noteRefusal(err, int64(len(p)))
 		return n, fmt.Errorf("write %s at %d: %w", file.Name(), offset, err)
 	}
 	return n, nil
+}
+
+func (d Disk) noteRefusal(err error, bytes int64) {
+	if noSpace(err) && d.Refused != nil {
+		d.Refused(bytes)
+	}
 }
 
 func (d Disk) writeFull(file *os.File, p []byte, offset int64) error {

@@ -109,3 +109,20 @@ func (sp *sparePool) writeOld(file *os.File, p []byte, size int64) error {
 		}
 	}
 }
+
+// giveWayToQuota follows a failed allocation. Under a quota, the log learns only then how little is free. It deletes the spares that it
+// would not have made, since they could keep the free space below Config.KeepFree for good.
+func (sp *sparePool) giveWayToQuota(err error, size int64) {
+	sp.log.disk.noteRefusal(err, size)
+	if !noSpace(err) || sp.log.disk.Refused == nil {
+		return
+	}
+	for deleted := true; deleted; {
+		if free, err := sp.log.disk.Free(sp.log.cfg.Dir); err != nil || free >= sp.keepFree.Load() {
+			return
+		}
+		sp.log.mu.Lock()
+		deleted = sp.deleteOneLocked(readyReserve + 1)
+		sp.log.mu.Unlock()
+	}
+}

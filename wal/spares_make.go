@@ -151,6 +151,7 @@ func (sp *sparePool) create(size int64, recycled string, number uint64) (*spare,
 		job := sp.newJob()
 		rest := func(written int64) error { job.End(written); return sp.log.backgroundCtx.Err() }
 		if err := sp.log.disk.Allocate(file, size, rest); err != nil {
+			defer sp.giveWayToQuota(err, size) // once the file has given its blocks back
 			return discard(err)
 		}
 		sp.allocated++
