@@ -2,7 +2,7 @@
 // with all traffic. A pin keeps single records through compaction, and costs only their bytes. Three things are pinned:
 //
 //   - the audit trail, with the topology records that an undo needs;
-//   - the messages that an operator has purged, discarded or deleted;
+//   - the messages that an operator has purged, discarded or deleted, or that a new policy may remove;
 //   - all records of a queue that has the policy key history-time.
 //
 // A [Set] follows from the log alone, so all nodes agree on it. Losses are added as their records are applied. Everything else is a

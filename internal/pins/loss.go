@@ -20,6 +20,8 @@ const (
 	Restored
 	// Stranded pins its own record: a message that a prepared transaction has committed after the deletion of its queue.
 	Stranded
+	// Limited pins the messages that a queue had when a policy made its limits stricter, and the records of their drops and expiries.
+	Limited
 	kinds
 )
 
@@ -48,6 +50,9 @@ const routineLosses = 1 << 9
 func (l *Loss) Kept() segment.Range {
 	return segment.Range{From: max(l.Span.From, l.Cut), To: l.Span.To}
 }
+
+// HasMessages reports whether the loss pins messages for an undo. A [Cut] gives those up.
+func (l *Loss) HasMessages() bool { return l.Kind == Removed || l.Kind == Limited }
 
 // IsOfExchange reports whether the loss is the deletion of a delayed exchange.
 func (l *Loss) IsOfExchange() bool { return l.Kind == Removed && l.Span.To == l.Record && l.Name == "" }
@@ -153,6 +158,29 @@ func (s *Set) Removed(queue segment.QueueID, records segment.Range) (from Edge) 
 		}
 	}
 	return from
+}
+
+// LimitBefore returns the last active loss of the kind [Limited] that a queue has before a record, or nil. The caller must not change it.
+func (s *Set) LimitBefore(queue segment.QueueID, record segment.LSN) *Loss {
+	for i := s.lossFrom(record) - 1; i >= 0; i-- {
+		if l := &s.Losses[i]; l.Kind == Limited && l.Queue == queue && s.isActive(l) {
+			return l
+		}
+	}
+	return nil
+}
+
+// Explains reports whether a later settle of the queue is pinned by l, which is nil or of the kind [Limited].
+func (l *Loss) Explains(s *segment.Settle) bool {
+	if l == nil || s.Reason != segment.SettleDrop && s.Reason != segment.SettleExpire && s.Reason != segment.SettleTransfer {
+		return false
+	}
+	for span := range s.Ranges() {
+		if span.From <= l.Span.To {
+			return true
+		}
+	}
+	return false
 }
 
 // Has reports whether a record is that of an active loss.

@@ -104,12 +104,6 @@ func (s *Set) OldestMessage() segment.LSN {
 	return oldest
 }
 
-// Oldest returns a record before which nothing is pinned.
-func (s *Set) Oldest() segment.LSN {
-	const none = ^segment.LSN(0)
-	return min(s.OldestMessage(), cmp.Or(s.Audit.Record, none), cmp.Or(s.Undo.Record, none))
-}
-
 // Apply applies a decision.
 func (s *Set) Apply(c *Change) {
 	s.Audit, s.Undo, s.UndoCut = c.Audit, c.Undo, max(s.UndoCut, c.UndoCut)
@@ -131,7 +125,7 @@ func (s *Set) Apply(c *Change) {
 	}
 	s.Losses = slices.Clone(s.Losses)
 	for i := range s.Losses {
-		if l := &s.Losses[i]; l.Kind == Removed {
+		if l := &s.Losses[i]; l.HasMessages() {
 			l.Cut = max(l.Cut, cuts[l.Queue], cuts[0])
 		}
 	}
