@@ -5,6 +5,7 @@ type QueueDetails struct {
 	Growth             float64           `json:"growth"`                      // messages per second
 	Removed            map[string]uint64 `json:"removed"`                     // by cause
 	OldestAge          *float64          `json:"oldest_message_age,omitzero"` // seconds
+	UndoLacks          int64             `json:"undo_lacks_bytes,omitzero"`   // the disk is short of this much, so an undo may be partial
 	HistorySince       string            `json:"history_since,omitzero"`      // the log has all its messages from then on
 	HeadReturns        int               `json:"head_message_returns,omitzero"`
 	EmptyIn            *float64          `json:"empty_in_seconds,omitzero"`

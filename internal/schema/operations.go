@@ -89,6 +89,7 @@ const (
 	Downloaded      Removal = "queue.download" // the messages stay
 	Taken           Removal = "queue.get"
 	Rejected        Removal = "queue.reject"
+	Limited         Removal = "queue.limit"         // by a policy; it precedes the removals, estimates their count, and lists all of the queue's messages
 	DeletedSessions Removal = "mqtt.delete-session" // it counts sessions, not their messages
 	DeletedRetained Removal = "mqtt.delete-retained"
 	// These two follow an operator's decision, whose own record is a publish that compaction drops.

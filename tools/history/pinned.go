@@ -2,6 +2,7 @@ package history
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/pins"
@@ -23,6 +24,22 @@ func (t *Topology) applyFloor(f *schema.Fields, lsn segment.LSN) error {
 		t.pins.Apply(change)
 	}
 	return err
+}
+
+// NameDeletedHosts learns the names of deleted virtual hosts from the pinned deletions of their queues. Call it before AddPinnedQueues.
+// payloadOf returns a record's payload, or nil.
+func (t *Topology) NameDeletedHosts(payloadOf func(segment.LSN) []byte) {
+	tried := make(map[uint32]bool)
+	for _, l := range slices.Backward(t.pins.Losses) { // only a host's last deletions have its name
+		if _, known := t.hostNames[l.VHost]; known || l.Name == "" || tried[l.VHost] {
+			continue
+		}
+		tried[l.VHost] = true
+		field, _, _ := amqp.RawTable(payloadOf(l.Record)).Lookup("vhost_name") // a malformed record has none
+		if name, _ := field.Longstr(); len(name) > 0 {
+			t.hostNames[l.VHost] = string(name)
+		}
+	}
 }
 
 // AddPinnedQueues adds the deleted queues whose messages the log keeps. Call it after applying a snapshot ahead of a compacted file.

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
@@ -49,6 +50,14 @@ func deleteObject(ctx context.Context, c *cobra.Command, a *client, at, kind, na
 func noteUndo(c *cobra.Command, queue, kind string) {
 	if !isDryRun(c) {
 		note(c, "To undo: %s", command.Suggest(c, "undo", "--queue", queue, "--kind", kind, "--yes"))
+	}
+}
+
+// noteShortUndo warns if the disk has no room to keep the messages that a queue loses. q is the queue as the API shows it.
+func noteShortUndo(c *cobra.Command, q object) {
+	own, _ := q["millrace"].(map[string]any)
+	if lacks := int64(object(own).number("undo_lacks_bytes")); lacks > 0 {
+		note(c, "An undo may be partial: publishers need %s of the space that history and undo take.", units.RoundSize(lacks))
 	}
 }
 

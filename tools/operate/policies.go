@@ -10,7 +10,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/tools/command"
+	"github.com/millrace-mq/millrace/tools/terminal"
 )
 
 func policyCommands() []*cobra.Command {
@@ -89,6 +91,7 @@ func policySet() *cobra.Command {
 	applyTo := c.Flags().String("apply-to", "all", "all, queues, exchanges, classic_queues, quorum_queues or streams")
 	priority := c.Flags().Int("priority", 0, "if several policies match, the one with the highest priority applies")
 	operator := c.Flags().Bool("operator", false, "set an operator policy, which caps the values of arguments and other policies")
+	dryRunFlag(c)
 	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
 		definition, err := arguments(args[2:])
 		if err != nil {
@@ -97,15 +100,48 @@ func policySet() *cobra.Command {
 		kind := policyKind(*operator)
 		at, next := path(kind, *vhost, args[0]), object{"pattern": args[1], "definition": definition, "apply-to": *applyTo, "priority": *priority}
 		previous, err := a.find(ctx, at)
-		if err == nil {
-			err = a.do(ctx, http.MethodPut, at, next, nil)
+		if err != nil {
+			return err
 		}
-		if err == nil {
-			reportReplaced(c, fmt.Sprintf("%s %q", nouns[kind], args[0]), previous, next, "pattern", "apply-to", "priority", "definition")
+		return withLosses(ctx, c, a, at, next, func() error {
+			subject := fmt.Sprintf("%s %q", nouns[kind], args[0])
+			if err := a.do(ctx, http.MethodPut, at, next, nil); err != nil {
+				return err
+			}
+			if isDryRun(c) {
+				fmt.Fprint(c.OutOrStdout(), outcomeLine(c, subject, "set"))
+			} else {
+				reportReplaced(c, subject, previous, next, "pattern", "apply-to", "priority", "definition")
+			}
 			reportIgnoredLimit(c, definition, *applyTo)
-		}
-		return err
+			return nil
+		})
 	})
+}
+
+// withLosses makes a change to the policy at a path, and names the queues that lose messages by it. request describes the change.
+func withLosses(ctx context.Context, c *cobra.Command, a *client, at string, request object, change func() error) error {
+	var losses []api.PolicyLoss
+	switch err := a.send(ctx, false, http.MethodPost, at+"/dry-run", request, &losses); {
+	case err == nil || !isDryRun(c): // the change reports its own errors
+	case !lacksRoute(err):
+		return err
+	default:
+		defer note(c, "This broker has not said which queues would lose messages.")
+	}
+	if err := change(); err != nil {
+		return err
+	}
+	for _, l := range losses {
+		fmt.Fprintln(c.OutOrStdout(), terminal.Safe(l.Text))
+	}
+	if slices.ContainsFunc(losses, func(l api.PolicyLoss) bool { return l.Stream }) {
+		note(c, "A stream's loss cannot be undone, but 'millrace replay' finds its messages for --undo-time.")
+	}
+	if !isDryRun(c) && slices.ContainsFunc(losses, func(l api.PolicyLoss) bool { return !l.Stream }) {
+		note(c, "To undo: change the policy back, and run 'millrace undo --queue NAME --yes' for each queue.")
+	}
+	return nil
 }
 
 // reportIgnoredLimit tells the user if a policy passes over classic queues because it has a delivery limit.
@@ -123,7 +159,8 @@ func policyDelete() *cobra.Command {
 	operator := c.Flags().Bool("operator", false, "delete an operator policy")
 	dryRunFlag(c)
 	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
-		err := deleteObject(ctx, c, a, path(policyKind(*operator), *vhost, args[0]), "policy", args[0])
+		at := path(policyKind(*operator), *vhost, args[0])
+		err := withLosses(ctx, c, a, at, object{"delete": true}, func() error { return deleteObject(ctx, c, a, at, "policy", args[0]) })
 		if isMissing(err) && !*operator && a.do(ctx, http.MethodGet, path(policyKind(true), *vhost, args[0]), nil, nil) == nil {
 			return fmt.Errorf("%q is an operator policy; add --operator to delete it", args[0])
 		}

@@ -3,6 +3,7 @@ package operate
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -127,11 +128,15 @@ func queuePurge() *cobra.Command {
 		if err := a.do(ctx, http.MethodGet, path("queues", *vhost, args[0]), nil, &q); err != nil {
 			return err
 		}
-		if err := a.do(ctx, http.MethodDelete, path("queues", *vhost, args[0], "contents"), nil, nil); err != nil {
+		var answer []byte
+		if err := a.do(ctx, http.MethodDelete, path("queues", *vhost, args[0], "contents")+"?count=true", nil, &answer); err != nil {
 			return err
 		}
-		n := readyAndWaiting(q)
+		count := struct{ Purged int }{readyAndWaiting(q)}
+		_ = json.Unmarshal(answer, &count) // a dry run and an older broker give no answer
+		n := count.Purged
 		if n > 0 {
+			defer noteShortUndo(c, q)
 			defer noteUndo(c, args[0], "purge")
 		}
 		return printAnswer(c.OutOrStdout(), *asJSON, object{"purged": n, "dry_run": isDryRun(c)}, outcomeLine(c, messages(n), "purged"))

@@ -148,6 +148,9 @@ func (d *queueDeletion) deleteAll(ctx context.Context, c *cobra.Command, a *clie
 		deleted = append(deleted, q)
 	}
 	err := d.report(c, deleted, a.dryRun)
+	if i := slices.IndexFunc(deleted, func(q object) bool { return q.number("messages") > 0 }); i >= 0 {
+		noteShortUndo(c, deleted[i])
+	}
 	for _, q := range deleted {
 		if !q.flag("exclusive") {
 			noteUndo(c, q.text("name"), "delete")

@@ -129,6 +129,12 @@ func vhostDelete() *cobra.Command {
 	c := &cobra.Command{Use: "delete NAME", Short: "delete a virtual host and everything in it", Args: command.Args("NAME")}
 	dryRunFlag(c)
 	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
-		return deleteObject(ctx, c, a, path("vhosts", args[0]), "virtual host", args[0])
+		var host object
+		_ = a.do(ctx, http.MethodGet, path("vhosts", args[0]), nil, &host) // the deletion reports errors
+		err := deleteObject(ctx, c, a, path("vhosts", args[0]), "virtual host", args[0])
+		if n := int(host.number("messages")); n > 0 && err == nil {
+			note(c, "There is no undo, but 'millrace replay' finds its %s for --undo-time.", messages(n))
+		}
+		return err
 	})
 }

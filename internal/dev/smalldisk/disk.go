@@ -3,6 +3,8 @@ package smalldisk
 import (
 	"bytes"
 	"errors"
+	"os/exec"
+	"strconv"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -107,4 +109,14 @@ func (d *Disk) Written() int64 {
 	bytes, err := d.volume.Written()
 	d.check(err)
 	return bytes
+}
+
+// SetQuota limits a btrfs disk to some bytes. statfs does not show that limit.
+func (d *Disk) SetQuota(bytes int64) {
+	d.t.Helper()
+	for _, args := range [][]string{{"quota", "enable"}, {"quota", "rescan", "-w"}, {"qgroup", "limit", strconv.FormatInt(bytes, 10)}} {
+		if out, err := exec.Command("btrfs", append(args, d.Folder)...).CombinedOutput(); err != nil {
+			d.t.Fatalf("btrfs %s: %v: %s", args, err, out)
+		}
+	}
 }

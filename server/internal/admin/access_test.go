@@ -50,7 +50,7 @@ func needs(method, path string) string {
 		return "policymaker"
 	case strings.HasPrefix(path, "/api/log/"), strings.HasPrefix(path, "/api/replay/"), strings.HasSuffix(path, "/republish"), strings.HasPrefix(path, "/api/undo/"), strings.HasPrefix(path, "/api/rescue/"): // messages of all virtual hosts
 		return "administrator"
-	case path == "/api/digest", path == "/api/backup", strings.HasSuffix(path, "/seek"), strings.HasPrefix(path, "/api/cluster/"), strings.HasPrefix(path, "/api/transactions/") && !reads:
+	case path == "/api/digest", path == "/api/disk", path == "/api/backup", strings.HasSuffix(path, "/seek"), strings.HasPrefix(path, "/api/cluster/"), strings.HasPrefix(path, "/api/transactions/") && !reads:
 		return "administrator"
 	case path == "/api/bridges/resume":
 		return "administrator"

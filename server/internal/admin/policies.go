@@ -1,6 +1,15 @@
 package admin
 
-import "github.com/millrace-mq/millrace/internal/policy"
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/policy"
+	"github.com/millrace-mq/millrace/internal/units"
+	"github.com/millrace-mq/millrace/server/internal/broker/topology"
+)
 
 func policyObject(p policy.Policy) object {
 	return object{
@@ -46,7 +55,8 @@ func (r *request) setPolicy(operator bool) (any, error) {
 	return done{created: missing != nil}, r.setPolicyOf(b, r.names["policy"], operator)
 }
 
-func (r *request) setPolicyOf(b *body, name string, operator bool) error {
+// policyIn reads a policy from a body. The caller must check b.fault.
+func policyIn(b *body, name string, operator bool) policy.Policy {
 	b.need("pattern", "definition")
 	p := policy.Policy{
 		Name: name, Operator: operator, Pattern: b.text("pattern"), ApplyTo: policy.ApplyTo(b.text("apply-to")),
@@ -55,6 +65,11 @@ func (r *request) setPolicyOf(b *body, name string, operator bool) error {
 	if operator && p.ApplyTo == "" {
 		p.ApplyTo = policy.ApplyToQueues
 	}
+	return p
+}
+
+func (r *request) setPolicyOf(b *body, name string, operator bool) error {
+	p := policyIn(b, name, operator)
 	if b.fault != nil {
 		return b.fault
 	}
@@ -81,4 +96,46 @@ func (r *request) dropPolicy(operator bool) (any, error) {
 		return nil, err
 	}
 	return done{}, c.DeletePolicy(r.names["policy"], operator)
+}
+
+func predictPolicy(r *request) (any, error)         { return policyLosses(r, false) }
+func predictOperatorPolicy(r *request) (any, error) { return policyLosses(r, true) }
+
+func policyLosses(r *request, operator bool) (any, error) {
+	b, err := r.body()
+	if err != nil {
+		return nil, err
+	}
+	p, deletes := policy.Policy{Name: r.names["policy"], Operator: operator}, b.flag("delete", false)
+	if !deletes {
+		p = policyIn(b, p.Name, operator)
+	}
+	c, err := r.caller()
+	if err = cmp.Or(b.fault, err); err != nil {
+		return nil, err
+	}
+	losses, err := c.Host.PredictPolicy(p, deletes)
+	all := []api.PolicyLoss{}
+	for i := range losses {
+		l := &losses[i]
+		all = append(all, api.PolicyLoss{
+			Queue: l.Queue.Name, Text: lossText(l), Stream: l.Queue.Stream, Messages: l.Messages, Expired: l.Expired, Dropped: l.Dropped, Expires: l.Expires,
+		})
+	}
+	return all, err
+}
+
+func lossText(l *topology.PolicyLoss) string {
+	subject, lost, all := fmt.Sprintf("Queue %q", l.Queue.Name), l.Expired+l.Dropped, units.Count(l.Messages, "message")
+	if l.Queue.Stream {
+		subject = fmt.Sprintf("Stream %q", l.Queue.Name)
+	}
+	if lost == 0 {
+		return fmt.Sprintf("%s is deleted with its %s unless it is used within %s.", subject, all, units.RoundDuration(time.Duration(l.Rules.Expires)*time.Millisecond))
+	}
+	verb := "loses"
+	if l.Rules.DeadLetters {
+		verb = "dead-letters"
+	}
+	return fmt.Sprintf("%s %s about %d of its %s.", subject, verb, lost, all)
 }

@@ -194,7 +194,7 @@ func showQueue(r *request) (any, error) {
 	own := api.QueueDetails{
 		Growth: q.Growth(), Removed: q.Removed(), HeadReturns: int(head.Returns), NamedConsumers: q.NamedConsumers(),
 		OldestAge: optional(time.Since(head.Oldest).Seconds(), !head.Oldest.IsZero()), EmptyIn: optional(left.Seconds(), drains),
-		HistorySince: timeText(r.api.Monitor.HistorySince(&q).UnixMilli()),
+		HistorySince: timeText(r.api.Monitor.HistorySince(&q).UnixMilli()), UndoLacks: r.api.Broker.HistoryReach().Lacks,
 	}
 	if to, key, ok := q.DeadLetters(); ok {
 		own.DeadLetterExchange, own.DeadLetterKey = &to, &key
@@ -295,7 +295,10 @@ func purgeQueue(r *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	_, err = c.Purge(r.names["queue"])
+	n, err := c.Purge(r.names["queue"])
+	if r.URL.Query().Get("count") == "true" {
+		return object{"purged": n}, err
+	}
 	return done{}, err
 }
 

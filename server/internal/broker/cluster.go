@@ -154,11 +154,6 @@ func (b *Broker) handOverIfFull() {
 	}
 }
 
-// voterIsFull reports whether another voter has less free disk space than the disk alarm requires.
-func (b *Broker) voterIsFull() bool {
-	return b.cfg.Cluster != nil && b.cfg.Cluster.Room() <= b.alarms.DiskFree()
-}
-
 // KeepsShovelQueues reports whether a shovel from an exchange may have a durable queue. A leader of an earlier version would bind a second
 // queue beside it, and messages would be forwarded from both.
 func (b *Broker) KeepsShovelQueues() bool { return b.registry.HasLevel(group.LevelConservation) }

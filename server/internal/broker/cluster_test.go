@@ -21,9 +21,11 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/broker/past"
 	"github.com/millrace-mq/millrace/server/internal/broker/topology"
+	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/group/grouptest"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/rigs/coretest"
+	"github.com/millrace-mq/millrace/server/internal/store"
 	"github.com/millrace-mq/millrace/wal"
 )
 
@@ -484,27 +486,44 @@ func TestLeaderRetiresNothingByAFloorThatItCouldNotLog(t *testing.T) {
 	first := f.Broker.Log().First()
 	full.Store(true)
 	free.Store(0)
+	f.Pass()
 	f.Checkpoint()
 	coretest.Want(t, "first record", f.Broker.Log().First(), first)
 	coretest.Want(t, "asked to hand over", len(cluster.HandOvers()) > 0, true)
 	full.Store(false)
 }
 
-func TestHistoryShrinksForTheVoterWithTheLeastRoom(t *testing.T) {
+func TestHistoryShrinksForAShortMajorityAtOnceAndForOneVoterAfterItsGrace(t *testing.T) {
 	t.Parallel()
-	cfg, _ := coretest.WithFreeSpace(coretest.ShortHistory)
-	cfg.CheckpointEvery, cfg.Alarms.Every = 5*time.Millisecond, 5*time.Millisecond
-	f, cluster := coretest.Lead(t, cfg)
-	c := f.Client()
-	c.Durable("q")
-	for range coretest.Backlog / 2 {
-		c.Send("q", strings.Repeat("x", 10_000))
+	for name, test := range map[string]struct {
+		other group.Disk
+		grace time.Duration
+	}{
+		"one voter":  {group.Disk{Node: "c", Free: 1 << 40}, store.ShortVoterGrace},
+		"a majority": {group.Disk{Node: "c"}, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				cfg, _ := coretest.WithFreeSpace(coretest.WithoutSyncs(coretest.ShortHistory))
+				f, cluster := coretest.Lead(t, cfg)
+				c := f.Client()
+				c.Durable("q")
+				for range coretest.Backlog / 2 {
+					c.Send("q", strings.Repeat("x", 10_000))
+				}
+				c.MustPurge("q")
+				floor := func() segment.LSN { return f.Broker.Internals().Store.History().Floor }
+				cluster.SetDisks(group.Disks{Up: []group.Disk{{Node: "b"}, test.other}})
+				if test.grace > 0 {
+					coretest.Elapse(test.grace)
+					coretest.Want(t, "the floor at the end of the grace", floor(), 0)
+					coretest.Want(t, "voters that are announced", len(f.Broker.HistoryReach().ShortVoters), 1)
+				}
+				coretest.Elapse(15 * time.Second)
+				coretest.Want(t, "the floor has risen", floor() > 1, true)
+			})
+		})
 	}
-	c.MustPurge("q")
-	f.Eventually("a checkpoint", func() bool { return f.Sealed() && f.Broker.Checkpointed() == f.Broker.Log().Last() })
-	coretest.Want(t, "first record", f.Broker.Log().First(), 1)
-	cluster.SetRoom(0)
-	f.Eventually("a higher floor", func() bool { return f.Broker.Internals().Store.History().Floor > 1 })
 }
 
 func TestReplayOnALeaderBeginsAtTheFloor(t *testing.T) {

@@ -45,7 +45,8 @@ func jsonOrders(n int) (bodies []string) {
 // coldFixture is a broker in fake time, whose disk the test controls.
 type coldFixture struct {
 	*coretest.Fixture
-	free    atomic.Uint64
+	free    atomic.Uint64 // at most
+	disk    coretest.Disk
 	onWrite atomic.Pointer[func() error] // of a compacted file
 }
 
@@ -56,7 +57,10 @@ func withColdFiles(t *testing.T, cfg broker.Config, test func(*coldFixture)) {
 		f.free.Store(1 << 40)
 		cfg.SegmentSize, cfg.CheckpointEvery = cmp.Or(cfg.SegmentSize, 64<<10), time.Second
 		cfg.Replicate = func(committed func()) { go committed() }
-		cfg.Alarms = alarm.Config{Every: time.Hour, Sources: alarm.Sources{Free: func(string) (uint64, error) { return f.free.Load(), nil }}}
+		cfg.Alarms = alarm.Config{Every: time.Hour, Sources: alarm.Sources{Free: func(folder string) (uint64, error) {
+			free, err := f.disk.Free(folder)
+			return min(free, f.free.Load()), err
+		}}}
 		cfg.Disk.WriteAt = func(file *os.File, p []byte, at int64) (int, error) {
 			if hook := f.onWrite.Load(); hook != nil && strings.HasSuffix(file.Name(), ".old.tmp") {
 				if err := (*hook)(); err != nil {

@@ -27,7 +27,7 @@ func (b *Broker) watchAlarms() {
 		b.store.Reread()
 		b.clock.checkSystemTime()
 		b.handOverIfFull() // at every check, because no other node may have been ready before
-		if b.alarms.Active()&alarm.Disk != 0 || b.voterIsFull() {
+		if b.alarms.Active()&alarm.Disk != 0 {
 			b.store.DiskIsLow()
 		}
 		b.store.Compactor.CheckPressure()

@@ -84,6 +84,9 @@ func (b *Broker) CompactionStats() store.CompactionStats { return b.store.Compac
 // HistoryReach says how far back the log reaches.
 func (b *Broker) HistoryReach() *store.HistoryReach { return store.NewHistoryReach(b.store) }
 
+// DiskUse says what takes the space of the log.
+func (b *Broker) DiskUse() store.DiskUse { return store.NewDiskUse(b.store) }
+
 // Backup calls [store.Store.Backup].
 func (b *Broker) Backup(ctx context.Context, to string) (store.Backup, error) {
 	return b.store.Backup(ctx, to)

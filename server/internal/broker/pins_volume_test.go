@@ -121,7 +121,7 @@ func TestLowDiskTakesFromTheLargestPinsAndSaysSo(t *testing.T) {
 		sendNoise(c, "flood", size)
 		c.MustPurge("flood")
 		floodPast(c)
-		f.free.Store(size)
+		f.disk.Resize(size)
 		floodPast(c)
 		f.wantLogWithin(size/4, size)
 		set := f.pins()

@@ -163,7 +163,7 @@ func TestOffsetsOutlastALostRecordOfRetention(t *testing.T) {
 	t.Parallel()
 	f := coretest.Open(t)
 	c := f.Client()
-	c.Stream("s", amqp.Table{"x-max-length-bytes": int64(2), "x-stream-max-segment-size-bytes": int64(2)})
+	c.Stream("s", twoTinyMessages)
 	c.SendConfirmed("s", "a", "b", "c", "d")
 	f.Eventually("retention", func() bool { return c.Ready("s") == 2 })
 	loseRecords(f, "\x05first")

@@ -6,6 +6,7 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/chans"
 	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/server/internal/state"
 	"github.com/millrace-mq/millrace/wal"
 )
 
@@ -25,11 +26,29 @@ func (r *retentionWorker) wake() { chans.Signal(r.kick) }
 
 func (r *retentionWorker) run(stop <-chan struct{}) {
 	r.view = r.broker.log.NewView()
+	r.convertOldStreams()
 	for chans.Woken(r.kick, stop) {
 		for more := true; more && !chans.Closed(stop); {
 			more = false
 			for vh := range r.broker.hosts {
 				more = r.shed(vh) || more
+			}
+		}
+	}
+}
+
+// convertOldStreams makes the streams of older versions count the overhead of new messages. After an error, the next start does that.
+func (r *retentionWorker) convertOldStreams() {
+	for vh := range r.broker.hosts {
+		var old []*queue.Queue
+		for q := range vh.QueuesInTurn {
+			if q.Stream && !q.CountsHeaders && q.AsStream().State().HeadersAfter == 0 {
+				old = append(old, q)
+			}
+		}
+		for _, q := range old {
+			if state.CountHeaders(r.broker.term, vh.Host.Host, q, r.broker.log.Last()) != nil {
+				return
 			}
 		}
 	}

@@ -117,8 +117,13 @@ func (o *opening) Backlog() <-chan struct{} {
 	return r.backlogFell
 }
 
-// Room implements group.Cluster.
-func (o *opening) Room() uint64 { return o.room.Load() }
+// Disks implements group.Cluster.
+func (o *opening) Disks() group.Disks {
+	if disks := o.disks.Load(); disks != nil {
+		return *disks
+	}
+	return group.Disks{}
+}
 
 // Full implements group.Cluster.
 func (o *opening) Full() bool { return o.full.Load() }
@@ -172,7 +177,7 @@ func (o *opening) needed() segment.LSN {
 	oldest, absent, free := o.followerPositions()
 	givenUp := segment.LSN(0)
 	for _, synced := range absent {
-		if worthKeeping(o.log, synced, store.HistoryAllowance(free, o.replica.cfg.DiskFree())) {
+		if worthKeeping(o.log, synced, store.WorkingSpace(free, o.replica.cfg.DiskFree())) {
 			oldest = min(oldest, synced)
 		} else {
 			givenUp = max(givenUp, synced)
@@ -238,7 +243,7 @@ func (o *opening) close(checkpoint bool) error {
 // leadership is the part of an opening that only a leader has.
 type leadership struct {
 	leasedUntil atomic.Int64 // since the replica's start
-	room        atomic.Uint64
+	disks       atomic.Pointer[group.Disks]
 	full        atomic.Bool
 	uploadsFrom atomic.Uint64 // see UploadsFrom
 	givenUp     atomic.Uint64 // no segments are kept for an absent follower whose log ends here or earlier
@@ -273,7 +278,6 @@ type leadership struct {
 }
 
 func (l *leadership) init() {
-	l.room.Store(math.MaxUint64)
 	l.wakeManager, l.drain, l.drained, l.closed = make(chan struct{}, 1), make(chan struct{}), make(chan struct{}), make(chan struct{})
 	l.changing, l.copying = make(chan struct{}, 1), make(chan struct{}, 1)
 	l.progress.checkedAt = time.Now()

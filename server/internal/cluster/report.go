@@ -13,6 +13,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/chans"
+	"github.com/millrace-mq/millrace/server/internal/group"
 )
 
 // report is what each member tells the others regularly.
@@ -21,7 +22,8 @@ type report struct {
 	Level    int               `json:"level"`
 	DiskFree uint64            `json:"disk_free"`
 	DiskFull bool              `json:"disk_full,omitempty"`
-	Unfit    bool              `json:"unfit,omitempty"` // to lead, because it is stopping or damaged
+	LogBytes int64             `json:"log_bytes,omitempty"` // when DiskFree was measured; older versions send none
+	Unfit    bool              `json:"unfit,omitempty"`     // to lead, because it is stopping or damaged
 	Settings map[string]string `json:"settings,omitempty"`
 	// Started is when the replica started, in ms since 1970 by its machine's clock. Older versions send none.
 	Started int64 `json:"started,omitempty"`
@@ -66,6 +68,9 @@ func (r *replica) measure() {
 		own.DiskFree, own.DiskFull = free, err == nil && free < r.cfg.DiskFree()
 		keep := r.keepFree()
 		r.mu.Lock()
+		if o := r.opening; o != nil && o.log != nil {
+			own.LogBytes = o.log.TotalsFrom(0).Bytes
+		}
 		r.own, r.settings = own, settings
 		if o := r.opening; o != nil && o.follower != nil {
 			o.log.SetKeepFree(keep) // the limit may have been reloaded
@@ -193,18 +198,28 @@ func (r *replica) receiveReportLocked(p *peer, got *report) {
 
 // noteRoomLocked sums up the other voters' disks for the broker.
 func (o *opening) noteRoomLocked() {
-	r, room := o.replica, uint64(math.MaxUint64)
+	r, disks := o.replica, group.Disks{}
 	hasRoom := func(m member) bool {
 		p := r.peers[m.ID]
 		if m.ID == r.id || !r.upLocked(p) || p.report.Level == 0 {
 			return m.ID == r.id || r.upLocked(p)
 		}
-		room = min(room, p.report.DiskFree)
 		return !p.report.DiskFull
+	}
+	for _, m := range r.state.Membership.Members {
+		switch p := r.peers[m.ID]; {
+		case !m.Voter || m.ID == r.id:
+		case !r.upLocked(p):
+			disks.Down++
+		case p.report.Level == 0: // it has not measured its disk yet
+			disks.Up = append(disks.Up, group.Disk{Node: m.Name, Free: math.MaxUint64})
+		default:
+			disks.Up = append(disks.Up, group.Disk{Node: m.Name, Free: p.report.DiskFree, Log: p.report.LogBytes})
+		}
 	}
 	anyFull := slices.ContainsFunc(r.state.Membership.Members, func(m member) bool { return r.upLocked(r.peers[m.ID]) && r.peers[m.ID].report.DiskFull })
 	full := r.state.Membership.spare(hasRoom) < 0 && anyFull
-	o.room.Store(room)
+	o.disks.Store(&disks)
 	if o.full.Swap(full) != full {
 		r.notifyLeased = true
 	}

@@ -53,6 +53,25 @@ const LevelPartitions = 8
 // LevelRegrouping is the feature level from which on the log may have files with segment.FeatureComplete.
 const LevelRegrouping = 9
 
+// LevelCompactIndex is the feature level from which on a copy of the index may have appended and consecutive entries.
+const LevelCompactIndex = 9
+
+// LevelLimits is the feature level from which on a policy pins the messages of the queues that it limits.
+const LevelLimits = 9
+
+// Disks describes the disks of a leader's other voters.
+type Disks struct {
+	Up   []Disk // immutable
+	Down int
+}
+
+// Disk is a voter's last report on its disk.
+type Disk struct {
+	Node string
+	Free uint64 // bytes
+	Log  int64  // the bytes of its log at that time, or 0 if they are unknown
+}
+
 // Cluster connects a term to the other nodes. The cluster moves the term's Safe with [Term.Commit], and ends the term.
 type Cluster interface {
 	// Member returns the value for the log's Config.Member.
@@ -65,8 +84,8 @@ type Cluster interface {
 	Backlog() <-chan struct{}
 	// Leased reports whether a majority has answered so recently that no other node can be the leader. It takes no lock.
 	Leased() bool
-	// Room returns the least free disk space, in bytes, that another voter has reported. It takes no lock.
-	Room() uint64
+	// Disks returns what the other voters have reported to the leader. It takes no lock.
+	Disks() Disks
 	// Full reports whether so many voters are short of disk space that the rest are no majority. It takes no lock.
 	Full() bool
 	// Level returns the feature level that all members understand. It never falls. The caller holds no lock.

@@ -43,6 +43,8 @@ type Declaration struct {
 	Quorum bool
 	// Stream: a stream (chapter 22) treats every message as persistent, and keeps it after delivery.
 	Stream bool
+	// CountsHeaders is set for a stream whose size has always included the overhead of its messages: see [CountsOverhead].
+	CountsHeaders bool
 	// User declared the queue, which counts towards that user's limit. It is empty for a definitions file or an older log.
 	User string
 	// UserBackend and UserID distinguish users with the same name.
@@ -207,6 +209,7 @@ func (q *Queue) Deleted() bool { return q.deleted }
 type Message struct {
 	LSN       segment.LSN
 	Size      uint32 // body size in bytes
+	Overhead  uint32 // about the rest of its record
 	Transient bool
 	// Redelivered is set if a consumer may have got the message before it enters the queue.
 	Redelivered bool
@@ -246,6 +249,9 @@ func (q *Queue) push(m *Message) (*lane, index.Position) {
 	item := index.Item{
 		LSN: m.LSN, Size: m.Size, Deadline: q.deadline(m), Wait: q.waits.firstWait(l, m),
 		Transient: m.Transient && !q.keepsTransient(m.LSN), Redelivered: m.Redelivered,
+	}
+	if q.stream != nil && CountsOverhead(&q.Declaration, q.stream.State(), m.LSN) {
+		item.Size += m.Overhead
 	}
 	p := l.Push(item)
 	q.stats.countPublished()

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"sync/atomic"
@@ -69,6 +70,8 @@ type StreamState struct {
 	Marks []Mark
 	// End is the last logged end of the stream. Earlier offsets are never reassigned.
 	End Mark
+	// HeadersAfter is the last record that counts only with its body, in a stream that an older version has declared. 0 means all.
+	HeadersAfter segment.LSN
 	// Places are the stored offsets at which consumers resume, by tag.
 	Places map[string]uint64
 	// Extended says that the stream may have bundles and the following fields, which older versions would misread.
@@ -117,6 +120,7 @@ func (s *StreamState) With(c *StreamState) *StreamState {
 			}
 		}
 	}
+	next.HeadersAfter = cmp.Or(s.HeadersAfter, c.HeadersAfter)
 	next.Extended = s.Extended || c.Extended
 	next.Stored = storedWith(next.Stored, c)
 	next.Sequences = s.Sequences.With(c.Sequences)

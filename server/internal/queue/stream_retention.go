@@ -6,6 +6,12 @@ import "github.com/millrace-mq/millrace/segment"
 // the stream exceeds Rules.MaxBytes, or when all its messages are older than Rules.MaxAge. Only the log has their age, so the broker reads
 // it without the state lock, and then logs the removal.
 
+// CountsOverhead reports whether the message in a record adds its overhead to the size of a stream, so that a limit bounds the disk space.
+// Older versions counted only bodies. Their messages keep that size, or an upgrade would remove them.
+func CountsOverhead(d *Declaration, s *StreamState, lsn segment.LSN) bool {
+	return d.CountsHeaders || s.HeadersAfter != 0 && lsn > s.HeadersAfter
+}
+
 // checkRetention lists the stream for TakeShedding if its oldest segment may have to be removed.
 func (s *Stream) checkRetention(now int64) {
 	r := s.q.rules

@@ -144,7 +144,7 @@ func (m *member) startGroups(cfg *Settings, logins []access.Step) (*replicas.Set
 		Name: m.cfg.Name, Peers: m.roster, Dial: m.dialer(peer.Raft), ElectionTimeout: m.cfg.ElectionTimeout,
 		Follower: follower.Config{
 			Data: b.Data, SegmentSize: b.SegmentSize, CheckpointEvery: b.CheckpointEvery,
-			Direct: b.Direct, WriteBuffer: m.followerWriteBuffer(cfg.MemoryLimit),
+			Disk: b.Disk, Direct: b.Direct, WriteBuffer: m.followerWriteBuffer(cfg.MemoryLimit),
 			LoopbackUsers: b.LoopbackUsers, Logins: logins, Logger: n.logger,
 		},
 		RelayFaults: m.relayWatch.Faults,

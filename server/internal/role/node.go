@@ -14,6 +14,8 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/offsite/shipper"
 	"github.com/millrace-mq/millrace/server/internal/role/rewind"
+	"github.com/millrace-mq/millrace/server/internal/space"
+	"github.com/millrace-mq/millrace/wal"
 )
 
 // Role is what differs between a [single] node and a [member] of a cluster. Only WhyNotStop may be called before [Node.Open] has succeeded.
@@ -57,6 +59,7 @@ type Node struct {
 	data, version string
 	logger        *slog.Logger
 	ports         Ports
+	space         *space.Meter
 	definitions   *DefinitionsFile
 	backup        *shipper.Target // nil without a continuous backup
 	ctx           context.Context
@@ -76,12 +79,20 @@ type Node struct {
 func NewNode(cfg *Settings, definitions *DefinitionsFile, cluster *Cluster, backup *shipper.Target) *Node {
 	n := &Node{data: cfg.Broker.Data, version: cfg.Broker.Version, logger: cfg.Broker.Logger, definitions: definitions, backup: backup}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
-	n.settings.Store(cfg)
+	n.space = space.NewMeter(n.data, wal.Free)
+	n.setSettings(cfg)
 	n.Role = &single{node: n}
 	if cluster != nil {
 		n.Role = newMember(n, *cluster)
 	}
 	return n
+}
+
+// setSettings makes cfg the current settings, and has all their users ask the node's one meter for the free space.
+func (n *Node) setSettings(cfg *Settings) {
+	b := &cfg.Broker
+	b.Alarms.Sources.Free, b.Disk.Free, b.Disk.Refused = n.space.Free, n.space.Free, n.space.Refused
+	n.settings.Store(cfg)
 }
 
 // Open opens the data folder. A member does not wait for its recovery or for a leader.
@@ -139,7 +150,7 @@ func (n *Node) reject(conn net.Conn) {
 func (n *Node) Reconfigure(cfg *Settings) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.settings.Store(cfg)
+	n.setSettings(cfg)
 	n.reconfigure(cfg)
 }
 

@@ -42,7 +42,9 @@ func (h *Host) apply(c *Change, lsn segment.LSN, at int64) error {
 	case schema.PurgeQueue:
 		h.pinChange(c, lsn, at)
 		h.holdRemoval(c, lsn)
-	case schema.ReleaseWaiting, schema.CancelWaiting, schema.NoteRemoval: // their settle records have the effect
+	case schema.NoteRemoval:
+		h.pinChange(c, lsn, at)
+	case schema.ReleaseWaiting, schema.CancelWaiting: // their settle records have the effect
 	case schema.RestoreQueue:
 		h.pinChange(c, lsn, at)
 		h.applyRestoreQueue(c, lsn)

@@ -19,6 +19,8 @@ func (h *Host) pinChange(c *Change, lsn segment.LSN, at int64) {
 	switch {
 	case removes && c.Op == schema.DeleteQueue: // more messages may have arrived since they were listed
 		l.Span, l.Name, l.Time = segment.Range{From: span.From, To: lsn}, c.Queue.Name, at
+	case removes && c.Op == schema.NoteRemoval:
+		l.Kind, l.Span = pins.Limited, span
 	case removes && c.Exchange.Name != "": // likewise
 		l.Span = segment.Range{From: span.From, To: lsn}
 	case removes:
@@ -82,4 +84,9 @@ func (s *State) HistoryTimes() (queues []pins.Queue) {
 		}
 	}
 	return queues
+}
+
+// ArrivalsIn calls [Arrivals.Within].
+func ArrivalsIn(h *Host, r segment.Range, queues []pins.Queue) []segment.Range {
+	return h.of.Arrivals.Within(r, queues)
 }

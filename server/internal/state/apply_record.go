@@ -154,7 +154,7 @@ func (r *Replayer) applyPublish(record segment.Record, queues []segment.QueueID)
 		byID, stored.Expiration = h.Queues.ByID, message.ExpirationOf(&stored.Header)
 	}
 	m := QueueMessage(&stored, len(p.Body), record.Flags()&segment.FlagTransient != 0)
-	m.LSN = record.LSN()
+	m.LSN, m.Overhead = record.LSN(), Overhead(&p)
 	if r.state.Used.rewound != 0 {
 		link, err := p.Link()
 		if err != nil {

@@ -11,8 +11,8 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
-// Arrivals remembers which records may be messages of pinned queues, or copies of them. Compaction then finds a quiet queue's history
-// without reading the flood around it. Nothing is stored: compaction reads all messages of a range that is not remembered.
+// Arrivals remembers which records may be messages of pinned queues, or copies of them. Compaction and a seek then find a quiet queue's
+// history without reading the flood around it. They read all messages of a range that is not remembered.
 type Arrivals struct {
 	watched atomic.Pointer[watchedQueues] // nil if no queue is pinned
 
@@ -20,6 +20,8 @@ type Arrivals struct {
 		sync.Mutex                 // a leaf
 		runs       []segment.Range // ascending
 		forgotten  segment.LSN     // the runs up to here have been dropped
+		dropped    int             // their number
+		stored     storedArrivals
 	}
 }
 
@@ -40,7 +42,7 @@ func (a *Arrivals) watch(queues []pins.Queue, lsn segment.LSN) {
 		a.watched.Store(nil)
 		a.mu.Lock()
 		defer a.mu.Unlock()
-		a.mu.runs, a.mu.forgotten = nil, 0
+		a.mu.runs, a.mu.forgotten, a.mu.dropped, a.mu.stored.runs = nil, 0, 0, 0
 		return
 	}
 	before := a.watched.Load()
@@ -93,7 +95,7 @@ func (a *Arrivals) addLocked(lsn segment.LSN) {
 	}
 	if len(runs) == maxArrivalRuns {
 		a.mu.forgotten = runs[maxArrivalRuns/2-1].To
-		runs = slices.Delete(runs, 0, maxArrivalRuns/2)
+		runs, a.mu.dropped = slices.Delete(runs, 0, maxArrivalRuns/2), a.mu.dropped+maxArrivalRuns/2
 	}
 	a.mu.runs = append(runs, segment.Range{From: lsn, To: lsn})
 }

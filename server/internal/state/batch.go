@@ -65,6 +65,7 @@ func (b *Batch) Publish(h *Host, p *message.Message, r *Route) (transient bool) 
 	added := &b.publishes[len(b.publishes)-1]
 	added.queues = r.Queues
 	setQueueMessage(&added.message, p, size, transient)
+	added.message.Overhead = overhead(len(p.Keys), len(p.Header.Raw))
 	added.message.Redelivered = h.of.repeatsLost(p.Link)
 	b.indexBytes += indexBytes(p, r)
 	if b.identified(p) {
@@ -252,7 +253,8 @@ func (b *Batch) Commit(log Log, h *Host) (c Committed, err error) {
 		}
 		c.Time = max(c.Time, p.message.Time)
 	}
-	if backlog.bytes > 0 {
+	if backlog.bytes > 0 || backlog.copies > 0 {
+		h.IndexMemory.countCopiesLocked(backlog.copies)
 		h.of.Backlog.Add(backlog.bytes)
 	}
 	if b.bundles != nil {
@@ -274,9 +276,10 @@ func (b *Batch) Commit(log Log, h *Host) (c Committed, err error) {
 
 // backlogMeter adds up the sizes of a batch's messages that are likely to wait long. It asks the queues only when the route changes.
 type backlogMeter struct {
-	bytes int64
-	route **queue.Queue // the first element of the previous message's queues
-	waits bool
+	bytes  int64
+	copies int           // the entries of those messages, beyond one for each
+	route  **queue.Queue // the first element of the previous message's queues
+	waits  bool
 }
 
 func (m *backlogMeter) add(p *publish) {
@@ -287,7 +290,7 @@ func (m *backlogMeter) add(p *publish) {
 		m.route, m.waits = &p.queues[0], slices.ContainsFunc(p.queues, queue.Backlogged)
 	}
 	if m.waits {
-		m.bytes += int64(p.message.Size)
+		m.bytes, m.copies = m.bytes+int64(p.message.Size), m.copies+len(p.queues)-1
 	}
 }
 

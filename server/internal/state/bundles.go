@@ -60,7 +60,8 @@ func (b *Batch) PublishBundles(h *Host, from *Source, entries []bundle.Entry, no
 			b.AppendBody(entries[i].Data)
 		}
 		b.EndPublish()
-		b.publishes = append(b.publishes, publish{queues, queue.Message{Size: uint32(size), Time: now, Expiration: -1}})
+		rest := overhead(len(from.Keys), len(u.header)+len(u.builder.Description))
+		b.publishes = append(b.publishes, publish{queues, queue.Message{Size: uint32(size), Overhead: rest, Time: now, Expiration: -1}})
 		b.indexBytes += entryBytes
 		u.stage(from, entries[:n])
 		messages, bytes, entries = messages+u.builder.Messages, bytes+size, entries[n:]

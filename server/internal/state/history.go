@@ -59,14 +59,6 @@ func (h *History) CoversAll(r segment.Range) bool {
 	return next > r.To || next >= h.Floor
 }
 
-// Oldest returns the oldest record that must be kept.
-func (h *History) Oldest() segment.LSN {
-	if len(h.Holds) == 0 {
-		return h.Floor
-	}
-	return min(h.Floor, h.Holds[0].From)
-}
-
 // Raise applies a decision.
 func (h *History) Raise(f Floor) {
 	h.Floor = max(h.Floor, f.Record)

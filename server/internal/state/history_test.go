@@ -39,7 +39,7 @@ func TestHoldsCoverWhatWasRemovedAboveTheFloor(t *testing.T) {
 			continue
 		}
 		for at, by := range removedBy {
-			if by >= h.Floor && (!h.Covers(segment.Range{From: at, To: at}) || h.Oldest() > at) {
+			if by >= h.Floor && !h.Covers(segment.Range{From: at, To: at}) {
 				t.Fatalf("record %d, removed by %d, is not covered by %+v", at, by, h)
 			}
 		}
@@ -50,7 +50,7 @@ func TestHoldsCoverWhatWasRemovedAboveTheFloor(t *testing.T) {
 		}
 	}
 	h.Raise(Floor{Record: 3000})
-	if h.Oldest() != 3000 {
+	if h.Covers(segment.Range{From: 1, To: 2999}) || !h.Covers(segment.Range{From: 3000, To: 3000}) {
 		t.Errorf("the floor has passed all removals, but holds are left: %v", h.Holds)
 	}
 }

@@ -35,7 +35,8 @@ type IndexMemory struct {
 	checkAt  atomic.Int64 // the estimate at which Check has work
 	full     atomic.Bool
 
-	scheduled int // entries with due times since the last request for a checkpoint; guarded by the state lock
+	// Entries with due times, and those of broadcasts, since their last request for a checkpoint. Guarded by the state lock.
+	scheduled, copies int
 
 	checking   sync.Mutex // taken before the append lock
 	measuredAt int64      // in ms; guarded by checking
@@ -54,6 +55,16 @@ func (im *IndexMemory) countScheduledLocked(entries int) {
 	const checkpointAfter = 1 << 20
 	if im.scheduled += entries; im.scheduled >= checkpointAfter {
 		im.scheduled = 0
+		im.host.of.CheckpointWanted.Store(true)
+	}
+}
+
+// countCopiesLocked asks for an early checkpoint after many broadcasts to backlogs. A checkpoint takes two bytes of the disk for each entry
+// until Pebble has compressed it, which is far more than these messages take in the log.
+func (im *IndexMemory) countCopiesLocked(entries int) {
+	const checkpointAfter = 2 << 20
+	if im.copies += entries; im.copies >= checkpointAfter {
+		im.copies = 0
 		im.host.of.CheckpointWanted.Store(true)
 	}
 }

@@ -45,6 +45,8 @@ type Change struct {
 	Definition []byte
 	// Routine marks the deletion of a temporary queue, or of its binding. Clients cause those all day. Commit sets it.
 	Routine bool
+	// HostName is set if a queue is deleted with its virtual host, whose name later snapshots lack. It is not decoded.
+	HostName string
 	// Restore is set for [schema.RestoreQueue].
 	Restore *Restore
 	// Note is set for [schema.NoteRemoval]. A decoded one has no count and no destinations.
@@ -124,12 +126,19 @@ func (c *Change) AppendTo(dst []byte) []byte {
 		dst = c.appendOperation(dst)
 		dst = amqp.AppendFlagField(dst, "operator", c.Policy.Operator)
 	}
-	return amqp.AppendUint32Field(c.appendDefinition(dst), "vhost", c.VHost)
+	dst = amqp.AppendUint32Field(c.appendDefinition(dst), "vhost", c.VHost)
+	if c.HostName != "" {
+		dst = amqp.AppendTextField(dst, "vhost_name", c.HostName)
+	}
+	return dst
 }
 
 func (c *Change) appendQueue(dst []byte) []byte {
 	dst = amqp.AppendTableField(dst, "arguments", c.Queue.Arguments)
 	dst = amqp.AppendFlagField(dst, "auto_delete", c.Queue.AutoDelete)
+	if c.Queue.CountsHeaders {
+		dst = amqp.AppendFlagField(dst, "counts_headers", true)
+	}
 	dst = amqp.AppendFlagField(dst, "durable", c.Queue.Durable)
 	dst = amqp.AppendFlagField(dst, "exclusive", c.Queue.Exclusive)
 	if c.horizon != 0 {
@@ -201,6 +210,7 @@ func DecodeChange(t amqp.Table) (Change, error) {
 			Name: f.Text("name"), ID: segment.QueueID(f.OptionalInt("id")), Stream: c.Op == schema.DeclareStream,
 			Durable: f.Flag("durable"), Exclusive: f.Flag("exclusive"), AutoDelete: f.Flag("auto_delete"), Arguments: f.Arguments(),
 			ServerNamed: schema.Optional[bool](f, "server_named"), User: by.Name, UserBackend: by.Backend, UserID: by.ID,
+			CountsHeaders: schema.Optional[bool](f, "counts_headers"),
 		}
 		c.Op, c.horizon = schema.DeclareQueue, segment.LSN(f.OptionalInt("horizon"))
 		c.gaps = segment.Gaps(schema.Optional[string](f, "horizon_gaps"))
@@ -215,6 +225,9 @@ func DecodeChange(t amqp.Table) (Change, error) {
 		c.Queue.Name, c.Queue.ID, c.Restore = f.Text("name"), segment.QueueID(f.Int("id")), readRestore(f)
 	case schema.NoteRemoval:
 		c.Note = &RemovalNote{How: schema.Removal(f.Text("how")), Name: f.Text("name"), Resumes: schema.Optional[bool](f, "resumes")}
+		if removed, ok := t["removed"].(string); ok {
+			c.Queue.ID, c.Removal = segment.QueueID(f.Int("id")), []byte(removed)
+		}
 	case schema.NoteStream, schema.NoteBundles:
 		c.Op, c.Queue.ID, c.Stream = schema.NoteStream, segment.QueueID(f.Int("id")), readStream(f)
 	case schema.DeclareHolding:

@@ -6,7 +6,7 @@ import (
 	"github.com/millrace-mq/millrace/server/amqp"
 )
 
-// RemovalNote tells the audit trail how an operator has removed messages. It changes no state.
+// RemovalNote tells the audit trail how an operator has removed messages. It changes no state, except that [schema.Limited] adds a pin.
 type RemovalNote struct {
 	How   schema.Removal
 	Name  string   // of the queue, or of what was selected
@@ -24,9 +24,15 @@ func (c *Change) appendRemovalNote(dst []byte) []byte {
 		dst = amqp.AppendTextField(dst, "edited", n.Edited)
 	}
 	dst = amqp.AppendTextField(dst, "how", string(n.How))
+	if c.Removal != nil {
+		dst = c.appendID(dst)
+	}
 	dst = amqp.AppendInt64Field(dst, "messages", int64(n.Count))
 	dst = amqp.AppendTextField(dst, "name", n.Name)
 	dst = c.appendOperation(dst)
+	if c.Removal != nil {
+		dst = amqp.AppendTextField(dst, "removed", string(c.Removal))
+	}
 	if n.Resumes {
 		dst = amqp.AppendFlagField(dst, "resumes", true)
 	}

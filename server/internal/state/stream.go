@@ -57,6 +57,27 @@ func (h *Host) ShedStream(log Log, q *queue.Queue, shed *queue.Shed) error {
 	})
 }
 
+// Overhead returns about how many bytes a message's record takes besides its body. It leaves out the route, which compaction changes.
+func Overhead(p *segment.Publish) uint32 { return overhead(len(p.Keys), len(p.Header)+len(p.Bundle())) }
+
+func overhead(keys, header int) uint32 {
+	const fixed = 64 // the record's prefix, a stream's id and offset, padding and the entry in the footer
+	return uint32(fixed + keys + header)
+}
+
+// CountHeaders makes a stream of an older version count the overhead of the messages after a record. It does nothing if the stream was
+// deleted.
+func CountHeaders(log Log, h *Host, q *queue.Queue, after segment.LSN) error {
+	h.Topology.RLock() // so that the queue is not deleted meanwhile
+	defer h.Topology.RUnlock()
+	if known, ok := h.Topology.Router.Queue(q.Name); !ok || known != q || h.Topology.Deleted {
+		return nil
+	}
+	batch, change := segment.Batch{Vital: true}, &queue.StreamState{HeadersAfter: after}
+	h.AppendStream(&batch, q, change, h.of.cfg.Now())
+	return log.AppendIf(&batch, nil, func(segment.LSN) { h.ChangeStream(q, change) })
+}
+
 // applyStream applies a logged change, unless the stream has been deleted since.
 func (h *Host) applyStream(c *Change) {
 	h.LockQueues()
@@ -140,6 +161,9 @@ func (c *Change) appendStream(dst []byte) []byte {
 	if c.Stream.After != 0 {
 		dst = amqp.AppendInt64Field(dst, "first", int64(c.Stream.First))
 	}
+	if c.Stream.HeadersAfter != 0 {
+		dst = amqp.AppendInt64Field(dst, "headers_after", int64(c.Stream.HeadersAfter))
+	}
 	dst = c.appendID(dst)
 	if len(c.Stream.Marks) > 0 {
 		marks := make([]any, 0, 2*len(c.Stream.Marks))
@@ -208,7 +232,7 @@ func readExtension(f *schema.Fields, s *queue.StreamState) {
 }
 
 func readStream(f *schema.Fields) *queue.StreamState {
-	s := &queue.StreamState{Whole: schema.Optional[bool](f, "whole")}
+	s := &queue.StreamState{Whole: schema.Optional[bool](f, "whole"), HeadersAfter: segment.LSN(f.OptionalInt("headers_after"))}
 	if f.Has("after") {
 		s.After, s.First = segment.LSN(f.Int("after")), uint64(f.Int("first"))
 	}

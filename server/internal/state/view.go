@@ -98,3 +98,9 @@ func (h *Host) Inventory() (i Inventory) {
 func (i *Inventory) SettingsOf(h *Host, d *queue.Declaration) (policy.Settings, policy.Applied) {
 	return i.Policies.EffectiveQueue(d.Name, h.settingsOf(d))
 }
+
+// RulesOf returns a queue's rules under the inventory's policies, without those that follow from the broker's own settings.
+func (i *Inventory) RulesOf(h *Host, d *queue.Declaration) queue.Rules {
+	settings, _ := i.SettingsOf(h, d)
+	return rules(&settings)
+}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/index"
+	"github.com/millrace-mq/millrace/internal/claims"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/chans"
 	"github.com/millrace-mq/millrace/server/internal/group"
@@ -34,6 +35,8 @@ type Checkpointer struct {
 	streams map[segment.QueueID]*queue.StreamState
 	pause   time.Duration // delay before the next attempt; 0 unless the last one failed
 	rebuild indexRebuild
+	// uncommitted is set if the last Write has copied changes, and failed.
+	uncommitted bool
 
 	last    atomic.Uint64 // the mark of the last checkpoint
 	spilled atomic.Bool   // a replay has written to the index since then: see spill.go
@@ -176,8 +179,9 @@ func (c *Checkpointer) Write() error {
 	if err := s.Index.Resume(); err != nil {
 		return err
 	}
-	unlogged := s.raiseFloor() // before the mark, so that its record does not call for another checkpoint
+	unlogged, _ := s.raiseFloor() // before the mark, so that its record does not call for another checkpoint
 	ck := s.Index.Checkpoint()
+	ck.Compact = hasLevel(s, group.LevelCompactIndex)
 	mark := c.copyTopology(ck)
 
 	dropped := s.TakeDropped()
@@ -192,6 +196,8 @@ func (c *Checkpointer) Write() error {
 	}
 
 	s.Timeline.Checkpoint(ck, dropped, s.stopping())
+	s.Arrivals.Save(ck, mark, c.uncommitted)
+	c.uncommitted = true
 
 	before := s.protected(unlogged)
 	if err := c.awaitLog(); err != nil {
@@ -201,14 +207,15 @@ func (c *Checkpointer) Write() error {
 		return err
 	}
 	s.Timeline.Committed()
+	c.uncommitted = false
 	if err := c.unmarkSpilled(); err != nil {
 		return err
 	}
 	c.last.Store(uint64(mark))
 	// The holds for what the scan missed are applied only now. A floor that the compactor has logged meanwhile may not be synced.
 	after := s.protected(unlogged)
-	needed = min(needed, s.Compactor.retirableBelow(&before), s.Compactor.retirableBelow(&after))
-	if err := s.Log.Retire(needed); err != nil && !errors.Is(err, wal.ErrStopped) {
+	all := slices.Concat(promisedClaims(s, &before), claimsOn(s, &after), []claims.Claim{claims.From(claims.Queue, needed)})
+	if err := s.Log.Retire(claims.BoundsOf(all).RetireBelow); err != nil && !errors.Is(err, wal.ErrStopped) {
 		s.cfg.Logger.Warn("log files could not be recycled", "error", err)
 		s.Scrubber.findMissing()
 	}

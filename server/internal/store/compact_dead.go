@@ -7,6 +7,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/claims"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/state"
 	"github.com/millrace-mq/millrace/wal"
@@ -18,14 +19,20 @@ type pass struct {
 	files    []logFile   // all, as they were when the pass began
 	unlogged state.Floor // the result of raiseFloor
 	kept     state.History
-	reach    pinReach // of kept
+	bounds   claims.Bounds
+	accounts accounts // of kept
+	reach    pinReach // likewise
 	picker   filePicker
+	disk     disk // this node's
 	pressure pressure
+	short    bool // see mustYield
 
 	replaced    int   // groups
 	awaitsSends bool  // unsent deliveries count for some file
 	weighed     int64 // bytes read by weighPins
-	weighedMore bool  // it has found a file that is not dead after all
+	lastWeighed *logFile
+	weighedMore bool // it has found a file that is not dead after all
+	yielded     bool // history or pins were given up at its end
 	faults      []error
 }
 
@@ -33,13 +40,21 @@ type pass struct {
 func (r *Compactor) beginPass() *pass {
 	s := r.store
 	s.checkPeers()
-	p := &pass{Compactor: r, unlogged: s.raiseFloor()}
-	p.files, p.kept, p.pressure = s.logFiles(), s.protected(p.unlogged), s.pressure()
+	p := &pass{Compactor: r}
+	p.unlogged, _ = s.raiseFloor()
+	p.files, p.kept, p.disk, p.pressure, p.short = s.logFiles(), s.protected(p.unlogged), ownDisk(s), s.pressure(), mustYield(s)
 	r.maxLive.Store(p.pressure.maxLive())
-	markKept(p.files, &p.kept)
-	p.reach = reachOf(&p.kept.Pins)
+	p.bounds = claims.BoundsOf(claimsOn(s, &p.kept))
+	for i := range p.files {
+		p.files[i].kept = !p.bounds.MayCompact(p.files[i].records())
+	}
+	if before := r.pinCosts.Load(); before != nil {
+		p.accounts = before.accounts
+	}
+	p.accounts = accountsOf(s, &p.kept.Pins, p.accounts)
+	p.reach = reachOf(&p.kept.Pins, p.accounts)
 	p.picker = filePicker{
-		below: s.compactableBelow(&p.kept), snapshot: s.Log.SnapshotLSN(), target: s.cfg.SegmentSize, maxInput: segmentsPerGroup * s.cfg.SegmentSize,
+		below: p.bounds.CompactBelow, snapshot: s.Log.SnapshotLSN(), target: s.cfg.SegmentSize, maxInput: segmentsPerGroup * s.cfg.SegmentSize,
 	}
 	if p.pressure.urgent() && s.Index.Mark()+1 < p.kept.Floor { // only a checkpoint frees the files in between for compaction
 		s.CheckpointWanted.Store(true)
@@ -52,25 +67,32 @@ func (r *Compactor) beginPass() *pass {
 
 // compactDead compacts the files that are dead enough for the pressure on the disk. It returns when the next pass is due.
 func (p *pass) compactDead(ctx context.Context) (time.Duration, error) {
-	if len(p.files) == 0 || p.files[0].last >= p.picker.below { // a closed log has no files
+	pressed := p.short || p.pressure.urgent()
+	if len(p.files) == 0 || p.files[0].last >= p.picker.below && !pressed { // a closed log has no files
 		return never, nil
 	}
 	if err := p.survey(ctx); err != nil {
 		return never, err
 	}
 	wait, err := p.measureDoubtful(ctx)
-	for _, maxLive := range p.pressure {
+	for _, maxLive := range p.percentages() {
 		if err == nil && p.replaced == 0 {
 			err = p.compactUpTo(ctx, maxLive)
 		}
 	}
-	costs := p.publishPinCosts()
+	costs := p.pinShares()
+	p.pinCosts.Store(&pinCosts{costs, p.accounts})
 	if cfg := &p.store.cfg; cfg.DecidesFloor {
 		wait = min(wait, untilAging(&p.kept.Pins, cfg.UndoTime, costs, cfg.SegmentSize/2))
 	}
-	p.lacksSpace.Store(p.replaced == 0 && slices.ContainsFunc(p.faults, func(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) }))
+	p.store.yielding.exhausted.Store(false)
+	if p.short && p.replaced == 0 && ctx.Err() == nil {
+		p.yielded = p.yieldIfShort()
+	}
+	isRefusal := func(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) }
+	p.lacksSpace.Store(p.replaced == 0 && !p.yielded && slices.ContainsFunc(p.faults, isRefusal))
 	switch {
-	case p.replaced > 0 || p.weighedMore: // small results may merge, and the pressure has changed
+	case p.replaced > 0 || p.weighedMore || p.yielded: // small results may merge, and the pressure has changed
 		wait = 0
 	case p.awaitsSends:
 		wait = min(wait, sendTime)
@@ -78,6 +100,23 @@ func (p *pass) compactDead(ctx context.Context) (time.Duration, error) {
 		wait = min(wait, watchTime)
 	}
 	return wait, errors.Join(append(p.faults, err)...)
+}
+
+// percentages returns the shares of live bytes up to which the pass compacts, in ascending order. If promises can yield, it also has
+// publishers slowed down in time for that.
+func (p *pass) percentages() []int64 {
+	s, all := p.store, p.pressure
+	if p.short && all.maxLive() < maxLiveBesidePromises { // for another node, so the files are only weighed
+		return append(slices.Clone(all), maxLiveBesidePromises)
+	}
+	if !all.urgent() || s.cfg.Offline || p.yieldable() < s.cfg.SegmentSize {
+		return all
+	}
+	p.freeing.expect(s.cfg.Now())
+	if p.disk.room < p.disk.headroom()/2 {
+		return all
+	}
+	return slices.DeleteFunc(slices.Clone(all), func(percent int64) bool { return percent > maxLiveBesidePromises })
 }
 
 // survey estimates how much of each file is needed. It reads nothing from the disk.
@@ -90,8 +129,8 @@ func (p *pass) survey(ctx context.Context) error {
 		}
 		p.picker.snapshot = s.Log.SnapshotLSN()
 	}
-	p.picker.unneeded = min(p.estimate(), p.kept.Oldest())
-	p.picker.from = min(p.picker.unneeded, p.kept.Pins.Oldest())
+	p.picker.unneeded = min(p.estimate(), p.bounds.FirstWhole)
+	p.picker.from = min(p.picker.unneeded, p.bounds.RetireBelow)
 	return nil
 }
 

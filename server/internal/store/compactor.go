@@ -10,7 +10,6 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/chans"
 	"github.com/millrace-mq/millrace/server/internal/group"
-	"github.com/millrace-mq/millrace/server/internal/state"
 	"github.com/millrace-mq/millrace/wal"
 )
 
@@ -36,7 +35,7 @@ import (
 //  6. Wait until the settlements are synced and safe, and rename. A sync alone is not enough in a cluster, where the next leader may
 //     cut an uncommitted acknowledgement.
 //
-// Only files below compactableBelow are compacted. The history, a replay from the last checkpoint and replication need every record.
+// Files that a claim keeps whole are not compacted: see claimsOn.
 type Compactor struct {
 	store *Store
 	kick  chan struct{} // capacity 1; requests a pass
@@ -45,8 +44,8 @@ type Compactor struct {
 	freeing freeing      // see PublishRate
 	maxLive atomic.Int64 // of the pressure when the last pass began
 
-	pinCosts   atomic.Pointer[[]pinShare] // as of the last pass, in log order
-	lacksSpace atomic.Bool                // the last pass freed nothing, for lack of disk space
+	pinCosts   atomic.Pointer[pinCosts] // as of the last pass
+	lacksSpace atomic.Bool              // the last pass freed nothing, for lack of disk space
 
 	passing sync.Mutex                 // held during a pass; guards the fields below
 	notes   map[segment.LSN]*fileNotes // by a file's first record
@@ -87,7 +86,8 @@ func (r *Compactor) wake() { chans.Signal(r.kick) }
 // CheckPressure asks for a pass if the disk has become nearly full since the last one. Call it regularly: other groups and other programs
 // fill the disk while this log is idle.
 func (r *Compactor) CheckPressure() {
-	if p := r.store.pressure(); p.urgent() && p.maxLive() > r.maxLive.Load() {
+	s := r.store
+	if p := s.pressure(); p.urgent() && p.maxLive() > r.maxLive.Load() || mustYield(s) && !s.yielding.exhausted.Load() {
 		r.wake()
 	}
 }
@@ -188,7 +188,7 @@ func (r *Compactor) compactAndCompress(ctx context.Context) (wait, rest time.Dur
 		return never, 0, err
 	}
 	r.cold.noteFloor(p.kept.Floor)
-	if p.replaced == 0 || !p.pressure.urgent() { // dead files free space faster
+	if !p.yielded && (p.replaced == 0 || !p.pressure.urgent()) { // dead files free space faster
 		wait = min(wait, p.compressCold(ctx))
 	}
 	if wait > 0 && err == nil { // otherwise the pass's files may be outdated
@@ -207,24 +207,29 @@ func restAfter(files int, p pressure) time.Duration {
 	return time.Duration(max(files-free, 0)) * perFile
 }
 
-// Compact makes one pass over the log's mostly dead files.
+// Compact makes one pass over the log's mostly dead files, and more while that gives up history for a short disk.
 func (r *Compactor) Compact(ctx context.Context) error {
 	r.passing.Lock()
 	defer r.passing.Unlock()
-	_, err := r.beginPass().compactDead(ctx)
-	return err
+	for {
+		p := r.beginPass()
+		if _, err := p.compactDead(ctx); err != nil || !p.yielded {
+			return err
+		}
+	}
 }
 
 // checkPeers lets the log use its newest layouts once all members of its cluster can read them.
 func (s *Store) checkPeers() {
-	if c := s.cfg.Term.Cluster(); c == nil || c.Level() >= group.LevelLayouts {
+	if hasLevel(s, group.LevelLayouts) {
 		s.peersUpgraded.Store(true)
 	}
 }
 
-// compactableBelow returns the first record whose file must stay as it is. Files above the mark may still be replayed.
-func (s *Store) compactableBelow(kept *state.History) segment.LSN {
-	return min(kept.Floor, s.Index.Mark()+1, s.Log.KeptFrom())
+// hasLevel reports whether the store is alone, or all members of its cluster have a feature level.
+func hasLevel(s *Store, level int) bool {
+	c := s.cfg.Term.Cluster()
+	return c == nil || c.Level() >= level
 }
 
 // isOutdatedGroup reports whether a compaction met retired files, a newer topology snapshot or a follower that has returned. Those are not

@@ -94,7 +94,7 @@ func (p *pass) newColdPicker() coldPicker {
 		isBusy: func(f logFile) bool {
 			return !f.quiet && p.pressure.maxLive() < lastResortPercent || p.waitsForBackup(f)
 		},
-		target: min(s.cfg.SegmentSize, s.Allowance()), // the new file needs room before the others go
+		target: min(s.cfg.SegmentSize, s.WorkingSpace()), // the new file needs room before the others go
 		appraise: func(f *logFile) (appraisal, bool) {
 			if f.notes.compressed == 0 {
 				if samples++; samples > samplesPerPass || s.stopping() {
@@ -115,7 +115,7 @@ func (p *pass) newColdPicker() coldPicker {
 // history expires, or when a follower or a continuous backup has caught up.
 func (s *Store) untilCompactable(files []logFile, floor segment.LSN) time.Duration {
 	if s.cfg.DecidesFloor {
-		history, _ := s.retention()
+		history := s.retention()
 		history.time = 0
 		floor = max(floor, history.floor(files, time.Time{}))
 	}

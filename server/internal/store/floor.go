@@ -1,8 +1,8 @@
 package store
 
 import (
+	"cmp"
 	"errors"
-	"math"
 	"slices"
 	"time"
 
@@ -26,95 +26,81 @@ func (s *Store) protected(unlogged state.Floor) state.History {
 	return kept
 }
 
-// raiseFloor gives up the history that is too old or too large, if this store decides that.
+// raiseFloor gives up the history that is too old or too large, if this store decides that. gave reports whether there was any.
 //
 // If the disk has no room even for that record, the decision is returned, and the caller frees space by it all the same. That is safe
 // because a restore names only records that the log still has. The next call logs the decision. A cluster's leader hands over instead:
 // a later leader could restore records that this node has removed.
-func (s *Store) raiseFloor() (unlogged state.Floor) {
+func (s *Store) raiseFloor() (unlogged state.Floor, gave bool) {
 	if !s.cfg.DecidesFloor {
-		return unlogged
+		return unlogged, false
 	}
 	s.cfg.Journal.Await(journalTimeout) // settlements add holds
 	s.deciding.Lock()
 	defer s.deciding.Unlock()
 	s.freeDue.Store(false)
-	f, err := s.logFloor()
+	d := demandOn(s)
+	f, gave, err := s.logFloor(d)
 	if errors.Is(err, state.ErrHeldAgain) {
 		clear(s.deadSince) // so that no file is overdue
-		f, err = s.logFloor()
+		f, gave, err = s.logFloor(d)
 	}
 	// Any other error means that the log or the term has ended, which the caller's next wait reports.
 	if errors.Is(err, wal.ErrFull) {
 		cluster := s.cfg.Term.Cluster()
 		if cluster == nil {
-			return f
+			return f, false
 		}
 		cluster.HandOver("its disk is full")
 	}
-	return unlogged
+	if d.immediate > 0 {
+		s.yielding.asked.Store(0)
+	}
+	return unlogged, gave && err == nil
 }
 
-// logFloor decides on the floor, and logs it if it gives anything up. s.deciding is held.
-func (s *Store) logFloor() (state.Floor, error) {
-	f, due := s.decideFloor()
-	if !due {
-		return f, nil
+// logFloor decides on the floor, and logs it if it gives anything up. The caller must hold s.deciding.
+func (s *Store) logFloor(d demand) (f state.Floor, due bool, err error) {
+	if f, due = s.decideFloor(d); due {
+		err = s.CommitFloor(s.cfg.Term, f)
 	}
-	return f, s.CommitFloor(s.cfg.Term, f)
-}
-
-// DiskIsLow asks for a checkpoint if there is history to give up or a file to retire, and otherwise for a compaction pass. Call it after
-// each check that finds the disk alarm on: publishers are blocked then, so nothing else may cause either. The last attempt may have come
-// too early: before a file was sealed, or while a delivery, a backup or a follower still needed it.
-func (s *Store) DiskIsLow() {
-	if !s.cfg.DecidesFloor || !s.deciding.TryLock() { // a restore may take long
-		return
-	}
-	defer s.deciding.Unlock()
-	_, due := s.decideFloor()
-	if !due && time.Since(s.lowDiskScan) < s.cfg.CheckpointEvery {
-		return
-	}
-	s.lowDiskScan = time.Now()
-	if kept := s.Protected(); due || s.Log.CanRetire(min(s.Compactor.retirableBelow(&kept), s.neededFrom())) {
-		s.freeDue.Store(true)
-	} else {
-		s.Compactor.wake()
-	}
+	return f, due, err
 }
 
 // SetUploaded lets the floor rise to the last record that a continuous backup has. That record stays, so that the next term can compare it
-// with the backup's. Before the first call, only the disk's allowance raises the floor.
+// with the backup's. Before the first call, only a lack of space raises the floor.
 func (s *Store) SetUploaded(last segment.LSN) {
 	s.uploads.set(max(last, 1))
 	s.freeDue.Store(true) // the log may not grow again
-}
-
-// Allowance returns the bytes of history that this disk allows.
-func (s *Store) Allowance() int64 {
-	r, _ := s.retention()
-	return r.most
 }
 
 // Term returns the term that says when records are safe.
 func (s *Store) Term() *group.Term { return s.cfg.Term }
 
 // decideFloor returns the floor that the settings and the disk call for, and whether it gives anything up. The floor is the first record
-// of a file, so logging one does not call for the next. s.deciding is held.
-func (s *Store) decideFloor() (f state.Floor, due bool) {
-	kept := s.History()
-	r, _ := s.retention()
-	if cluster := s.cfg.Term.Cluster(); cluster != nil { // every voter must keep what is above the floor
-		r.most = min(r.most, HistoryAllowance(cluster.Room(), s.cfg.DiskFree()))
-	}
-	pinned := beginPinDecision(s, &kept, &r)
+// of a file, so logging one does not call for the next. The caller must hold s.deciding.
+func (s *Store) decideFloor(d demand) (f state.Floor, due bool) {
+	kept, r, now := s.History(), s.retention(), time.UnixMilli(s.cfg.Now())
+	pinned := beginPinDecision(s, &kept)
 	r.maxLive = s.pressure().maxLive()
 	if s.cfg.Uploads {
 		r.from = s.uploads.from()
 	}
-	floor, files := r.floorIn(s.Log, &kept, time.UnixMilli(s.cfg.Now()))
+	floor, files := r.floorIn(s.Log, &kept, now)
 	if len(files) == 0 { // the log is closed
+		return f, false
+	}
+	if d.gradual > 0 || d.immediate > 0 {
+		newest := s.Log.TotalsFrom(s.Log.Last()).Bytes
+		history, oldest := s.measureHistory(&r, floor, files)
+		have := keptBytes{max(history-newest, 0), totalOf(pinned.costs)}
+		left := d.leaves(have)
+		if pinned.budget = left.pins; left.history < have.history { // only whole files can go
+			r.most = newest + max(min(left.history, have.history-oldest), 0)
+			floor, files = r.floorIn(s.Log, &kept, now)
+		}
+	}
+	if len(files) == 0 {
 		return f, false
 	}
 	f.Record = floor
@@ -131,6 +117,25 @@ func (s *Store) decideFloor() (f state.Floor, due bool) {
 		clear(s.deadSince)
 	}
 	return f, due || len(f.Released) > 0
+}
+
+// measureHistory returns the bytes that the history from a floor on and its holds take, and the size of its oldest file. files is the
+// result of floorIn.
+func (s *Store) measureHistory(r *retention, floor segment.LSN, files []logFile) (bytes, oldest int64) {
+	kept := s.History()
+	kept.Raise(state.Floor{Record: floor})
+	markKept(files, &kept)
+	if len(kept.Holds) > 0 {
+		s.estimateDead(files)
+	}
+	for i := range files {
+		if f := &files[i]; f.last >= floor {
+			bytes, oldest = bytes+f.size, cmp.Or(oldest, f.size)
+		} else if f.kept {
+			bytes += r.holdCost(f)
+		}
+	}
+	return bytes, oldest
 }
 
 // estimateDead estimates the space that each file would need without its holds.
@@ -184,17 +189,11 @@ func (s *Store) markOverdue(files []logFile, floor segment.LSN) (asOf segment.LS
 // markKept marks the files that must stay as they are.
 func markKept(files []logFile, kept *state.History) {
 	for i := range files {
-		files[i].kept = kept.Covers(segment.Range{From: files[i].first, To: files[i].last})
+		files[i].kept = kept.Covers(files[i].records())
 	}
 }
 
-// retention returns how much history the settings and the disk allow, and whether disk space is tight.
-func (s *Store) retention() (r retention, tight bool) {
-	const room = 8 // segments
-	r = retention{bytes: s.cfg.RetainBytes, time: s.cfg.RetainTime, most: math.MaxInt64}
-	if free, err := s.cfg.Free(s.cfg.logDir()); err == nil {
-		r.most = HistoryAllowance(free, s.cfg.DiskFree())
-		tight = r.most < max(s.cfg.RetainBytes, room*s.cfg.SegmentSize)
-	}
-	return r, tight
+// retention returns how much history the settings ask for.
+func (s *Store) retention() retention {
+	return retention{bytes: s.cfg.RetainBytes, time: s.cfg.RetainTime, most: unlimited}
 }

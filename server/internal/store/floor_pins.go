@@ -13,25 +13,19 @@ import (
 
 // pinDecision is the part of a history floor that concerns the pins.
 type pinDecision struct {
-	store  *Store
-	before pins.Set
-	costs  []pinShare
-	budget int64
+	store    *Store
+	before   pins.Set
+	costs    []pinShare
+	accounts accounts
+	budget   int64
 }
 
-// leastPinBudget is what the pins may take even during a disk alarm, unless a hundredth of the log is more. Giving up so little would
-// not end the alarm.
-const leastPinBudget = 1 << 20
-
-// beginPinDecision divides the disk's allowance, and takes the pins' part from r. The complete history can claim half.
-func beginPinDecision(s *Store, kept *state.History, r *retention) *pinDecision {
-	d := &pinDecision{store: s, before: kept.Pins}
+func beginPinDecision(s *Store, kept *state.History) *pinDecision {
+	d := &pinDecision{store: s, before: kept.Pins, budget: unlimited}
 	if measured := s.Compactor.pinCosts.Load(); measured != nil {
-		d.costs = reachOf(&kept.Pins).appendKept(nil, *measured)
+		d.accounts = measured.accounts
+		d.costs = reachOf(&kept.Pins, d.accounts).appendKept(nil, measured.shares)
 	}
-	part := r.most - min(r.most/2, max(r.bytes, s.Log.TotalsFrom(kept.Floor).Bytes))
-	r.most -= min(part, totalOf(d.costs))
-	d.budget = max(part, min(leastPinBudget, s.cfg.SegmentSize), s.Log.TotalsFrom(0).Bytes/100)
 	return d
 }
 
@@ -39,11 +33,11 @@ func beginPinDecision(s *Store, kept *state.History, r *retention) *pinDecision 
 // gains or loses its pin. The rest can wait, because nothing is compacted until the floor rises.
 func (d *pinDecision) decide(oldFloor, floor segment.LSN) (c *pins.Change, due bool) {
 	s := d.store
-	if cluster := s.cfg.Term.Cluster(); cluster != nil && cluster.Level() < group.LevelPins {
+	if !hasLevel(s, group.LevelPins) {
 		return nil, false
 	}
 	p := pinPicker{
-		now: s.cfg.Now(), wanted: s.HistoryTimes(), erases: s.cfg.Offline, costs: d.costs, budget: d.budget, last: s.Log.Last(),
+		now: s.cfg.Now(), wanted: s.HistoryTimes(), erases: s.cfg.Offline, costs: d.costs, accounts: d.accounts, budget: d.budget, last: s.Log.Last(),
 		oldest: fileEdge(s.Log, 0), complete: fileEdge(s.Log, max(oldFloor, s.Log.TotalsFrom(0).LastCompacted+1)), floor: fileEdge(s.Log, floor),
 	}
 	if s.cfg.KeepsAudit || s.cfg.Offline {
@@ -59,7 +53,7 @@ func (d *pinDecision) decide(oldFloor, floor segment.LSN) (c *pins.Change, due b
 	after := d.before
 	after.Apply(c)
 	after.Expire(floor, nil)
-	frees := len(c.Cuts) > 0 || len(after.Losses) < len(d.before.Losses) || totalOf(reachOf(&after).appendKept(nil, d.costs)) < totalOf(d.costs)
+	frees := len(c.Cuts) > 0 || len(after.Losses) < len(d.before.Losses) || totalOf(reachOf(&after, d.accounts).appendKept(nil, d.costs)) < totalOf(d.costs)
 	sameQueues := slices.EqualFunc(after.Queues, d.before.Queues, func(a, b pins.Queue) bool { return a.ID == b.ID && a.Keep == b.Keep && a.Deleted == b.Deleted })
 	return c, frees || !sameQueues || s.cfg.Offline && oldFloor > 0
 }
@@ -97,19 +91,4 @@ func fileEdge(log *wal.Log, lsn segment.LSN) pins.Edge {
 		return pins.Edge{Record: max(info.Base, lsn), Time: info.MinTime.UnixMilli()}
 	}
 	return pins.Edge{Record: lsn}
-}
-
-// retirableBelow returns the first record that the history keeps from being retired.
-//
-// Files with pinned records are freed by compaction, which needs the journal and a little space. A disk that is too full for those
-// would stay full for good, so the pins then give way. In a cluster only the audit trail does: a restore may name any pinned message.
-func (r *Compactor) retirableBelow(kept *state.History) segment.LSN {
-	s := r.store
-	switch stuck := (r.lacksSpace.Load() || s.cfg.Journal.Full()) && s.Allowance() == 0; {
-	case !stuck:
-		return min(kept.Oldest(), kept.Pins.Oldest())
-	case s.cfg.Term.Cluster() != nil || s.Follows():
-		return min(kept.Oldest(), kept.Pins.OldestMessage())
-	}
-	return kept.Oldest()
 }

@@ -18,6 +18,10 @@ type Kept struct {
 // HistoryReach is a snapshot of how far back the log reaches.
 type HistoryReach struct {
 	Messages, Undo, Audit Kept
+	// ShortVoters is empty if a majority is short too, because history is then given up at once.
+	ShortVoters []ShortVoter
+	// Lacks is the bytes that history and pins must give up for publishers at present.
+	Lacks int64
 
 	pins     pins.Set
 	complete pins.Edge
@@ -26,29 +30,26 @@ type HistoryReach struct {
 
 // NewHistoryReach returns the reach that the logged floor guarantees. Older records may remain until they are compacted.
 func NewHistoryReach(s *Store) *HistoryReach {
-	kept := s.History()
+	kept, d := s.History(), decidingDisk(s, unlimited)
 	r := &HistoryReach{pins: kept.Pins, now: s.cfg.Now(), complete: fileEdge(s.Log, max(kept.Floor, s.Log.TotalsFrom(0).LastCompacted+1))}
 	if r.complete.Time <= 0 { // its file has no record yet
 		r.complete.Time = r.now
 	}
-	r.Messages = r.kept(pins.Edge{Short: s.cfg.RetainTime > 0 && r.complete.Record > 1 && fillsAllowance(s, r.complete.Record)}, s.cfg.RetainTime)
+	r.Messages = r.kept(pins.Edge{Short: s.cfg.RetainTime > 0 && r.complete.Record > 1 && limitsHistory(d)}, s.cfg.RetainTime)
 	r.Undo, r.Audit = r.kept(r.pins.Undo, 0), r.kept(r.pins.Audit, AuditTime)
 	if s.cfg.RetainBytes > 0 || s.cfg.RetainTime > 0 {
 		r.Undo = r.kept(r.pins.Undo, s.cfg.UndoTime)
 		r.Undo.Short = r.Undo.Short || r.pins.UndoCut != 0 && r.now-r.pins.UndoCut < s.cfg.UndoTime.Milliseconds()
 	}
+	r.Lacks = d.lacks()
+	if up, voters := voterDisks(s); voters > 1 && r.Lacks == 0 && !s.yielding.exhausted.Load() {
+		r.ShortVoters = s.yielding.disks.shortVoters(up)
+	}
 	return r
 }
 
-// fillsAllowance reports whether the disk may be what limits the history from a record on. The floor rises by whole files, and the pins
-// can take half of the allowance.
-func fillsAllowance(s *Store, from segment.LSN) bool {
-	most := s.Allowance()
-	if cluster := s.cfg.Term.Cluster(); cluster != nil {
-		most = min(most, HistoryAllowance(cluster.Room(), s.cfg.DiskFree()))
-	}
-	return s.Log.TotalsFrom(from).Bytes+2*s.cfg.SegmentSize >= most/2
-}
+// limitsHistory reports whether the disk may be what limits the complete history, whose size swings around the comfortable room.
+func limitsHistory(d disk) bool { return d.room < d.comfortable()+d.comfortable()/2 }
 
 // kept describes a pin's edge, or the complete history's if that is older.
 func (r *HistoryReach) kept(e pins.Edge, wanted time.Duration) Kept {

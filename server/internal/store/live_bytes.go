@@ -72,12 +72,12 @@ func (n *fileNotes) measure(log *wal.Log, first segment.LSN, live *liveRecords) 
 	return err
 }
 
-// measurePins sets the bytes of the records that a filter has kept only for their pins. After an error there are none.
-func (n *fileNotes) measurePins(log *wal.Log, pinned *pinnedRecords) {
+// measurePins notes the bytes of the records that a filter has kept only for their pins. After an error there are none.
+func (p *pass) measurePins(n *fileNotes, pinned *pinnedRecords) {
 	n.pinned = nil
 	if !pinned.tally.records.IsEmpty() {
-		onDisk, _ := log.NeededSize(pinned.From, pinned.tally.has)
-		n.pinned = pinned.shares(onDisk)
+		onDisk, _ := p.store.Log.NeededSize(pinned.From, pinned.tally.has)
+		n.pinned = pinned.shares(onDisk, max(maxShares/len(p.files), leastSharesPerFile), p.accounts)
 	}
 }
 

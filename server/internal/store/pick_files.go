@@ -33,9 +33,12 @@ type logFile struct {
 	quiet       bool        // see drainWatch
 	suspicion   suspicion
 	notes       *fileNotes // set by a pass
+	guessed     []pinShare // see pass.guess
 }
 
 func (f *logFile) sealed() bool { return f.last != ^segment.LSN(0) }
+
+func (f *logFile) records() segment.Range { return segment.Range{From: f.first, To: f.last} }
 
 // hasDeadTopology reports whether the file has topology records that the snapshot at this record makes unnecessary.
 func (f *logFile) hasDeadTopology(snapshot segment.LSN) bool { return !f.messages && f.last < snapshot }
@@ -178,7 +181,7 @@ type retention struct {
 	bytes int64         // keep this much of the log's tail
 	time  time.Duration // and files younger than this; 0 = none
 	from  segment.LSN   // and the files from this record on; 0 = none
-	most  int64         // but never more than this many bytes, the disk's allowance
+	most  int64         // but no more than this many bytes, with the holds
 
 	maxLive int64 // of the pressure: a hold costs space if compaction would otherwise take its file
 }
@@ -208,10 +211,13 @@ func (r *retention) needsTopology(first, previous *logFile) bool {
 // allowsHolds reports whether any file may be kept for the messages that were removed from it.
 func (r *retention) allowsHolds() bool { return r.most > 0 && (r.bytes > 0 || r.time > 0) }
 
+// holdCost returns the space that the end of a file's holds would free.
+func (r *retention) holdCost(f *logFile) int64 { return f.gain(max(r.maxLive, maxLivePercentTight)) }
+
 // release returns the ranges of the files below the floor whose holds must end early, oldest first. Two limits apply, and newer files
 // are served first:
 //
-//   - Held files and the files from the floor on share the disk's allowance.
+//   - Held files and the files from the floor on may take r.most together.
 //   - Overdue files may take as much space as the files from the floor on. Without that limit a few removals of scattered messages, again
 //     and again, would stop compaction for good.
 //
@@ -226,7 +232,7 @@ func (r *retention) release(files []logFile, floor segment.LSN, worstCase bool) 
 		if !f.kept {
 			continue
 		}
-		cost, overdue := f.gain(max(r.maxLive, maxLivePercentTight)), f.overdue
+		cost, overdue := r.holdCost(&f), f.overdue
 		if worstCase || !r.allowsHolds() {
 			cost, overdue = f.size, true
 		}
@@ -246,13 +252,4 @@ func (r *retention) release(files []logFile, floor segment.LSN, worstCase bool) 
 	}
 	slices.Reverse(released)
 	return released
-}
-
-// HistoryAllowance returns the bytes of history that a disk allows: half of the free space above the log's own limit. History therefore
-// shrinks long before the disk is full.
-func HistoryAllowance(free, limit uint64) int64 {
-	if free <= limit {
-		return 0
-	}
-	return int64(min((free-limit)/2, 1<<62))
 }

@@ -178,18 +178,6 @@ func TestHeldFilesAreReleasedForSpace(t *testing.T) {
 	}
 }
 
-func TestHistoryLeavesHalfOfTheFreeDisk(t *testing.T) {
-	t.Parallel()
-	for _, c := range []struct {
-		free, limit uint64
-		want        int64
-	}{{0, 0, 0}, {100, 0, 50}, {100, 50, 25}, {100, 100, 0}, {100, 1 << 62, 0}, {1<<64 - 1, 0, 1 << 62}} {
-		if got := HistoryAllowance(c.free, c.limit); got != c.want {
-			t.Errorf("%d free, %d not to be touched: %d, want %d", c.free, c.limit, got, c.want)
-		}
-	}
-}
-
 func TestHistoryBeginsWithATopologySnapshot(t *testing.T) {
 	files := []logFile{
 		{first: 1, last: 9, size: 100},

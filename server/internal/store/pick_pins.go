@@ -34,8 +34,9 @@ type pinPicker struct {
 	floor    pins.Edge // the new floor; edges need not pass it
 	last     segment.LSN
 
-	costs  []pinShare // in log order
-	budget int64      // for all costs
+	costs    []pinShare // in log order
+	accounts accounts
+	budget   int64 // for all costs
 
 	hasHost  func(uint32) bool
 	hasQueue func(vhost uint32, id segment.QueueID) bool
@@ -50,10 +51,9 @@ func (p *pinPicker) pick(set *pins.Set) *pins.Change {
 		c.Audit = p.age(set.Audit, max(p.auditTime, 2*p.undoTime))
 	}
 	queues := p.pickQueues(set)
-	p.cutDeletedHosts(set, c)
 	aged := *set
-	aged.Apply(&pins.Change{Set: pins.Set{Audit: c.Audit, Undo: c.Undo, Queues: queues}, Cuts: c.Cuts})
-	p.fitBudget(reachOf(&aged).appendKept(nil, p.costs), c, queues)
+	aged.Apply(&pins.Change{Set: pins.Set{Audit: c.Audit, Undo: c.Undo, Queues: queues}})
+	p.fitBudget(&aged, c, queues)
 	c.Queues = slices.DeleteFunc(queues, func(q pins.Queue) bool {
 		before, _ := set.Queue(q.ID)
 		return q == before
@@ -74,7 +74,7 @@ func (p *pinPicker) age(e pins.Edge, keep int64) pins.Edge {
 		return pins.Edge{}
 	case e.Record == 0:
 		e = p.complete
-	case e.Record < p.oldest.Record: // see retirableBelow
+	case e.Record < p.oldest.Record: // see promisedClaims
 		e = pins.Edge{Record: p.oldest.Record, Time: p.oldest.Time, Short: true}
 	}
 	from := p.now - keep
@@ -91,7 +91,7 @@ func (p *pinPicker) age(e pins.Edge, keep int64) pins.Edge {
 }
 
 // pickQueues returns the pins of all queues that have or need one. A deleted queue keeps its pin, since an undo may bring it back. A queue
-// that has lost its history-time keeps its pin for the undo time: another policy may have displaced it by accident.
+// that has lost its history-time or its virtual host keeps its pin for the undo time: either may have been an accident.
 func (p *pinPicker) pickQueues(set *pins.Set) []pins.Queue {
 	queues, isWanted := slices.Clone(p.wanted), make(map[segment.QueueID]bool, len(p.wanted))
 	for i := range queues {
@@ -110,7 +110,7 @@ func (p *pinPicker) pickQueues(set *pins.Set) []pins.Queue {
 			continue
 		}
 		q.From, q.Deleted = p.age(q.From, q.Keep), cmp.Or(q.Deleted, pins.Edge{Record: p.last, Time: p.now})
-		withdrawn := !p.hasHost(q.VHost) || p.hasQueue(q.VHost, q.ID) && p.now-q.Deleted.Time >= p.undoTime
+		withdrawn := (!p.hasHost(q.VHost) || p.hasQueue(q.VHost, q.ID)) && p.now-q.Deleted.Time >= p.undoTime
 		// Older ids come first, so a neighbour's short-lived queues are the ones to exceed the limit.
 		if p.erases || q.From.Record > q.Deleted.Record || withdrawn || len(queues) >= len(p.wanted)+maxDeletedPins {
 			q = pins.Queue{ID: q.ID}
@@ -120,35 +120,35 @@ func (p *pinPicker) pickQueues(set *pins.Set) []pins.Queue {
 	return queues
 }
 
-// cutDeletedHosts gives up the losses of deleted virtual hosts, which cannot be undone.
-func (p *pinPicker) cutDeletedHosts(set *pins.Set, c *pins.Change) {
-	for l := range set.Active {
-		if l.Kind == pins.Removed && l.Cut <= l.Span.To && !p.hasHost(l.VHost) {
-			c.Cuts = append(c.Cuts, pins.Cut{Queue: l.Queue, Record: p.last + 1})
-		}
-	}
-}
-
 // fitBudget takes the oldest records from the owners that cost too much.
-func (p *pinPicker) fitBudget(costs []pinShare, c *pins.Change, queues []pins.Queue) {
-	byOwner := make(map[pinOwner][]pinShare)
-	for _, s := range costs {
+func (p *pinPicker) fitBudget(set *pins.Set, c *pins.Change, queues []pins.Queue) {
+	byOwner, totals := make(map[pinOwner][]pinShare), make(map[pinOwner]int64)
+	for _, s := range reachOf(set, p.accounts).appendKept(nil, p.costs) {
 		byOwner[s.pinOwner] = append(byOwner[s.pinOwner], s)
+		totals[s.pinOwner] += s.bytes
 	}
-	limit, cuts := fairLimit(byOwner, p.budget), make(map[pinOwner]segment.LSN)
-	for owner, shares := range byOwner {
-		if cuts[owner] = cutTo(shares, limit); cuts[owner] != 0 && owner.purpose == forUndo {
-			c.Cuts, c.UndoCut = append(c.Cuts, pins.Cut{Queue: owner.queue, Record: cuts[owner]}), p.now
+	cuts := make(map[pinOwner]segment.LSN)
+	for owner, limit := range fairLimits(totals, p.accounts, p.budget) {
+		cuts[owner] = cutTo(byOwner[owner], limit)
+	}
+	cutOf := func(owner pinOwner) segment.LSN { return max(cuts[owner], cuts[owner.rest(p.accounts)]) }
+	isCut := make(map[segment.QueueID]bool)
+	for l := range set.Active {
+		if cut := cutOf(undoOf(l.Queue)); l.HasMessages() && cut > l.Kept().From && !isCut[l.Queue] {
+			c.Cuts, c.UndoCut, isCut[l.Queue] = append(c.Cuts, pins.Cut{Queue: l.Queue, Record: cut}), p.now, true
 		}
 	}
 	for i := range queues {
-		p.shorten(&queues[i].From, max(cuts[pinOwner{forHistory, queues[i].ID}], cuts[pinOwner{forHistory, 0}]))
+		p.shorten(&queues[i].From, cutOf(historyOf(queues[i].ID)))
 	}
 	audit := pinOwner{purpose: forAudit}
 	if p.shorten(&c.Undo, cuts[audit]) { // an undo needs the trail
 		c.UndoCut = p.now
 	}
-	tooLarge := cutTo(byOwner[audit], AuditBytes)
+	tooLarge := segment.LSN(0)
+	if totals[audit] > AuditBytes {
+		tooLarge = cutTo(byOwner[audit], AuditBytes-AuditBytes/8) // with some to spare, so that cuts are rare
+	}
 	p.shorten(&c.Audit, max(cuts[audit], min(tooLarge, cmp.Or(c.Undo.Record, tooLarge))))
 }
 

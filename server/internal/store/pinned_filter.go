@@ -4,6 +4,7 @@ import (
 	"slices"
 	"sort"
 
+	"github.com/millrace-mq/millrace/internal/pins"
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -28,13 +29,13 @@ func (p *pinnedRecords) ownerOf(r segment.Record, queues []segment.QueueID) (own
 	case segment.KindRestore: // it shows an undo or a seek which messages have come back
 		restore, _ := r.Restore() // a malformed one is live
 		if p.pins.Covers(restore.Queue, lsn) {
-			return pinOwner{forHistory, restore.Queue}, true
+			return historyOf(restore.Queue), true
 		}
-		return pinOwner{forUndo, restore.Queue}, p.hosts[r.VHost()] && p.pins.Undo.Covers(lsn) && p.log.HasAny(restore.Messages.Span())
+		return undoOf(restore.Queue), p.hosts[r.VHost()] && p.pins.Undo.Covers(lsn) && p.log.HasAny(restore.Messages.Span())
 	case segment.KindConsumer:
 		field, _, _ := amqp.RawTable(r.Payload()).Lookup("queue") // a malformed one names none
 		id, _ := field.Int()
-		return pinOwner{forHistory, segment.QueueID(id)}, p.pins.Covers(segment.QueueID(id), lsn)
+		return historyOf(segment.QueueID(id)), p.pins.Covers(segment.QueueID(id), lsn)
 	case segment.KindPublishers:
 		return p.ownerOfPublishers(r)
 	}
@@ -60,10 +61,10 @@ func (p *pinnedRecords) ownerOfMessage(r segment.Record, queues []segment.QueueI
 		return owner, true
 	}
 	for _, q := range p.unnamed {
-		if q.restored.has(lsn) {
-			return pinOwner{forHistory, q.id}, true
-		} else if q.listed.has(lsn) {
-			return pinOwner{forUndo, q.id}, true
+		if q.restored.Has(lsn) {
+			return historyOf(q.id), true
+		} else if q.listed.Has(lsn) {
+			return undoOf(q.id), true
 		}
 	}
 	// A copy shows that its original has come back, or is a step on the way: a message that fails and is retried counts only once.
@@ -83,9 +84,9 @@ func (q *pinnedQueue) keeps(lsn segment.LSN) (pinOwner, bool) {
 	case q == nil:
 		return pinOwner{}, false
 	case q.history.Covers(lsn):
-		return pinOwner{forHistory, q.id}, true
+		return historyOf(q.id), true
 	}
-	return pinOwner{forUndo, q.id}, q.routed.has(lsn) || q.listed.has(lsn)
+	return undoOf(q.id), q.routed.Has(lsn) || q.listed.Has(lsn)
 }
 
 func originalOf(r segment.Record) segment.LSN {
@@ -123,7 +124,7 @@ func (p *pinnedRecords) lookUp(lsn segment.LSN) (owner pinOwner, pinned bool, or
 	})
 	for _, id := range queues {
 		q := p.queues[id.Plain()]
-		if owner, pinned = q.keeps(lsn); pinned || q != nil && q.spanned.has(lsn) {
+		if owner, pinned = q.keeps(lsn); pinned || q != nil && q.spanned.Has(lsn) {
 			return owner, true, 0
 		}
 	}
@@ -146,12 +147,14 @@ func (p *pinnedRecords) ownerOfSettle(r segment.Record) (pinOwner, bool) {
 	case s.Reason.Removes() && s.Cause() == segment.RemovedUndo && p.pins.Audit.Covers(lsn):
 		return pinOwner{purpose: forAudit}, true
 	case q != nil && q.history.Covers(lsn):
-		return pinOwner{forHistory, q.id}, true
+		return historyOf(q.id), true
 	case q == nil:
-	case q.losses.has(lsn), s.Reason == segment.SettlePurge && len(q.losses) > 0,
-		q.undone.has(lsn) && (s.Successor != 0 || s.Cause() == segment.RemovedMoved),
+	case slices.ContainsFunc(q.limits, func(l *pins.Loss) bool { return l.Record < lsn && l.Explains(&s) }):
+		return undoOf(q.id), true
+	case q.losses.Has(lsn), s.Reason == segment.SettlePurge && len(q.losses) > 0,
+		q.undone.Has(lsn) && (s.Successor != 0 || s.Cause() == segment.RemovedMoved),
 		q.deleted != 0 && lsn > q.deleted: // an undo skips what a transaction has acknowledged since
-		return pinOwner{forUndo, q.id}, true
+		return undoOf(q.id), true
 	}
 	// The rest matters only if it has made a pinned copy, which precedes it in its batch.
 	if s.Reason.Removes() && s.Cause() == segment.RemovedMoved {

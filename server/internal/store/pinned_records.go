@@ -20,7 +20,7 @@ type pinnedRecords struct {
 	queues map[segment.QueueID]*pinnedQueue
 	hosts  map[uint32]bool // of those queues
 	// candidates include every pinned publish that lacks the flag [segment.Lasting].
-	candidates spans
+	candidates pins.Spans
 	readsLocal bool           // records with the flag [segment.Local] may be pinned
 	unnamed    []*pinnedQueue // the queues that have listed records; set by completeLists
 
@@ -35,12 +35,13 @@ type pinnedQueue struct {
 	id      segment.QueueID
 	history pins.Edge
 	// Its lost messages. Within the range, routed includes other queues' records, and listed does not. spanned covers the whole log roughly.
-	routed, listed, spanned spans
-	cancelled               spans       // the part of routed that cancellations have removed
-	restored                spans       // messages that restores have added to its history
-	losses                  spans       // the records of its losses
-	undone                  spans       // the transfers in these ranges have been undone
-	oldestLoss              segment.LSN // of those that reach into the range
+	routed, listed, spanned pins.Spans
+	cancelled               pins.Spans   // the part of routed that cancellations have removed
+	restored                pins.Spans   // messages that restores have added to its history
+	losses                  pins.Spans   // the records of its losses
+	undone                  pins.Spans   // the transfers in these ranges have been undone
+	limits                  []*pins.Loss // of the kind pins.Limited
+	oldestLoss              segment.LSN  // of those that reach into the range
 	deleted                 segment.LSN
 }
 
@@ -73,12 +74,12 @@ func findPinned(s *Store, set *pins.Set, records segment.Range) *pinnedRecords {
 		view.Release()
 	}
 	for _, q := range p.queues {
-		for _, some := range []*spans{&q.routed, &q.listed, &q.spanned, &q.restored, &q.losses, &q.undone} {
-			*some = some.merged()
+		for _, some := range []*pins.Spans{&q.routed, &q.listed, &q.spanned, &q.restored, &q.losses, &q.undone} {
+			*some = some.Merged()
 		}
 		p.candidates = append(append(append(p.candidates, q.routed...), q.listed...), q.restored...)
 	}
-	p.candidates = p.candidates.merged()
+	p.candidates = p.candidates.Merged()
 	return p
 }
 
@@ -94,8 +95,11 @@ func (p *pinnedRecords) addLoss(l *pins.Loss, view *wal.View) {
 	if l.Name != "" {
 		q.deleted = l.Record
 	}
-	if l.Kind == pins.Removed {
+	if l.HasMessages() {
 		q.spanned = append(q.spanned, l.Kept())
+	}
+	if l.Kind == pins.Limited && l.Record < p.To { // its settles may come at any time
+		p.readsLocal, q.limits = true, append(q.limits, l)
 	}
 	if _, reaches := intersect(p.Range, segment.Range{From: min(l.Kept().From, l.Record), To: l.Record + lossSlack}); !reaches {
 		return
@@ -123,7 +127,7 @@ func (p *pinnedRecords) addLoss(l *pins.Loss, view *wal.View) {
 
 // addListed adds those messages of a loss's record that lie within a range.
 func (q *pinnedQueue) addListed(r segment.Record, within segment.Range) error {
-	add := func(to *spans, span segment.Range) {
+	add := func(to *pins.Spans, span segment.Range) {
 		if both, ok := intersect(span, within); ok {
 			*to = append(*to, both)
 		}
@@ -165,13 +169,18 @@ func (q *pinnedQueue) addListed(r segment.Record, within segment.Range) error {
 	return nil
 }
 
-// removalIn decodes the messages of a purge or a deletion.
-func removalIn(r segment.Record) (*queue.Removal, error) {
+// changeIn decodes a topology record.
+func changeIn(r segment.Record) (state.Change, error) {
 	t, _, err := state.DecodeRecord(r.Payload())
 	if err != nil {
-		return nil, err
+		return state.Change{}, err
 	}
-	c, err := state.DecodeChange(t)
+	return state.DecodeChange(t)
+}
+
+// removalIn decodes the messages of a purge or a deletion.
+func removalIn(r segment.Record) (*queue.Removal, error) {
+	c, err := changeIn(r)
 	if err != nil {
 		return nil, err
 	}
@@ -184,7 +193,7 @@ func (p *pinnedRecords) compaction(live *liveRecords) wal.Compaction {
 	c := wal.Compaction{From: p.From, To: p.To, ReadsLocal: p.readsLocal || live.restoredSince(p.From), History: p.filterTopology}
 	switch {
 	case len(p.candidates) > 0:
-		c.Needed = func(lsn segment.LSN) bool { return p.candidates.has(lsn) || live.needs(lsn) }
+		c.Needed = func(lsn segment.LSN) bool { return p.candidates.Has(lsn) || live.needs(lsn) }
 	case live.entries > 0 || !live.sent.IsEmpty():
 		c.Needed = live.needs
 	default: // it is called for every record of a flood
@@ -212,7 +221,7 @@ func (p *pinnedRecords) completeLists(live *liveRecords) {
 				q.listed = append(q.listed, exact)
 			}
 		}
-		q.listed = q.listed.merged()
+		q.listed = q.listed.Merged()
 		if len(q.listed)+len(q.restored) > 0 {
 			p.unnamed = append(p.unnamed, q)
 		}
@@ -223,12 +232,18 @@ func (p *pinnedRecords) completeLists(live *liveRecords) {
 func (p *pinnedRecords) rewind() { p.messages, p.tally = nil, tally{} }
 
 // shares returns the cost of the records that only pins have kept, given their bytes on disk.
-func (p *pinnedRecords) shares(onDisk int64) []pinShare {
-	shares := p.tally.shares(onDisk)
+func (p *pinnedRecords) shares(onDisk int64, most int, of accounts) []pinShare {
+	shares := p.tally.shares(onDisk, most, of)
 	for i := range shares {
 		if q := p.queues[shares[i].queue]; q != nil && shares[i].purpose == forUndo {
 			shares[i].loss = q.oldestLoss
 		}
 	}
 	return slices.Clip(shares)
+}
+
+// intersect returns the records that two ranges share. If there are none, ok is false.
+func intersect(a, b segment.Range) (both segment.Range, ok bool) {
+	both = segment.Range{From: max(a.From, b.From), To: min(a.To, b.To)}
+	return both, both.From <= both.To
 }

@@ -8,6 +8,8 @@ const (
 	maxLivePercent = 25
 	// maxLivePercentTight applies when the disk has too little room for the history, and to files that no consumer is about to empty.
 	maxLivePercentTight = 50
+	// maxLiveBesidePromises is the limit while history or pins can yield instead. Beyond it, publishers would get a crawl rather than space.
+	maxLiveBesidePromises = 80
 	// lastResortPercent is the percentage from which the CPU time of a compaction no longer matters.
 	lastResortPercent = 90
 	// anyPercent is for offline compaction, where even a fully live file is worth compressing.
@@ -20,12 +22,11 @@ var pressureSteps = []struct{ freePercent, maxLive int64 }{{20, 60}, {15, 70}, {
 // pressure lists the percentages that compaction may use, in ascending order. It takes a higher one only if the lower ones free nothing.
 type pressure []int64
 
-// pressureOf returns the pressure on a log of some size that has room for more bytes. Other programs' files do not count: a small log
-// on a large, nearly full disk is under no pressure.
-func pressureOf(size, room, segmentSize int64, tight bool) pressure {
-	p := pressure{maxLivePercent}
+// pressureOf returns the pressure on a disk. It is tight if the room is less than twice the history that the settings ask for.
+func pressureOf(d disk, retainBytes int64) pressure {
+	p, tight := pressure{maxLivePercent}, d.room/2 < max(retainBytes, segmentsPerGroup*d.segment)
 	for _, step := range pressureSteps {
-		if float64(usableRoom(room, segmentSize))*100 < float64(step.freePercent)*(float64(size)+float64(room)) {
+		if float64(d.usable())*100 < float64(step.freePercent)*float64(d.log+max(d.room, 0)) {
 			p = append(p, step.maxLive)
 		}
 	}
@@ -34,9 +35,6 @@ func pressureOf(size, room, segmentSize int64, tight bool) pressure {
 	}
 	return p
 }
-
-// usableRoom leaves out the room for the next segment and for a compaction's output.
-func usableRoom(room, segmentSize int64) int64 { return room - 2*segmentSize }
 
 func (p pressure) maxLive() int64 { return p[len(p)-1] }
 
@@ -48,16 +46,5 @@ func (s *Store) pressure() pressure {
 	if s.cfg.Offline { // there are no other writes, so write amplification does not matter
 		return pressure{anyPercent}
 	}
-	p, _ := measureDisk(s)
-	return p
+	return pressureOf(ownDisk(s), s.cfg.RetainBytes)
 }
-
-// measureDisk returns a running broker's pressure, and the free bytes above the log's limit.
-func measureDisk(s *Store) (p pressure, room int64) {
-	history, tight := s.retention()
-	room = roomOf(history.most)
-	return pressureOf(s.Log.TotalsFrom(0).Bytes, room, s.cfg.SegmentSize, tight), room
-}
-
-// roomOf is the inverse of HistoryAllowance: it returns the free bytes above the log's limit.
-func roomOf(allowance int64) int64 { return 2 * min(allowance, 1<<61) }

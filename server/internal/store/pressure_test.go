@@ -8,26 +8,25 @@ import (
 
 func TestPressureRisesAsTheDiskFills(t *testing.T) {
 	for _, c := range []struct {
-		size, room int64
-		tight      bool
-		want       string
+		size, room, retain int64
+		want               string
 	}{
-		{5000, 5000, false, "[25]"},
-		{10, 100, false, "[25]"},
-		{5000, 1 << 62, false, "[25]"},
-		{5000, 5000, true, "[25 50]"},
-		{8100, 1900, false, "[25 50 60]"},
-		{9100, 900, true, "[25 50 60 70 80]"},
-		{10, 15, true, "[25 50 60 70 80 90 96]"}, // no room for two segments
+		{5000, 5000, 0, "[25]"},
+		{10, 200, 0, "[25]"},
+		{5000, 1 << 62, 0, "[25]"},
+		{5000, 5000, 3000, "[25 50]"},
+		{8100, 1900, 0, "[25 50 60]"},
+		{9100, 900, 0, "[25 50 60 70 80]"},
+		{10, 15, 0, "[25 50 60 70 80 90 96]"}, // no room for two segments
 	} {
-		if got := fmt.Sprint(pressureOf(c.size, c.room, 10, c.tight)); got != c.want {
+		if got := fmt.Sprint(pressureOf(disk{c.size, c.room, 10}, c.retain)); got != c.want {
 			t.Errorf("%+v: got %s", c, got)
 		}
 	}
 }
 
 func TestSurveysVisitNoMoreFilesPerSecondInALongerLog(t *testing.T) {
-	for _, p := range []pressure{{maxLivePercent}, pressureOf(1, 0, 1, true)} {
+	for _, p := range []pressure{{maxLivePercent}, pressureOf(disk{1, 0, 1}, 0)} {
 		rate := func(files int) float64 { return float64(files) / restAfter(files, p).Seconds() }
 		if rate(100_000) > rate(10_000) || restAfter(100_000, p) > 30*time.Second {
 			t.Errorf("pressure %v: %.0f files a second, then %.0f", p, rate(10_000), rate(100_000))

@@ -8,7 +8,7 @@ import (
 
 // Publishers can fill a disk faster than compaction frees it. The disk alarm would then stop and release them about once a second. So
 // while compaction is urgent, they may use only a part of the remaining room each second, and settle at the rate that compaction sustains.
-// If there is nothing to compact, they are not slowed down, and the alarm tells the operator.
+// If there is nothing to compact or to give up, they are not slowed down, and the alarm tells the operator.
 const (
 	roomLasts = 4 // seconds, at the permitted rate
 	// Without room, publishers get half of the rate at which compaction frees space, within these bounds in bytes per second.
@@ -28,12 +28,15 @@ type freeing struct {
 // begin notes the start of a compaction.
 func (f *freeing) begin() { f.until.Store(math.MaxInt64) }
 
+// expect notes that space can be freed when it is needed. The time is in ms.
+func (f *freeing) expect(now int64) { f.until.Store(now + freeingLasts.Milliseconds()) }
+
 // end notes the result of a compaction. The times are in ms.
 func (f *freeing) end(began, now, freed int64) {
 	const decay = 0.9
 	f.bytes, f.seconds = decay*f.bytes+float64(max(freed, 0)), decay*f.seconds+float64(max(now-began, 1))/1000
 	f.rate.Store(int64(f.bytes / f.seconds))
-	f.until.Store(now + freeingLasts.Milliseconds())
+	f.expect(now)
 }
 
 // publishRate returns the bytes per second that publishers may send to a disk with some usable room.
@@ -55,15 +58,15 @@ func (r *Compactor) PublishRate() int64 {
 		r.freeing.until.CompareAndSwap(until, 0)
 		return 0
 	}
-	p, room := measureDisk(s)
-	if !p.urgent() {
+	up, _ := voterDisks(s)
+	if !pressureOf(up[0].disk, s.cfg.RetainBytes).urgent() {
 		return 0
 	}
-	if cluster := s.cfg.Term.Cluster(); cluster != nil {
-		// A full voter falls behind, and must not hold up the others.
-		if least := roomOf(HistoryAllowance(cluster.Room(), s.cfg.DiskFree())); least > 0 {
-			room = min(room, least)
+	usable := up[0].usable()
+	for _, other := range up[1:] {
+		if other.room > 0 { // a full voter falls behind, and must not hold up the others
+			usable = min(usable, other.usable())
 		}
 	}
-	return r.freeing.publishRate(usableRoom(room, s.cfg.SegmentSize))
+	return r.freeing.publishRate(usable)
 }

@@ -85,6 +85,7 @@ func (s *Store) replay(spill *spiller) (err error) {
 	if err := r.LoadIndex(s.Checkpoints.found); err != nil {
 		return err
 	}
+	s.Arrivals.Load(s.Index)
 	stored := r.Entries
 	if !r.HasTopology() {
 		if _, err := s.loadSnapshot(r); err != nil {

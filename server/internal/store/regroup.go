@@ -143,7 +143,7 @@ func (p *pass) regroupableBelow() segment.LSN {
 
 // hasRoomFor reports whether the disk can spare the space for a file's replacement. A backup's hard link keeps the original for good.
 func (p *pass) hasRoomFor(f *logFile) bool {
-	return p.store.Allowance() >= f.size && (p.pressure.maxLive() == maxLivePercent || !wal.IsShared(f.path))
+	return p.store.WorkingSpace() >= f.size && (p.pressure.maxLive() == maxLivePercent || !wal.IsShared(f.path))
 }
 
 // countReads notes whether regrouping a segment would save its consumers more disk operations than it takes. After an error it would not:

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/claims"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/wal"
 )
@@ -31,7 +32,7 @@ func (p *pass) replace(ctx context.Context, v fileGroup, onRecord func()) error 
 	}
 	// Messages may have been removed since the group was picked. Those that live lacks have their holds and pins by now.
 	kept := s.protected(p.unlogged)
-	if kept.Covers(segment.Range{From: v.from, To: v.to}) {
+	if bounds := claims.BoundsOf(claimsOn(s, &kept)); !bounds.MayCompact(segment.Range{From: v.from, To: v.to}) {
 		return nil
 	}
 	settled := s.Log.Last() // includes the floor that has ended any pins
@@ -116,7 +117,7 @@ func (p *pass) noteCompacted(group []logFile, live *liveRecords, pinned *pinnedR
 		break
 	}
 	_ = notes.measure(p.store.Log, live.from, live) // after an error, all bytes count as others
-	notes.measurePins(p.store.Log, pinned)
+	p.measurePins(notes, pinned)
 	notes.others = size - segment.HeaderSize - notes.messages - notes.sending - totalOf(notes.pinned)
 	for i := range group {
 		f := &group[i]

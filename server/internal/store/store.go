@@ -56,7 +56,8 @@ type Store struct {
 	// Guarded by deciding.
 	deadSince   map[segment.LSN]deadFile
 	freeDue     atomic.Bool // see DiskIsLow
-	lowDiskScan time.Time   // when DiskIsLow last scanned the queues; guarded by deciding
+	lowDiskScan time.Time   // when DiskIsLow last scanned the queues; owned by its caller
+	yielding    yielding
 
 	uploads uploadMark // see SetUploaded
 }

@@ -3,8 +3,6 @@ package store
 import (
 	"context"
 	"slices"
-
-	"github.com/millrace-mq/millrace/segment"
 )
 
 // No index knows the pinned records, so a file full of them looks dead. Before such a file is rewritten, a dry run weighs them.
@@ -12,8 +10,8 @@ import (
 // weighedPerPass is how many segments' worth of bytes a pass may read for that. Dead files must not wait for a whole purged backlog.
 const weighedPerPass = 2
 
-// weighPins weighs the files of some groups, newest first: once their pins exceed the allowance, the older ones are given up unread.
-// The files that it does not get to are left to the next pass.
+// weighPins weighs the files of some groups, newest first. The files that it does not get to are left to the next pass. Publishers cannot
+// wait for that on a short disk, so a file is then taken to be like the last one that was weighed, if that explains its bytes.
 func (p *pass) weighPins(ctx context.Context, groups []fileGroup) error {
 	oldest := p.kept.Pins.OldestMessage()
 	for _, v := range slices.Backward(groups) {
@@ -22,6 +20,7 @@ func (p *pass) weighPins(ctx context.Context, groups []fileGroup) error {
 			f := &files[i]
 			switch {
 			case f.weighed || !p.picker.mostlyDead(f) || f.raw < p.picker.target/64:
+			case p.short && p.guess(f):
 			case p.weighed >= weighedPerPass*p.picker.target:
 				f.kept = true
 			default:
@@ -34,15 +33,28 @@ func (p *pass) weighPins(ctx context.Context, groups []fileGroup) error {
 	return nil
 }
 
+// guess reports whether most of a file's dead bytes are likely to be pinned, and then counts them as needed.
+func (p *pass) guess(f *logFile) bool {
+	if p.lastWeighed == nil || len(f.notes.pinned) > 0 {
+		return false
+	}
+	shares := p.reach.guess(f, p.lastWeighed)
+	if 2*totalOf(shares) < f.size-f.needed {
+		return false
+	}
+	f.guessed, f.needed, f.weighed, f.kept = shares, f.needed+totalOf(shares), true, true
+	return true
+}
+
 // weigh measures the pinned records of a file, unless they are too few to matter.
 func (p *pass) weigh(ctx context.Context, f *logFile) error {
 	s := p.store
 	f.weighed = true
-	pinned := findPinned(s, &p.kept.Pins, segment.Range{From: f.first, To: f.last})
-	if !pinned.candidates.overlaps(pinned.Range) {
+	pinned := findPinned(s, &p.kept.Pins, f.records())
+	if !pinned.candidates.Overlaps(pinned.Range) {
 		return nil
 	}
-	if most, _ := s.Log.NeededSize(f.first, pinned.candidates.has); most <= f.size/8 { // a compaction reports the error
+	if most, _ := s.Log.NeededSize(f.first, pinned.candidates.Has); most <= f.size/8 { // a compaction reports the error
 		return nil
 	}
 	live, err := s.FindLive(f.first, f.last)
@@ -53,20 +65,20 @@ func (p *pass) weigh(ctx context.Context, f *logFile) error {
 	c.DryRun, c.Urgent = true, p.pressure.urgent()
 	if got, err := s.Log.RunCompaction(ctx, c); err == nil { // likewise
 		p.weighed += got.ReadBytes
-		f.notes.measurePins(s.Log, pinned)
+		p.measurePins(f.notes, pinned)
+		p.lastWeighed = f
 		p.setNeeded(f, f.estimateOnDisk())
 		p.weighedMore = p.weighedMore || !p.picker.mostlyDead(f)
 	}
 	return nil
 }
 
-// publishPinCosts hands the known costs to the next decision on the floor, and returns them.
-func (p *pass) publishPinCosts() (costs []pinShare) {
+// pinShares returns the known costs of the pins, in log order.
+func (p *pass) pinShares() (shares []pinShare) {
 	for i := range p.files {
 		if notes := p.notes[p.files[i].first]; notes != nil {
-			costs = p.reach.appendKept(costs, notes.pinned)
+			shares = append(p.reach.appendKept(shares, notes.pinned), p.files[i].guessed...)
 		}
 	}
-	p.pinCosts.Store(&costs)
-	return costs
+	return shares
 }

@@ -1,7 +1,9 @@
 package inspect
 
 import (
+	"bytes"
 	"cmp"
+	"encoding/binary"
 	"encoding/json"
 	"fmt"
 	"iter"
@@ -138,7 +140,12 @@ func auditGroup(c *cobra.Command, logs *logscan.Logs, group int, since string, y
 	}
 	var pending auditEntry // the next record may add to it
 	scan := logscan.Scan{Reader: l.Reader, Filter: filter}
-	for scan.Begin(filter.Start(l.Log.Find)); l.Next(); {
+	l.Begin(filter.Start(l.Log.Find))
+	logscan.SkimMessages(l.Reader, true)
+	for l.Next() {
+		if kind := l.Record().Kind(); kind == segment.KindTopology || kind == segment.KindTopologySnapshot {
+			l.noteTransactions()
+		}
 		if !scan.Match() {
 			continue
 		}
@@ -181,6 +188,13 @@ func auditAtBroker(c *cobra.Command, broker *remote.Broker, group int, yield fun
 type auditLog struct {
 	*logscan.Reader
 	undo auditEntry // the last restore
+}
+
+// noteTransactions has the reader read all messages from the first queue for prepared transactions on. Decisions are stored as its messages.
+func (l *auditLog) noteTransactions() {
+	if bytes.Contains(l.Record(), []byte(schema.BranchPurpose)) {
+		logscan.SkimMessages(l.Reader, false)
+	}
 }
 
 // entry describes the current record, a change of the topology, a drop or a step of a transaction. By is empty unless it belongs in the list.
@@ -254,6 +268,10 @@ func entryOf(t amqp.Table) auditEntry {
 			return auditEntry{}
 		} else if exchange != "" {
 			d.Object, d.Detail = exchange, d.Detail+" delayed by this exchange"
+		}
+	case schema.DeleteQueue:
+		if n, _ := binary.Uvarint([]byte(text("removed"))); n > 0 { // the list begins with the count
+			d.Detail = units.Count(n, "message")
 		}
 	case schema.NoteRemoval:
 		d.removal = readRemovalNote(t)

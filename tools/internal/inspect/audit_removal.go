@@ -36,6 +36,8 @@ func (n *removalNote) String() string {
 	switch n.how {
 	case schema.MovedAway:
 		return "to " + strings.Join(n.to, ", ")
+	case schema.Limited:
+		return "by a policy, about " + units.Count(n.count, "message") + " at once"
 	case schema.DeletedSessions:
 		return units.Count(n.count, "session")
 	case schema.SetOffset:

@@ -41,6 +41,8 @@ type (
 		FromQueue  string      `json:"from_queue,omitempty"`
 		Held       bool        `json:"held,omitempty"` // by a prepared transaction; Queues is where a commit sends it
 
+		MoreQueues bool `json:"may_have_more_queues,omitempty"` // compaction may have dropped some from Queues
+
 		Publisher *explainPublisher `json:"publisher,omitempty"`
 		Edit      *logscan.Edit     `json:"edit,omitempty"` // Publisher is then the editor
 		Gap       *api.HistoryGap   `json:"history_gap,omitempty"`
@@ -147,6 +149,7 @@ func (e *explanation) identity() explainMessage {
 	m := explainMessage{
 		Kind: "message", What: "message", LSN: e.record.LSN(), Time: render.Time{Time: e.when}, Exchange: string(exchange), RoutingKey: string(key), Size: len(p.Body),
 		Queues: []string{}, FromLSN: e.origin.lsn, VHost: e.host, Group: e.group, Held: e.held, Publisher: e.publisher, Edit: e.edit,
+		MoreQueues: e.compacted,
 	}
 	if header, err := amqp.ParseHeader(p.Header); err == nil {
 		m.MessageID = string(header.Shortstr(amqp.PropertyMessageID))
@@ -439,6 +442,8 @@ func (e *explanation) notes() (notes []string) {
 	if gap := e.gap(); gap != nil {
 		notes = append(notes, gap.String()+".")
 		notes = append(notes, "its log file was compacted, so earlier events are gone. Only the queues that still held the message are shown.")
+	} else if e.compacted {
+		notes = append(notes, "its log file was compacted, so other queues may have got it too. Only those that keep it, or keep its history, are shown.")
 	}
 	if e.laterSnapshot != 0 {
 		notes = append(notes, fmt.Sprintf("the original bindings are no longer in the log; showing those of record %d.", e.laterSnapshot))

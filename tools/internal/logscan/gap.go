@@ -77,8 +77,21 @@ func newestTopology(r *Reader) *history.Topology {
 	other := &Reader{Log: r.Log, command: r.command, progress: new(terminal.Progress)}
 	other.GoToEnd()
 	other.cursor.Close()
-	other.Topology.AddPinnedQueues()
+	addPinnedQueues(other)
 	return other.Topology
+}
+
+// addPinnedQueues adds the deleted queues whose messages are kept to a reader's topology.
+func addPinnedQueues(r *Reader) {
+	r.Topology.NameDeletedHosts(func(lsn segment.LSN) []byte {
+		cursor := r.Log.Cursor(lsn)
+		defer cursor.Close()
+		if !cursor.Next() || cursor.LSN() != lsn {
+			return nil
+		}
+		return slices.Clone(cursor.Record().Payload())
+	})
+	r.Topology.AddPinnedQueues()
 }
 
 // gapBefore is Gap for a history that is complete from an edge on. The log cannot find a time whose records are gone, so times are

@@ -193,7 +193,7 @@ func (r *Reader) applyLaterSnapshot() {
 		}
 	}
 	r.Topology.Missed()
-	r.Topology.AddPinnedQueues()
+	addPinnedQueues(r)
 	if !r.File(r.LSN()).MessagesOnly { // the file was empty, and the cursor has passed it
 		r.LaterSnapshot = 0
 	}

@@ -176,3 +176,12 @@ func SkimTo(r *Reader, file wal.SegmentInfo, messages []segment.LSN) {
 		r.cursor.Skim(segment.Range{From: file.Base, To: file.Last}, messages)
 	}
 }
+
+// SkimMessages says whether a reader passes the messages of all sealed files unread from now on. It is like SkimTo otherwise.
+func SkimMessages(r *Reader, skim bool) {
+	var files wal.SegmentInfo
+	if skim {
+		files.Last = r.Log.Last()
+	}
+	SkimTo(r, files, nil)
+}

@@ -17,6 +17,7 @@ type Reach struct {
 	Now                   time.Time
 	Messages, Undo, Audit Kept
 	ShortQueues           []ShortQueue
+	ShortVoters           []store.ShortVoter
 }
 
 // ShortQueue is a queue whose history-time is not kept.
@@ -28,7 +29,7 @@ type ShortQueue struct {
 // Reach looks at the history, and at the queues of the virtual hosts that pass.
 func (m *Monitor) Reach(pass func(vhost string) bool) Reach {
 	of := m.broker.HistoryReach()
-	r := Reach{Now: time.UnixMilli(m.broker.Now()), Messages: of.Messages, Undo: of.Undo, Audit: of.Audit}
+	r := Reach{Now: time.UnixMilli(m.broker.Now()), Messages: of.Messages, Undo: of.Undo, Audit: of.Audit, ShortVoters: of.ShortVoters}
 	hosts := make(map[uint32]*state.Host)
 	for _, h := range m.Hosts(pass) {
 		hosts[h.ID] = h
@@ -72,6 +73,15 @@ func shortHistory(r Reach, machine bool) (found []Finding) {
 		"add disk space, or lower --undo-time")
 	add(r.Audit, reaches("the audit trail", "its retention", r.Audit),
 		fmt.Sprintf("it has outgrown the disk or its limit of %s; save it regularly with 'millrace audit --json'", units.RoundSize(int64(store.AuditBytes))))
+	for _, v := range r.ShortVoters {
+		node := "the leader"
+		if v.Node != "" {
+			node = "node " + v.Node
+		}
+		add(Kept{Short: true}, fmt.Sprintf("%s is short of disk space: in %s all nodes will give up %s for it, first of the complete history, "+
+			"then of the largest virtual host's undo and history-time", node, units.RoundDuration(max(v.Until.Sub(r.Now), 0)), units.RoundSize(v.Lacks)),
+			"free up disk space on that node, or stop it")
+	}
 	for _, q := range r.ShortQueues {
 		found = append(found, Finding{
 			Kind: HistoryShort, VHost: q.VHost, Queue: q.Name, Text: reaches("its history", "history-time", q.Kept),

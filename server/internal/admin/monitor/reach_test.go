@@ -23,13 +23,13 @@ func shortHistories(f *coretest.Fixture, vhost string, machine bool) (text strin
 }
 
 func TestRetainTimeThatDoesNotFitNeedsAttention(t *testing.T) {
-	cfg, free := coretest.WithFreeSpace(coretest.ShortHistory)
+	cfg, disk := coretest.WithDisk(coretest.ShortHistory)
 	f := coretest.OpenWith(t, cfg)
 	f.OutliveHistory()
 	f.Config.RetainTime = time.Hour
 	f.Restart()
 	coretest.Want(t, "after the setting was raised", shortHistories(f, "/", true), "")
-	free.Store(1 << 20)
+	disk.Resize(1 << 20)
 	f.OutliveHistory()
 	f.Restart()
 	if got := shortHistories(f, "/", true); !strings.Contains(got, "but --retain-time is 1h") {
@@ -38,7 +38,7 @@ func TestRetainTimeThatDoesNotFitNeedsAttention(t *testing.T) {
 }
 
 func TestHistoryTimeAndUndoThatDoNotFitNeedAttention(t *testing.T) {
-	cfg, free := coretest.WithFreeSpace(coretest.ShortHistory)
+	cfg, disk := coretest.WithDisk(coretest.ShortHistory)
 	cfg.UndoTime, cfg.KeepsAudit = 24*time.Hour, true
 	f := coretest.OpenWith(t, cfg)
 	c, m := f.Client(), monitor.New(f.Broker)
@@ -63,8 +63,8 @@ func TestHistoryTimeAndUndoThatDoNotFitNeedAttention(t *testing.T) {
 	}
 	coretest.Want(t, "on a large disk", shortHistories(f, "/", true), "")
 
-	free.Store(1 << 20)
-	f.OutliveHistory()
+	disk.Resize(3 << 18)
+	f.Eventually("enough room", func() bool { f.Pass(); return f.Broker.HistoryReach().Lacks == 0 })
 	f.Restart()
 	if got := shortHistories(f, "/", true); !strings.Contains(got, "--undo-time") {
 		t.Errorf("an administrator sees %q", got)

@@ -58,8 +58,8 @@ func (h History) chronicle(query Query, from segment.LSN) (*chronicle, error) {
 		}
 	}
 	complete, pinned := h.complete(), h.Host.History().Pins
-	isCertain := func(id segment.QueueID, lsn segment.LSN) bool { // of the other settles, compaction has left some and not others
-		return lsn >= complete || pinned.Covers(id, lsn) || pinned.Has(lsn)
+	isCertain := func(s *segment.Settle, lsn segment.LSN) bool { // of the other settles, compaction has left some and not others
+		return lsn >= complete || pinned.Covers(s.Queue, lsn) || pinned.Has(lsn) || pinned.LimitBefore(s.Queue, lsn).Explains(s)
 	}
 	view := h.Log.NewView()
 	defer view.Release()
@@ -75,7 +75,7 @@ func (h History) chronicle(query Query, from segment.LSN) (*chronicle, error) {
 			if r.LSN() < c.whole && c.deletions[s.Queue] == nil && slices.Contains(lineage, s.Queue) {
 				c.queue.ID = s.Queue
 			}
-			if err == nil && c.hasSeries(s.Queue) && isCertain(s.Queue, r.LSN()) {
+			if err == nil && c.hasSeries(s.Queue) && isCertain(&s, r.LSN()) {
 				c.extend(seriesKey{s.Queue, seriesKind(view, &s, query)}, r)
 				view.Release() // the records may be spread over all files of the log
 			}

@@ -84,7 +84,7 @@ func (h History) Cut(q *queue.Queue, at time.Time) (c *Cut, err error) {
 	if c.record, err = h.Log.FindExactly(at); err != nil {
 		return nil, err
 	}
-	h, lineage := h.of(q), q.Lineage()
+	h, lineage := onlyFor(h, q), q.Lineage()
 	own := func(id segment.QueueID) bool { return slices.Contains(lineage, id) }
 	return c, h.walkBefore(segment.LSN(lineage[0]), Start{c.record, at.UnixMilli()}, func(r segment.Record, queues []segment.QueueID) error {
 		switch {

@@ -173,6 +173,8 @@ func (h History) messages(from, to segment.LSN, visit func(*published) error) er
 			LSN: r.LSN(), Size: queued.Size, Time: queued.Time, Expiration: queued.Expiration, Due: queued.Due, Transient: queued.Transient,
 			Priority: queued.Priority, Prioritized: queued.Prioritized, Bundle: r.IsBundle(), More: bundle.More(r),
 		}}
+		parts, _ := r.Publish() // AsRouted has checked it
+		p.overhead = state.Overhead(&parts)
 		return visit(&p)
 	})
 }
@@ -183,6 +185,7 @@ type published struct {
 	message    message.Message
 	queues     []segment.QueueID
 	unroutable bool
+	overhead   uint32
 }
 
 func (p *published) addTo(found *state.Messages) error {

@@ -171,11 +171,12 @@ func TestUndoRestoresWhatALowDiskHasLeft(t *testing.T) {
 	for _, removal := range removals {
 		t.Run(removal.name, func(t *testing.T) {
 			t.Parallel()
-			cfg, free := coretest.WithFreeSpace(coretest.ShortHistory)
+			cfg, disk := coretest.WithDisk(coretest.ShortHistory)
 			f := coretest.OpenWith(t, cfg)
 			c := f.OldBacklog(removal.arguments)
 			removal.remove(c)
-			free.Store(1 + 2*uint64(cfg.RetainBytes+2*cfg.SegmentSize))
+			f.Pass()
+			disk.Resize(f.Broker.Log().TotalsFrom(0).Bytes + cfg.SegmentSize) // less than the headroom
 			f.Pass()
 			u, err := c.Undo(past.Query{Queue: "q"}, false)
 			if err != nil || !u.Partial || u.Count == 0 || u.Missing == 0 || u.Kind != past.Rejection && u.Count+u.Missing != coretest.Backlog {
@@ -219,9 +220,8 @@ func TestSpaceIsFreedWhenTheFloorCannotBeLogged(t *testing.T) {
 	floor := f.Broker.Internals().Store.History().Floor
 	full.Store(true)
 	free.Store(0)
-	f.Checkpoint()
+	f.Eventually("the freeing of files above the logged floor", func() bool { f.Pass(); return f.Broker.Log().TotalsFrom(0).Bytes < 2*cfg.SegmentSize })
 	coretest.Want(t, "floor", f.Broker.Internals().Store.History().Floor, floor)
-	coretest.Want(t, "files above the logged floor are retired", f.Broker.Log().First() > floor, true)
 	full.Store(false)
 	free.Store(1 << 40)
 }

@@ -42,6 +42,8 @@ type Lost struct {
 	// Sought counts the messages that a seek has restored: see [History.Remaining].
 	Sought int
 	sought roaring64.Bitmap
+
+	of *Loss
 }
 
 // add adds a lost message unless it has come back.
@@ -51,6 +53,9 @@ func (found *Lost) add(p *published, repeats *repeats) error {
 		return nil
 	}
 	repeats.dues.apply(p, repeats.all.lineage)
+	if l := found.of; found.Into == nil && l.Queue.Stream && queue.CountsOverhead(&l.Queue, &l.Stream, p.LSN) {
+		p.Size += p.overhead
+	}
 	return p.addTo(&found.Messages)
 }
 

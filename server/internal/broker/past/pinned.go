@@ -24,8 +24,27 @@ func (h History) of(q *queue.Queue) History {
 	return h
 }
 
+// onlyFor is like [History.of], but the result's searches leave other queues' messages before the complete history unread, except for copies.
+func onlyFor(h History, q *queue.Queue) History {
+	within := segment.Range{To: h.complete() - 1}
+	if h = h.of(q); h.pinned.Record == 0 {
+		return h
+	}
+	set, lineage := h.Host.History().Pins, q.Lineage()
+	own := slices.DeleteFunc(slices.Clone(set.Queues), func(pin pins.Queue) bool { return !slices.Contains(lineage, pin.ID) })
+	wanted := pins.Spans(state.ArrivalsIn(h.Host, within, own))
+	for l := range set.Active {
+		if l.Kind == pins.Restored && slices.Contains(lineage, l.Queue) { // the records of these messages need not name the queue
+			wanted = append(wanted, l.Span)
+		}
+	}
+	wanted = wanted.Merged()
+	h.skims = func(c *wal.Cursor) { c.SkimAround(within, wanted) }
+	return h
+}
+
 // skimming returns a history whose searches for a loss leave the backlogs and streams of other queues unread, from a record up to the
-// complete history. All that an undo may rely on there is pinned, and can be found without them. A queue with a history-time has more.
+// complete history. All that an undo may rely on there is pinned, and can be found without them. A queue with a history-time or a new limit has more.
 func (h History) skimming(after segment.LSN, ids ...segment.QueueID) History {
 	set, within := h.Host.History().Pins, segment.Range{From: after + 1, To: h.complete() - 1}
 	for _, id := range ids {
@@ -35,7 +54,9 @@ func (h History) skimming(after segment.LSN, ids ...segment.QueueID) History {
 	}
 	var losses []segment.LSN
 	for l := range set.Active {
-		losses = append(losses, l.Record)
+		if losses = append(losses, l.Record); l.Kind == pins.Limited && slices.Contains(ids, l.Queue) {
+			within.To = min(within.To, l.Record-1)
+		}
 	}
 	h.skims = func(c *wal.Cursor) { c.Skim(within, losses) }
 	return h
@@ -87,14 +108,26 @@ func pinnedFrom(set *pins.Set, l *Loss) pins.Edge {
 	if own := set.Removed(l.Queue.ID, cmp.Or(l.listedIn, l.Records)); own.Record != 0 && !q.From.Covers(own.Record) {
 		return own
 	}
+	if limit := limitOf(set, l); limit != nil && !q.From.Covers(limit.Kept().From) {
+		return pins.Edge{Record: limit.Kept().From}
+	}
 	return q.From
+}
+
+// limitOf returns the pin that a policy has made for the messages of a series, or nil. A restore since may have added others to its span.
+func limitOf(set *pins.Set, l *Loss) *pins.Loss {
+	if limit := set.LimitBefore(l.Queue.ID, l.Records.From); limit != nil && (l.Kind == Overflow || l.Kind == Expiry) && l.restored < limit.Record {
+		return limit
+	}
+	return nil
 }
 
 // pinnedBy returns a function that reports whether a message of a loss is pinned.
 func pinnedBy(set pins.Set, l *Loss) func(*published) bool {
 	own, inHistory := set.Removed(l.Queue.ID, cmp.Or(l.listedIn, l.Records)), pinnedIn(set, []segment.QueueID{l.Queue.ID})
+	limit := limitOf(&set, l)
 	return func(p *published) bool {
-		return own.Covers(p.LSN) && p.LSN <= l.Records.To || set.Has(p.LSN) || inHistory(p)
+		return own.Covers(p.LSN) && p.LSN <= l.Records.To || limit != nil && limit.Kept().From <= p.LSN && p.LSN <= limit.Span.To || set.Has(p.LSN) || inHistory(p)
 	}
 }
 

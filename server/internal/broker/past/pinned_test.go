@@ -1,11 +1,8 @@
 package past_test
 
 import (
-	"bytes"
 	"fmt"
 	"math/rand/v2"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -106,39 +103,6 @@ func TestLossesCanBeUndoneAfterAFlood(t *testing.T) {
 			})
 		})
 	}
-}
-
-// Any read of the backlog would meet its damage, and refuse the undo.
-func TestUndoLeavesTheBacklogsOfOtherQueuesUnread(t *testing.T) {
-	t.Parallel()
-	f := coretest.OpenWith(t, withPins)
-	c := f.Client()
-	c.Send(c.Durable("q"), "a", "b")
-	c.DiscardQueue("q")
-	flood(f)
-	c.Durable("backlog")
-	for i := range 80 {
-		c.Send("backlog", fmt.Sprintf("number %d. %s", i, strings.Repeat("x", 4000)))
-	}
-	flood(f)
-	replace := func(before, after string) {
-		paths, _ := filepath.Glob(filepath.Join(f.Config.Data, "log", "0*.seg")) // the pattern is valid
-		for _, path := range paths {
-			data, _ := os.ReadFile(path) // compaction may have removed another file
-			if at := bytes.Index(data, []byte(before)); at >= 0 {
-				file, err := os.OpenFile(path, os.O_WRONLY, 0)
-				f.Succeeds(err)
-				_, err = file.WriteAt([]byte(after), int64(at))
-				f.Succeeds(err, file.Close())
-				return
-			}
-		}
-		t.Fatalf("no segment has %q", before)
-	}
-	replace("number 40.", "NUMBER 40.")
-	defer replace("NUMBER 40.", "number 40.")
-	c.UndoLast("q", past.Deletion)
-	coretest.Want(f, "messages", c.InOrder("q"), "a b")
 }
 
 func TestDeletedStreamKeepsItsOffsetsAfterAFlood(t *testing.T) {

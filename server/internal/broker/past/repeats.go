@@ -24,6 +24,7 @@ type repeats struct {
 // It sets what found says about the queue.
 func (h History) repeats(l *Loss, first, since segment.LSN, found *Lost) (*repeats, error) {
 	r, last := &repeats{inSeries: l.series != nil}, h.Log.Barrier()
+	found.of = l
 	read := func(from segment.LSN) error {
 		r.ledger = h.skimming(l.Records.To, l.Queue.ID).newLedger()
 		r.restoresAfter, r.dues = l.Records.From, restoredDues{}

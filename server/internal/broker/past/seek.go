@@ -32,7 +32,7 @@ type Sought struct {
 // Seek finds the messages that q has received from a time on and no longer has. now is in ms. Errors are *refusal.Error unless the log
 // fails.
 func (h History) Seek(q *queue.Queue, c *Cut, now int64) (*Sought, error) {
-	whole, h := h.complete(), h.of(q)
+	whole, h := h.complete(), onlyFor(h, q)
 	to, cut, last, complete := c.time, c.record, h.Log.Barrier(), h.complete()
 	from := max(cut, complete)
 	live, err := h.live(q, min(cut, complete), last)

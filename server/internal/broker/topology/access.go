@@ -22,13 +22,12 @@ type accessWrite struct {
 // Deleting is held while virtual hosts are deleted.
 func (r *Registry) Deleting() sync.Locker { return &r.write }
 
-// Access returns what is known of users, permissions and virtual hosts now.
+// Access returns the present users, permissions and virtual hosts.
 func (r *Registry) Access() *access.State { return r.cfg.State.Control.State() }
 
-// ChangeAccess makes changes that make sense one after the other, all or none, and returns when they are
-// safe. They count for open connections from now on (AUTH-04); those whose user or virtual host is deleted
-// are closed. A virtual host that is deleted takes its queues and exchanges along. Hosts, users and parameters get their ids
-// here, whatever the changes say. Errors match access.ErrNoUser or access.ErrNoVHost, or are for operators.
+// ChangeAccess applies all of the changes in order, or none, and returns when they are safe. They apply to open connections at once
+// (AUTH-04), and those whose user or virtual host is deleted are closed. Deleting a virtual host deletes its queues and exchanges. Hosts,
+// users and parameters get their ids here, whatever the changes say. Errors match access.ErrNoUser or access.ErrNoVHost, or are for operators.
 func (r *Registry) ChangeAccess(changes ...access.Change) error {
 	return r.ChangeAccessBy(access.Author{}, changes...)
 }
@@ -91,14 +90,17 @@ func (r *Registry) logAccessLocked(author access.Author, changes []access.Change
 		h.Topology.Lock()
 	}
 	var lsn segment.LSN
-	err := r.cfg.Term.AppendIf(batch, nil, func(first segment.LSN) {
-		lsn = first + segment.LSN(len(changes)-1)
-		for _, c := range changes {
-			r.cfg.State.ApplyHost(c)
-			r.cfg.State.Snapshot.Access(c)
-		}
-		r.cfg.State.Control.Publish(next)
-	})
+	err := r.deleteBacklogsLocked(deleted, author)
+	if err == nil {
+		err = r.cfg.Term.AppendIf(batch, nil, func(first segment.LSN) {
+			lsn = first + segment.LSN(len(changes)-1)
+			for _, c := range changes {
+				r.cfg.State.ApplyHost(c)
+				r.cfg.State.Snapshot.Access(c)
+			}
+			r.cfg.State.Control.Publish(next)
+		})
+	}
 	for _, h := range deleted {
 		if err == nil {
 			h.Empty() // without the append lock, because it may take long
@@ -121,6 +123,34 @@ func (r *Registry) logAccessLocked(author access.Author, changes []access.Change
 		r.cfg.Gone(users, deleted)
 	}
 	return lsn, nil
+}
+
+// deleteBacklogsLocked deletes the queues that have messages in some virtual hosts that are about to be deleted. Those records pin the
+// messages, and count them for the audit trail. If the hosts stay after all, each deletion can be undone. The caller must hold their
+// topology locks.
+func (r *Registry) deleteBacklogsLocked(hosts []*state.Host, by access.Author) error {
+	for _, doomed := range hosts {
+		h := r.host(doomed.Name)
+		var deletions []*state.Change
+		for _, q := range h.Topology.Router.Queues() {
+			h.LockQueues()
+			hasMessages := !q.Exclusive && q.Ready()+q.Unsettled()+q.Waiting().Total() > 0
+			h.UnlockQuiet()
+			if hasMessages {
+				c := h.deletion(q, by)
+				c.HostName, deletions = h.Name, append(deletions, c)
+			}
+		}
+		for some := range slices.Chunk(deletions, changesAtOnce) {
+			if _, err := h.Commit(r.cfg.Term, nil, some...); err != nil { // unlike commit, it publishes no events
+				return err
+			}
+		}
+		for more := true; more; {
+			more = h.Sweep()
+		}
+	}
+	return nil
 }
 
 // deletedHosts returns the virtual hosts of this group that the changes delete.

@@ -311,6 +311,9 @@ func (h *Host) defineAll(defs *hostDefinitions) (done int, last segment.LSN, bou
 		return err
 	}
 	if changes := h.policyChangesLocked(defs, coverJMS); len(changes) > 0 {
+		if err := h.noteLimitsLocked(changes); err != nil {
+			return 0, 0, nil, err
+		}
 		if err := commit(changes); err != nil {
 			return 0, 0, nil, err
 		}

@@ -37,7 +37,8 @@ func (h *Host) SetPolicy(p policy.Policy) error { return h.setPolicy(p, access.A
 // SetPolicy is [Host.SetPolicy] with who asked for it.
 func (c *Caller) SetPolicy(p policy.Policy) error { return c.Host.setPolicy(p, c.author()) }
 
-func (h *Host) setPolicy(p policy.Policy, author access.Author) error {
+// completePolicy checks a policy, and fills in what it leaves out.
+func (h *Host) completePolicy(p *policy.Policy) error {
 	p.VHost = h.Name
 	if err := p.CheckPatternSize(); err != nil {
 		return err
@@ -51,11 +52,18 @@ func (h *Host) setPolicy(p policy.Policy, author access.Author) error {
 	if p.ApplyTo == "" {
 		p.ApplyTo = policy.ApplyToAll
 	}
-	if complaint := missingLevel(h.of, &p); complaint != "" {
+	if complaint := missingLevel(h.of, p); complaint != "" {
 		return refusal.Errorf(refusal.Precondition, "%s", complaint)
 	}
 	if h.of.HasLevel(group.LevelConservation) {
 		p.CoverJMS()
+	}
+	return nil
+}
+
+func (h *Host) setPolicy(p policy.Policy, author access.Author) error {
+	if err := h.completePolicy(&p); err != nil {
+		return err
 	}
 	if h.Sharded() {
 		return h.sharePolicy(p, author)
@@ -111,6 +119,9 @@ func (h *Host) changePolicy(c *state.Change) error {
 
 // commitPolicies is changePolicy without the unlock and the wait. It releases the topology lock from time to time.
 func (h *Host) commitPolicies(changes ...*state.Change) (segment.LSN, error) {
+	if err := h.noteLimitsLocked(changes); err != nil {
+		return 0, err
+	}
 	lsn, err := h.commitMany(changes)
 	if err == nil && len(changes) > 0 {
 		h.ApplyRules(h.of.cfg.Now(), h.pause)

@@ -156,6 +156,7 @@ func (h *Host) checkQueue(d *queue.Declaration, wish policy.Queue) error {
 		return err
 	}
 	d.Stream = settings.Type == policy.Stream
+	d.CountsHeaders = d.Stream
 	d.Arguments = h.WithDefaultType(amqp.Table(d.Arguments), settings.Type)
 	return nil
 }

@@ -1,7 +1,6 @@
 package grouptest
 
 import (
-	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -25,7 +24,7 @@ type Cluster struct {
 	upgraded atomic.Bool
 	unleased atomic.Bool
 	full     atomic.Bool
-	room     atomic.Pointer[uint64]
+	disks    atomic.Pointer[group.Disks]
 	term     atomic.Pointer[ledTerm]
 	terms    atomic.Uint64
 	uploads  atomic.Uint64
@@ -99,12 +98,12 @@ func (c *Cluster) UploadsFrom(lsn segment.LSN) { c.uploads.Store(uint64(lsn)) }
 // LeaderSendsFrom implements group.Cluster.
 func (c *Cluster) LeaderSendsFrom() segment.LSN { return segment.LSN(c.uploads.Load()) }
 
-// Room implements group.Cluster.
-func (c *Cluster) Room() uint64 {
-	if room := c.room.Load(); room != nil {
-		return *room
+// Disks implements group.Cluster.
+func (c *Cluster) Disks() group.Disks {
+	if disks := c.disks.Load(); disks != nil {
+		return *disks
 	}
-	return math.MaxUint64
+	return group.Disks{}
 }
 
 // Damaged implements group.Cluster.
@@ -145,8 +144,8 @@ func (c *Cluster) Upgrade() {
 	c.term.Load().LeaseRenewed()
 }
 
-// SetRoom sets the result of Room.
-func (c *Cluster) SetRoom(bytes uint64) { c.room.Store(&bytes) }
+// SetDisks sets the result of Disks.
+func (c *Cluster) SetDisks(disks group.Disks) { c.disks.Store(&disks) }
 
 // EndTerm ends the current term. It reports false if none has begun since the last call of Member.
 func (c *Cluster) EndTerm() bool {

@@ -127,7 +127,7 @@ func (w *lineWriter) uploadCopy(ctx context.Context) (base offsite.Base, err err
 	watcher.Go(func() {
 		defer os.RemoveAll(dir) // here, because the upload may hang
 		for initial := unsharedBytes(dir); chans.Sleep(ctx, spaceInterval); {
-			if w.progress.get().gapEnd > copied.Last || unsharedBytes(dir)-initial > w.store.Allowance() {
+			if w.progress.get().gapEnd > copied.Last || unsharedBytes(dir)-initial > w.store.WorkingSpace() {
 				cancel(errNoRoom)
 			}
 		}

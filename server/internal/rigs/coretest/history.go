@@ -1,7 +1,9 @@
 package coretest
 
 import (
+	"cmp"
 	"fmt"
+	"os"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -72,15 +74,44 @@ func WithFreeSpace(cfg broker.Config) (broker.Config, *atomic.Uint64) {
 	return cfg, free
 }
 
-// Verifies returns a function for crash that runs 'millrace log verify' on the folder.
-func (f *Fixture) Verifies() func(folder string) {
-	return func(folder string) {
-		var out strings.Builder
-		root := command.Root("test", tools.LogCommand(tools.Offline{}))
-		if code := command.Run(f.Context(), root, command.Streams{Out: &out, Err: &out}, []string{"log", "verify", "--data", folder}); code != 0 {
-			f.Errorf("log verify: exit code %d\n%s", code, &out)
+// Disk is a disk whose free space follows the size of a broker's log, without its spares. The zero value is huge.
+type Disk struct{ size atomic.Int64 }
+
+// WithDisk returns a configuration with such a disk.
+func WithDisk(cfg broker.Config) (broker.Config, *Disk) {
+	d := new(Disk)
+	cfg.Alarms.DiskFree, cfg.Alarms.Sources.Free = 1, d.Free
+	return cfg, d
+}
+
+// Resize sets the disk's size in bytes.
+func (d *Disk) Resize(bytes int64) { d.size.Store(bytes) }
+
+// Free returns the free bytes, given the log's folder.
+func (d *Disk) Free(folder string) (uint64, error) {
+	free := cmp.Or(d.size.Load(), 1<<40)
+	entries, _ := os.ReadDir(folder) // the broker may not have made it yet
+	for _, entry := range entries {
+		if info, err := entry.Info(); err == nil && strings.HasPrefix(entry.Name(), "0") {
+			free -= info.Size()
 		}
 	}
+	return uint64(max(free, 0)), nil
+}
+
+// Verifies returns a function for crash that runs 'millrace log verify' on the folder.
+func (f *Fixture) Verifies() func(folder string) {
+	return func(folder string) { f.Tool("log", "verify", "--data", folder) }
+}
+
+// Tool runs 'millrace log' or 'millrace audit', which must succeed, and returns all of its output.
+func (f *Fixture) Tool(args ...string) string {
+	var out strings.Builder
+	root := command.Root("test", tools.LogCommand(tools.Offline{}), tools.AuditCommand())
+	if code := command.Run(f.Context(), root, command.Streams{Out: &out, Err: &out}, args); code != 0 {
+		f.Errorf("%s: exit code %d\n%s", args, code, &out)
+	}
+	return out.String()
 }
 
 // WithHistory connects to a broker that keeps all history, unroutable messages included.

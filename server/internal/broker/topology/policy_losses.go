@@ -1,0 +1,109 @@
+package topology
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/millrace-mq/millrace/internal/policy"
+	"github.com/millrace-mq/millrace/internal/schema"
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/group"
+	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/server/internal/state"
+)
+
+// One policy can empty every queue of a virtual host. So a change of the policies is preceded by a record for each queue that it limits. That
+// record is the entry in the audit trail, and pins the queue's messages, so that their drops and expiries can be undone like a purge.
+
+// PolicyLoss is what a change of the policies takes from one queue.
+type PolicyLoss struct {
+	Queue *queue.Queue
+	Rules queue.Rules // after the change
+	queue.Excess
+}
+
+// PredictPolicy returns the queues that would lose messages if a policy were set, or with remove if it were deleted. It refuses what
+// SetPolicy would.
+func (h *Host) PredictPolicy(p policy.Policy, remove bool) ([]PolicyLoss, error) {
+	change := &state.Change{Op: schema.DeletePolicy, Policy: p}
+	if !remove {
+		change.Op = schema.PutPolicy
+		if err := h.completePolicy(&change.Policy); err != nil {
+			return nil, err
+		}
+	}
+	h.Topology.Lock()
+	defer h.Topology.Unlock()
+	losses := slices.DeleteFunc(h.policyLossesLocked(change), func(l PolicyLoss) bool { return l.Expired+l.Dropped == 0 && !l.Expires })
+	slices.SortFunc(losses, func(a, b PolicyLoss) int { return cmp.Compare(a.Queue.Name, b.Queue.Name) })
+	return losses, nil
+}
+
+// policyLossesLocked returns the queues with messages whose limits some changes make stricter. It releases the topology lock from time to time.
+func (h *Host) policyLossesLocked(changes ...*state.Change) (losses []PolicyLoss) {
+	const queuesAtOnce = 64
+	all, now := h.Inventory(), h.of.cfg.Now()
+	for _, c := range changes {
+		if c.Op == schema.DeletePolicy {
+			all.Policies.Delete(c.Policy.Name, c.Policy.Operator)
+		} else {
+			_, _ = all.Policies.Put(c.Policy) // the commit refuses an invalid one
+		}
+	}
+	firstYounger, visited := make(map[int64]segment.LSN), 0
+	for _, q := range all.Queues() {
+		if visited++; visited%queuesAtOnce == 0 {
+			h.pause()
+		}
+		h.LockQueues()
+		empty := q.Deleted() || q.Ready()+q.Waiting().Total() == 0
+		h.UnlockQuiet()
+		if empty {
+			continue
+		}
+		l := PolicyLoss{Queue: q, Rules: all.RulesOf(h.Host, &q.Declaration)}
+		age := l.Rules.AgeLimit(q.Stream)
+		if _, known := firstYounger[age]; !known && age >= 0 { // this may read the log, so the state lock is free
+			firstYounger[age] = h.of.cfg.Log().Find(time.UnixMilli(now - age + 1))
+		}
+		h.LockQueues()
+		if !q.Deleted() {
+			l.Excess = queue.ExcessUnder(q, &l.Rules, firstYounger[age])
+		}
+		h.UnlockQuiet()
+		if l.Limits || l.Expires {
+			losses = append(losses, l)
+		}
+	}
+	return losses
+}
+
+// noteLimitsLocked logs the records that precede some changes of the policies. It releases the topology lock from time to time.
+func (h *Host) noteLimitsLocked(changes []*state.Change) error {
+	if len(changes) == 0 || !h.of.HasLevel(group.LevelLimits) {
+		return nil
+	}
+	by := changes[0].By
+	if by.User == "" { // the definitions or the directory have made the change
+		by = access.Author{User: "(policy)"}
+	}
+	for losses := range slices.Chunk(h.policyLossesLocked(changes...), changesAtOnce) {
+		var notes []*state.Change
+		applied := h.of.cfg.Log().Barrier()
+		for _, l := range losses {
+			h.LockQueues()
+			if q := l.Queue; l.Limits && !q.Deleted() && q.LogsLosses() {
+				note := &state.RemovalNote{How: schema.Limited, Name: q.Name, Count: l.Expired + l.Dropped}
+				notes = append(notes, &state.Change{Op: schema.NoteRemoval, Note: note, Queue: q.Declaration, Removal: q.Removal(true, applied), By: by})
+			}
+			h.UnlockQuiet()
+		}
+		if _, err := h.commitMany(notes); err != nil {
+			return err
+		}
+		h.pause()
+	}
+	return nil
+}

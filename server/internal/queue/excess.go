@@ -1,0 +1,67 @@
+package queue
+
+import (
+	"math"
+
+	"github.com/millrace-mq/millrace/index"
+	"github.com/millrace-mq/millrace/segment"
+)
+
+// Excess estimates what other rules would take from a queue at once. It assumes that all messages have the same size.
+type Excess struct {
+	Messages int // that the queue has
+	Expired  int
+	Dropped  int // of the others, for a length limit
+	// Limits says that the rules are stricter, so more may follow. Expires says that they would delete the unused queue sooner.
+	Limits, Expires bool
+}
+
+// isLower reports whether a limit is stricter than another. Negative values are no limit.
+func isLower(limit, than int64) bool { return limit >= 0 && (than < 0 || limit < than) }
+
+// AgeLimit returns how long a queue or stream keeps a message, in ms, or -1.
+func (r *Rules) AgeLimit(stream bool) int64 {
+	switch {
+	case !stream:
+		return r.TTL
+	case r.MaxAge > 0:
+		return r.MaxAge
+	}
+	return -1
+}
+
+// ExcessUnder returns what a queue would lose under other rules. firstYounger is the first record of the log within their AgeLimit.
+// The caller must hold the state lock.
+func ExcessUnder(q *Queue, next *Rules, firstYounger segment.LSN) (e Excess) {
+	now := q.rules
+	ages := isLower(next.AgeLimit(q.Stream), now.AgeLimit(q.Stream))
+	shortens := next.limited() && (now.Rejects || !q.Stream && isLower(next.MaxLength, now.MaxLength) || isLower(next.MaxBytes, now.MaxBytes))
+	e.Limits = ages || shortens
+	e.Expires = next.Expires > 0 && (now.Expires == 0 || next.Expires < now.Expires) && q.Consumers() == 0
+	messages, bytes := q.Length()
+	if e.Messages = messages + q.stream.bundled(); messages == 0 || !e.Limits {
+		return e
+	}
+	var expired, dropped float64 // shares of the messages
+	if ages {
+		old := make([]index.Share, 1)
+		for level := range q.Levels() {
+			level.Spread([]segment.LSN{max(firstYounger, 1) - 1}, old)
+		}
+		expired = min(float64(old[0].Records)/float64(messages), 1)
+	}
+	if next.limited() && next.MaxLength >= 0 {
+		dropped = 1 - float64(next.MaxLength)/float64(messages)
+	}
+	if next.limited() && next.MaxBytes >= 0 && bytes > next.MaxBytes {
+		dropped = max(dropped, 1-float64(next.MaxBytes)/float64(bytes))
+	}
+	if q.Stream { // it loses whole segments, but never its last
+		segments := float64(bytes) / float64(max(next.SegmentBytes, 1))
+		most := max(math.Ceil(segments)-1, 0)
+		expired, dropped = min(math.Floor(expired*segments), most)/max(segments, 1), min(math.Ceil(dropped*segments), most)/max(segments, 1)
+	}
+	e.Expired = int(math.Round(expired * float64(e.Messages)))
+	e.Dropped = max(int(math.Round(dropped*float64(e.Messages)))-e.Expired, 0)
+	return e
+}

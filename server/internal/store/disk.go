@@ -1,0 +1,146 @@
+package store
+
+import (
+	"cmp"
+	"math"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/millrace-mq/millrace/server/internal/group"
+)
+
+// disk is the space of one node, as one log sees it, in bytes. Other programs' files are not part of it: a small log on a large, nearly
+// full disk has a small disk.
+type disk struct {
+	log     int64
+	room    int64 // free above the limit for free space; negative below it
+	segment int64 // the size of a new file
+}
+
+const unlimited = int64(1) << 61
+
+func roomAbove(limit, free uint64) int64 {
+	return int64(min(free, uint64(unlimited))) - int64(min(limit, uint64(unlimited)))
+}
+
+func (d disk) capacity() int64 { return d.log + d.room }
+
+// usable is the room without that for the next segment and for a compaction's output.
+func (d disk) usable() int64 { return d.room - 2*d.segment }
+
+// headroom is the room that keeps publishers from being blocked while space is being freed. With less, promises yield.
+func (d disk) headroom() int64 { return 2*d.segment + min(max(d.capacity(), 0)/32, 64*d.segment) }
+
+func (d disk) lacks() int64 { return max(d.headroom()-d.room, 0) }
+
+// isShort reports whether promises must yield.
+func (d disk) isShort() bool { return d.lacks() > 0 }
+
+// comfortable is the room with which compaction is not urgent. The complete history does not grow into it.
+func (d disk) comfortable() int64 { return 4*d.segment + max(d.capacity(), 0)/5 }
+
+// WorkingSpace returns what a task that can wait may take of a disk: half of the free bytes above the limit.
+func WorkingSpace(free, limit uint64) int64 { return max(roomAbove(limit, free), 0) / 2 }
+
+// WorkingSpace calls the function of that name for the store's disk.
+func (s *Store) WorkingSpace() int64 { return max(ownDisk(s).room, 0) / 2 }
+
+// ownDisk measures this node's disk. One that cannot be measured counts as empty, and the alarm reports the error.
+func ownDisk(s *Store) disk {
+	d := disk{log: s.Log.TotalsFrom(0).Bytes, room: unlimited, segment: s.cfg.SegmentSize}
+	if free, err := s.cfg.Free(s.cfg.logDir()); err == nil {
+		d.room = roomAbove(s.cfg.DiskFree(), free)
+	}
+	return d
+}
+
+// voterDisk is the disk of a voter that is up. The leader's own has no name.
+type voterDisk struct {
+	name string
+	disk
+}
+
+// voterDisks returns the leader's own disk and those of the other voters that are up, and the number of all voters.
+func voterDisks(s *Store) (up []voterDisk, voters int) {
+	own, others := ownDisk(s), group.Disks{}
+	if cluster := s.cfg.Term.Cluster(); cluster != nil {
+		others = cluster.Disks()
+	}
+	up = []voterDisk{{disk: own}}
+	for _, d := range others.Up {
+		up = append(up, voterDisk{d.Node, disk{cmp.Or(d.Log, own.log), roomAbove(s.cfg.DiskFree(), d.Free), own.segment}})
+	}
+	return up, len(up) + others.Down
+}
+
+// ShortVoterGrace is how long a voter may be short of room before the others give anything up for it.
+const ShortVoterGrace = 10 * time.Minute
+
+// diskChooser picks the disk that decides how much history all members keep. Publishers need a majority, so the smallest disk of the
+// roomiest majority counts at once. A single voter's counts after ShortVoterGrace; until then it falls behind, as if it were down.
+type diskChooser struct {
+	mu      sync.Mutex
+	watched map[string]voterWatch
+}
+
+type voterWatch struct {
+	capacity   int64     // what the voter had at the end of its last grace, or more if it has had more since
+	shortSince time.Time // zero while it has room
+}
+
+// choose returns the deciding disk, as it will be when no member's log is larger than logSize.
+func (c *diskChooser) choose(up []voterDisk, voters int, logSize int64, now time.Time) disk {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	var present, overdue []disk
+	watched := make(map[string]voterWatch, len(up))
+	for _, v := range up {
+		w, known := c.watched[v.name]
+		switch {
+		case !known:
+			w.capacity = math.MaxInt64
+		case v.isShort() && !w.shortSince.IsZero() && now.Sub(w.shortSince) >= ShortVoterGrace:
+			w = voterWatch{capacity: v.capacity()}
+		}
+		if w.capacity = max(w.capacity, v.capacity()); !v.isShort() {
+			w.shortSince = time.Time{}
+		} else if w.shortSince.IsZero() {
+			w.shortSince = now
+		}
+		log := min(v.log, logSize)
+		watched[v.name], present = w, append(present, disk{log, v.capacity() - log, v.segment})
+		if w.capacity != math.MaxInt64 {
+			overdue = append(overdue, disk{log, w.capacity - log, v.segment})
+		}
+	}
+	c.watched = watched
+	byRoom := func(a, b disk) int { return cmp.Compare(a.room, b.room) }
+	slices.SortFunc(present, byRoom)
+	return slices.MinFunc(append(overdue, present[max(len(present)-1-voters/2, 0)]), byRoom)
+}
+
+// decidingDisk calls choose for the store's cluster, or for its own disk.
+func decidingDisk(s *Store, logSize int64) disk {
+	up, voters := voterDisks(s)
+	return s.yielding.disks.choose(up, voters, logSize, time.UnixMilli(s.cfg.Now()))
+}
+
+// ShortVoter is a voter for which history will be given up, unless it gets room.
+type ShortVoter struct {
+	Node  string // empty for the leader
+	Lacks int64  // bytes
+	Until time.Time
+}
+
+// shortVoters returns the voters that are within their grace.
+func (c *diskChooser) shortVoters(up []voterDisk) (short []ShortVoter) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, v := range up {
+		if since := c.watched[v.name].shortSince; v.isShort() && !since.IsZero() {
+			short = append(short, ShortVoter{v.name, v.lacks(), since.Add(ShortVoterGrace)})
+		}
+	}
+	return short
+}
