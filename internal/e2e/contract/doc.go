@@ -17,6 +17,9 @@
 // cases are the obstacles between two brokers. Messages must arrive in order, with no gap and few repeats, or be set aside for a retry. The
 // peer is a second Millrace. `make peers` uses RabbitMQ 4 and Mosquitto instead, and fails without them.
 //
+// The table "keep" is in the keep_*_test.go files. Its rows are the promises to keep something after it has left its queue, and its columns
+// are the threats to them on a small disk. Each threat has brokers of its own, and needs root to mount their disks.
+//
 // Add a new fault as a case, so that every way meets it. Take the expected result from what a user wants, not from the reference.
 // site_test.go has the brokers and the cells, which know nothing of any table.
 package contract
