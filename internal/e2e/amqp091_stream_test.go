@@ -1,6 +1,7 @@
 package e2e_test
 
 import (
+	"encoding/json"
 	"fmt"
 	"maps"
 	"os"
@@ -355,7 +356,8 @@ func TestOffsetsOfAStreamOutlastEverything(t *testing.T) {
 	dir := t.TempDir()
 	b := brokertest.Start(t, dir)
 	c := b.Connect(t)
-	q := declareStream(c.Chan, "q", amqp.Table{"x-max-length-bytes": int64(300_000), "x-stream-max-segment-size-bytes": int64(50_000)})
+	size := countedSize(t, b)
+	q := declareStream(c.Chan, "q", amqp.Table{"x-max-length-bytes": 50_000 * size, "x-stream-max-segment-size-bytes": 8000 * size})
 	next := 0
 	for round := range 12 {
 		c.ConfirmMode()
@@ -377,7 +379,7 @@ func TestOffsetsOfAStreamOutlastEverything(t *testing.T) {
 		b = brokertest.Start(t, dir)
 		c = b.Connect(t)
 		left := c.Ready(q)
-		if left < min(next, 240_000/7) || left > min(next, 300_000/5) {
+		if left < min(next, 40_000) || left > min(next, 60_000) {
 			t.Fatalf("round %d: %d messages are left", round, left)
 		}
 		wantStream(readStream(c, q, "first"), next-left, next-left+500)
@@ -385,27 +387,40 @@ func TestOffsetsOfAStreamOutlastEverything(t *testing.T) {
 	}
 }
 
+// countedSize returns what a message of fillQueue with five digits adds to the size of a stream, if its name is as long as the probe's.
+func countedSize(t *testing.T, b *brokertest.Broker) int64 {
+	c := b.Connect(t)
+	c.ConfirmMode()
+	name := declareStream(c.Chan, "p", nil)
+	fillQueue(c.Chan, name, 10_000, 10_001)
+	var probe struct {
+		Bytes int64 `json:"message_bytes"`
+	}
+	check(t, json.Unmarshal([]byte(b.Operate(t, "queue", "show", name, "--json")), &probe))
+	_, err := c.QueueDelete(name, false, false, false)
+	check(t, err)
+	return probe.Bytes
+}
+
 // LEN-06: retention drops whole segments, and never the last one. Offsets do not change, even if both the index and the
 // old files are gone.
 func TestStreamGivesUpItsOldestMessages(t *testing.T) {
 	t.Parallel()
 	brokertest.NeedsProcess(t)
-	for name, args := range map[string]amqp.Table{
-		"too long": {"x-max-length-bytes": int64(50_000), "x-stream-max-segment-size-bytes": int64(10_000)},
-		"too old":  {"x-max-age": "1s", "x-stream-max-segment-size-bytes": int64(10_000)},
-	} {
+	for _, name := range []string{"too long", "too old"} {
 		t.Run(name, func(t *testing.T) {
 			b := brokertest.Start(t, t.TempDir())
-			c := b.Connect(t)
+			c, size := b.Connect(t), countedSize(t, b)
 			c.ConfirmMode()
+			args, least, most := amqp.Table{"x-max-length-bytes": 8000 * size}, 6400, 8000
+			if name == "too old" {
+				args, least, most = amqp.Table{"x-max-age": "1s"}, 100, 1600
+			}
+			args["x-stream-max-segment-size-bytes"] = 1600 * size
 			q, other := declareStream(c.Chan, "q", args), c.Queue("other", brokertest.QueueSpec{Durable: true})
 			c.SendConfirmed("", other, amqp.Publishing{Body: []byte("stays"), DeliveryMode: amqp.Persistent})
-			const messages = 30_000 // 2 to 6 bytes each
+			const messages = 30_000
 			fillQueue(c.Chan, q, 0, messages)
-			least, most := 40_000/6, 50_000/6
-			if name == "too old" {
-				least, most = 1, 10_000/6+1
-			}
 			brokertest.Eventually(t, "the oldest are gone", func() bool { return c.Ready(q) <= most })
 			left := c.Ready(q)
 			if left < least {

@@ -26,7 +26,7 @@ func setPolicy(r *run) {
 	case r.oneIn(6):
 		p.Definition["delivery-limit"] = pick(r, 1, 3)
 	case r.oneIn(5):
-		p.ApplyTo, p.Definition["max-length-bytes"] = "streams", pick(r, 600, 5000)
+		p.ApplyTo, p.Definition["max-length-bytes"] = "streams", pick(r, 1, 50_000)
 	default:
 		r.addLimits(p.Definition, "", model.Classic)
 		if r.oneIn(2) {

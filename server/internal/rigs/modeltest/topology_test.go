@@ -41,9 +41,9 @@ func (r *run) declareQueue(h *model.Host, name string) {
 			d.Arguments["x-delivery-limit"] = pick(r, 0, 1, 2)
 		}
 	case "stream":
-		d.Type, d.Arguments["x-stream-max-segment-size-bytes"] = model.Stream, 500
+		d.Type, d.Arguments["x-stream-max-segment-size-bytes"] = model.Stream, 1
 		if r.oneIn(2) {
-			d.Arguments["x-max-length-bytes"] = pick(r, 1000, 3000)
+			d.Arguments["x-max-length-bytes"] = pick(r, 1, 50_000)
 		}
 	case "transient":
 		d.Durable = false

@@ -52,23 +52,21 @@ func (q *Queue) securePlaces() {
 	}
 }
 
-// applyRetention drops the oldest segments of a stream that is too long, but never the last one (LEN-06).
+// A stream counts the overhead of each record, which depends on how its protocol encodes the headers. The model knows only these bounds.
+const leastOverhead, mostOverhead = 64, 1000
+
+// applyRetention drops the oldest segments of a stream that is too long, but never the last one (LEN-06). The result is known only if all
+// messages fit, or if each is a segment and exceeds the limit.
 func (q *Queue) applyRetention() {
 	most, limited := q.number("max-length-bytes")
 	segment, small := q.number("stream-max-segment-size-bytes")
-	q.host.unspecifiedIf(limited && small && slices.ContainsFunc(q.Entries, func(e Entry) bool { return e.Bundled }), "retention counts a bundle as it is encoded")
-	for limited && small && bytesOf(q.Entries) > most {
-		n := 1
-		for n < len(q.Entries) && bytesOf(q.Entries[:n]) < segment {
-			n++
-		}
-		if n == len(q.Entries) {
-			return
-		}
-		for range n {
-			q.remove(q.Entries[0].Seq)
-		}
-		q.First += n
+	if !limited || !small || len(q.Entries) == 0 || bytesOf(q.Entries)+mostOverhead*len(q.Entries) <= most {
+		return
+	}
+	q.host.unspecifiedIf(max(most, segment) > leastOverhead, "retention counts headers as they are encoded")
+	q.host.unspecifiedIf(slices.ContainsFunc(q.Entries, func(e Entry) bool { return e.Bundled }), "retention keeps a bundle whole")
+	for ; len(q.Entries) > 1; q.First++ {
+		q.remove(q.Entries[0].Seq)
 	}
 }
 
