@@ -1,5 +1,6 @@
-import { useState } from 'preact/hooks';
+import { useRef, useState } from 'preact/hooks';
 import { create, path, send } from '../api';
+import { counted } from '../format';
 import { useLive } from '../live';
 import { DeleteDialog, Dialog, Field, HostField, table } from '../parts/dialog';
 import { Head, None, Panel } from '../parts/panel';
@@ -35,6 +36,27 @@ const operator: Kind = {
   explanation: 'No operator policies. An operator policy caps the limits that policies and queue arguments can set.',
 };
 
+const shownLosses = 5;
+
+/** useLossCheck returns a function that refuses a change of a policy once, if queues would lose messages by it. */
+function useLossCheck() {
+  const refused = useRef('');
+  return async (address: string, change: object) => {
+    const asked = JSON.stringify([address, change]);
+    if (refused.current === asked) {
+      refused.current = '';
+      return;
+    }
+    const dryRun = send<{ text: string }[]>('POST', `${address}/dry-run`, change);
+    const losses = (await dryRun.catch(() => [])) ?? []; // the change reports its own errors
+    if (losses.length === 0) return;
+    refused.current = asked;
+    const texts = losses.slice(0, shownLosses).map(({ text }) => visible(text));
+    if (losses.length > shownLosses) texts.push(`This affects ${counted(losses.length, 'queue')} in all.`);
+    throw new Error(`${texts.join(' ')} Nothing has changed yet. Submit again to go ahead.`);
+  };
+}
+
 export function Policies() {
   const isAdministrator = mayAdminister(useScope());
   const [creating, setCreating] = useState<Kind>();
@@ -61,6 +83,7 @@ function PolicyList({ kind, editable }: { kind: Kind; editable: boolean }) {
   const { body: policies, failure, missing } = useLive<Policy[]>(listOf(kind.list, useScope()));
   const [editing, setEditing] = useState<Policy>();
   const [deleting, setDeleting] = useState<Policy>();
+  const checkLosses = useLossCheck();
   const actions = (policy: Policy) => (
     <>
       <Action label={`Edit ${policy.name}`} does={() => setEditing(policy)}>
@@ -98,7 +121,9 @@ function PolicyList({ kind, editable }: { kind: Kind; editable: boolean }) {
           name={deleting.name}
           onClose={() => setDeleting(undefined)}
           remove={async () => {
-            await send('DELETE', `/api/${kind.list}${path(deleting.vhost, deleting.name)}`);
+            const address = `/api/${kind.list}${path(deleting.vhost, deleting.name)}`;
+            await checkLosses(address, { delete: true });
+            await send('DELETE', address);
             return `${kind.noun} deleted.`;
           }}
         >
@@ -119,9 +144,11 @@ const Definition = ({ of }: { of: Policy }) => (
 
 /** PolicyDialog edits a policy, or creates one if none is given. */
 function PolicyDialog({ kind, of, onClose }: { kind: Kind; of?: Policy; onClose: () => void }) {
+  const checkLosses = useLossCheck();
   const save = async ({ name = '', vhost = '/', pattern, target, priority, definition }: Record<string, string>) => {
     const address = `/api/${kind.list}${path(of?.vhost ?? vhost, of?.name ?? name)}`;
     const policy = { pattern, 'apply-to': target, priority: Number(priority), definition: table(definition, 'Definition') };
+    await checkLosses(address, policy);
     await (of ? send('PUT', address, policy) : create(address, `${kind.noun} "${name}"`, policy));
     return `${kind.noun} ${of ? 'saved' : 'created'}.`;
   };

@@ -1,8 +1,11 @@
 import { useState } from 'preact/hooks';
 import { count, counted, size } from '../format';
 import { timeOf, useLog } from '../log';
+import { usePolled } from '../poll';
 import { useScope } from '../scope';
 import { Panel } from './panel';
+import { Rows } from './rows';
+import { Name } from './text';
 
 /** File is a line of 'millrace log ls'. The byte counts by use need a read of the whole log, so --quick omits them. */
 interface File {
@@ -14,6 +17,45 @@ interface File {
   live_bytes?: number;
   dead_bytes?: number;
   retained_bytes?: number;
+}
+
+/** Disk is the answer of /api/disk. */
+interface Disk {
+  owners: { owner: string; vhost?: string; queue?: string; bytes: number }[];
+}
+
+const ownerNames: Record<string, string> = {
+  queue: 'Queued messages',
+  undo: 'Undo',
+  'history-time': "A queue's history",
+  audit: 'Audit trail',
+  history: 'Complete history',
+  removal: 'Recently removed messages',
+  recovery: 'Records since the last checkpoint',
+  follower: 'Records that a node lacks',
+  copy: 'A backup or a copy',
+};
+
+const shownOwners = 10;
+
+/** Owners lists what takes the most space in the log of a virtual host's raft group. */
+function Owners({ vhost }: { vhost: string }) {
+  const { body, failure } = usePolled<Disk>(`/api/disk${vhost && `?${new URLSearchParams({ vhost })}`}`, () => undefined);
+  if (!body) return failure ? <p class="fault">{failure.message}</p> : null;
+  return (
+    <Rows
+      stacks
+      label="Largest owners"
+      of={body.owners.slice(0, shownOwners).map((owner, rank) => ({ ...owner, rank }))}
+      id={({ rank }) => rank}
+      columns={[
+        { title: 'Kept for', wraps: true, cell: ({ owner }) => ownerNames[owner] ?? owner },
+        { title: 'Queue', wraps: true, cell: ({ queue }) => queue && <Name of={queue} /> },
+        { title: 'Virtual host', wraps: true, cell: ({ vhost }) => vhost && <Name of={vhost} /> },
+        { title: 'Size', num: true, cell: ({ bytes }) => size(bytes) },
+      ]}
+    />
+  );
 }
 
 const sum = (files: File[], of: (file: File) => number | undefined) => files.reduce((all, file) => all + (of(file) ?? 0), 0);
@@ -62,6 +104,7 @@ export function LogFiles() {
         <span>{files[0] && timeOf(files[0].from).slice(0, -4)}</span>
         <span>now</span>
       </p>
+      {asked && <Owners vhost={log.vhost} />}
     </Panel>
   );
 }

@@ -40,6 +40,32 @@ export default async function ({ step, page, api, dialog, button, field, region,
     await seen('Operator policy deleted');
   });
 
+  await step('names what a policy would remove before it is set', async () => {
+    const queue = '/api/queues/%2F/precious';
+    const message = { properties: { delivery_mode: 2 }, routing_key: 'precious', payload_encoding: 'string' };
+    await api('PUT', queue, { durable: true });
+    for (let n = 0; n < 3; n++)
+      await api('POST', '/api/exchanges/%2F/amq.default/publish', { ...message, payload: 'x'.repeat(300_000) });
+    await open('');
+    await button('Show usage').click();
+    await region('Log files')
+      .getByRole('row', { name: /Queued messages.*precious/ })
+      .waitFor();
+    await open('policies');
+    await button('New policy').click();
+    await field('Name', dialog).fill('cap');
+    await field('Virtual host', dialog).selectOption('/');
+    await field('Pattern', dialog).fill('^precious$');
+    await field('Definition', dialog).fill('{"max-length": 1}');
+    await button('Create', dialog).click();
+    await seen('Queue "precious" loses about 2 of its 3 messages.', dialog);
+    assert.equal((await api('GET', queue)).messages, 3);
+    await button('Create', dialog).click();
+    await button('Edit cap').waitFor();
+    await api('DELETE', '/api/policies/%2F/cap');
+    await api('DELETE', queue);
+  });
+
   await step('never overwrites from a dialog that creates', async () => {
     const before = await api('GET', '/api/definitions');
     for (const [address, opener, values] of [
