@@ -41,7 +41,7 @@ func deleteObject(ctx context.Context, c *cobra.Command, a *client, at, kind, na
 	if err := a.do(ctx, http.MethodGet, at, nil, &o); err != nil {
 		return err
 	}
-	n := int(o.number("messages"))
+	n := int(max(o.number("messages"), o.number("messages_delayed"))) // an exchange has only the latter
 	_, err := fmt.Fprint(c.OutOrStdout(), outcomeLine(c, fmt.Sprintf("%s %q", kind, name)+onlyIf(n > 0, " and its "+messages(n)), "deleted"))
 	return err
 }

@@ -142,10 +142,11 @@ type request struct {
 
 	scope scope
 	// place is the virtual host as the path has it, which may be the name of a shard. names has the host's own name.
-	place   string
-	header  http.Header // of the answer
-	parts   []*part     // asked of the groups
-	missing []int       // the groups that have not answered
+	place    string
+	header   http.Header // of the answer
+	parts    []*part     // asked of the groups
+	partBody []byte      // that is sent to each group
+	missing  []int       // the groups that have not answered
 
 	rights   *rights // nil for the operator, and for short requests without a broker
 	memory   *claim  // nil for the operator

@@ -93,6 +93,9 @@ func showExchange(r *request) (any, error) {
 	activity := r.api.Monitor.Exchanges(r.names["vhost"])
 	o := exchangeColumns.object(r, &exchange{x, r.names["vhost"], &i, activity[x.Name]}, nil)
 	o["incoming"], o["outgoing"] = []object{}, []object{}
+	if n, delays := state.DelayedBy(h, x.Name); delays {
+		o["messages_delayed"] = n
+	}
 	return o, nil
 }
 

@@ -84,6 +84,10 @@ func (r *request) ask(group int, query url.Values, header http.Header) *part {
 		Method: r.Method, URL: &url.URL{Path: r.URL.Path, RawPath: r.URL.RawPath, RawQuery: query.Encode()},
 		Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1, Header: http.Header{}, Body: http.NoBody, Host: r.Host,
 	}
+	if len(r.partBody) > 0 {
+		out.Body, out.ContentLength = io.NopCloser(bytes.NewReader(r.partBody)), int64(len(r.partBody))
+		out.Header.Set("Content-Type", "application/json")
+	}
 	if out.Method == http.MethodHead {
 		out.Method = get
 	}

@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/api"
@@ -123,6 +124,26 @@ func policyLosses(r *request, operator bool) (any, error) {
 		})
 	}
 	return all, err
+}
+
+// mergePolicyLosses asks all shards of a virtual host. A list that lacks one would mislead, so they must all answer.
+func mergePolicyLosses(r *request) (_ any, err error) {
+	if r.partBody, err = r.raw(); err != nil {
+		return nil, err
+	}
+	answers, err := gather[[]api.PolicyLoss](r, r.wholeQuery())
+	if err != nil {
+		return nil, err
+	}
+	if len(r.missing) > 0 {
+		return nil, r.errMissing()
+	}
+	all := []api.PolicyLoss{}
+	for _, a := range answers {
+		all = append(all, a.body...)
+	}
+	slices.SortFunc(all, func(a, b api.PolicyLoss) int { return cmp.Compare(a.Queue, b.Queue) })
+	return all, nil
 }
 
 func lossText(l *topology.PolicyLoss) string {

@@ -160,6 +160,19 @@ func (h *Host) deleteHolding(key HoldingKey, q *queue.Queue) {
 	h.of.drop(q.ID)
 }
 
+// DelayedBy returns the number of messages that wait in an exchange. delays is false unless it is a delayed exchange.
+func DelayedBy(h *Host, exchange string) (messages int, delays bool) {
+	h.Topology.RLock()
+	defer h.Topology.RUnlock()
+	q := h.Topology.Holding[HoldingKey{exchange, queue.ForLater}]
+	if q == nil {
+		return 0, false
+	}
+	h.LockQueues()
+	defer h.UnlockQuiet()
+	return q.Ready() + q.Unsettled(), true
+}
+
 // delayPurges returns a purge of the holding queue of each delayed exchange that the changes will delete. It keeps the waiting messages in
 // the history for a rescue. An empty queue gets one too: a transaction may still commit messages for it.
 func (h *Host) delayPurges(changes []*Change) (purges []*Change) {
