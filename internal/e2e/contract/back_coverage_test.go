@@ -1,13 +1,10 @@
 package contract
 
 import (
-	"encoding/json"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
-
-	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 )
 
 // noWayBack lists, by reason, the commands and the POST routes below /api that have no row. An entry also covers all that is below it.
@@ -49,35 +46,15 @@ func hasRow(pattern string) bool {
 }
 
 func TestEveryCommandHasAWayBackOrAReason(t *testing.T) {
-	listed := regexp.MustCompile(`(?m)^  ([a-z][a-z-]*)  +\S`)
-	var visit func(words []string)
-	visit = func(words []string) {
-		name := strings.Join(words, " ")
-		if hasRow(name) != hasReason(name) {
-			return
-		}
-		children := listed.FindAllStringSubmatch(brokertest.Run(t, append(words, "--help")...).Stdout, -1)
-		if len(children) == 0 {
-			t.Errorf("'millrace %s' needs either a row in waysBack or an entry in noWayBack", name)
-		}
-		for _, child := range children {
-			visit(append(words, child[1]))
-		}
+	for _, name := range uncoveredCommands(t, func(name string) bool { return hasRow(name) != hasReason(name) }) {
+		t.Errorf("'millrace %s' needs either a row in waysBack or an entry in noWayBack", name)
 	}
-	visit(nil)
 }
 
 func TestEveryRouteHasAWayBackOrAReason(t *testing.T) {
-	c := startNode(t).newCell(t)
-	var description struct{ Paths map[string]map[string]any }
-	c.Must(json.Unmarshal([]byte(c.must("GET /api/openapi.json")), &description))
-	if len(description.Paths) == 0 {
-		t.Fatal("the API describes no route")
-	}
-	name := regexp.MustCompile(`\{\w+\}`)
-	for path, methods := range description.Paths {
-		entry := name.ReplaceAllString(strings.TrimPrefix(path, "/api"), "*")
-		if methods["post"] != nil && hasRow("POST "+name.ReplaceAllString(path, "[^/ ]+")) == hasReason(entry) {
+	for path, methods := range describedRoutes(t) {
+		entry := pathParameter.ReplaceAllString(strings.TrimPrefix(path, "/api"), "*")
+		if methods["post"] != nil && hasRow("POST "+pathParameter.ReplaceAllString(path, "[^/ ]+")) == hasReason(entry) {
 			t.Errorf("POST %s needs either a row in waysBack or an entry in noWayBack", path)
 		}
 	}

@@ -20,6 +20,9 @@
 // The table "keep" is in the keep_*_test.go files. Its rows are the promises to keep something after it has left its queue, and its columns
 // are the threats to them on a small disk. Each threat has brokers of its own, and needs root to mount their disks.
 //
+// The table "remove" is in the remove*_test.go files. Its rows are the commands by which an operator removes messages. Each needs a dry run,
+// an audit entry with the count, and an undo that outlasts other traffic. A new command or route fails until it has a row or a reason.
+//
 // Add a new fault as a case, so that every way meets it. Take the expected result from what a user wants, not from the reference.
 // site_test.go has the brokers and the cells, which know nothing of any table.
 package contract
