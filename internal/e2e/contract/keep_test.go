@@ -31,14 +31,16 @@ type promise struct {
 	make  func(*keeper, promise, volume)
 	// count is a request that counts the messages that the promise brings back. If it is empty, the audit trail must name the queue.
 	count string
+	most  int  // the percentage of the disk that it takes if it is large
 	late  bool // it lasts only for a few megabytes of traffic, so it is made at the end of a threat
 }
 
 var promises = []promise{
-	{name: "undo", queue: "invoices", count: `POST /api/undo/$vhost {"queue":"invoices"}`, make: (*keeper).purge},
-	{name: "history-time", queue: "orders", count: `POST /api/queues/$vhost/orders/seek {"to":"$begin"}`, make: (*keeper).keepForAWeek},
+	{name: "undo", queue: "invoices", count: `POST /api/undo/$vhost {"queue":"invoices"}`, most: 62, make: (*keeper).purge},
+	{name: "history-time", queue: "orders", count: `POST /api/queues/$vhost/orders/seek {"to":"$begin"}`, most: 62, make: (*keeper).keepForAWeek},
 	{name: "audit trail", queue: "audited", make: (*keeper).purge},
-	{name: "complete history", queue: "recent", count: `POST /api/queues/$vhost/recent/seek {"to":"$begin"}`, make: (*keeper).consume, late: true},
+	// It leaves a fifth of the disk to compaction, and on so small a disk the limit, the spares and the index take another fifth.
+	{name: "complete history", queue: "recent", count: `POST /api/queues/$vhost/recent/seek {"to":"$begin"}`, most: 52, make: (*keeper).consume, late: true},
 }
 
 // volume is some incompressible messages.
@@ -141,7 +143,7 @@ func (k *keeper) makePromises(late bool) {
 	for _, p := range promises {
 		v := little
 		if p.name == k.threat.large {
-			v = k.percent(62)
+			v = k.percent(p.most)
 		}
 		if p.late == late {
 			p.make(k, p, v)

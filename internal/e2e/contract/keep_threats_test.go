@@ -15,7 +15,7 @@ type threat struct {
 	name   string
 	happen func(*keeper)
 
-	large   string // the promise that takes 62% of the disk
+	large   string // the promise that takes over half of the disk
 	quota   bool   // on a much larger disk
 	cluster bool   // it needs one
 	blocks  bool   // nothing can announce it, so publishers may be blocked for a moment
@@ -56,7 +56,7 @@ var threats = []threat{
 	{name: "a quota", quota: true, blocks: true, happen: func(k *keeper) {
 		other := k.neighbourPurges()
 		k.needSpace(other)
-		k.wantNeighbourKeeps(other, 15)
+		k.wantNeighbourKeeps(other, 5) // btrfs also counts its reservations for dirty pages, so it may refuse a write well below the quota
 	}},
 	{name: "one short node", cluster: true, happen: fillAFollower},
 }
