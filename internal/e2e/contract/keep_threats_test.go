@@ -1,10 +1,13 @@
 package contract
 
 import (
+	"crypto/rand"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
+
+	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/dev/smalldisk"
@@ -50,12 +53,14 @@ var threats = []threat{
 			disk.Fill(mib)
 		}
 		brokertest.Eventually(k.t, "free space", func() bool { return k.leastFree() > freeLimit })
+		k.reconnect(other)
 		other.passThrough(little, "work")
 		k.wantNeighbourKeeps(other, 30)
 	}},
 	{name: "a quota", quota: true, blocks: true, happen: func(k *keeper) {
 		other := k.neighbourPurges()
-		k.needSpace(other)
+		k.meetQuota(other)
+		k.finish(other)
 		k.wantNeighbourKeeps(other, 5) // btrfs also counts its reservations for dirty pages, so it may refuse a write well below the quota
 	}},
 	{name: "one short node", cluster: true, happen: fillAFollower},
@@ -105,6 +110,32 @@ func (k *keeper) neighbourPurges() *cell {
 func (k *keeper) needSpace(other *cell) {
 	other.fill(k.percent(45), "backlog")
 	k.finish(other)
+}
+
+// reconnect replaces the clients of a cluster, whose leader may have handed over when its disk refused a write.
+func (k *keeper) reconnect(other *cell) {
+	if k.cluster != nil {
+		k.cluster.AwaitReady(k.t)
+		k.connect(k.vhost)
+		other.connect(other.vhost)
+	}
+}
+
+// meetQuota builds the backlog of needSpace with a publisher that reconnects.
+func (k *keeper) meetQuota(other *cell) {
+	other.Declare("backlog", brokertest.QueueSpec{Durable: true})
+	for v, failures := k.percent(45), 0; v.messages > 0; v.messages-- {
+		m := amqp.Publishing{DeliveryMode: amqp.Persistent, Body: make([]byte, v.size)}
+		rand.Read(m.Body)
+		if confirm, err := other.PublishWithDeferredConfirm("", "backlog", false, false, m); err == nil && confirm.Wait() {
+			continue
+		}
+		if failures++; k.cluster == nil || failures > len(k.brokers) {
+			k.t.Fatalf("%d publishes have failed", failures)
+		}
+		k.reconnect(other)
+	}
+	k.reconnect(other)
 }
 
 // wantNeighbourKeeps checks that the neighbour's purge has yielded in steps, and still has a percentage of the disk.

@@ -11,6 +11,8 @@ import (
 const (
 	ampleRoomPercent = 5 // of the log's size, above the limit for free space
 	lowDiskPatience  = time.Minute
+	// reportAge is how old a report on a disk may be. Until then, a successor may have filled up too without saying so.
+	reportAge = measureEvery + 2*reportEvery
 )
 
 // lowDisk is the latest period in which the leader's disk has blocked publishers.
@@ -33,7 +35,7 @@ func (o *opening) LowOnDisk() {
 // needsRoomOfLocked reports whether this node should hand over to a successor for lack of disk space.
 func (o *opening) needsRoomOfLocked(successor member) bool {
 	r, now := o.replica, time.Now()
-	if now.After(o.lowDisk.until) {
+	if now.After(o.lowDisk.until) || o.lowDisk.until.Sub(o.lowDisk.since) < unfitFor+reportAge {
 		return false
 	}
 	if o.log == nil || r.peers[successor.ID].report.DiskFree >= r.cfg.DiskFree()+uint64(o.log.TotalsFrom(0).Bytes*ampleRoomPercent/100) {

@@ -75,9 +75,10 @@ func (p *pass) compactDead(ctx context.Context) (time.Duration, error) {
 		return never, err
 	}
 	wait, err := p.measureDoubtful(ctx)
+	tried := int64(0)
 	for _, maxLive := range p.percentages() {
 		if err == nil && p.replaced == 0 {
-			err = p.compactUpTo(ctx, maxLive)
+			err, tried = p.compactUpTo(ctx, maxLive), maxLive
 		}
 	}
 	costs := p.pinShares()
@@ -86,7 +87,7 @@ func (p *pass) compactDead(ctx context.Context) (time.Duration, error) {
 		wait = min(wait, untilAging(&p.kept.Pins, cfg.UndoTime, costs, cfg.SegmentSize/2))
 	}
 	p.store.yielding.exhausted.Store(false)
-	if p.short && p.replaced == 0 && ctx.Err() == nil {
+	if p.short && (p.replaced == 0 || tried > maxLiveBesidePromises) && ctx.Err() == nil {
 		p.yielded = p.yieldIfShort()
 	}
 	isRefusal := func(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) }

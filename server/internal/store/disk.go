@@ -78,7 +78,8 @@ func voterDisks(s *Store) (up []voterDisk, voters int) {
 const ShortVoterGrace = 10 * time.Minute
 
 // diskChooser picks the disk that decides how much history all members keep. Publishers need a majority, so the smallest disk of the
-// roomiest majority counts at once. A single voter's counts after ShortVoterGrace; until then it falls behind, as if it were down.
+// roomiest majority counts at once. So does one that is nearly as roomy, since equal disks never fill quite equally. Any other voter's counts
+// after ShortVoterGrace; until then it falls behind, as if it were down.
 type diskChooser struct {
 	mu      sync.Mutex
 	watched map[string]voterWatch
@@ -117,7 +118,9 @@ func (c *diskChooser) choose(up []voterDisk, voters int, logSize int64, now time
 	c.watched = watched
 	byRoom := func(a, b disk) int { return cmp.Compare(a.room, b.room) }
 	slices.SortFunc(present, byRoom)
-	return slices.MinFunc(append(overdue, present[max(len(present)-1-voters/2, 0)]), byRoom)
+	majority := present[max(len(present)-1-voters/2, 0)]
+	similar := slices.IndexFunc(present, func(d disk) bool { return d.room >= majority.room-majority.headroom() })
+	return slices.MinFunc(append(overdue, present[similar]), byRoom)
 }
 
 // decidingDisk calls choose for the store's cluster, or for its own disk.

@@ -68,5 +68,9 @@ func (r *Compactor) PublishRate() int64 {
 			usable = min(usable, other.usable())
 		}
 	}
-	return r.freeing.publishRate(usable)
+	rate := r.freeing.publishRate(usable)
+	if usable <= 0 { // the last two segments must last until space has been freed
+		rate = min(rate, max(s.cfg.SegmentSize/2, minRateWithoutRoom))
+	}
+	return rate
 }

@@ -148,7 +148,7 @@ func (p *pass) reclaimable() (bytes int64) {
 	return bytes
 }
 
-// yieldIfShort gives up what the deciding disk lacks, and reports whether it did. It follows a pass that has freed nothing.
+// yieldIfShort gives up what the deciding disk lacks, and reports whether it did. It follows a pass that has found no cheap compaction.
 func (p *pass) yieldIfShort() bool {
 	s, y, logSize := p.store, &p.store.yielding, unlimited
 	if len(p.faults) == 0 && !y.isOverdue(s.cfg.Now()) {
