@@ -135,7 +135,7 @@ func TestPublishersSlowDownOnlyWhileCompactionIsBehind(t *testing.T) {
 		f.free.Store(100 << 10)
 		<-writing
 		f.onWrite.Store(nil)
-		if got := pause(); got < 4*time.Second || got > 6*time.Second || !c.Quota.StillPaused() { // at 4 MiB/s, after a burst
+		if got := pause(); got < 38*time.Second || got > 42*time.Second || !c.Quota.StillPaused() { // at 512 KiB/s, since the files are small
 			f.Errorf("20 MiB cause a pause of %v", got)
 		}
 		close(resume)

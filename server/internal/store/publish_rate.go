@@ -70,7 +70,7 @@ func (r *Compactor) PublishRate() int64 {
 	}
 	rate := r.freeing.publishRate(usable)
 	if usable <= 0 { // the last two segments must last until space has been freed
-		rate = min(rate, max(s.cfg.SegmentSize/2, minRateWithoutRoom))
+		rate = min(rate, max(s.cfg.SegmentSize, 1<<20)/2)
 	}
 	return rate
 }

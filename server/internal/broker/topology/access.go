@@ -3,6 +3,7 @@ package topology
 import (
 	"crypto/rand"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -11,6 +12,7 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/state"
+	"github.com/millrace-mq/millrace/wal"
 )
 
 // accessWrite serializes the changes of users, permissions and virtual hosts. Its lock comes before all others.
@@ -142,7 +144,10 @@ func (r *Registry) deleteBacklogsLocked(hosts []*state.Host, by access.Author) e
 			}
 		}
 		for some := range slices.Chunk(deletions, changesAtOnce) {
-			if _, err := h.Commit(r.cfg.Term, nil, some...); err != nil { // unlike commit, it publishes no events
+			// Unlike commit, this publishes no events. On a full disk, the host's own deletion is the one that must be tried.
+			if _, err := h.Commit(r.cfg.Term, nil, some...); errors.Is(err, wal.ErrFull) {
+				break
+			} else if err != nil {
 				return err
 			}
 		}
