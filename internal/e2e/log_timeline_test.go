@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
@@ -24,6 +25,8 @@ func TestTimelineMergesTheGroupsThroughAnyNode(t *testing.T) {
 			confirmation, err := enterHost(t, node, "guest", hostOfGroup(i%groups)).PublishWithDeferredConfirm("", "q", false, false, m)
 			return err == nil && confirmation.Wait()
 		})
+		confirmed := time.Now() // only their times in milliseconds order the records of different groups
+		brokertest.Eventually(t, "a later time", func() bool { return time.Since(confirmed) > 20*time.Millisecond })
 	}
 	var fromAPI, fromCommand api.Timeline
 	response, err := http.Get(strings.Replace(node.API, "//", "//guest:guest@", 1) + "/api/timeline?correlation_id=order")
