@@ -9,6 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/millrace-mq/millrace/internal/sys/platform"
 	"github.com/millrace-mq/millrace/segment"
 )
 
@@ -103,7 +104,7 @@ func (s *Store) makeFolderLocked() error {
 		}
 	}
 	lock, err := lockFolder(s.cfg)
-	for noRoom(err) && s.reserve.dropFrom(aside) {
+	for platform.IsDiskFull(err) && s.reserve.dropFrom(aside) {
 		lock, err = lockFolder(s.cfg)
 	}
 	if err != nil {

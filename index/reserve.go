@@ -10,6 +10,8 @@ import (
 	"syscall"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/millrace-mq/millrace/internal/sys/platform"
 )
 
 // reserve holds disk space and descriptors for the time when others have used up the rest. With them the view can be opened and some
@@ -158,12 +160,12 @@ func (r *reserve) create(name string, category vfs.DiskWriteCategory) (vfs.File,
 	room := r.roomFor(name)
 	f, err := r.open(func() (vfs.File, error) { return r.fs.Create(name, category) })
 	if err == nil && r.on && room > 0 {
-		if err = f.Preallocate(0, room); !noRoom(err) {
+		if err = f.Preallocate(0, room); !platform.IsDiskFull(err) {
 			return f, nil // a file system without preallocation may still be written to
 		}
 		err = errors.Join(err, f.Close(), r.fs.Remove(name))
 	}
-	if !noRoom(err) {
+	if !platform.IsDiskFull(err) {
 		return f, err
 	}
 	spare, ok := r.take(room)
@@ -246,4 +248,3 @@ func (r *reserve) close() {
 }
 
 // noRoom reports whether err says that the disk, or the user's share of it, has no room.
-func noRoom(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) }

@@ -1,11 +1,12 @@
 package wal
 
 import (
-	"errors"
 	"fmt"
 	"os"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/millrace-mq/millrace/internal/sys/platform"
 )
 
 // What the log does when the file system has no room for a write.
@@ -28,7 +29,7 @@ func asFull(err error) error {
 }
 
 // noSpace is noRoom for disk space alone, which deleting files can free.
-func noSpace(err error) bool { return errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT) }
+func noSpace(err error) bool { return platform.IsDiskFull(err) }
 
 func reserveFor(vital bool) int {
 	if vital {

@@ -1,7 +1,6 @@
 package space
 
 import (
-	"errors"
 	"io/fs"
 	"os"
 	"sync"
@@ -62,7 +61,7 @@ func (m *Meter) Free(folder string) (uint64, error) {
 	defer m.mu.Unlock()
 	q, free, now := &m.quota, int64(min(reported, 1<<62)), time.Now()
 	// A disk that is simply full needs no quota to explain it, nor does one that has room again.
-	if size := m.refused.Swap(0); size > 0 && free > 2*size && isRefusal(m.probe(folder, size)) {
+	if size := m.refused.Swap(0); size > 0 && free > 2*size && platform.IsDiskFull(m.probe(folder, size)) {
 		*q = quota{bytes: sizeOf(m.folder), refused: size, probedAt: now}
 		m.limited.Store(true)
 	}
@@ -75,16 +74,12 @@ func (m *Meter) Free(folder string) (uint64, error) {
 	}
 	left := max(free-q.hidden, 0)
 	if now.Sub(q.probedAt) >= probeEvery {
-		if q.probedAt = now; !isRefusal(m.probe(folder, left+2*q.refused)) {
+		if q.probedAt = now; !platform.IsDiskFull(m.probe(folder, left+2*q.refused)) {
 			m.limited.Store(false)
 			return reported, nil
 		}
 	}
 	return uint64(left), nil
-}
-
-func isRefusal(err error) bool {
-	return errors.Is(err, syscall.EDQUOT) || errors.Is(err, syscall.ENOSPC)
 }
 
 // probe reserves some bytes in a folder, and gives them back. The file loses its name first, so that a crash leaves no blocks behind.

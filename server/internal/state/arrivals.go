@@ -17,11 +17,12 @@ type Arrivals struct {
 	watched atomic.Pointer[watchedQueues] // nil if no queue is pinned
 
 	mu struct {
-		sync.Mutex                 // a leaf
-		runs       []segment.Range // ascending
-		forgotten  segment.LSN     // the runs up to here have been dropped
-		dropped    int             // their number
-		stored     storedArrivals
+		sync.Mutex                  // a leaf
+		runs        []segment.Range // ascending
+		forgotten   segment.LSN     // the runs up to here have been dropped
+		dropped     int             // their number
+		stored      storedArrivals
+		uncommitted bool // the index may lack what the last Save has added
 	}
 }
 

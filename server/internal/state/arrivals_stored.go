@@ -33,14 +33,22 @@ type storedArrivals struct {
 	runs    int // these first ones, including the dropped, can no longer change
 }
 
-// Save adds the changes to a checkpoint. again says that the previous checkpoint has failed.
-func (a *Arrivals) Save(ck *index.Checkpoint, mark segment.LSN, again bool) {
+// Committed notes that the index has what the last Save has added.
+func (a *Arrivals) Committed() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.mu.uncommitted = false
+}
+
+// Save adds the changes to a checkpoint, or everything if the previous checkpoint has failed.
+func (a *Arrivals) Save(ck *index.Checkpoint, mark segment.LSN) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	w, stored, runs := a.watched.Load(), &a.mu.stored, a.mu.runs
-	if again {
+	if a.mu.uncommitted {
 		*stored = storedArrivals{exist: true}
 	}
+	a.mu.uncommitted = true
 	if w == nil {
 		for id := 0; id < firstPieceKey+pieces && stored.exist; id++ {
 			ck.PutSamples(arrivalsKey(id), nil)

@@ -35,11 +35,6 @@ func (h *Host) ChangeStream(q *queue.Queue, change *queue.StreamState) {
 
 // ShedStream removes a stream's oldest messages. It does nothing if the stream was deleted.
 func (h *Host) ShedStream(log Log, q *queue.Queue, shed *queue.Shed) error {
-	h.Topology.RLock() // so that the queue is not deleted meanwhile
-	defer h.Topology.RUnlock()
-	if known, ok := h.Topology.Router.Queue(q.Name); !ok || known != q || h.Topology.Deleted {
-		return nil
-	}
 	now, cause := h.of.cfg.Now(), segment.RemovedExpired
 	if shed.Over {
 		cause = segment.RemovedMaxLength
@@ -49,7 +44,7 @@ func (h *Host) ShedStream(log Log, q *queue.Queue, shed *queue.Shed) error {
 	batch.AppendSettled(segment.SettleHead{Time: now, VHost: h.ID, Queue: q.ID, Reason: cause.Reason(), Mark: cause.Mark()}, []segment.Range{gone})
 	shed.After.Sequences = q.AsStream().State().Sequences.Within(shed.From, shed.To) // compaction may drop their bundles
 	h.AppendStream(&batch, q, shed.After, now)
-	return log.AppendIf(&batch, nil, func(segment.LSN) {
+	return appendUnlessDeleted(log, h, q, &batch, func(segment.LSN) {
 		h.LockQueues()
 		defer h.UnlockUnchecked() // the caller dispatches when it has finished with the stream
 		h.ChangeStream(q, shed.After)
@@ -68,14 +63,18 @@ func overhead(keys, header int) uint32 {
 // CountHeaders makes a stream of an older version count the overhead of the messages after a record. It does nothing if the stream was
 // deleted.
 func CountHeaders(log Log, h *Host, q *queue.Queue, after segment.LSN) error {
+	batch, change := segment.Batch{Vital: true}, &queue.StreamState{HeadersAfter: after}
+	h.AppendStream(&batch, q, change, h.of.cfg.Now())
+	return appendUnlessDeleted(log, h, q, &batch, func(segment.LSN) { h.ChangeStream(q, change) })
+}
+
+func appendUnlessDeleted(log Log, h *Host, q *queue.Queue, batch *segment.Batch, applied func(segment.LSN)) error {
 	h.Topology.RLock() // so that the queue is not deleted meanwhile
 	defer h.Topology.RUnlock()
 	if known, ok := h.Topology.Router.Queue(q.Name); !ok || known != q || h.Topology.Deleted {
 		return nil
 	}
-	batch, change := segment.Batch{Vital: true}, &queue.StreamState{HeadersAfter: after}
-	h.AppendStream(&batch, q, change, h.of.cfg.Now())
-	return log.AppendIf(&batch, nil, func(segment.LSN) { h.ChangeStream(q, change) })
+	return log.AppendIf(batch, nil, applied)
 }
 
 // applyStream applies a logged change, unless the stream has been deleted since.

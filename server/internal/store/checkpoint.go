@@ -35,8 +35,6 @@ type Checkpointer struct {
 	streams map[segment.QueueID]*queue.StreamState
 	pause   time.Duration // delay before the next attempt; 0 unless the last one failed
 	rebuild indexRebuild
-	// uncommitted is set if the last Write has copied changes, and failed.
-	uncommitted bool
 
 	last    atomic.Uint64 // the mark of the last checkpoint
 	spilled atomic.Bool   // a replay has written to the index since then: see spill.go
@@ -196,8 +194,7 @@ func (c *Checkpointer) Write() error {
 	}
 
 	s.Timeline.Checkpoint(ck, dropped, s.stopping())
-	s.Arrivals.Save(ck, mark, c.uncommitted)
-	c.uncommitted = true
+	s.Arrivals.Save(ck, mark)
 
 	before := s.protected(unlogged)
 	if err := c.awaitLog(); err != nil {
@@ -207,7 +204,7 @@ func (c *Checkpointer) Write() error {
 		return err
 	}
 	s.Timeline.Committed()
-	c.uncommitted = false
+	s.Arrivals.Committed()
 	if err := c.unmarkSpilled(); err != nil {
 		return err
 	}

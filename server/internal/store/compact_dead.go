@@ -4,10 +4,10 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"syscall"
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/claims"
+	"github.com/millrace-mq/millrace/internal/sys/platform"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/state"
 	"github.com/millrace-mq/millrace/wal"
@@ -90,8 +90,7 @@ func (p *pass) compactDead(ctx context.Context) (time.Duration, error) {
 	if p.short && (p.replaced == 0 || tried > maxLiveBesidePromises) && ctx.Err() == nil {
 		p.yielded = p.yieldIfShort()
 	}
-	isRefusal := func(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) }
-	p.lacksSpace.Store(p.replaced == 0 && !p.yielded && slices.ContainsFunc(p.faults, isRefusal))
+	p.lacksSpace.Store(p.replaced == 0 && !p.yielded && slices.ContainsFunc(p.faults, platform.IsDiskFull))
 	switch {
 	case p.replaced > 0 || p.weighedMore || p.yielded: // small results may merge, and the pressure has changed
 		wait = 0

@@ -41,10 +41,12 @@ func (d disk) isShort() bool { return d.lacks() > 0 }
 func (d disk) comfortable() int64 { return 4*d.segment + max(d.capacity(), 0)/5 }
 
 // WorkingSpace returns what a task that can wait may take of a disk: half of the free bytes above the limit.
-func WorkingSpace(free, limit uint64) int64 { return max(roomAbove(limit, free), 0) / 2 }
+func WorkingSpace(free, limit uint64) int64 { return disk{room: roomAbove(limit, free)}.workingSpace() }
+
+func (d disk) workingSpace() int64 { return max(d.room, 0) / 2 }
 
 // WorkingSpace calls the function of that name for the store's disk.
-func (s *Store) WorkingSpace() int64 { return max(ownDisk(s).room, 0) / 2 }
+func (s *Store) WorkingSpace() int64 { return ownDisk(s).workingSpace() }
 
 // ownDisk measures this node's disk. One that cannot be measured counts as empty, and the alarm reports the error.
 func ownDisk(s *Store) disk {
