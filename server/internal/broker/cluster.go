@@ -50,9 +50,10 @@ func (b *Broker) watchCluster() {
 }
 
 // logKeeping makes a cluster keep transient messages and exchanges once all its nodes can. A single node that has a cluster's folder ends that.
+// An offline tool does not, because a cluster may yet start from a restored folder.
 func (b *Broker) logKeeping() error {
 	clustered := b.cfg.Cluster != nil
-	if b.state.KeepsTransient() == clustered || !b.registry.HasLevel(group.LevelUpkeep) {
+	if b.cfg.offline || b.state.KeepsTransient() == clustered || !b.registry.HasLevel(group.LevelUpkeep) {
 		return nil
 	}
 	return b.state.CommitKeeping(b.term, clustered)

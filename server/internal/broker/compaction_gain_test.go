@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/broker/topology"
 	"github.com/millrace-mq/millrace/server/internal/rigs/coretest"
 )
 
@@ -46,4 +47,20 @@ func TestOfflineCompactionEndsAndIsNotRepeated(t *testing.T) {
 	}
 	f.Start()
 	coretest.Want(t, "messages", f.Client().Ready("backlog"), 120)
+}
+
+// A cluster may yet start from a restored folder, so the tool must not treat it as a single node's start would.
+func TestOfflineCompactionKeepsWhatAClusterKeeps(t *testing.T) {
+	t.Parallel()
+	f := coretest.Open(t)
+	f.Succeeds(f.KeepTransient(true))
+	f.Client().Exchange(topology.ExchangeDeclaration{Name: "passing", Type: "fanout"})
+	f.Stop()
+	f.Succeeds(coretest.ErrorOf(broker.Compact(t.Context(), f.Config)))
+	f.Succeeds(broker.Amend(f.Config, func(b *broker.Broker) error {
+		_, exists := b.VHost("/").ExchangeNamed("passing")
+		coretest.Want(t, "the exchange exists", exists, true)
+		return nil
+	}))
+	f.Start()
 }
