@@ -40,6 +40,15 @@ func (s agedSize) messages(percent int) uint64 {
 	return uint64(s.disk() / 100 * int64(s.livePercent) / 100 * int64(percent) / agedBodySize)
 }
 
+// agedKind is the load of an aged run.
+type agedKind int
+
+const (
+	onlyStreams agedKind = iota
+	withQueues
+	mixed
+)
+
 // agedBench measures brokers on a disk that stays mostly full.
 type agedBench struct {
 	size agedSize
@@ -47,10 +56,10 @@ type agedBench struct {
 
 func newAgedBench(flags *flag.FlagSet) *agedBench {
 	b := &agedBench{}
-	flags.IntVar(&b.size.megabytes, "aged-disk", fullAgedDisk, "aged, aged-streams: size of the disk in MB")
-	flags.IntVar(&b.size.livePercent, "aged-live", 70, "aged, aged-streams: sum of all retention limits and backlogs, in percent of the disk")
-	flags.IntVar(&b.size.passes, "aged-passes", 10, "aged, aged-streams: publish this many times the size of the disk")
-	flags.IntVar(&b.size.rate, "aged-rate", 0, "aged, aged-streams: publish at most this many MB per second; 0 is full speed")
+	flags.IntVar(&b.size.megabytes, "aged-disk", fullAgedDisk, "aged, aged-mix, aged-streams: size of the disk in MB")
+	flags.IntVar(&b.size.livePercent, "aged-live", 70, "aged, aged-mix, aged-streams: sum of all retention limits and backlogs, in percent of the disk")
+	flags.IntVar(&b.size.passes, "aged-passes", 10, "aged, aged-mix, aged-streams: publish this many times the size of the disk")
+	flags.IntVar(&b.size.rate, "aged-rate", 0, "aged, aged-mix, aged-streams: publish at most this many MB per second; 0 is full speed")
 	return b
 }
 
@@ -63,7 +72,7 @@ func (b *agedBench) validate() error {
 
 // measure runs the whole load on Millrace.
 func (b *agedBench) measure(ctx context.Context, t *trial) error {
-	r, err := b.run(ctx, t, b.startMillrace, true)
+	r, err := b.run(ctx, t, b.startMillrace, withQueues)
 	if err != nil {
 		return err
 	}
@@ -88,7 +97,7 @@ func (b *agedBench) measureStreams(ctx context.Context, t *trial) error {
 	}
 	var runs []*agedRun
 	for _, start := range starts {
-		r, err := b.run(ctx, t, start, false)
+		r, err := b.run(ctx, t, start, onlyStreams)
 		if err != nil {
 			return err
 		}
@@ -101,8 +110,8 @@ func (b *agedBench) measureStreams(ctx context.Context, t *trial) error {
 
 // agedBroker is a broker with its own disk and control group.
 type agedBroker struct {
-	dir, amqp, streams string
-	prepare            func(*exec.Cmd)
+	dir, amqp, streams, mqtt string
+	prepare                  func(*exec.Cmd)
 
 	// An agedStart sets these.
 	name, binary string
@@ -113,7 +122,7 @@ type agedBroker struct {
 type agedStart func(context.Context, *trial, *agedBroker) (stop func(), err error)
 
 func (b *agedBench) startMillrace(_ context.Context, t *trial, a *agedBroker) (stop func(), err error) {
-	cmd := exec.Command(t.brokers.millrace, "serve", "--data", a.dir+"/data", "--listen", a.amqp, "--stream", a.streams, "--http=none", "--mqtt=none")
+	cmd := exec.Command(t.brokers.millrace, "serve", "--data", a.dir+"/data", "--listen", a.amqp, "--stream", a.streams, "--http=none", "--mqtt", a.mqtt)
 	cmd.Args = append(cmd.Args, b.serveFlags(t)...)
 	a.prepare(cmd)
 	a.name, a.binary = "Millrace", t.brokers.millrace
@@ -145,7 +154,7 @@ func startAgedRabbitMQ(ctx context.Context, _ *trial, a *agedBroker) (stop func(
 var diskAlarm = regexp.MustCompile(`disk resource limit alarm set|alarm: publishers are blocked.*reason=.*low on (memory & )?disk`)
 
 // run makes a disk, and runs the load on a broker there.
-func (b *agedBench) run(ctx context.Context, t *trial, start agedStart, withQueues bool) (r *agedRun, err error) {
+func (b *agedBench) run(ctx context.Context, t *trial, start agedStart, kind agedKind) (r *agedRun, err error) {
 	dir, err := os.MkdirTemp(t.folder.Path, "")
 	if err != nil {
 		return nil, err
@@ -163,7 +172,7 @@ func (b *agedBench) run(ctx context.Context, t *trial, start agedStart, withQueu
 		return nil, err
 	}
 	defer log.Close()
-	r = &agedRun{agedSize: b.size, volume: disk, progress: t.progress, withQueues: withQueues}
+	r = &agedRun{agedSize: b.size, volume: disk, progress: t.progress, kind: kind}
 	err = b.confine(ctx, t, r, start, log)
 	text, readErr := os.ReadFile(log.Name())
 	r.alarms = len(diskAlarm.FindAll(text, -1))
@@ -195,7 +204,7 @@ func (b *agedBench) confine(ctx context.Context, t *trial, r *agedRun, start age
 	}
 	var ports proc.Ports
 	defer ports.Release()
-	if err := ports.Assign("127.0.0.1", &a.amqp, &a.streams); err != nil {
+	if err := ports.Assign("127.0.0.1", &a.amqp, &a.streams, &a.mqtt); err != nil {
 		return err
 	}
 	stop, err := start(ctx, t, a)
@@ -206,7 +215,11 @@ func (b *agedBench) confine(ctx context.Context, t *trial, r *agedRun, start age
 	if err := a.process.AwaitPort(ctx, a.streams); err != nil {
 		return err
 	}
-	err = r.run(ctx, contender.NewMeter(a.process.PID()))
+	run := r.run
+	if r.kind == mixed {
+		run = r.runMix
+	}
+	err = run(ctx, contender.NewMeter(a.process.PID()))
 	if err = cmp.Or(a.process.CheckRunning(), err); err != nil || r.past == nil {
 		return err
 	}

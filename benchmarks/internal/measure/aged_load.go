@@ -35,11 +35,15 @@ type series struct {
 	name     string
 	id       uint64
 	sent     uint64
+	isNoise  bool   // its bodies do not compress
 	expected []byte // check's buffer
 }
 
 func (s *series) appendBody(dst []byte, n uint64) []byte {
 	unique, bodies := scatter(s.id<<48|n), agedBodies()
+	if s.isNoise {
+		return append(dst, noise()[unique%uint64(len(noise())-agedBodySize):][:agedBodySize]...)
+	}
 	orderID := len(dst) + len(`{"event":"order.created","id":"`)
 	dst = append(dst, bodies[unique%uint64(len(bodies))]...)
 	hex.Encode(dst[orderID:], binary.BigEndian.AppendUint64(nil, unique))
@@ -78,7 +82,7 @@ func (r *agedRun) run(ctx context.Context, meter *contender.Meter) (err error) {
 			return err
 		}
 	}
-	if r.withQueues {
+	if r.kind == withQueues {
 		if r.past, err = r.openPast(ctx); err != nil {
 			return err
 		}
@@ -151,7 +155,7 @@ func (r *agedRun) awaitRetention(ctx context.Context) error {
 
 func (r *agedRun) openClient(ctx context.Context, number int) ([]agedLoad, error) {
 	streams, err := r.openStreams(ctx, number)
-	if err != nil || !r.withQueues {
+	if err != nil || r.kind != withQueues {
 		return []agedLoad{streams}, err
 	}
 	queues, err := r.openQueues(ctx, number)

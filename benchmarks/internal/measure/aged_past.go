@@ -178,8 +178,44 @@ func (l *pastLoad) checkAll(ctx context.Context, t *trial, b *agedBench) error {
 	if err := cmp.Or(l.check(ctx, 1, a.site()), a.site().command(ctx, "backup", backup)); err != nil {
 		return err
 	}
+	if err := l.checkLargePurge(ctx, a.site()); err != nil {
+		return fmt.Errorf("the purge of half the disk: %w", err)
+	}
 	stop()
 	return l.checkRestored(ctx, t, b, dir, backup)
+}
+
+// checkLargePurge replaces the streams by a backlog of half the disk that does not compress. It purges that, and undoes the purge after a pause.
+func (l *pastLoad) checkLargePurge(ctx context.Context, site agedSite) error {
+	half, idle := series{name: "half", id: l.purged[len(l.purged)-1].id + 1, isNoise: true}, time.Minute
+	if l.run.megabytes < fullAgedDisk {
+		idle = 5 * time.Second
+	}
+	for i := range agedStreamCount {
+		if err := site.command(ctx, "queue", "delete", fmt.Sprint("stream-", i)); err != nil {
+			return err
+		}
+	}
+	c, err := dialAMQP(ctx, asGuest(site.amqp))
+	if err != nil {
+		return err
+	}
+	defer c.HangUp()
+	if l.publisher, err = client.NewPublisher(c, client.PublisherConfig{}); err != nil {
+		return err
+	}
+	err = site.command(ctx, "queue", "declare", half.name)
+	for err == nil && half.sent < uint64(l.run.disk()/2/agedBodySize) {
+		err = l.send(ctx, &half, half.sent+4*workBatch)
+	}
+	if err = cmp.Or(err, site.command(ctx, "queue", "purge", half.name), lab.Sleep(ctx, idle)); err != nil {
+		return err
+	}
+	if err := cmp.Or(site.command(ctx, "undo", "--queue", half.name, "--yes"), site.expectExactly(ctx, &half)); err != nil {
+		return err
+	}
+	fmt.Fprintf(l.run.progress, "undid a purge of %d messages, half the disk, after %v\n", half.sent, idle)
+	return nil
 }
 
 // checkRestored grows a cluster from a backup, and checks its first two leaders.

@@ -23,11 +23,11 @@ const agedPeriods = 20
 // agedRun is one broker's aged run, and its results.
 type agedRun struct {
 	agedSize
-	withQueues bool
-	past       *pastLoad // nil without queues
-	broker     agedBroker
-	volume     *smalldisk.Volume
-	progress   io.Writer
+	kind     agedKind
+	past     *pastLoad // nil without queues
+	broker   agedBroker
+	volume   *smalldisk.Volume
+	progress io.Writer
 
 	mu        sync.Mutex // guards this group while the clients run
 	published int64      // confirmed bytes of bodies
@@ -37,8 +37,9 @@ type agedRun struct {
 	atBegin   agedCounters // of the current period
 
 	tally
-	usage  contender.Usage
-	alarms int
+	usage    contender.Usage
+	alarms   int
+	mostLive int64 // bytes; only of the mix
 }
 
 // agedCounters only grow. written and read are the device's bytes, so they include the index and the file system's journal.

@@ -59,7 +59,7 @@ func (r *agedRun) openStreams(ctx context.Context, client int) (l *streamLoad, e
 		return nil, err
 	}
 	live, shares := r.messages(100), uint64(0)
-	if r.withQueues {
+	if r.kind == withQueues {
 		live = r.messages(100 - idlePercent - backlogPercent)
 	}
 	for i := range agedStreamCount {

@@ -3,6 +3,7 @@ package measure
 import (
 	"context"
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/millrace-mq/millrace/benchmarks/load"
@@ -53,6 +54,30 @@ func consume(ctx context.Context, a client.Address, queue string, prefetch uint1
 		return nil, fmt.Errorf("consume from %s: %w", queue, err)
 	}
 	return &consumer{Conn: conn}, nil
+}
+
+// nextBody waits for the next message for as long as it takes, and returns its body.
+func (c *consumer) nextBody() (body []byte, err error) {
+	c.SetTimeout(0)
+	for size := uint64(math.MaxUint64); err == nil && uint64(len(body)) < size; {
+		f, ok, nextErr := c.Next()
+		switch err = nextErr; {
+		case err != nil:
+		case !ok:
+			err = c.Fill()
+		case f.Type == amqp.FrameBody:
+			body = append(body, f.Payload...)
+		case f.Type == amqp.FrameHeader:
+			var h amqp.Header
+			h, err = amqp.ParseHeader(f.Payload)
+			size = h.BodySize
+		case f.Type == amqp.FrameMethod && amqp.PeekMethod(f.Payload) == amqp.BasicDeliverID:
+			c.tag++
+		default:
+			err = client.CloseOf(f)
+		}
+	}
+	return body, err
 }
 
 // next waits for the next message, and returns an integer header of it, or 0.

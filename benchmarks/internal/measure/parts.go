@@ -35,6 +35,7 @@ func newParts(flags *flag.FlagSet) (parts []part, validate func() error) {
 		{"shards", spread.measureShards},
 		{"backup", newBackupBench(flags).measure},
 		{"aged", aged.measure},
+		{"aged-mix", aged.measureMix},
 		{"aged-streams", aged.measureStreams},
 		{"volume", volume.measure},
 	}
