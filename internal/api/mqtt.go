@@ -39,4 +39,8 @@ type MQTTDeletion struct {
 	Deleted int `json:"deleted"`
 	Refused int `json:"refused"`          // for lack of permission
 	Skipped int `json:"skipped,omitzero"` // because the dry run did not show them
+	// Messages counts those of the deleted sessions.
+	Messages int `json:"messages,omitzero"`
+	// Record is the one to undo. It is 0 in a dry run, and if the disk had no room for it.
+	Record uint64 `json:"record,omitzero"`
 }

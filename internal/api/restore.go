@@ -79,6 +79,54 @@ type UndoneRoutes struct {
 	BindingsWithheld int      `json:"bindings_withheld"`
 }
 
+// UndoneBulk is the answer to POST /api/vhosts/{name}/undo, and to POST /api/undo/{vhost} for the kinds delete-sessions and delete-retained.
+type UndoneBulk struct {
+	Loss
+	DryRun bool   `json:"dry_run"`
+	VHost  string `json:"vhost"`
+
+	Queues      int `json:"queues"`
+	Exchanges   int `json:"exchanges"`
+	Bindings    int `json:"bindings"`
+	Policies    int `json:"policies"`
+	Permissions int `json:"permissions"`
+	Parameters  int `json:"parameters"`
+	// PermissionsLeftOut are those of users who have been deleted since. QueuesWithheld have names that other users' queues have taken.
+	PermissionsLeftOut int `json:"permissions_left_out"`
+	QueuesWithheld     int `json:"queues_withheld"`
+
+	Messages int   `json:"messages"`
+	Bytes    int64 `json:"bytes"`
+	Missing  int   `json:"messages_missing"` // no longer in the history
+	Repeats  int   `json:"repeats_left_out"` // back already
+	Retained int   `json:"retained"`
+	// RetainedLeftOut have expired, or their topics have newer messages.
+	RetainedLeftOut int `json:"retained_left_out"`
+	// Delayed waited in exchanges. Of those, DelayedLeftOut have reached no queue, and wait for a rescue.
+	Delayed        int `json:"delayed"`
+	DelayedLeftOut int `json:"delayed_left_out"`
+
+	// OtherLosses are the deletions of other virtual hosts with the name.
+	OtherLosses []Loss `json:"other_losses,omitzero"`
+}
+
+// Add adds the counts of one group.
+func (u *UndoneBulk) Add(part *UndoneBulk) {
+	u.Queues += part.Queues
+	u.Exchanges += part.Exchanges
+	u.Bindings += part.Bindings
+	u.Policies += part.Policies
+	u.QueuesWithheld += part.QueuesWithheld
+	u.Messages += part.Messages
+	u.Bytes += part.Bytes
+	u.Missing += part.Missing
+	u.Repeats += part.Repeats
+	u.Retained += part.Retained
+	u.RetainedLeftOut += part.RetainedLeftOut
+	u.Delayed += part.Delayed
+	u.DelayedLeftOut += part.DelayedLeftOut
+}
+
 // UndoneSeek counts the messages that a seek had restored, and that its undo removes or leaves.
 type UndoneSeek struct {
 	To              string `json:"to"`

@@ -69,3 +69,29 @@ func TestShardedSuperStreamComesBackAfterAFlood(t *testing.T) {
 		wantPartitionFrom(t, conn, i, 0, streamtest.Bodies(0, 3))
 	}
 }
+
+func TestShardedHostComesBackWithItsSuperStreamAndPolicies(t *testing.T) {
+	c := startShardedCluster(t)
+	untilAnswered(t, c.Nodes[0], http.MethodPut, "/api/policies/events/week", map[string]any{"pattern": "^orders", "definition": map[string]any{"max-age": "7D"}}, nil)
+	for round := range 2 {
+		publishToAll(c.dial(t, 0), round, round+1)
+		untilAnswered(t, c.Nodes[1], http.MethodDelete, "/api/vhosts/events", nil, nil)
+		var done api.UndoneBulk
+		untilAnswered(t, c.Nodes[2], http.MethodPost, "/api/vhosts/events/undo", map[string]any{}, &done)
+		if done.Messages != (round+1)*partitionCount || done.Missing != 0 || done.Policies != 1 {
+			t.Fatalf("round %d: %+v", round, done)
+		}
+		conn := c.dial(t, 2)
+		if got := conn.Must(wire.Partitions, "orders").Texts(); len(got) != partitionCount {
+			t.Fatalf("the partitions are %q", got)
+		}
+		for i := range partitionCount {
+			wantPartitionFrom(t, conn, i, 0, streamtest.Bodies(0, round+1))
+			var partition struct{ Policy string }
+			untilAnswered(t, c.Nodes[0], http.MethodGet, "/api/queues/events/"+orders(i), nil, &partition)
+			if partition.Policy != "week" {
+				t.Errorf("partition %d has the policy %q", i, partition.Policy)
+			}
+		}
+	}
+}

@@ -86,6 +86,15 @@ func Contains(folder, path string) bool {
 	return false
 }
 
+// Split is the inverse of Path.
+func Split(folder string) (data string, group int) {
+	above := filepath.Dir(filepath.Clean(folder))
+	if group, err := strconv.Atoi(filepath.Base(folder)); err == nil && group > 0 && filepath.Base(above) == parent {
+		return filepath.Dir(above), group
+	}
+	return folder, 0
+}
+
 // Path returns the folder of a group.
 func Path(data string, group int) string {
 	if group == 0 {

@@ -192,7 +192,11 @@ func mqttDeleter(c *cobra.Command, list, parameter, item, name string) *cobra.Co
 			return printJSON(c.OutOrStdout(), answer)
 		}
 		d := api.As[api.MQTTDeletion](answer)
-		fmt.Fprintf(c.OutOrStdout(), "%s %sdeleted\n", units.Count(d.Deleted, item), onlyIf(*dryRun, "would be "))
+		fmt.Fprintf(c.OutOrStdout(), "%s %sdeleted%s\n", units.Count(d.Deleted, item), onlyIf(*dryRun, "would be "),
+			onlyIf(d.Messages > 0, ", with "+messages(d.Messages)))
+		if d.Record != 0 {
+			note(c, "To undo: %s", command.Suggest(c, "undo", fmt.Sprint(d.Record), "--yes"))
+		}
 		noteSkipped(c, d.Skipped, item)
 		if d.Refused > 0 {
 			return fmt.Errorf("no permission to delete %d more", d.Refused)

@@ -122,16 +122,23 @@ func policySet() *cobra.Command {
 // withLosses makes a change to the policy at a path, and names the queues that lose messages by it. request describes the change.
 func withLosses(ctx context.Context, c *cobra.Command, a *client, at string, request object, change func() error) error {
 	var losses []api.PolicyLoss
-	switch err := a.send(ctx, false, http.MethodPost, at+"/dry-run", request, &losses); {
-	case err == nil || !isDryRun(c): // the change reports its own errors
-	case !lacksRoute(err):
-		return err
-	default:
-		defer note(c, "This broker has not said which queues would lose messages.")
+	unknown := a.send(ctx, false, http.MethodPost, at+"/dry-run", request, &losses)
+	if unknown != nil && isDryRun(c) && !lacksRoute(unknown) {
+		return unknown
 	}
 	if err := change(); err != nil {
 		return err
 	}
+	if unknown != nil && !lacksRoute(unknown) {
+		note(c, "The broker could not say which queues lose messages (%v); 'millrace audit' lists them.", unknown)
+	} else if unknown != nil && isDryRun(c) {
+		note(c, "This broker has not said which queues would lose messages.")
+	}
+	printLosses(c, losses)
+	return nil
+}
+
+func printLosses(c *cobra.Command, losses []api.PolicyLoss) {
 	for _, l := range losses {
 		fmt.Fprintln(c.OutOrStdout(), terminal.Safe(l.Text))
 	}
@@ -141,7 +148,6 @@ func withLosses(ctx context.Context, c *cobra.Command, a *client, at string, req
 	if !isDryRun(c) && slices.ContainsFunc(losses, func(l api.PolicyLoss) bool { return !l.Stream }) {
 		note(c, "To undo: change the policy back, and run 'millrace undo --queue NAME --yes' for each queue.")
 	}
-	return nil
 }
 
 // reportIgnoredLimit tells the user if a policy passes over classic queues because it has a delivery limit.

@@ -35,8 +35,9 @@ func undoCommand() *cobra.Command {
 		Long: "Undo a purge, a queue deletion, a seek, a cancellation, a move, or a series of rejections, expiries, length-limit\n" +
 			"drops or last-value replacements. Specify its log record, or use --queue for a queue's latest one. The messages\n" +
 			"return to their original positions. A retry, a discard, and the deletion of an exchange or a binding can be undone too.\n" +
+			"So can the deletion of MQTT sessions or retained messages, by its record. With only --vhost, a deleted virtual host returns.\n" +
 			"Without --yes, this is a dry run.",
-		Example: "\n  millrace undo --queue billing\n  millrace undo --queue billing --kind purge --yes\n  millrace undo 1234 --yes",
+		Example: "\n  millrace undo --queue billing\n  millrace undo --queue billing --kind purge --yes\n  millrace undo 1234 --yes\n  millrace undo --vhost shop",
 	}
 	queue := c.Flags().String("queue", "", "undo the latest loss of the queue with this `name`")
 	kind := c.Flags().String("kind", "", "undo only this `kind`: "+lossKinds)
@@ -44,6 +45,9 @@ func undoCommand() *cobra.Command {
 	upTo := c.Flags().Uint64("up-to", 0, "undo a series only up to this `record`")
 	finished := c.Flags().Bool("include-finished", false, "also restore messages whose retried or moved copies consumers have taken")
 	describe := func(answer object) []string {
+		if answer["vhost"] != nil {
+			return describeUndoneBulk(c, api.As[api.UndoneBulk](answer))
+		}
 		if answer["exchange"] != nil {
 			return describeUndoneRoutes(c, api.As[api.UndoneRoutes](answer))
 		}
@@ -62,8 +66,8 @@ func undoCommand() *cobra.Command {
 			return nil, command.Usagef("--exchange cannot be used with --up-to or --include-finished")
 		case *kind != "" && lossTitles[*kind] == "":
 			return nil, command.Usagef("--kind must be %s, not %q", lossKinds, *kind)
-		case len(args) == 0 && *queue+*exchange == "":
-			return nil, command.Usagef("specify what to undo: a RECORD or --queue or --exchange")
+		case len(args) == 0 && *queue+*exchange == "" && (*kind != "" || !c.Flag("vhost").Changed):
+			return nil, errNothingToUndo
 		case len(args) == 0:
 			return ask, nil
 		}
@@ -291,7 +295,12 @@ func restoring[T any](
 		if queue := ask.text("queue"); queue != "" && !a.administers(ctx) {
 			at = path("queues", *vhost, queue, "messages", endpoint)
 		}
-		if err := a.send(ctx, *yes, http.MethodPost, at, ask, &answer); err != nil {
+		if endpoint == "undo" && ask.text("queue")+ask.text("exchange")+ask.text("kind") == "" {
+			err = sendUndo(ctx, a, *vhost, ask, &answer)
+		} else {
+			err = a.send(ctx, *yes, http.MethodPost, at, ask, &answer)
+		}
+		if err != nil {
 			return err
 		}
 		return printEffects(c, answer, describe, exact(c, answer), *asJSON, *yes)

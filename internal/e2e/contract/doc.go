@@ -21,7 +21,7 @@
 // are the threats to them on a small disk. Each threat has brokers of its own, and needs root to mount their disks.
 //
 // The table "remove" is in the remove*_test.go files. Its rows are the commands by which an operator removes messages. Each needs a dry run,
-// an audit entry with the count, and an undo that outlasts other traffic. A new command or route fails until it has a row or a reason.
+// an audit entry with the count, and an undo that outlasts other traffic and kill -9. A new command or route fails until it has a row or a reason.
 //
 // Add a new fault as a case, so that every way meets it. Take the expected result from what a user wants, not from the reference.
 // site_test.go has the brokers and the cells, which know nothing of any table.

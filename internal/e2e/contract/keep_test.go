@@ -116,7 +116,7 @@ func startKeeper(t *testing.T, threat threat, nodes int) *keeper {
 	return k
 }
 
-// wantPromisesKept is the promise: whatever fits on the disk beside the publishers comes back whole, and nobody is blocked for it.
+// wantPromisesKept checks that the threat blocks no publisher, and that all kept messages come back, since the disk has room for them.
 func (k *keeper) wantPromisesKept() {
 	k.makePromises(false)
 	k.threat.happen(k)

@@ -13,12 +13,13 @@ var notRemoving = map[string][]string{
 		"attention", "audit", "backup", "bench", "binding", "bridge", "cluster", "completion", "connection", "consumer", "context", "file", "health", "help",
 		"limits", "man", "offset", "permission", "replay", "rescue", "serve", "status", "top", "topic-permission", "undo", "user", "version",
 		"definitions export", "definitions mosquitto", "exchange declare", "exchange ls", "policy ls",
+		"mqtt get-retained", "mqtt retained", "mqtt sessions", "mqtt subscriptions", "vhost add", "vhost ignore-header", "vhost ls", "vhost trace",
 		"log bindings", "log cat", "log explain", "log export", "log import", "log ls", "log queue", "log rebuild-index", "log search", "log stat", "log tail",
 		"queue browse", "queue declare", "queue download", "queue groups", "queue ls", "queue messages", "queue pause", "queue publish", "queue release",
 		"queue resume", "queue show", "queue waiting",
 		"/auth", "/backup", "/bindings", "/bridges", "/cluster", "/cluster-name", "/connections", "/feature-flags", "/federation-links", "/global-parameters", "/login",
 		"/permissions", "/queue-matches", "/rebalance", "/replay", "/rescue", "/reset", "/shovels", "/stream/connections", "/stream-offsets", "/stream-sequences",
-		"/topic-permissions", "/undo", "/user-limits", "/users", "/vhost-limits", "/vhosts/*/deletion", "/vhosts/*/start", "PUT /vhosts/*",
+		"/topic-permissions", "/undo", "/user-limits", "/users", "/vhost-limits", "/vhosts/*/deletion", "/vhosts/*/start", "/vhosts/*/undo", "PUT /vhosts/*",
 		"PUT /exchanges/*/*", "/exchanges/*/*/publish", "/exchanges/*/*/republish", "PUT /stream/super-streams/*/*",
 		"PUT /queues/*/*", "/queues/*/*/actions", "/queues/*/*/pause", "/queues/*/*/resume", "/queues/*/*/waiting/release",
 		"/queues/*/*/messages/download", "/queues/*/*/messages/groups", "/queues/*/*/messages/list", "/queues/*/*/messages/undo",
@@ -28,7 +29,6 @@ var notRemoving = map[string][]string{
 	"it acts as a consumer or publisher":             {"queue get", "transaction", "/queues/*/*/get", "/transactions"},
 	"it changes a stopped broker's files":            {"log compact", "log verify", "restore"},
 	"it deletes queues as the row \"deletion\" does": {"DELETE /stream/super-streams/*/*"},
-	"it does not keep the promise yet":               {"mqtt", "vhost", "/mqtt-retained", "/mqtt-sessions", "DELETE /vhosts/*"},
 }
 
 // isExempt reports whether notRemoving covers a command, or a route with its method.

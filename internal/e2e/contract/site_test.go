@@ -33,10 +33,10 @@ func startNode(t *testing.T, flags ...string) *site {
 	return &site{broker: s.Millrace, api: "http://guest:guest@" + s.HTTP}
 }
 
-func startCluster(t *testing.T) *site {
+func startCluster(t *testing.T, flags ...string) *site {
 	const shards = 2
 	// The long timeout keeps a busy machine from moving the leaders.
-	n := brokertest.StartGroups(t, 3, shards+1, "--stream", "127.0.0.1:0", "--cluster-election-timeout", "3s").Nodes[0]
+	n := brokertest.StartGroups(t, 3, shards+1, append(flags, "--stream", "127.0.0.1:0", "--cluster-election-timeout", "3s")...).Nodes[0]
 	return &site{broker: n.Broker, api: "http://guest:guest@" + n.HTTP, shards: shards}
 }
 
@@ -88,7 +88,10 @@ func (c *cell) do(line string) (string, error) {
 	if isRequest(line) {
 		return c.request(line)
 	}
-	args := append(strings.Fields(line), "--vhost", c.vhost)
+	args := strings.Fields(line)
+	if args[0] != "vhost" && args[0] != "audit" {
+		args = append(args, "--vhost", c.vhost)
+	}
 	switch {
 	case strings.Contains(line, " --url "):
 	case c.site.shards > 0: // a follower's folder may lack the latest records

@@ -53,6 +53,9 @@ func (c PutVHost) encode(t amqp.Table) {
 	if c.VHost.Cluster != "" {
 		t["cluster"] = c.VHost.Cluster
 	}
+	if c.VHost.Undos != 0 {
+		t["undos"], t["undoing"] = int64(c.VHost.Undos), c.VHost.Undoing
+	}
 }
 
 func (c DeleteVHost) encode(t amqp.Table) { t["name"] = c.Name }
@@ -130,7 +133,7 @@ func readChange(f *schema.Fields, op string) Change {
 			DefaultQueueType: schema.Optional[string](f, "default_queue_type"), Tags: readTags(f),
 			Tracing: schema.Optional[bool](f, "tracing"), Protected: schema.Optional[bool](f, "protected"),
 			Group: int(schema.Optional[int64](f, "group")), Cluster: schema.Optional[string](f, "cluster"), Remote: schema.Optional[bool](f, "remote"),
-			Shards: f.Shards(), Shard: int(f.OptionalInt("shard")),
+			Shards: f.Shards(), Shard: int(f.OptionalInt("shard")), Undos: int(f.OptionalInt("undos")), Undoing: schema.Optional[bool](f, "undoing"),
 			Ignores: IgnoredHeaders{schema.Optional[bool](f, "ignore_transaction_id"), schema.Optional[bool](f, "ignore_sequence")},
 		}}
 	case schema.DeleteVHost:

@@ -82,7 +82,7 @@ func Diff(from, to *State) []Change {
 	var changes []Change
 	for _, name := range slices.Sorted(maps.Keys(from.vhosts)) {
 		old, next := &from.vhosts[name].vhost, to.vhosts[name]
-		if next == nil || next.vhost.ID != old.ID || !slices.Equal(next.vhost.Groups(), old.Groups()) {
+		if next == nil || next.vhost.ID != old.ID || next.vhost.Undos != old.Undos || !slices.Equal(next.vhost.Groups(), old.Groups()) {
 			changes = append(changes, DeleteVHost{name})
 		}
 	}

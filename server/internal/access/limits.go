@@ -74,8 +74,12 @@ func (s *State) CheckConnection(who Subject, open Connections, node NodeLimits) 
 	if node.Connections > 0 && open.OnNode >= node.Connections {
 		return refusal.AtLimit(refusal.NotAllowed, "connection refused: node connection limit (%d) is reached", node.Connections)
 	}
-	if _, ok := s.vhosts[who.VHost]; !ok {
+	entry, ok := s.vhosts[who.VHost]
+	if !ok {
 		return refusal.Errorf(refusal.NotAllowed, "vhost %s not found", who.VHost)
+	}
+	if entry.vhost.Undoing {
+		return refusal.Errorf(refusal.NotAllowed, "vhost '%s' is being restored; if 'millrace undo' has failed, run it again", who.VHost)
 	}
 	if limit, ok := s.VHostLimit(who.VHost, MaxConnections); ok && int64(open.InVHost) >= limit {
 		return refusal.AtLimit(refusal.NotAllowed,

@@ -171,6 +171,29 @@ func (s *State) Changes() iter.Seq[Change] {
 	return slices.Values(all)
 }
 
+// ChangesOf returns those of [State.Changes] that the deletion of a virtual host reverses. The host must exist, and comes first.
+func (s *State) ChangesOf(vhost string) []Change {
+	entry := s.vhosts[vhost]
+	all := []Change{PutVHost{entry.vhost}, SetVHostLimits{vhost, entry.limits}}
+	for _, one := range s.AllShared(vhost) {
+		all = append(all, PutShared{one})
+	}
+	for _, a := range s.users {
+		if p := a.permissions[vhost]; p != nil {
+			all = append(all, SetPermission{p.Permission})
+		}
+		for key, p := range a.topics {
+			if key.vhost == vhost {
+				all = append(all, SetTopicPermission{p.TopicPermission})
+			}
+		}
+	}
+	for p := range s.SortedParameters(vhost) {
+		all = append(all, SetVHostParameter{p})
+	}
+	return all
+}
+
 func (s *State) accounts() []*account {
 	return slices.SortedFunc(maps.Values(s.users), func(a, b *account) int {
 		return cmp.Compare(a.user.Name, b.user.Name)

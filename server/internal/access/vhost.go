@@ -34,6 +34,10 @@ type VHost struct {
 	Cluster string
 	// Remote says that the host belongs to another group than this State does. The broker sets it.
 	Remote bool
+	// Undos counts the deletions of the host that have been undone. It is the same host afterwards, and keeps its ID.
+	Undos int
+	// Undoing is set until such an undo is complete. Clients cannot connect meanwhile.
+	Undoing bool
 }
 
 // IgnoredHeaders says which of the broker's headers are ordinary ones, because applications use the same names for their own purposes.
@@ -62,7 +66,7 @@ func (v *VHost) equal(w *VHost) bool {
 	return v.Name == w.Name && v.ID == w.ID && v.Description == w.Description && slices.Equal(v.Tags, w.Tags) &&
 		v.DefaultQueueType == w.DefaultQueueType && v.Tracing == w.Tracing && v.Protected == w.Protected &&
 		v.Group == w.Group && v.Cluster == w.Cluster && v.Remote == w.Remote && v.Ignores == w.Ignores &&
-		v.Shard == w.Shard && slices.Equal(v.Shards, w.Shards)
+		v.Shard == w.Shard && slices.Equal(v.Shards, w.Shards) && v.Undos == w.Undos && v.Undoing == w.Undoing
 }
 
 func (v VHost) clone() VHost {

@@ -21,14 +21,14 @@ const defaultExchange = schema.DefaultExchange
 
 type exchange struct {
 	router.Exchange
-	vhost    string
+	host     *state.Host
 	in       *state.Inventory
 	activity broker.ExchangeActivity
 }
 
 var exchangeColumns = columns[exchange]{
 	"name":                      func(_ *request, x *exchange) any { return x.Name },
-	"vhost":                     func(_ *request, x *exchange) any { return x.vhost },
+	"vhost":                     func(_ *request, x *exchange) any { return x.host.Name },
 	"type":                      func(_ *request, x *exchange) any { return x.Type },
 	"durable":                   func(_ *request, x *exchange) any { return x.Durable },
 	"auto_delete":               func(_ *request, x *exchange) any { return x.AutoDelete },
@@ -39,6 +39,7 @@ var exchangeColumns = columns[exchange]{
 		_, applied := x.in.Policies.EffectiveExchange(x.Name, amqp.Table(x.Arguments))
 		return orNull(applied.Policy)
 	},
+	"messages_delayed": func(_ *request, x *exchange) any { return orAbsent(state.DelayedBy(x.host, x.Name)) },
 	"message_stats": func(r *request, x *exchange) any {
 		a := &x.activity
 		if a.Now == (broker.ExchangeCounts{}) || r.statsDisabled() {
@@ -47,7 +48,7 @@ var exchangeColumns = columns[exchange]{
 		o := object{}
 		counted(o, "publish_in", a.Now.In, a.Before.In, a.Span)
 		counted(o, "publish_out", a.Now.Out, a.Before.Out, a.Span)
-		return r.over(messageRates, "exchange "+x.vhost+"\x00"+x.Name, o)
+		return r.over(messageRates, "exchange "+x.host.Name+"\x00"+x.Name, o)
 	},
 }
 
@@ -57,7 +58,7 @@ func listExchanges(r *request) (any, error) {
 		i := h.Inventory()
 		activity := r.api.Monitor.Exchanges(h.Name)
 		for x := range i.Exchanges() {
-			all = append(all, exchange{x, h.Name, &i, activity[x.Name]})
+			all = append(all, exchange{x, h, &i, activity[x.Name]})
 		}
 	}
 	return listing[exchange]{all, exchangeColumns, func(x *exchange) string { return x.Name }}, nil
@@ -91,11 +92,8 @@ func showExchange(r *request) (any, error) {
 	}
 	i := h.Inventory()
 	activity := r.api.Monitor.Exchanges(r.names["vhost"])
-	o := exchangeColumns.object(r, &exchange{x, r.names["vhost"], &i, activity[x.Name]}, nil)
+	o := exchangeColumns.object(r, &exchange{x, h, &i, activity[x.Name]}, nil)
 	o["incoming"], o["outgoing"] = []object{}, []object{}
-	if n, delays := state.DelayedBy(h, x.Name); delays {
-		o["messages_delayed"] = n
-	}
 	return o, nil
 }
 

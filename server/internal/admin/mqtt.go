@@ -5,6 +5,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/schema"
+	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/frontend/mqtt"
 	"github.com/millrace-mq/millrace/server/internal/state"
@@ -67,9 +68,19 @@ func deleteFromMQTT(r *request, parameter, what string, how schema.Removal, remo
 	}
 	d := mqtt.Deletion{
 		Name: query.Get(parameter) + query.Get("prefix"), Prefix: query.Has("prefix"), Permits: c.Permits, DryRun: isTrue(query, "dry_run"),
+		By: r.author(),
 	}
 	bulk := c.BeginBulkDeletion(fmt.Sprintln(what, d.Prefix, d.Name), d.DryRun)
 	d.Includes = bulk.Includes
+	note, record := state.RemovalNote{How: how, Name: fmt.Sprintf("%.255s", d.Name)}, segment.LSN(0)
+	if d.Prefix {
+		note.Name += "*"
+	}
+	d.Keep = func(retained []segment.LSN) {
+		note.Count = len(retained)
+		record = c.LogRemoval(note, retained...)
+	}
+	first := r.api.Broker.Log().Last() + 1
 	result, err := remove(r.api.MQTT, h, d)
 	if err == nil {
 		bulk.Finish()
@@ -78,12 +89,11 @@ func deleteFromMQTT(r *request, parameter, what string, how schema.Removal, remo
 	case result.Count == 0 && result.Refused > 0 && err == nil:
 		err = result.Refusal
 	case result.Count > 0 && !d.DryRun:
-		note := state.RemovalNote{How: how, Name: fmt.Sprintf("%.255s", d.Name), Count: result.Count}
-		if d.Prefix {
-			note.Name += "*"
+		if how == schema.DeletedSessions {
+			note.Count, note.First = result.Count, first
+			record = c.LogRemoval(note)
 		}
-		c.LogRemoval(note)
 		r.api.Logger.Info("MQTT "+what+" deleted", "count", result.Count, "vhost", h.Name, "user", r.user.Name, "selected by", r.URL.RawQuery)
 	}
-	return api.MQTTDeletion{Deleted: result.Count, Refused: result.Refused, Skipped: bulk.Skipped}, err
+	return api.MQTTDeletion{Deleted: result.Count, Refused: result.Refused, Skipped: bulk.Skipped, Messages: result.Messages, Record: uint64(record)}, err
 }

@@ -111,11 +111,19 @@ func policyLosses(r *request, operator bool) (any, error) {
 	if !deletes {
 		p = policyIn(b, p.Name, operator)
 	}
+	policies := []policy.Policy{p}
+	others, _ := b.fields["with"].([]any)
+	for _, other := range others {
+		fields, _ := other.(object)
+		one := &body{fields: fields}
+		policies = append(policies, policyIn(one, one.text("name"), one.flag("operator", false)))
+		b.fail(one.fault)
+	}
 	c, err := r.caller()
 	if err = cmp.Or(b.fault, err); err != nil {
 		return nil, err
 	}
-	losses, err := c.Host.PredictPolicy(p, deletes)
+	losses, err := c.Host.PredictPolicies(deletes, policies...)
 	all := []api.PolicyLoss{}
 	for i := range losses {
 		l := &losses[i]

@@ -39,6 +39,9 @@ func undo(r *request) (any, error) {
 		return undoSuperStream(r, lost, dryRun, b.flag("force", false))
 	}
 	if record > 0 && exchange == "" && query.Queue == "" && query.Kind == "" {
+		if u, err := topology.UndoMQTT(c, query.Record, dryRun, b.flag("force", false)); u != nil || err != nil {
+			return u, err
+		}
 		exchange, err = c.ExchangeOf(query.Record)
 	}
 	switch {

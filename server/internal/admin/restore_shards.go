@@ -2,7 +2,6 @@ package admin
 
 import (
 	"fmt"
-	"net/http"
 	"net/url"
 	"slices"
 	"strconv"
@@ -36,15 +35,8 @@ func undoInShards(r *request, l *past.LostSuperStream, dryRun, force bool) (api.
 			"group": {fmt.Sprint(group)}, superStreamParameter: {fmt.Sprint(l.Number)}, "dry_run": {fmt.Sprint(dryRun)}, "force": {fmt.Sprint(force)},
 		}, nil)
 		r.parts = append(r.parts, p)
-		if !p.await(r.Context()) {
-			r.lose(p)
-			return total, r.errMissing()
-		}
-		if p.status != http.StatusOK {
-			return total, p.refusal(r.memory)
-		}
 		var one api.Undo
-		if err := p.decode(r.memory, &one); err != nil {
+		if err := awaitAnswer(r, p, &one); err != nil {
 			return total, err
 		}
 		total.Messages += one.Messages

@@ -120,7 +120,11 @@ func permissionOf(b *body, user, vhost string) access.Permission {
 // change changes users, permissions and virtual hosts.
 func (r *request) change(changes ...access.Change) error {
 	r.changed = append(r.changed, changes...)
-	return r.api.Broker.ChangeAccessBy(access.Author{User: r.user.Name, From: r.client.Peer}, changes...)
+	return r.api.Broker.ChangeAccessBy(r.author(), changes...)
+}
+
+func (r *request) author() access.Author {
+	return access.Author{User: r.user.Name, From: r.client.Peer}
 }
 
 // checkPassword answers whether a user could log in from this machine.

@@ -22,6 +22,9 @@ func (b *Broker) Hosts() []*state.Host { return b.state.Hosts() }
 // In returns a handle for changing the topology of a virtual host.
 func (b *Broker) In(h *state.Host) *topology.Host { return b.registry.In(h) }
 
+// RegistryOf returns the broker's virtual hosts, for changes that no existing host can make.
+func RegistryOf(b *Broker) *topology.Registry { return b.registry }
+
 // Control authenticates users and checks their permissions.
 func (b *Broker) Control() *access.Control { return b.state.Control }
 

@@ -59,6 +59,9 @@ const LevelCompactIndex = 9
 // LevelLimits is the feature level from which on a policy pins the messages of the queues that it limits.
 const LevelLimits = 9
 
+// LevelHostUndo is the feature level from which on a deleted virtual host can be brought back.
+const LevelHostUndo = 9
+
 // Disks describes the disks of a leader's other voters.
 type Disks struct {
 	Up   []Disk // immutable

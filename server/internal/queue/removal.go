@@ -60,6 +60,23 @@ func (q *Queue) Removal(unsettled bool, applied segment.LSN) (encoded []byte) {
 	return encoded
 }
 
+// RemovalOf encodes a list of records, in ascending order, of a queue without priorities. It returns nil if they are too scattered.
+func RemovalOf(records []segment.LSN) []byte {
+	newest := uint64(records[len(records)-1])
+	encoded := uvarint.Append(nil, uint64(len(records)), newest, newest, 0, 0, 0, 0)
+	for last := segment.LSN(0); len(records) > 0; {
+		n := 1
+		for n < len(records) && records[n] == records[0]+segment.LSN(n) {
+			n++
+		}
+		if encoded = uvarint.Append(encoded, uint64(records[0]-last), uint64(n-1)); len(encoded) >= maxRemovalBytes {
+			return nil
+		}
+		last, records = records[n-1], records[n:]
+	}
+	return uvarint.Append(encoded, 0)
+}
+
 // DecodeRemoval reads what [Queue.Removal] has encoded.
 func DecodeRemoval(p []byte) (*Removal, error) {
 	d := uvarint.Reader{Rest: p}

@@ -19,7 +19,8 @@ func isRoutine(h *Host, c *Change) bool {
 	isTemporary := func(d *queue.Declaration) bool { return d.Exclusive || d.ServerNamed || schema.IsMQTTQueue(d.Name) }
 	switch {
 	case c.Op == schema.DeleteQueue:
-		return isTemporary(&c.Queue) || c.By.User == "" && (c.Queue.AutoDelete || !c.Queue.Durable)
+		q := &c.Queue
+		return c.HostName == "" && (q.Exclusive || q.ServerNamed || c.By.User == "" && (isTemporary(q) || q.AutoDelete || !q.Durable))
 	case c.Op == schema.Unbind && c.Binding.DestinationKind == router.ToQueue:
 		q, exists := h.Topology.Router.Queue(c.Binding.Destination)
 		return exists && isTemporary(&q.Declaration)
@@ -41,7 +42,7 @@ func definitionOf(h *Host, c *Change) (entries []byte) {
 		exchanges = appendExchanges(nil, &c.Binding)
 	case c.Op == schema.DeleteExchange:
 		if s := h.of.Control.State().Shared(h.Name, access.SuperStream, c.Exchange.Name); s != nil { // the shard follows the directory
-			entries = appendEntry(entries, func(dst []byte) []byte { return append(dst, access.Encode(access.PutShared{Shared: s}).Raw()...) })
+			entries = appendTable(entries, access.Encode(access.PutShared{Shared: s}))
 		} else if !byUser {
 			return nil
 		}
@@ -60,7 +61,10 @@ func definitionOf(h *Host, c *Change) (entries []byte) {
 		}
 		bindings = routes.SomeBindings(router.ToQueue, q.Name, maxDefinedBindings+1)
 	}
-	if len(bindings) > maxDefinedBindings {
+	switch tooMany := len(bindings) > maxDefinedBindings; {
+	case tooMany && c.HostName != "": // the host's deletion has them
+		return entries
+	case tooMany:
 		return nil
 	}
 	for i := range bindings {

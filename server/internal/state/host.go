@@ -72,6 +72,9 @@ type Host struct {
 	// Counts after the last topology change, for the broker-wide limits.
 	ExchangeCount, QueueCount atomic.Int64
 
+	// WasDeleted is set if the log may have a deletion of this very host.
+	WasDeleted atomic.Bool
+
 	hadHistoryTime atomic.Bool // a queue has had that rule since the start
 
 	policyChanges uint64        // counts applied policy records; guarded like Topology

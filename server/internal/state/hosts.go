@@ -22,6 +22,7 @@ func (s *State) ApplyHost(c access.Change) {
 		h.shard.Store(int32(c.VHost.Shard))
 		h.shards.Store(int32(len(c.VHost.Shards)))
 		h.traced.Store(c.VHost.Tracing)
+		h.WasDeleted.Store(c.VHost.Undos > 0)
 		h.ignoresTransactionID.Store(c.VHost.Ignores.TransactionID)
 		h.ignoresSequence.Store(c.VHost.Ignores.Sequence)
 	case access.DeleteVHost:
@@ -39,6 +40,14 @@ func (s *State) ApplyHost(c access.Change) {
 			h.Empty()
 		}
 	}
+}
+
+// DeletedHost returns an empty stand-in for a deleted virtual host, with which its history can be searched. It must not be changed.
+func DeletedHost(s *State, v *access.VHost) *Host {
+	h := newHost(s, v.ID, v.Name)
+	h.Memory.close()
+	h.WasDeleted.Store(true)
+	return h
 }
 
 // Empty removes the contents of a deleted virtual host. Outside a replay the caller holds the topology lock.

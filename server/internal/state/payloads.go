@@ -6,6 +6,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/access"
 )
 
@@ -34,7 +35,7 @@ func (v *View) Payloads(yield func(payload []byte)) {
 		chunk = appendEntry(chunk, encodeKeeping(c))
 	}
 	for c := range v.access.Changes() { // the virtual hosts come first
-		chunk = appendEntry(chunk, func(dst []byte) []byte { return append(dst, access.Encode(c).Raw()...) })
+		chunk = appendTable(chunk, access.Encode(c))
 		end()
 	}
 	put := func(c *Change) {
@@ -89,6 +90,10 @@ func appendEntry(dst []byte, encode func(dst []byte) []byte) []byte {
 	dst = encode(append(dst, 0, 0, 0, 0))
 	binary.LittleEndian.PutUint32(dst[start:], uint32(len(dst)-start-4))
 	return dst
+}
+
+func appendTable(dst []byte, t amqp.Table) []byte {
+	return appendEntry(dst, func(dst []byte) []byte { return append(dst, t.Raw()...) })
 }
 
 // EachChange yields the changes in a record of a topology snapshot.

@@ -15,6 +15,13 @@ func (h *Host) QueueWithID(id segment.QueueID) *queue.Queue {
 	return h.Queues.ByID[id]
 }
 
+// MessagesIn counts the ready, unacked and waiting messages of a queue.
+func MessagesIn(h *Host, q *queue.Queue) int {
+	h.LockQueues()
+	defer h.UnlockQuiet()
+	return q.Ready() + q.Unsettled() + q.Waiting().Total()
+}
+
 // QueueRules returns a queue's current rules.
 func (h *Host) QueueRules(q *queue.Queue) queue.Rules {
 	h.LockQueues()

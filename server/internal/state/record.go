@@ -45,7 +45,7 @@ type Change struct {
 	Definition []byte
 	// Routine marks the deletion of a temporary queue, or of its binding. Clients cause those all day. Commit sets it.
 	Routine bool
-	// HostName is set if a queue is deleted with its virtual host, whose name later snapshots lack. It is not decoded.
+	// HostName is set if the change is a part of the deletion of its virtual host, whose name later snapshots lack. It is not decoded.
 	HostName string
 	// Restore is set for [schema.RestoreQueue].
 	Restore *Restore
@@ -225,6 +225,7 @@ func DecodeChange(t amqp.Table) (Change, error) {
 		c.Queue.Name, c.Queue.ID, c.Restore = f.Text("name"), segment.QueueID(f.Int("id")), readRestore(f)
 	case schema.NoteRemoval:
 		c.Note = &RemovalNote{How: schema.Removal(f.Text("how")), Name: f.Text("name"), Resumes: schema.Optional[bool](f, "resumes")}
+		c.Note.First = segment.LSN(f.OptionalInt("first"))
 		if removed, ok := t["removed"].(string); ok {
 			c.Queue.ID, c.Removal = segment.QueueID(f.Int("id")), []byte(removed)
 		}

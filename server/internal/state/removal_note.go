@@ -6,7 +6,7 @@ import (
 	"github.com/millrace-mq/millrace/server/amqp"
 )
 
-// RemovalNote tells the audit trail how an operator has removed messages. It changes no state, except that [schema.Limited] adds a pin.
+// RemovalNote tells the audit trail how an operator has removed messages. It changes no state, but pins the messages that its change lists.
 type RemovalNote struct {
 	How   schema.Removal
 	Name  string   // of the queue, or of what was selected
@@ -15,6 +15,8 @@ type RemovalNote struct {
 	// Resumes says that the note adds to the previous one of its operation, which takes several batches.
 	Resumes bool
 	Edited  string // the parts of a retried message that were changed
+	// First is set for [schema.DeletedSessions]. The deletions of their queues lie between that record and the note.
+	First segment.LSN
 }
 
 func (c *Change) appendRemovalNote(dst []byte) []byte {
@@ -22,6 +24,9 @@ func (c *Change) appendRemovalNote(dst []byte) []byte {
 	dst = c.By.AppendTo(dst)
 	if n.Edited != "" {
 		dst = amqp.AppendTextField(dst, "edited", n.Edited)
+	}
+	if n.First != 0 {
+		dst = amqp.AppendInt64Field(dst, "first", int64(n.First))
 	}
 	dst = amqp.AppendTextField(dst, "how", string(n.How))
 	if c.Removal != nil {

@@ -67,6 +67,13 @@ func (r *Replayer) applyUsed(t amqp.Table) error {
 	return f.Err
 }
 
+// LastHostIn returns [Used.LastHost] if that is what a snapshot entry states, and otherwise 0.
+func LastHostIn(entry []byte) uint32 {
+	field, _, _ := amqp.RawTable(entry).Lookup("last_vhost") // a malformed entry states nothing
+	id, _ := field.Int()
+	return uint32(id)
+}
+
 // ReserveHostIDs prevents the reuse of virtual host ids if the loaded topology does not say which were used, as in folders of released
 // versions. Each id took a record, so none is higher than last, the number of the log's last record.
 func (r *Replayer) ReserveHostIDs(last segment.LSN) {

@@ -205,6 +205,11 @@ func (p *pinnedRecords) filterTopology(r segment.Record) segment.Record {
 	if _, routine, _ := amqp.RawTable(r.Payload()).Lookup(schema.Routine); routine && !p.pins.Has(r.LSN()) {
 		return nil
 	}
+	if string(text("op")) == schema.DeleteVHost && len(text(schema.Definition)) > 0 && !p.pins.Undo.Covers(r.LSN()) {
+		record, _ := amqp.RawTable(r.Payload()).Decode() // the definitions have the passwords of bridges
+		delete(record, schema.Definition)
+		r = r.WithPayload(record.Raw())
+	}
 	p.tally.add(pinOwner{purpose: forAudit}, r)
 	if slices.ContainsFunc(schema.SecretFields, func(name string) bool { return len(text(name)) > 0 }) {
 		return r.WithPayload(schema.Masked(r.Payload()))

@@ -273,6 +273,10 @@ func entryOf(t amqp.Table) auditEntry {
 		if n, _ := binary.Uvarint([]byte(text("removed"))); n > 0 { // the list begins with the count
 			d.Detail = units.Count(n, "message")
 		}
+	case schema.DeleteVHost:
+		if n, _ := amqp.Int(t["messages"]); n > 0 { // the hosts of other groups have only the counts of their queues
+			d.Detail = units.Count(n, "message")
+		}
 	case schema.NoteRemoval:
 		d.removal = readRemovalNote(t)
 		d.Operation, d.Detail = string(d.removal.how), d.removal.String()
@@ -299,6 +303,11 @@ func entryOf(t amqp.Table) auditEntry {
 	return d
 }
 
+// undoneByRecord are the operations whose undo may need their record.
+var undoneByRecord = []string{
+	string(schema.Retried), string(schema.Discarded), schema.Unbind, schema.DeleteVHost, string(schema.DeletedSessions), string(schema.DeletedRetained),
+}
+
 // line formats the entry as text.
 func (d *auditEntry) line() string {
 	where := ""
@@ -312,7 +321,7 @@ func (d *auditEntry) line() string {
 	if d.Detail != "" {
 		text += ", " + d.Detail
 	}
-	if slices.Contains([]string{string(schema.Retried), string(schema.Discarded), schema.Unbind}, d.Operation) { // for an undo
+	if slices.Contains(undoneByRecord, d.Operation) {
 		text += fmt.Sprint(", record ", d.LSN)
 	}
 	return terminal.Safe(text)

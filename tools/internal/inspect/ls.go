@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace-mq/millrace/internal/claims"
 	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/tools/history"
@@ -35,7 +36,9 @@ type fileLine struct {
 	Ratio      float64     `json:"ratio"`      // of raw bytes to the file's; 1 where nothing is compressed
 	From       render.Time `json:"from"`
 	To         render.Time `json:"to"`
-	*fileUse               // nil with --quick
+	// Claims say why the file stays. Only a running broker knows them.
+	Claims   []claims.Owner `json:"claims,omitzero"`
+	*fileUse                // nil with --quick
 }
 
 // fileUse says how much of a file queues still need.
@@ -81,7 +84,7 @@ func LsCommand() *cobra.Command {
 
 Live bytes belong to messages that are still queued. Dead bytes are the rest of a file that is in use.
 Retained files have no queued message: they stay as history, for undo, or until they are compacted or removed. Finding this out reads the log
-once; --quick skips it.`,
+once; --quick skips it. If the broker is running, the list also has the other claims that keep each file, and the largest owners.`,
 		Example: `
   millrace log ls --data /var/lib/millrace
   millrace log ls --data /var/lib/millrace --quick
@@ -121,11 +124,15 @@ func list(c *cobra.Command, data string, asJSON, quick bool) error {
 	if contents != nil {
 		addUse(files, contents, reader.Topology)
 	}
+	disk := askForClaims(c.Context(), data)
+	if disk != nil {
+		addClaims(files, disk)
+	}
 	out := c.OutOrStdout()
 	if asJSON {
 		err = display.JSON(out, files...)
 	} else {
-		err = display.Print(out, fileTable(files, contents != nil, terminal.Of(out)))
+		err = display.Print(out, fileTable(files, contents != nil, terminal.Of(out))+ownerList(disk))
 	}
 	if err != nil {
 		return err
@@ -178,7 +185,7 @@ func fileTable(files []fileLine, used bool, t terminal.Terminal) string {
 		usedHead = "live\tdead\tretained\t"
 	}
 	fmt.Fprintf(w, "generation\tfirst\tlast\trecords\tbytes\traw bytes\tratio\t%sfrom\tto\t", usedHead)
-	if used {
+	if used || len(files) > 0 && files[0].Claims != nil {
 		fmt.Fprint(w, "  held by")
 	}
 	fmt.Fprintln(w)
@@ -188,7 +195,7 @@ func fileTable(files []fileLine, used bool, t terminal.Terminal) string {
 	}
 	for _, f := range files {
 		line(f.Generation, f.First, f.Last, f.Records, f.Bytes, f.Raw, fmt.Sprintf("%.1f", f.Ratio), f.fileUse,
-			display.Time(f.From.Time), display.Time(f.To.Time), f.fileUse.pins())
+			display.Time(f.From.Time), display.Time(f.To.Time), f.keptBy())
 		total.Records += f.Records
 		total.Bytes += f.Bytes
 		total.Raw += f.Raw
@@ -238,17 +245,17 @@ func narrowTable(files []fileLine, total fileLine, width int) string {
 	var text strings.Builder
 	w := tabwriter.NewWriter(&text, 0, 0, 2, ' ', tabwriter.AlignRight)
 	fmt.Fprint(w, "generation\tfirst\tbytes\tlive\tdead\tretained\tfrom\t  held by\n")
-	line := func(generation, first string, bytes int64, u *fileUse, from string) {
+	line := func(generation, first string, bytes int64, u *fileUse, from, keptBy string) {
 		live, dead, retained := "", "", "" // as with --quick
 		if u != nil {
 			live, dead, retained = units.RoundSize(u.Live), units.RoundSize(u.Dead), units.RoundSize(u.Retained)
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t  %s\n", generation, first, units.RoundSize(bytes), live, dead, retained, from, u.pins())
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t  %s\n", generation, first, units.RoundSize(bytes), live, dead, retained, from, keptBy)
 	}
 	for _, f := range files {
-		line(f.Generation, fmt.Sprint(f.First), f.Bytes, f.fileUse, f.From.UTC().Format("01-02 15:04"))
+		line(f.Generation, fmt.Sprint(f.First), f.Bytes, f.fileUse, f.From.UTC().Format("01-02 15:04"), f.keptBy())
 	}
-	line(fmt.Sprintf("files: %d", len(files)), "", total.Bytes, total.fileUse, "")
+	line(fmt.Sprintf("files: %d", len(files)), "", total.Bytes, total.fileUse, "", "")
 	w.Flush()
 	rows := trimLines(text.String())
 	last, _, _ := strings.Cut(rows, "held by")

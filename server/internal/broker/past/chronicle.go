@@ -45,10 +45,16 @@ type seriesKey struct {
 	kind  Kind
 }
 
+func newChronicle(name string) *chronicle {
+	return &chronicle{
+		queue: queue.Declaration{Name: name}, bindings: map[string]router.Binding{}, autoDelete: map[string]router.Exchange{},
+		series: map[seriesKey]*Loss{}, deletions: map[segment.QueueID]*Loss{},
+	}
+}
+
 func (h History) chronicle(query Query, from segment.LSN) (*chronicle, error) {
 	name := query.Queue
-	c := &chronicle{queue: queue.Declaration{Name: name}, bindings: map[string]router.Binding{}, autoDelete: map[string]router.Exchange{}}
-	c.series, c.deletions = make(map[seriesKey]*Loss), make(map[segment.QueueID]*Loss)
+	c := newChronicle(name)
 	c.whole = firstSnapshot(h.Log)
 	var lineage []segment.QueueID
 	if q := h.Host.QueueNamed(name); q != nil { // the history may begin without a topology snapshot

@@ -1,11 +1,8 @@
 package past
 
 import (
-	"slices"
-
 	"github.com/RoaringBitmap/roaring/v2/roaring64"
 
-	"github.com/millrace-mq/millrace/internal/policy"
 	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
@@ -45,6 +42,9 @@ type Lost struct {
 
 	of *Loss
 }
+
+// Of returns the loss whose messages these are.
+func (found *Lost) Of() *Loss { return found.of }
 
 // add adds a lost message unless it has come back.
 func (found *Lost) add(p *published, repeats *repeats) error {
@@ -89,45 +89,14 @@ func (h History) Lost(l *Loss) (*Lost, error) {
 	case l.Kind == Seek:
 		return h.skipped(l)
 	}
-	if id, ok := h.Host.Branches.Accepting(l.Queue.ID); ok && l.Kind == Deletion { // its outcome says which messages were lost
-		return nil, refusal.Errorf(refusal.Precondition,
-			"%s cannot be undone yet: the prepared transaction %s has acknowledged some of its messages; commit it or roll it back first", l, id)
-	}
-	removal, err := queue.DecodeRemoval(l.removal)
+	all, err := lostInRemovals(h, []*Loss{l}, true)
 	if err != nil {
 		return nil, err
 	}
-	removal.MinPriority = policy.MinPriority(l.Queue.Arguments)
-	found, missing := &Lost{}, removal.Messages
-	repeats, err := h.repeats(l, removal.First(), l.Records.From, found)
-	if err != nil {
-		return nil, err
+	if s := all[0]; s.Partial && s.Missing == s.removal.Messages && l.Kind != Deletion {
+		err = h.gone(l, s.removal.First())
 	}
-	restorable := h.restorable(l, found.Into)
-	err = h.messages(removal.First(), l.Records.To, func(p *published) error {
-		if !restorable(p) {
-			return nil
-		}
-		routed := slices.Contains(p.queues, l.Queue.ID)
-		if has, delivered := removal.Has(&p.Restored, routed); has {
-			missing -= 1 + int(p.More)
-			p.Redelivered = delivered || !routed // a restored message may have been delivered by a queue that this one continues
-		} else if late := routed && p.LSN > removal.AsOf; !late || l.Kind != Deletion {
-			return nil
-		}
-		if acked := repeats.ackedLate[l.Queue.ID]; l.Kind == Deletion && acked != nil && acked.Contains(uint64(p.LSN)) {
-			return nil
-		}
-		return found.add(p, repeats)
-	})
-	if err == nil && l.Kind == Deletion {
-		err = h.addStranded(l, found, repeats)
-	}
-	found.Missing, found.Partial = missing, missing > 0
-	if err == nil && found.Partial && missing == removal.Messages && l.Kind != Deletion {
-		err = h.gone(l, removal.First())
-	}
-	return found, err
+	return all[0].Lost, err
 }
 
 func (h History) gone(l *Loss, oldest segment.LSN) error {

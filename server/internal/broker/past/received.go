@@ -12,6 +12,7 @@ type received struct {
 	*copies.Set
 	ledger  *ledger
 	lineage []segment.QueueID
+	since   segment.LSN // [ledger.addRouted] ignores older messages
 }
 
 // received returns what the ledger's restores have brought to a lineage. [ledger.addRouted] adds the rest.
@@ -41,7 +42,7 @@ func (l *ledger) addRouted(from, to segment.LSN, sets ...*received) error {
 		for _, id := range queues {
 			for _, r := range byQueue[id] {
 				// A message that was routed before a deletion and logged after it never entered the queue.
-				if deletion, deleted := l.deleted[id]; (!deleted || record.LSN() < deletion) && !r.replacedBefore(id, record.LSN()) {
+				if deletion, deleted := l.deleted[id]; (!deleted || record.LSN() < deletion) && record.LSN() >= r.since && !r.replacedBefore(id, record.LSN()) {
 					r.Add(record.LSN())
 					added++
 				}

@@ -17,29 +17,51 @@ type repeats struct {
 	inSeries bool
 	// Since the loss began, the queue got these by restores, and these in any way.
 	byRestore, all *received
-	takenBack      roaring64.Bitmap // see findTakenBack
+	takenBack      *roaring64.Bitmap // see findTakenBack
 }
 
-// repeats prepares the search for a loss whose oldest message is record first. Messages routed from record since on have come back.
-// It sets what found says about the queue.
-func (h History) repeats(l *Loss, first, since segment.LSN, found *Lost) (*repeats, error) {
-	r, last := &repeats{inSeries: l.series != nil}, h.Log.Barrier()
-	found.of = l
-	read := func(from segment.LSN) error {
-		r.ledger = h.skimming(l.Records.To, l.Queue.ID).newLedger()
-		r.restoresAfter, r.dues = l.Records.From, restoredDues{}
-		return r.read(from, last)
+// findRepeats prepares the search for some losses, in log order, whose oldest message is record first. Messages routed from record since on
+// have come back to the first queue, and those routed after its loss to any other. It sets what each result says about its queue.
+func findRepeats(h History, first, since segment.LSN, results ...*Lost) ([]*repeats, error) {
+	oldest, newest, last := results[0].of, results[len(results)-1].of, h.Log.Barrier()
+	var ids []segment.QueueID
+	for _, found := range results {
+		ids = append(ids, found.of.Queue.ID)
 	}
-	err := read(min(first, l.Records.From))
+	var shared *ledger
+	read := func(from segment.LSN) error {
+		shared = h.skimming(newest.Records.To, ids...).newLedger()
+		shared.restoresAfter, shared.dues = oldest.Records.From, restoredDues{}
+		return shared.read(from, last)
+	}
+	err := read(min(first, oldest.Records.From))
 	// A restore may have brought back a distant original of a lost copy. Only the records in between show that.
-	if oldest := r.oldestRestored(); err == nil && oldest < r.from && r.links.ReachesBefore(r.from) {
-		err = read(oldest)
+	if restored := shared.oldestRestored(); err == nil && restored < shared.from && shared.links.ReachesBefore(shared.from) {
+		err = read(restored)
 	}
 	if err != nil {
 		return nil, err
 	}
-	if err := r.findTakenBack(l); err != nil {
-		return nil, err
+	all, sets, takenBack := make([]*repeats, len(results)), make([]*received, len(results)), new(roaring64.Bitmap)
+	if slices.ContainsFunc(results, func(found *Lost) bool { return !found.of.Queue.Stream }) {
+		if takenBack, err = shared.findTakenBack(newest.Records.To); err != nil {
+			return nil, err
+		}
+	}
+	for i, found := range results {
+		all[i] = newRepeats(h, shared, takenBack, found)
+		if sets[i] = all[i].all; i > 0 {
+			sets[i].since = found.of.Records.From
+		}
+	}
+	return all, shared.addRouted(since, last, sets...)
+}
+
+func newRepeats(h History, shared *ledger, takenBack *roaring64.Bitmap, found *Lost) *repeats {
+	l := found.of
+	r := &repeats{ledger: shared, inSeries: l.series != nil, takenBack: takenBack}
+	if l.Queue.Stream { // it keeps its copies
+		r.takenBack = new(roaring64.Bitmap)
 	}
 	lineage := r.lineage(l.Queue.ID, l.predecessors)
 	if q := h.Host.QueueNamed(l.Queue.Name); q != nil {
@@ -51,13 +73,13 @@ func (h History) repeats(l *Loss, first, since segment.LSN, found *Lost) (*repea
 		found.Predecessors, found.Replaced = h.predecessors(lineage, found.Into), r.replaced(l)
 	}
 	r.byRestore, r.all = r.received(lineage), r.received(lineage)
-	return r, r.addRouted(since, last, r.all)
+	return r
 }
 
 // oldestRestored returns the oldest message that was restored since the loss, or the first record read if that is older.
-func (r *repeats) oldestRestored() segment.LSN {
-	oldest := r.from
-	for _, restored := range r.restored {
+func (l *ledger) oldestRestored() segment.LSN {
+	oldest := l.from
+	for _, restored := range l.restored {
 		if !restored.IsEmpty() {
 			oldest = min(oldest, segment.LSN(restored.Minimum()))
 		}
@@ -80,6 +102,9 @@ func (r *repeats) replaced(l *Loss) map[string]access.Identity {
 // the list. Queues of one name do not overlap, so each was deleted before the next was declared.
 func (h History) predecessors(lineage []segment.QueueID, q *queue.Queue) []segment.QueueID {
 	ids := slices.DeleteFunc(slices.Clone(lineage), func(id segment.QueueID) bool { return q != nil && id == q.ID })
+	if len(ids) <= 1 {
+		return ids
+	}
 	complete, _ := Complete(h.Log, 0)
 	pinned := h.Host.History().Pins
 	complete = min(complete, pinned.OldestMessage())

@@ -250,7 +250,8 @@ func (h History) skipped(l *Loss) (*Lost, error) {
 	if !removed.IsEmpty() {
 		span = segment.Range{From: segment.LSN(removed.Minimum()), To: segment.LSN(removed.Maximum())}
 	}
-	repeats, err := h.repeats(&after, span.From, l.Records.From, found)
+	found.of = &after
+	repeats, err := findRepeats(h, span.From, l.Records.From, found)
 	if err != nil || removed.IsEmpty() {
 		return found, err
 	}
@@ -261,7 +262,7 @@ func (h History) skipped(l *Loss) (*Lost, error) {
 		}
 		found.Missing--
 		p.Redelivered = p.LSN <= l.Seek.Delivered
-		return found.add(p, repeats)
+		return found.add(p, repeats[0])
 	})
 	if found.Partial = found.Missing > 0; err == nil && found.Count+found.Repeats+found.Sought == 0 {
 		err = h.gone(l, span.From)

@@ -96,7 +96,7 @@ type deadLetters struct {
 // package queue's journal.
 func (h History) lostInSeries(l *Loss) (*Lost, error) {
 	var spanned, ends roaring64.Bitmap
-	found, kept, covered := &Lost{}, h.Host.History(), !l.lacksStart
+	found, kept, covered := &Lost{of: l}, h.Host.History(), !l.lacksStart
 	pinned := pinnedFrom(&kept.Pins, l)
 	letters := &found.letters
 	view := h.Log.NewView()
@@ -131,9 +131,11 @@ func (h History) lostInSeries(l *Loss) (*Lost, error) {
 	if !letters.records.IsEmpty() { // a dead letter precedes the record of its removal, and may have gone straight back to the queue
 		since = min(since, segment.LSN(letters.records.Minimum()))
 	}
-	if letters.repeats, err = h.repeats(l, first, since, found); err != nil {
+	repeats, err := findRepeats(h, first, since, found)
+	if err != nil {
 		return nil, err
 	}
+	letters.repeats = repeats[0]
 	restorable, delivered := h.restorable(l, found.Into), h.delivered(l, found.Into)
 	err = h.messages(first, l.Records.To, func(p *published) error {
 		if !spanned.Contains(uint64(p.LSN)) || p.LSN > l.restored && !slices.Contains(p.queues, l.Queue.ID) {

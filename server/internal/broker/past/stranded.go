@@ -1,6 +1,7 @@
 package past
 
 import (
+	"maps"
 	"slices"
 
 	"github.com/millrace-mq/millrace/segment"
@@ -10,19 +11,29 @@ import (
 // A message is stranded if its record names a queue that had been deleted: a transaction was committed after the deletion. The undo of
 // the deletion restores such a message, and a rescue gives it to the queue that has replaced the deleted one.
 
-// strandedBy reports whether a message that was logged after a deletion was meant for that queue.
-func (p *published) strandedBy(l *Loss) bool {
-	return slices.ContainsFunc(p.queues, func(id segment.QueueID) bool { return id == l.Queue.ID || slices.Contains(l.predecessors, id) })
-}
-
-// addStranded adds the stranded messages to those of a deletion.
-func (h History) addStranded(l *Loss, found *Lost, repeats *repeats) error {
-	restorable := h.restorable(l, found.Into)
-	return h.skimming(l.Records.To, l.Queue.ID).messages(l.Records.To+1, h.Log.Barrier(), func(p *published) error {
-		if !p.strandedBy(l) || !restorable(p) {
-			return nil
+// addStranded adds the stranded messages to those of the deletions among some searches.
+func addStranded(h History, searches []*removalSearch) error {
+	byQueue, first := make(map[segment.QueueID]*removalSearch), ^segment.LSN(0)
+	for _, s := range searches {
+		if l := s.of; l.Kind == Deletion {
+			for _, id := range append(slices.Clip(l.predecessors), l.Queue.ID) {
+				byQueue[id], first = s, min(first, l.Records.To)
+			}
 		}
-		return found.add(p, repeats)
+	}
+	if len(byQueue) == 0 {
+		return nil
+	}
+	return h.skimming(first, slices.Collect(maps.Keys(byQueue))...).messages(first+1, h.Log.Barrier(), func(p *published) error {
+		for _, id := range p.queues {
+			if s := byQueue[id]; s != nil && p.LSN > max(s.of.Records.To, s.seen) && s.restorable(p) {
+				s.seen = p.LSN
+				if err := s.take(p, false); err != nil {
+					return err
+				}
+			}
+		}
+		return nil
 	})
 }
 

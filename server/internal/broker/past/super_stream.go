@@ -3,7 +3,6 @@ package past
 import (
 	"bytes"
 	"cmp"
-	"fmt"
 	"slices"
 
 	"github.com/millrace-mq/millrace/internal/schema"
@@ -38,20 +37,8 @@ func (h History) LostSuperStream(wanted func(*LostSuperStream) bool) (*LostSuper
 		return nil, err
 	}
 	c := superStreamChronicle{history: h, wanted: wanted, existing: map[string]*LostSuperStream{}, partitions: map[string]*LostSuperStream{}}
-	cursor := h.Log.Cursor(max(from, h.undoStarts(nil)[0])) // walk leaves out the directory's records
-	h.skimming(0).skims(cursor)
-	defer cursor.Close()
-	for last := h.Log.Last(); cursor.LSN() < last && cursor.Next(); {
-		select {
-		case <-h.Stop:
-			return nil, errStopped
-		default:
-		}
-		if err := cursor.Use(c.read); err != nil {
-			return nil, fmt.Errorf("record %d: %w", cursor.LSN(), err)
-		}
-	}
-	return c.found, cursor.Err()
+	err = eachRecord(h, from, c.read)
+	return c.found, err
 }
 
 // superStreamChronicle follows a host's super streams through the log. A shard deletes its parts of one before it copies the directory.

@@ -12,7 +12,8 @@ import (
 
 // Older versions could give a new virtual host the id of a deleted one, so the id in a record does not prove whose it is. They did so
 // only after a restart, and every start writes a topology snapshot. A snapshot without the id therefore lies between the two hosts,
-// and no record before it belongs to the present one.
+// and no record before it belongs to the present one. The exception is a host whose deletion has been undone. Snapshots from the time in
+// between state that its id has been used, which those of the older versions do not.
 
 // errFound ends a walk early.
 var errFound = errors.New("found")
@@ -53,8 +54,11 @@ func (h History) absentAt(lsn segment.LSN) (absent bool, err error) {
 	return absent, errors.Join(err, cursor.Err())
 }
 
-// findHost returns errFound for the snapshot entry that creates the host.
+// findHost returns errFound for the snapshot entry that creates the host, or shows that it has only been deleted for a while.
 func (h History) findHost(entry []byte) error {
+	if h.Host.WasDeleted.Load() && state.LastHostIn(entry) >= h.Host.ID {
+		return errFound
+	}
 	if !bytes.Contains(entry, []byte(schema.PutVHost)) || !bytes.Contains(entry, []byte(h.Host.Name)) {
 		return nil
 	}

@@ -82,19 +82,20 @@ func (u *loggedUndo) reverses(t transfer) bool {
 	return u.undoes.From <= t.settle && t.settle <= u.undoes.To && slices.Contains(u.lineage, t.source) && u.messages.Contains(uint64(t.original))
 }
 
-// findTakenBack finds the copies whose transfer has been undone since a loss. That undo would have removed them if they had not been
-// lost, so restoring them would double their messages. A stream keeps its copies.
-func (r *repeats) findTakenBack(l *Loss) error {
-	if len(r.undos) == 0 || r.links.Len() == 0 || l.Queue.Stream {
-		return nil
+// findTakenBack finds the copies up to a loss's last record whose transfer has been undone since. That undo would have removed them if they
+// had not been lost, so restoring them would double their messages.
+func (l *ledger) findTakenBack(upTo segment.LSN) (*roaring64.Bitmap, error) {
+	takenBack := new(roaring64.Bitmap)
+	if len(l.undos) == 0 || l.links.Len() == 0 {
+		return takenBack, nil
 	}
-	from := l.Records.To
-	for _, u := range r.undos {
-		from, u.lineage = min(from, u.undoes.From), r.lineage(u.queue, r.history.predecessorsOf(u.queue))
+	from := upTo
+	for _, u := range l.undos {
+		from, u.lineage = min(from, u.undoes.From), l.lineage(u.queue, l.history.predecessorsOf(u.queue))
 	}
-	return r.history.transfers(from, l.Records.To, func(t transfer) {
-		if r.takenBack.Contains(uint64(t.original)) || slices.ContainsFunc(r.undos, func(u *loggedUndo) bool { return u.reverses(t) }) {
-			r.takenBack.Add(uint64(t.copy))
+	return takenBack, l.history.transfers(from, upTo, func(t transfer) {
+		if takenBack.Contains(uint64(t.original)) || slices.ContainsFunc(l.undos, func(u *loggedUndo) bool { return u.reverses(t) }) {
+			takenBack.Add(uint64(t.copy))
 		}
 	})
 }

@@ -21,6 +21,24 @@ type accessWrite struct {
 	batch segment.Batch
 }
 
+// encode returns the batch for some changes. kept has what the deletions among them keep for an undo, by the name of the virtual host.
+func (w *accessWrite) encode(author access.Author, changes []access.Change, kept map[string]*state.HostDeletion, now int64) *segment.Batch {
+	const small = 64 << 10 // bytes; larger definitions must not use up the log's reserve
+	w.batch.Reset()
+	for _, c := range changes {
+		var vhost uint32
+		record := access.EncodeBy(c, author)
+		if put, ok := c.(access.PutVHost); ok && !put.VHost.Remote {
+			vhost = put.VHost.ID
+		} else if c, ok := c.(access.DeleteVHost); ok && kept[c.Name] != nil {
+			kept[c.Name].AddTo(record)
+		}
+		w.batch.Append(segment.KindTopology, 0, vhost, now, record.Raw())
+	}
+	w.batch.Vital = len(kept) == 0 || w.batch.Len() <= small
+	return &w.batch
+}
+
 // Deleting is held while virtual hosts are deleted.
 func (r *Registry) Deleting() sync.Locker { return &r.write }
 
@@ -28,8 +46,9 @@ func (r *Registry) Deleting() sync.Locker { return &r.write }
 func (r *Registry) Access() *access.State { return r.cfg.State.Control.State() }
 
 // ChangeAccess applies all of the changes in order, or none, and returns when they are safe. They apply to open connections at once
-// (AUTH-04), and those whose user or virtual host is deleted are closed. Deleting a virtual host deletes its queues and exchanges. Hosts,
-// users and parameters get their ids here, whatever the changes say. Errors match access.ErrNoUser or access.ErrNoVHost, or are for operators.
+// (AUTH-04), and those whose user or virtual host is deleted are closed. A virtual host's backlogs are deleted before it, so a failure may
+// leave it without them: see host_deletion.go. Hosts, users and parameters get their ids here, whatever the changes say.
+// Errors match access.ErrNoUser or access.ErrNoVHost, or are for operators.
 func (r *Registry) ChangeAccess(changes ...access.Change) error {
 	return r.ChangeAccessBy(access.Author{}, changes...)
 }
@@ -46,9 +65,19 @@ func (r *Registry) ChangeAccessBy(author access.Author, changes ...access.Change
 		return err
 	}
 	groups := r.countGroups(changes)
+	return r.changeDirectory(author, func() ([]access.Change, error) {
+		changes := slices.Clone(changes)
+		err := r.planHosts(changes, groups)
+		r.planUsers(changes)
+		return changes, err
+	})
+}
+
+// changeDirectory makes the changes that plan returns, and gives parameters their ids. plan is called with the write lock held.
+func (r *Registry) changeDirectory(author access.Author, plan func() ([]access.Change, error)) error {
 	r.write.Lock()
 	before := r.Access()
-	lsn, err := r.changeAccessLocked(author, slices.Clone(changes), groups)
+	lsn, err := r.changeAccessLocked(author, plan)
 	after := r.Access()
 	r.write.Unlock()
 	if err != nil {
@@ -62,11 +91,11 @@ func (r *Registry) ChangeAccessBy(author access.Author, changes ...access.Change
 	return r.cfg.Groups.Spread(after, lsn)
 }
 
-func (r *Registry) changeAccessLocked(author access.Author, changes []access.Change, groups int) (segment.LSN, error) {
-	if err := r.planHosts(changes, groups); err != nil {
+func (r *Registry) changeAccessLocked(author access.Author, plan func() ([]access.Change, error)) (segment.LSN, error) {
+	changes, err := plan()
+	if err != nil {
 		return 0, err
 	}
-	r.planUsers(changes)
 	r.planParameters(changes)
 	next, err := r.Access().ValidWith(changes...)
 	if err != nil {
@@ -76,25 +105,13 @@ func (r *Registry) changeAccessLocked(author access.Author, changes []access.Cha
 }
 
 // logAccessLocked logs and applies changes that have their ids. next is the state after them.
-func (r *Registry) logAccessLocked(author access.Author, changes []access.Change, next *access.State) (segment.LSN, error) {
+func (r *Registry) logAccessLocked(author access.Author, changes []access.Change, next *access.State) (lsn segment.LSN, err error) {
 	before, deleted := r.Access(), r.deletedHosts(changes)
-	batch, now := &r.write.batch, r.cfg.Now()
-	batch.Reset()
-	batch.Vital = true
-	for _, c := range changes {
-		var vhost uint32
-		if put, ok := c.(access.PutVHost); ok && !put.VHost.Remote {
-			vhost = put.VHost.ID
-		}
-		batch.Append(segment.KindTopology, 0, vhost, now, access.EncodeBy(c, author).Raw())
-	}
 	for _, h := range deleted {
 		h.Topology.Lock()
 	}
-	var lsn segment.LSN
-	err := r.deleteBacklogsLocked(deleted, author)
-	if err == nil {
-		err = r.cfg.Term.AppendIf(batch, nil, func(first segment.LSN) {
+	commit := func(kept map[string]*state.HostDeletion) error {
+		return r.cfg.Term.AppendIf(r.write.encode(author, changes, kept, r.cfg.Now()), nil, func(first segment.LSN) {
 			lsn = first + segment.LSN(len(changes)-1)
 			for _, c := range changes {
 				r.cfg.State.ApplyHost(c)
@@ -102,6 +119,12 @@ func (r *Registry) logAccessLocked(author access.Author, changes []access.Change
 			}
 			r.cfg.State.Control.Publish(next)
 		})
+	}
+	kept, err := keepForUndoLocked(r, changes, author)
+	if err == nil {
+		if err = commit(kept); errors.Is(err, wal.ErrFull) && len(kept) > 0 { // the deletion frees space, so it matters more than its undo
+			err = commit(nil)
+		}
 	}
 	for _, h := range deleted {
 		if err == nil {
@@ -125,37 +148,6 @@ func (r *Registry) logAccessLocked(author access.Author, changes []access.Change
 		r.cfg.Gone(users, deleted)
 	}
 	return lsn, nil
-}
-
-// deleteBacklogsLocked deletes the queues that have messages in some virtual hosts that are about to be deleted. Those records pin the
-// messages, and count them for the audit trail. If the hosts stay after all, each deletion can be undone. The caller must hold their
-// topology locks.
-func (r *Registry) deleteBacklogsLocked(hosts []*state.Host, by access.Author) error {
-	for _, doomed := range hosts {
-		h := r.host(doomed.Name)
-		var deletions []*state.Change
-		for _, q := range h.Topology.Router.Queues() {
-			h.LockQueues()
-			hasMessages := !q.Exclusive && q.Ready()+q.Unsettled()+q.Waiting().Total() > 0
-			h.UnlockQuiet()
-			if hasMessages {
-				c := h.deletion(q, by)
-				c.HostName, deletions = h.Name, append(deletions, c)
-			}
-		}
-		for some := range slices.Chunk(deletions, changesAtOnce) {
-			// Unlike commit, this publishes no events. On a full disk, the host's own deletion is the one that must be tried.
-			if _, err := h.Commit(r.cfg.Term, nil, some...); errors.Is(err, wal.ErrFull) {
-				break
-			} else if err != nil {
-				return err
-			}
-		}
-		for more := true; more; {
-			more = h.Sweep()
-		}
-	}
-	return nil
 }
 
 // deletedHosts returns the virtual hosts of this group that the changes delete.
@@ -199,7 +191,7 @@ func (r *Registry) planHosts(changes []access.Change, groups int) (err error) {
 				hosts[v.Name] = placed
 			}
 			v.ID, v.Group, v.Cluster, v.Remote = placed.ID, placed.Group, placed.Cluster, placed.Group != 0
-			v.Shards, v.Shard = placed.Shards, 0
+			v.Shards, v.Shard, v.Undos, v.Undoing = placed.Shards, 0, placed.Undos, placed.Undoing
 			changes[i] = c
 		case access.DeleteVHost:
 			delete(hosts, c.Name)

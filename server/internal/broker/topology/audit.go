@@ -37,10 +37,17 @@ func (c *Caller) RemovalChange(note state.RemovalNote) *state.Change {
 	return &state.Change{Op: schema.NoteRemoval, Note: &note, By: c.author()}
 }
 
-// LogRemoval records a removal by the caller, and waits until the record is safe. No lock may be held.
-func (c *Caller) LogRemoval(note state.RemovalNote) {
-	if change := c.RemovalChange(note); change != nil {
-		lsn := c.audit(change, note.Name, string(note.How)+" not recorded in the audit trail")
-		_ = c.Host.of.settle(lsn != 0, lsn) // the removal has happened, so its answer must go out whatever becomes of the record
+// LogRemoval records a removal by the caller, and returns the record once it is safe, or 0. retained are the records of retained messages
+// that are about to be deleted. No lock may be held.
+func (c *Caller) LogRemoval(note state.RemovalNote, retained ...segment.LSN) segment.LSN {
+	change := c.RemovalChange(note)
+	if change == nil {
+		return 0
 	}
+	if len(retained) > 0 {
+		c.Host.ClientKeys.List(change, retained)
+	}
+	lsn := c.audit(change, note.Name, string(note.How)+" not recorded in the audit trail")
+	_ = c.Host.of.settle(lsn != 0, lsn) // the removal's answer must go out whatever becomes of the record
+	return lsn
 }

@@ -40,14 +40,23 @@ func (h *Host) TakeOrphans() []*queue.Queue {
 // messages are dead-lettered first.
 func (h *Host) DeleteUnused(queues []*queue.Queue) {
 	for _, q := range queues {
-		h.deleteIf(q, q.Unused)
+		h.deleteIf(q, access.Author{}, q.Unused)
 	}
 }
 
 // DeleteIf deletes a queue unless that has happened already, or the condition, asked under the state
 // lock, does not hold any more.
 func (h *Host) DeleteIf(q *queue.Queue, condition func() bool) {
-	if done := h.deleteIf(q, condition); done != nil {
+	awaitDeletion(h, h.deleteIf(q, access.Author{}, condition))
+}
+
+// DeleteBy deletes a queue unless that has happened already. by is zero unless an operator has asked for it.
+func DeleteBy(h *Host, q *queue.Queue, by access.Author) {
+	awaitDeletion(h, h.deleteIf(q, by, func() bool { return true }))
+}
+
+func awaitDeletion(h *Host, done <-chan struct{}) {
+	if done != nil {
 		select {
 		case <-done:
 		case <-h.of.cfg.Stop:
@@ -56,7 +65,7 @@ func (h *Host) DeleteIf(q *queue.Queue, condition func() bool) {
 }
 
 // deleteIf is DeleteIf without the wait for an evacuation. If it starts one, it returns a channel that is closed after the deletion.
-func (h *Host) deleteIf(q *queue.Queue, condition func() bool) <-chan struct{} {
+func (h *Host) deleteIf(q *queue.Queue, by access.Author, condition func() bool) <-chan struct{} {
 	h.Topology.Lock()
 	defer h.Topology.Unlock()
 	h.LockQueues()
@@ -67,19 +76,19 @@ func (h *Host) deleteIf(q *queue.Queue, condition func() bool) <-chan struct{} {
 	}
 	report := func(err error) {
 		if errors.Is(err, wal.ErrFull) {
-			h.of.cfg.Alarms.Postpone(func() { h.deleteIf(q, condition) })
+			h.of.cfg.Alarms.Postpone(func() { h.deleteIf(q, by, condition) })
 		} else if err != nil && !errors.Is(err, group.ErrNotLeader) {
 			h.of.cfg.Logger.Error("queue not deleted", "queue", q.Name, "vhost", h.Name, "error", err)
 		}
 	}
 	if !evacuates {
-		_, err := h.commit(h.deletion(q, access.Author{}))
+		_, err := h.commit(h.deletion(q, by))
 		h.sweep()
 		report(err)
 		return nil
 	}
 	done := make(chan struct{})
-	h.evacuateAndDelete(q, access.Author{}, condition, func(_ segment.LSN, err error) {
+	h.evacuateAndDelete(q, by, condition, func(_ segment.LSN, err error) {
 		if !errors.Is(err, errInUseAgain) {
 			report(err)
 		}

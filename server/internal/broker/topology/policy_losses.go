@@ -24,19 +24,23 @@ type PolicyLoss struct {
 	queue.Excess
 }
 
-// PredictPolicy returns the queues that would lose messages if a policy were set, or with remove if it were deleted. It refuses what
+// PredictPolicies returns the queues that would lose messages if some policies were set, or with remove if they were deleted. It refuses what
 // SetPolicy would.
-func (h *Host) PredictPolicy(p policy.Policy, remove bool) ([]PolicyLoss, error) {
-	change := &state.Change{Op: schema.DeletePolicy, Policy: p}
-	if !remove {
-		change.Op = schema.PutPolicy
-		if err := h.completePolicy(&change.Policy); err != nil {
-			return nil, err
+func (h *Host) PredictPolicies(remove bool, policies ...policy.Policy) ([]PolicyLoss, error) {
+	var changes []*state.Change
+	for _, p := range policies {
+		op := schema.DeletePolicy
+		if !remove {
+			op = schema.PutPolicy
+			if err := h.completePolicy(&p); err != nil {
+				return nil, err
+			}
 		}
+		changes = append(changes, &state.Change{Op: op, Policy: p})
 	}
 	h.Topology.Lock()
 	defer h.Topology.Unlock()
-	losses := slices.DeleteFunc(h.policyLossesLocked(change), func(l PolicyLoss) bool { return l.Expired+l.Dropped == 0 && !l.Expires })
+	losses := slices.DeleteFunc(h.policyLossesLocked(changes...), func(l PolicyLoss) bool { return l.Expired+l.Dropped == 0 && !l.Expires })
 	slices.SortFunc(losses, func(a, b PolicyLoss) int { return cmp.Compare(a.Queue.Name, b.Queue.Name) })
 	return losses, nil
 }

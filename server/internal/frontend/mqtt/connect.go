@@ -349,7 +349,7 @@ func (c *conn) negotiate(p *mqtt.Connect, answer *mqtt.Connack, id string, made 
 // takeSession gives the connection a session that it has just entered, and ends that first unless it can continue. present reports
 // whether it does.
 func (c *conn) takeSession(one *session, clean bool) (present bool, err error) {
-	review := func() error { return c.server.reviewOrDropWill(one) }
+	review := func() error { return c.server.reviewOrDropWill(one, access.Author{}) }
 	if err := review(); err != nil {
 		return false, err
 	}

@@ -2,6 +2,7 @@ package mqtt
 
 import (
 	"cmp"
+	"slices"
 	"strings"
 
 	"github.com/millrace-mq/millrace/internal/message"
@@ -25,11 +26,17 @@ type Deletion struct {
 	DryRun bool
 	// Includes, if set, is asked about each permitted match, and can leave it out.
 	Includes func(name string) bool
+	// By is the operator, for the audit trail.
+	By access.Author
+	// Keep, if set, is called with the records of the retained messages before they are deleted.
+	Keep func(records []segment.LSN)
 }
 
 // Deleted is the result of a [Deletion].
 type Deleted struct {
 	Count int
+	// Messages counts the messages of the sessions.
+	Messages int
 	// Refused counts what the operator has no permission for, and Refusal is the first reason.
 	Refused int
 	Refusal error
@@ -59,6 +66,8 @@ func (s *Server) DeleteRetained(h *state.Host, d Deletion) (result Deleted, err 
 		return result, err
 	}
 	restricted := d.Permits.RestrictsTopics(s.cfg.Exchange)
+	var topics []string
+	var records []segment.LSN
 	for more := true; more; {
 		var found []RetainedView
 		from = s.topicsOf(vh).scan(filter, from, func(topic string, record segment.LSN) {
@@ -71,17 +80,20 @@ func (s *Server) DeleteRetained(h *state.Host, d Deletion) (result Deleted, err 
 			if restricted && !result.allowed(d.Permits.CheckTopic(access.Write, s.cfg.Exchange, message.BindingKey(m.Topic))) {
 				continue
 			}
-			if !d.includes(m.Topic) {
-				continue
-			}
-			if result.Count++; !d.DryRun {
-				s.outdateWills(vh, []byte(m.Topic), nil)
-				vh.DropState(m.Topic, 0) // tombstones would need disk space for every topic
+			if d.includes(m.Topic) {
+				topics, records = append(topics, m.Topic), append(records, m.Record)
 			}
 		}
 	}
-	if d.DryRun {
+	if result.Count = len(topics); d.DryRun || result.Count == 0 {
 		return result, nil
+	}
+	if d.Keep != nil {
+		d.Keep(slices.Clone(records))
+	}
+	for i, topic := range topics {
+		s.outdateWills(vh, []byte(topic), nil)
+		vh.DropState(topic, records[i]) // tombstones would need disk space for every topic
 	}
 	return result, s.broker.AwaitSettlements()
 }
@@ -110,7 +122,7 @@ func (s *Server) DeleteSessions(h *state.Host, d Deletion) (result Deleted, err 
 	})
 	for _, id := range selected {
 		if result.allowed(mayDeleteSession(d.Permits, vh, id)) && d.includes(id) {
-			ids = append(ids, id)
+			ids, result.Messages = append(ids, id), result.Messages+messagesOf(vh, id)
 		}
 	}
 	if d.DryRun {
@@ -121,12 +133,21 @@ func (s *Server) DeleteSessions(h *state.Host, d Deletion) (result Deleted, err 
 		s.disconnect(sessionKey{vh, id})
 	}
 	for _, id := range ids {
-		if err := s.deleteSession(sessionKey{vh, id}); err != nil {
+		if err := s.deleteSession(sessionKey{vh, id}, d.By); err != nil {
 			return result, err
 		}
 		result.Count++
 	}
 	return result, s.broker.AwaitAllSafe()
+}
+
+func messagesOf(vh *broker.VHost, id string) (n int) {
+	for _, suffix := range queueSuffixes {
+		if q := storedQueue(vh, queueName(id, suffix)); q != nil {
+			n += state.MessagesIn(vh.Host.Host, q)
+		}
+	}
+	return n
 }
 
 func mayDeleteSession(permits *access.Cache, vh *broker.VHost, id string) error {
@@ -155,17 +176,17 @@ func (s *Server) disconnect(key sessionKey) {
 	}
 }
 
-func (s *Server) deleteSession(key sessionKey) error {
+func (s *Server) deleteSession(key sessionKey, by access.Author) error {
 	one, err := s.acquire(key, housekeeping, 0, func(other *conn) { other.Interrupt(deletedByOperator) })
 	if err != nil && s.termEnding() {
 		return broker.ErrNotLeader
 	} else if err != nil {
 		return err
 	}
-	if err = s.reviewOrDropWill(one); err == nil { // first, so that the session has its queue
+	if err = s.reviewOrDropWill(one, access.Author{}); err == nil { // first, so that the session has its queue
 		one.expiry = 0
 		one.releaseWill()
-		err = s.reviewOrDropWill(one)
+		err = s.reviewOrDropWill(one, by)
 	}
 	s.release(one, err)
 	return err

@@ -8,7 +8,9 @@ import (
 	"slices"
 
 	"github.com/millrace-mq/millrace/internal/schema"
+	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/broker/topology"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
@@ -166,7 +168,10 @@ func (s *Server) hostDeleted(vh *broker.VHost) {
 
 // review brings the session of an absent client up to date with its queue and the time. Afterwards the session has not expired,
 // or is empty but for a held will. After an error it can be reviewed again. The caller owns the session.
-func (s *Server) review(one *session) error {
+func (s *Server) review(one *session) error { return s.reviewFor(one, access.Author{}) }
+
+// reviewFor is review with the operator who has ended the session.
+func (s *Server) reviewFor(one *session, by access.Author) error {
 	if s.deleted(one.key.vhost) {
 		return nil
 	}
@@ -179,7 +184,7 @@ func (s *Server) review(one *session) error {
 		}
 	}
 	if one.endsAt() <= now {
-		if err := s.end(one); err != nil {
+		if err := s.end(one, by); err != nil {
 			return err
 		}
 		if name := findQueue(one.key); name != "" {
@@ -191,11 +196,11 @@ func (s *Server) review(one *session) error {
 
 // reviewOrDropWill is review for a caller that cannot wait. It drops a will that cannot be published now, so that neither a full disk nor
 // a silent login service keeps a consumer or an operator out.
-func (s *Server) reviewOrDropWill(one *session) error {
-	err := s.review(one)
+func (s *Server) reviewOrDropWill(one *session, by access.Author) error {
+	err := s.reviewFor(one, by)
 	if err != nil && one.will != nil && !s.termEnding() {
 		s.dropWill(one, err)
-		err = s.review(one)
+		err = s.reviewFor(one, by)
 	}
 	return err
 }
@@ -245,7 +250,8 @@ func (s *Server) leaveGroups(one *session) {
 }
 
 // end makes a session empty, but leaves a held will. The queues go first: after a crash, a queue without client state would be adopted.
-func (s *Server) end(one *session) error {
+// by is zero unless an operator deletes the session.
+func (s *Server) end(one *session, by access.Author) error {
 	if one.will != nil && one.expiry == 0 && !one.durable && !one.hasGroupsOrPackets() {
 		one.suspended = false
 		return nil
@@ -257,7 +263,7 @@ func (s *Server) end(one *session) error {
 			if q == nil {
 				continue
 			}
-			vh.DeleteIf(q, func() bool { return true })
+			topology.DeleteBy(vh.Host, q, by)
 			if storedQueue(vh, q.Name) == q {
 				return fmt.Errorf("queue %q has not been deleted yet", q.Name)
 			}

@@ -42,6 +42,23 @@ func (r *run) deleteHost(name string) {
 	r.call("DELETE", path("vhosts", name), nil, nil)
 }
 
+func deleteHostAndUndo(r *run) {
+	h := pickIf(r, model.Sorted(r.m.Hosts), func(h *model.Host) bool { return len(h.Queues) > 0 && len(h.Sessions)+len(h.Branches) == 0 })
+	want := h.DeleteAndUndo()
+	r.plan("delete vhost %s and undo that", h.Name)
+	r.call("DELETE", path("vhosts", h.Name), nil, nil)
+	r.m.DeleteHost(h.Name)
+	r.dropObsoleteClients()
+	r.m.Hosts[h.Name] = h
+	var reply struct {
+		Messages int
+		Missing  int `json:"messages_missing"`
+	}
+	r.call("POST", path("vhosts", h.Name, "undo"), object{}, &reply)
+	r.expect("messages of the undo", reply.Messages, want)
+	r.expect("missing messages", reply.Missing, 0)
+}
+
 func putUser(r *run) {
 	name, u := pick(r, userNames...), model.User{Password: pick(r, passwords...), Tag: pick(r, "management", "administrator")}
 	r.m.Users[name] = u

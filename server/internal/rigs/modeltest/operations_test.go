@@ -57,6 +57,7 @@ func operations() []operation {
 	return []operation{
 		{"access", "create or change a virtual host", 4, putHost},
 		{"access", "delete a virtual host", 1, deleteHost},
+		{"access", "delete a virtual host and undo that", 12, deleteHostAndUndo},
 		{"access", "create or change a user", 4, putUser},
 		{"access", "delete a user", 2, deleteUser},
 		{"access", "set or clear a permission", 8, setPermission},

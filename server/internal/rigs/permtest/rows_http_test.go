@@ -186,6 +186,8 @@ func routeRows() []row {
 		route("PUT /api/vhosts/{name}", administer, changes, `{"tracing": true}`),
 		route("PUT /api/vhosts/{name}?of=headers", administer, changes, `{"ignore_transaction_id": true, "ignore_sequence": true}`),
 		route("DELETE /api/vhosts/{name}", administer, changes),
+		route("POST /api/vhosts/{name=deleted}/undo", administer, answers, `{"dry_run": true}`).
+			after(asRoot("PUT /api/vhosts/deleted-{vhost}", "")).after(asRoot("DELETE /api/vhosts/deleted-{vhost}", "")),
 		route("POST /api/vhosts/{name}/deletion/protection", administer, changes),
 		route("DELETE /api/vhosts/{name}/deletion/protection", administer, changes).after(asRoot("POST /api/vhosts/{vhost}/deletion/protection", "")),
 		route("POST /api/vhosts/{name}/start/{node}", administer, answers),
@@ -349,6 +351,8 @@ func (c *cell) fill(text string) string {
 	switch name, value := parts[1], parts[2]; {
 	case value == "owner":
 		return c.ownerName
+	case value == "deleted":
+		return "deleted-" + url.PathEscape(c.vhost)
 	case value == "amqp1":
 		return url.PathEscape(c.connectionWith("container_id", secretConnection))
 	case value == "stream":

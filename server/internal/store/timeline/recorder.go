@@ -26,8 +26,8 @@ type Recorder struct {
 	step    step        // of a recovery or a follower
 	backlog atomic.Bool // see Backlog
 
-	mu    sync.Mutex // guards the rest
-	hosts map[uint32]*host
+	mu    sync.Mutex            // guards the rest
+	hosts map[*state.Host]*host // not by id, because a host that an undo brings back starts empty
 	storage
 }
 
@@ -42,7 +42,7 @@ type host struct {
 
 // New returns a recorder for a state that has not been recovered yet.
 func New(cfg Config) *Recorder {
-	return &Recorder{cfg: cfg, hosts: make(map[uint32]*host), storage: storage{state: cfg.State}}
+	return &Recorder{cfg: cfg, hosts: make(map[*state.Host]*host), storage: storage{state: cfg.State}}
 }
 
 // Run takes samples while queues change, until stop is closed. It has no timer while they are idle. A follower does not need it.
@@ -75,10 +75,10 @@ func (r *Recorder) sampleLocked(hosts []*state.Host) int64 {
 }
 
 func (r *Recorder) hostLocked(h *state.Host) *host {
-	known := r.hosts[h.ID]
+	known := r.hosts[h]
 	if known == nil {
 		known = &host{}
-		r.hosts[h.ID] = known
+		r.hosts[h] = known
 	}
 	return known
 }

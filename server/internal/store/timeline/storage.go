@@ -121,9 +121,9 @@ func (r *Recorder) Checkpoint(ck *index.Checkpoint, dropped []segment.QueueID, l
 		r.sampleLocked(hosts)
 	}
 	now, queues := r.cfg.Now(), int64(0)
-	exists := make(map[uint32]bool, len(hosts))
+	byID := make(map[uint32]*state.Host, len(hosts))
 	for _, h := range hosts {
-		exists[h.ID] = true
+		byID[h.ID] = h
 		queues += h.QueueCount.Load()
 	}
 	failed := r.unsaved != nil
@@ -133,10 +133,12 @@ func (r *Recorder) Checkpoint(ck *index.Checkpoint, dropped []segment.QueueID, l
 	for _, id := range dropped {
 		r.remove(queueOwner(id))
 	}
-	for id := range r.hosts {
-		if !exists[id] {
-			delete(r.hosts, id)
-			r.remove(hostOwner(id))
+	for h := range r.hosts {
+		if byID[h.ID] != h {
+			delete(r.hosts, h)
+		}
+		if byID[h.ID] == nil {
+			r.remove(hostOwner(h.ID))
 		}
 	}
 	share := max(diskBudget/(int(queues)+len(hosts)+1), minShare)

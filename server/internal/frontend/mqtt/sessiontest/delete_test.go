@@ -1,12 +1,15 @@
 package sessiontest_test
 
 import (
+	"cmp"
+	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
 	"strings"
 	"testing"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/server"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	frontmqtt "github.com/millrace-mq/millrace/server/internal/frontend/mqtt"
@@ -108,8 +111,8 @@ func TestDeletionsNeedPermissions(t *testing.T) {
 		s.deletes("bob", list+"/%2F?prefix=", "401")
 		s.deletes("ann", list+"/%2F?prefix=other", "401")
 	}
-	s.deletes("ann", "mqtt-retained/%2F?prefix=", `200 {"deleted":1,"refused":2}`)
-	s.deletes("ann", "mqtt-sessions/%2F?prefix=", `200 {"deleted":1,"refused":1}`)
+	s.deletes("ann", "mqtt-retained/%2F?prefix=", `200 {"deleted":1,"refused":2,`)
+	s.deletes("ann", "mqtt-sessions/%2F?prefix=", `200 {"deleted":1,"refused":1,`)
 	s.lists("mqtt-retained", "topic", "ann.smith/1", "other/1")
 	s.lists("mqtt-sessions", "client_id", "other")
 }
@@ -164,5 +167,63 @@ func TestDeletionOfRetainedMessagesKeepsToItsDryRun(t *testing.T) {
 	device.retain("a/old")
 	s.deletes("guest", "mqtt-retained/%2F?prefix=a&dry_run=true", `200 {"deleted":1,`)
 	device.retain("a/new")
-	s.deletes("guest", "mqtt-retained/%2F?prefix=a", `200 {"deleted":1,"refused":0,"skipped":1}`)
+	s.deletes("guest", "mqtt-retained/%2F?prefix=a", `200 {"deleted":1,"refused":0,"skipped":1,`)
+}
+
+// deleteAndUndo deletes MQTT state, calls meanwhile, and undoes the deletion after a restart.
+func (s *site) deleteAndUndo(path string, meanwhile func()) (undone api.UndoneBulk) {
+	s.t.Helper()
+	var deletion api.MQTTDeletion
+	err := json.Unmarshal([]byte(s.api("DELETE", path, "")), &deletion)
+	meanwhile()
+	s.restart()
+	if err = cmp.Or(err, json.Unmarshal([]byte(s.api("POST", "undo/%2F", fmt.Sprintf(`{"record":%d}`, deletion.Record))), &undone)); err != nil {
+		s.t.Fatal(err)
+	}
+	return undone
+}
+
+func TestUndoOfDeletedRetainedMessagesKeepsNewerOnes(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, server.Config{})
+	device := client(t, s.address, mqtt.V5, "device")
+	device.retain("a/1", "a/2", "b")
+	undone := s.deleteAndUndo("mqtt-retained/%2F?prefix=a", func() {
+		device.Publish(mqtt.Publish{Topic: []byte("a/2"), Payload: []byte("newer"), Retain: true, QoS: 1})
+	})
+	if undone.Retained != 1 || undone.RetainedLeftOut != 1 {
+		t.Errorf("%+v", undone)
+	}
+	for range 2 {
+		s.lists("mqtt-retained", "payload", "x", "newer", "x")
+		s.restart()
+	}
+}
+
+func TestUndoOfDeletedSessionsBringsBackSubscriptionsAndMessages(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, server.Config{})
+	for _, id := range []string{"meter-1", "meter-2"} {
+		device := s.resume(id, false)
+		device.subscribe("a:1")
+		device.Disconnect()
+	}
+	s.send("a")
+	undone := s.deleteAndUndo("mqtt-sessions/%2F?prefix=meter", func() {
+		device := s.resume("meter-2", false)
+		device.subscribe("b:1")
+		device.Disconnect()
+	})
+	if undone.Messages != 2 || undone.Queues != 1 || undone.Bindings != 2 {
+		t.Errorf("%+v", undone)
+	}
+	s.send("a")
+	for _, id := range []string{"meter-1", "meter-2"} {
+		device := s.resume(id, true)
+		for range 2 {
+			if topic := string(device.Message().Topic); topic != "a" {
+				t.Errorf("%s got a message of %q", id, topic)
+			}
+		}
+	}
 }

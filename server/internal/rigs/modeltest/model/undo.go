@@ -122,6 +122,9 @@ func (h *Host) Undo(name string, kind LossKind, force, withFinished bool) (messa
 	if lost = q.wouldKeep(lost); len(lost) == 0 && all > 0 && kind != Deletion {
 		return 0, false
 	}
+	if !isNew && slices.ContainsFunc(lost, func(e Entry) bool { return e.Bundled }) { // only a stream can hold them
+		return 0, false
+	}
 	if kind == Deletion {
 		q.lineage, q.had = slices.Concat(q.lineage, l.Queue.lineage), slices.Concat(q.had, l.Queue.had)
 		q.delivered = slices.Concat(q.delivered, l.Queue.delivered)
@@ -216,6 +219,26 @@ func (h *Host) stemsFrom(m, letter *Message) bool {
 		h.unspecifiedIf(!logged, "the log may not say that a copy has left an exclusive queue")
 	}
 	return true
+}
+
+// DeleteAndUndo deletes a virtual host without MQTT sessions and transactions, and brings it back. It returns the number of messages. That is the same as deleting
+// each queue and undoing that, except that nothing else changes.
+func (h *Host) DeleteAndUndo() (messages int) {
+	bindings := slices.Clone(h.Bindings)
+	for _, q := range Sorted(h.Queues) {
+		h.unspecifiedIf(q.Exclusive || q.OfMQTT() || len(q.Waiting) > 0, "the queue belongs to a client, or its waits may start again")
+		had, paused := len(q.All()), q.Paused
+		q.Paused = false
+		q.Delete()
+		n, ok := h.Undo(q.Name, Deletion, true, false)
+		h.unspecifiedIf(!ok || n != had, "the queue's rules may take some of its messages")
+		if ok {
+			h.Queues[q.Name].Paused, messages = paused, messages+n
+		}
+	}
+	h.Bindings = bindings
+	clear(h.Channels)
+	return messages
 }
 
 // declareAgain brings back a deleted queue, without its messages and bindings.

@@ -4,6 +4,7 @@ import { count, counted, duration, size } from '../format';
 import { useLive } from '../live';
 import { ClusterPanel } from '../parts/cluster';
 import { DeleteDialog, Dialog, Field } from '../parts/dialog';
+import { importedPolicies, useLossCheck } from '../parts/losses';
 import { Chip, Facts, Head, Panel } from '../parts/panel';
 import { Action, Rows } from '../parts/rows';
 import { Name, visible } from '../parts/text';
@@ -168,7 +169,7 @@ function VirtualHosts() {
             return 'Virtual host deleted.';
           }}
         >
-          <p>This deletes all its queues, exchanges, messages, policies and permissions.</p>
+          <p>This deletes all its queues, exchanges, messages, policies and permissions. The audit page offers an undo.</p>
           <Field label="Type its name to confirm" name="name" required />
         </DeleteDialog>
       )}
@@ -179,6 +180,7 @@ function VirtualHosts() {
 /** Definitions exports and imports the definitions file. */
 function Definitions() {
   const [file, setFile] = useState<File>();
+  const checkLosses = useLossCheck();
   const load = (event: Event) => {
     const input = event.currentTarget as HTMLInputElement;
     setFile(input.files?.[0]);
@@ -202,6 +204,7 @@ function Definitions() {
           submit="Import"
           onClose={() => setFile(undefined)}
           act={async () => {
+            await checkLosses(...importedPolicies(await file.text()));
             await request('POST', '/api/definitions', { body: file });
             return 'Definitions imported.';
           }}

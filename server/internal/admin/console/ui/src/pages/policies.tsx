@@ -1,8 +1,8 @@
-import { useRef, useState } from 'preact/hooks';
+import { useState } from 'preact/hooks';
 import { create, path, send } from '../api';
-import { counted } from '../format';
 import { useLive } from '../live';
 import { DeleteDialog, Dialog, Field, HostField, table } from '../parts/dialog';
+import { useLossCheck } from '../parts/losses';
 import { Head, None, Panel } from '../parts/panel';
 import { Action, Rows } from '../parts/rows';
 import { Name, visible } from '../parts/text';
@@ -35,27 +35,6 @@ const operator: Kind = {
   targets: queueTargets,
   explanation: 'No operator policies. An operator policy caps the limits that policies and queue arguments can set.',
 };
-
-const shownLosses = 5;
-
-/** useLossCheck returns a function that refuses a change of a policy once, if queues would lose messages by it. */
-function useLossCheck() {
-  const refused = useRef('');
-  return async (address: string, change: object) => {
-    const asked = JSON.stringify([address, change]);
-    if (refused.current === asked) {
-      refused.current = '';
-      return;
-    }
-    const dryRun = send<{ text: string }[]>('POST', `${address}/dry-run`, change);
-    const losses = (await dryRun.catch(() => [])) ?? []; // the change reports its own errors
-    if (losses.length === 0) return;
-    refused.current = asked;
-    const texts = losses.slice(0, shownLosses).map(({ text }) => visible(text));
-    if (losses.length > shownLosses) texts.push(`This affects ${counted(losses.length, 'queue')} in all.`);
-    throw new Error(`${texts.join(' ')} Nothing has changed yet. Submit again to go ahead.`);
-  };
-}
 
 export function Policies() {
   const isAdministrator = mayAdminister(useScope());
@@ -122,7 +101,7 @@ function PolicyList({ kind, editable }: { kind: Kind; editable: boolean }) {
           onClose={() => setDeleting(undefined)}
           remove={async () => {
             const address = `/api/${kind.list}${path(deleting.vhost, deleting.name)}`;
-            await checkLosses(address, { delete: true });
+            await checkLosses([address, { delete: true }]);
             await send('DELETE', address);
             return `${kind.noun} deleted.`;
           }}
@@ -148,7 +127,7 @@ function PolicyDialog({ kind, of, onClose }: { kind: Kind; of?: Policy; onClose:
   const save = async ({ name = '', vhost = '/', pattern, target, priority, definition }: Record<string, string>) => {
     const address = `/api/${kind.list}${path(of?.vhost ?? vhost, of?.name ?? name)}`;
     const policy = { pattern, 'apply-to': target, priority: Number(priority), definition: table(definition, 'Definition') };
-    await checkLosses(address, policy);
+    await checkLosses([address, policy]);
     await (of ? send('PUT', address, policy) : create(address, `${kind.noun} "${name}"`, policy));
     return `${kind.noun} ${of ? 'saved' : 'created'}.`;
   };

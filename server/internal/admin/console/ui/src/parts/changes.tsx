@@ -7,6 +7,7 @@ import { mayAdminister, useScope } from '../scope';
 import type { Gap } from './gap';
 import { Chip, Panel } from './panel';
 import { UndoDialog } from './restore';
+import { BulkUndoDialog } from './restore_bulk';
 import { Action, Rows } from './rows';
 import { Name, visible } from './text';
 
@@ -58,6 +59,7 @@ export function useVisits(): number {
 
 const isTriage = ({ did }: Change) => ['queue.retry', 'queue.discard', 'queue.move'].includes(did);
 const isOfRoutes = ({ did }: Change) => ['unbind', 'exchange.delete'].includes(did);
+const isBulk = ({ did }: Change) => ['vhost.delete', 'mqtt.delete-session', 'mqtt.delete-retained'].includes(did);
 const isLoss = ({ did, detail = '' }: Change) =>
   ['queue.purge', 'queue.delete'].includes(did) ||
   (did === 'waiting.cancel' && !detail.includes('exchange')) ||
@@ -70,11 +72,11 @@ export function ChangeRows({ of, brief, onUndone }: { of: Change[]; brief?: bool
   const undo = (change: Change) => {
     const label = `Undo: ${visible([change.did, change.what, change.detail].filter(Boolean).join(', '))}`;
     if (change.undone) return <Chip>undone</Chip>;
-    if (!change.vhost || !(isTriage(change) || isLoss(change) || isOfRoutes(change))) return null;
+    if (!isBulk(change) && !(change.vhost && (isTriage(change) || isLoss(change) || isOfRoutes(change)))) return null;
     if (!isAdministrator && !isTriage(change))
       return <span class="dim">An administrator can undo record {count(change.lsn)}.</span>;
     return isOfRoutes(change) ? (
-      <a class="underlined" aria-label={label} href={`${href('exchanges', change.vhost, change.what)}?undo=${change.lsn}`}>
+      <a class="underlined" aria-label={label} href={`${href('exchanges', change.vhost ?? '', change.what)}?undo=${change.lsn}`}>
         Undo…
       </a>
     ) : (
@@ -107,7 +109,16 @@ export function ChangeRows({ of, brief, onUndone }: { of: Change[]; brief?: bool
           { title: 'Undo', untitled: true, wraps: true, cell: undo },
         ]}
       />
-      {undoing && (
+      {undoing && isBulk(undoing) && (
+        <BulkUndoDialog
+          vhost={undoing.vhost ?? undoing.what}
+          ofHost={undoing.did === 'vhost.delete'}
+          record={undoing.lsn}
+          onUndone={onUndone}
+          onClose={() => setUndoing(undefined)}
+        />
+      )}
+      {undoing && !isBulk(undoing) && (
         <UndoDialog
           vhost={undoing.vhost ?? ''}
           queue={undoing.what}

@@ -17,6 +17,7 @@ interface File {
   live_bytes?: number;
   dead_bytes?: number;
   retained_bytes?: number;
+  claims?: string[];
 }
 
 /** Disk is the answer of /api/disk. */
@@ -58,7 +59,39 @@ function Owners({ vhost }: { vhost: string }) {
   );
 }
 
+const keptFor = ({ claims }: File) =>
+  claims ? claims.map((owner) => ownerNames[owner] ?? owner).join('; ') || 'Nothing: it waits for a compaction' : '';
+
 const sum = (files: File[], of: (file: File) => number | undefined) => files.reduce((all, file) => all + (of(file) ?? 0), 0);
+
+const shownRuns = 20;
+
+/** Claims lists why the oldest files stay. Neighbours with the same claims share a row. */
+function Claims({ files }: { files: File[] }) {
+  const runs: { first: File; files: number; bytes: number }[] = [];
+  for (const file of files) {
+    const last = runs.at(-1);
+    if (last && keptFor(last.first) === keptFor(file)) {
+      last.files++;
+      last.bytes += file.bytes;
+    } else if (file.claims) runs.push({ first: file, files: 1, bytes: file.bytes });
+  }
+  if (!runs.length) return null;
+  return (
+    <Rows
+      stacks
+      label="Why the files stay"
+      of={runs.slice(0, shownRuns)}
+      id={({ first }) => first.name}
+      columns={[
+        { title: 'From', cell: ({ first }) => timeOf(first.from).slice(0, -4) },
+        { title: 'Files', num: true, cell: ({ files }) => count(files) },
+        { title: 'Size', num: true, cell: ({ bytes }) => size(bytes) },
+        { title: 'Kept for', wraps: true, cell: ({ first }) => keptFor(first) },
+      ]}
+    />
+  );
+}
 
 /** LogFiles shows the files of the log, oldest first, and on request how their space is used. */
 export function LogFiles() {
@@ -95,7 +128,7 @@ export function LogFiles() {
         {files.map((file) => (
           <i
             key={file.name}
-            title={`${timeOf(file.from)}: ${count(file.records)} records, ${size(file.bytes)}`}
+            title={`${timeOf(file.from)}: ${count(file.records)} records, ${size(file.bytes)}. ${keptFor(file)}`}
             style={lookOf(file)}
           />
         ))}
@@ -105,6 +138,7 @@ export function LogFiles() {
         <span>now</span>
       </p>
       {asked && <Owners vhost={log.vhost} />}
+      {asked && <Claims files={files} />}
     </Panel>
   );
 }

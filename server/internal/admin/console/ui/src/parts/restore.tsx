@@ -94,7 +94,7 @@ const losses = {
 export const lastLoss = 'last';
 
 /** useDryRun returns the effects that a request would have. */
-function useDryRun<T>(address: string, asked: object) {
+export function useDryRun<T>(address: string, asked: object) {
   const { body, fault } = useAnswer(JSON.stringify([address, asked]), () =>
     send<T>('POST', address, { ...asked, dry_run: true }),
   );
