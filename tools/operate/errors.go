@@ -92,7 +92,7 @@ func (a *client) explain(ctx context.Context, err error) error {
 	if !ok || error(e) != err {
 		return err
 	}
-	if vhost, ok := vhostIn(e.names); ok && (e.status == http.StatusNotFound || e.unnamed) {
+	if vhost, ok := vhostIn(e.names); ok && (e.status == http.StatusNotFound && e.names[0] != "vhosts" || e.unnamed) {
 		if missing := a.do(ctx, http.MethodGet, path("vhosts", vhost), nil, nil); isMissing(missing) {
 			return missing
 		}

@@ -159,12 +159,17 @@ func lossText(l *topology.PolicyLoss) string {
 	if l.Queue.Stream {
 		subject = fmt.Sprintf("Stream %q", l.Queue.Name)
 	}
+	unused := units.RoundDuration(time.Duration(l.Rules.Expires) * time.Millisecond)
 	if lost == 0 {
-		return fmt.Sprintf("%s is deleted with its %s unless it is used within %s.", subject, all, units.RoundDuration(time.Duration(l.Rules.Expires)*time.Millisecond))
+		return fmt.Sprintf("%s is deleted with its %s unless it is used within %s.", subject, all, unused)
 	}
 	verb := "loses"
 	if l.Rules.DeadLetters {
 		verb = "dead-letters"
 	}
-	return fmt.Sprintf("%s %s about %d of its %s.", subject, verb, lost, all)
+	text := fmt.Sprintf("%s %s about %d of its %s.", subject, verb, lost, all)
+	if l.Expires {
+		text += fmt.Sprintf(" It is deleted unless it is used within %s.", unused)
+	}
+	return text
 }

@@ -70,6 +70,10 @@ func (r *Registry) shards(yield func(*Host) bool) {
 // lost their records, so their streams stay then.
 func (r *Registry) dropShared(before, after *access.State) error {
 	for h := range r.shards {
+		old, _ := before.VHost(h.Name)
+		if next, _ := after.VHost(h.Name); next.ID != old.ID || next.Undos != old.Undos { // the host's own deletion keeps them for an undo
+			continue
+		}
 		for _, s := range before.AllShared(h.Name) {
 			if s.Kind != access.SuperStream || after.HasShared(s.SharedID) {
 				continue

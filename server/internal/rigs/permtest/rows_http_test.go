@@ -187,7 +187,7 @@ func routeRows() []row {
 		route("PUT /api/vhosts/{name}?of=headers", administer, changes, `{"ignore_transaction_id": true, "ignore_sequence": true}`),
 		route("DELETE /api/vhosts/{name}", administer, changes),
 		route("POST /api/vhosts/{name=deleted}/undo", administer, answers, `{"dry_run": true}`).
-			after(asRoot("PUT /api/vhosts/deleted-{vhost}", "")).after(asRoot("DELETE /api/vhosts/deleted-{vhost}", "")),
+			after(asRoot("DELETE /api/vhosts/deleted-{vhost}", "")).after(asRoot("PUT /api/vhosts/deleted-{vhost}", "")), // the last runs first
 		route("POST /api/vhosts/{name}/deletion/protection", administer, changes),
 		route("DELETE /api/vhosts/{name}/deletion/protection", administer, changes).after(asRoot("POST /api/vhosts/{vhost}/deletion/protection", "")),
 		route("POST /api/vhosts/{name}/start/{node}", administer, answers),
