@@ -365,7 +365,7 @@ bench-backup: build ## compression of cold backlogs; a continuous backup's secon
 .PHONY: bench-aged
 bench-aged: build ## pass 100 GB through a 10 GB disk that is 70% live, then the streams alone beside RabbitMQ 4, then the mix; needs root; ARGS="-only aged -aged-passes 4"
 	$(FIGURES) -only aged,aged-streams $(ARGS)
-	$(if $(findstring -only,$(ARGS)),,$(FIGURES) -only aged-mix -aged-disk 2000 -aged-passes 20 $(ARGS))
+	$(if $(findstring -only,$(ARGS)),,$(FIGURES) -only aged-mix -aged-disk 1000 -serve=--disk-free-limit=10MB -aged-passes 20 $(ARGS))
 
 .PHONY: bench-volume
 bench-volume: build ## backlogs, publishers and their neighbours on a disk like a cloud volume, beside RabbitMQ 4: 12 minutes; needs root; ARGS="-volume-rows drain,bulk"
