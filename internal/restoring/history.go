@@ -22,6 +22,9 @@ type History interface {
 
 // Extent says how much of a log is needed. The zero value is all of it.
 type Extent struct {
+	// The records before First, or before the time Since, are probably not needed.
+	First segment.LSN
+	Since time.Time
 	// The log may end after record Last, or else after the time Until.
 	Last  segment.LSN
 	Until time.Time

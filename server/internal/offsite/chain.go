@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"hash/fnv"
 	"sort"
-	"strings"
 
 	"github.com/millrace-mq/millrace/segment"
 )
@@ -53,13 +52,11 @@ func (c Chain) Mark(last segment.LSN) Mark {
 // links lists the chunks that begin with record first or later.
 func (g *Group) links(ctx context.Context, first segment.LSN) (Chain, error) {
 	var chain Chain
-	for object, err := range g.catalog.bucket.List(ctx, g.prefix+chunkFolder, g.name(chunkFolder, max(first, 1)-1)) {
+	for link, err := range g.Links(ctx, first) {
 		if err != nil {
 			return nil, err
 		}
-		if lsn, ok := parseLSN(strings.TrimPrefix(object.Name, g.prefix+chunkFolder)); ok {
-			chain = append(chain, Link{lsn, object.Size})
-		}
+		chain = append(chain, link)
 	}
 	return chain, nil
 }

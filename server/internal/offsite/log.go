@@ -35,14 +35,11 @@ func (g *Group) Chunks(ctx context.Context) ([]segment.LSN, error) { return g.li
 
 // Link returns the listing's entry for the chunk that begins with record first.
 func (g *Group) Link(ctx context.Context, first segment.LSN) (Link, error) {
-	chain, err := g.links(ctx, first)
-	if err == nil && (len(chain) == 0 || chain[0].First != first) {
-		err = fmt.Errorf("%s: %w", g.name(chunkFolder, first), bucket.ErrNotFound)
+	link, err := g.LinkFrom(ctx, first)
+	if err == nil && link.First != first {
+		return Link{}, fmt.Errorf("%s: %w", g.name(chunkFolder, first), bucket.ErrNotFound)
 	}
-	if err != nil {
-		return Link{}, err
-	}
-	return chain[0], nil
+	return link, err
 }
 
 // Chunk downloads the chunk that begins with record first.

@@ -21,6 +21,7 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/internal/display"
+	"github.com/millrace-mq/millrace/tools/selection"
 	"github.com/millrace-mq/millrace/tools/selection/timeflag"
 	"github.com/millrace-mq/millrace/tools/terminal"
 	"github.com/millrace-mq/millrace/wal"
@@ -161,7 +162,7 @@ func flagText(c *cobra.Command, name string) string {
 	return ""
 }
 
-// wantedExtent returns where a command's flags let the log end. The command reports invalid ones.
+// wantedExtent returns the range that a command's flags select. The command reports invalid ones.
 func wantedExtent(c *cobra.Command) restoring.Extent {
 	if flagText(c, "at") != "" || flagText(c, "held") == "true" {
 		at, _ := ParsePosition(flagText(c, "at"), time.Now())
@@ -170,13 +171,16 @@ func wantedExtent(c *cobra.Command) restoring.Extent {
 		}
 		return restoring.Extent{Last: at.LSN, Until: at.Time, OnlyHeld: true}
 	}
+	var wanted restoring.Extent
+	if from := cmp.Or(flagText(c, "from"), flagText(c, "since")); from != "" {
+		wanted.First, wanted.Since, _ = selection.PlaceAt("--from", from, time.Now())
+	}
 	if last, err := strconv.ParseUint(flagText(c, "to"), 10, 63); err == nil {
-		return restoring.Extent{Last: segment.LSN(last)}
+		wanted.Last = segment.LSN(last)
+	} else if to, err := timeflag.Parse(flagText(c, "to"), time.Now()); err == nil {
+		wanted.Until = to.Last
 	}
-	if to, err := timeflag.Parse(flagText(c, "to"), time.Now()); err == nil {
-		return restoring.Extent{Until: to.Last}
-	}
-	return restoring.Extent{}
+	return wanted
 }
 
 func (b *Backup) newProgress(step string, total int64, unit string) restoring.Progress {

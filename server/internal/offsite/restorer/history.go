@@ -126,6 +126,9 @@ func (h *history) Log(ctx context.Context, group int, wanted restoring.Extent) (
 	if err := l.endAfter(wanted); err != nil {
 		return nil, err
 	}
+	if err := l.listWanted(wanted); err != nil {
+		return nil, err
+	}
 	if i := l.completeFrom(noEnd); i < len(l.pieces) && l.pieces[i].first > 1 { // the tools say at what time the history begins
 		if _, err := l.timeOf(i); err != nil && !isLoss(err) {
 			return nil, err
@@ -147,6 +150,9 @@ func (l *layout) inherit(line offsite.Line, group int, oldestBase segment.LSN) e
 	if parent != nil && parent.next() > first {
 		var ours, theirs time.Time
 		if ours, err = l.timeOf(own); err == nil {
+			err = parent.list(first, first)
+		}
+		if err == nil {
 			theirs, err = parent.batchTime(first)
 		}
 		joins = !ours.IsZero() && ours.Equal(theirs)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"iter"
 	"os"
 	"path/filepath"
 	"slices"
@@ -27,6 +28,20 @@ type readOnly struct {
 	bucket.Bucket
 	t              *testing.T
 	objects, bytes atomic.Int64
+	listed         atomic.Int64 // names of chunks
+}
+
+func (b *readOnly) List(ctx context.Context, prefix, after string) iter.Seq2[bucket.Object, error] {
+	return func(yield func(bucket.Object, error) bool) {
+		for object, err := range b.Bucket.List(ctx, prefix, after) {
+			if strings.HasSuffix(prefix, "/log/") {
+				b.listed.Add(1)
+			}
+			if !yield(object, err) {
+				return
+			}
+		}
+	}
 }
 
 func (b *readOnly) Get(ctx context.Context, name string) ([]byte, error) {
@@ -54,7 +69,7 @@ func (f *fixture) readInPlace(from, to int) (*readOnly, error) {
 		return b, err
 	}
 	defer h.Close()
-	source, err := h.Log(f.Context(), 0, restoring.Extent{Until: at(to)})
+	source, err := h.Log(f.Context(), 0, restoring.Extent{Since: at(from), Until: at(to)})
 	if err != nil {
 		return b, err
 	}
@@ -98,6 +113,16 @@ func TestEveryRangeIsReadOnceFromChunksAndBases(t *testing.T) {
 		for from := 1; from <= 80; from += 3 {
 			f.reads(from, from)
 			f.reads(from, min(from+35, 80))
+		}
+	}
+}
+
+func TestAShortRangeListsFewChunks(t *testing.T) {
+	const records = 1200 // in 600 chunks
+	f := backUp(t, history{line: "a", records: records, bases: []int{19, records - 3}, body: largeBody})
+	for _, second := range []int{30, records / 3, records} {
+		if n := f.reads(second, second).listed.Load(); n > 100 {
+			t.Errorf("reading second %d listed %d chunks", second, n)
 		}
 	}
 }

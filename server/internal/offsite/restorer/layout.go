@@ -24,6 +24,7 @@ type piece struct {
 	first, last segment.LSN
 	group       *offsite.Group
 	chunk       offsite.Link // it ends before last if the next chunk is lost
+	unlisted    bool         // more chunks may follow that one before last
 	file        *offsite.File
 	fault       error     // the records should be in the bucket, and cannot be read
 	partial     bool      // consumed messages may be gone: the file is compacted, or the records were never uploaded
@@ -95,8 +96,8 @@ func (h *history) readLayout(ctx context.Context, line offsite.Line, number int,
 	}
 	l := &layout{ctx: ctx, history: h, tails: map[segment.LSN]piece{}, end: endOfTime}
 	start := listing.Bases[0] + 1
-	if len(listing.Chunks) > 0 {
-		start = min(start, listing.Chunks[0].First)
+	if listing.First.First != 0 {
+		start = min(start, listing.First.First)
 	}
 	var bases []baseLog
 	for b, err := range prefetch(ctx, listing.Bases, func(ctx context.Context, last segment.LSN) (baseLog, error) { return readBaseLog(ctx, g, last) }) {
@@ -126,7 +127,7 @@ func (h *history) readLayout(ctx context.Context, line offsite.Line, number int,
 // addRun adds the chunks from record start to the gap before record next, and what the bases have before them.
 func (l *layout) addRun(g *offsite.Group, listing *offsite.Listing, bases []baseLog, start, next segment.LSN) error {
 	if start > l.next() {
-		from, err := l.readableFrom(g, listing.Chunks.Between(start, next-1), bases, start)
+		from, err := l.readableFrom(g, bases, start, min(next-1, listing.Last.First))
 		if err != nil || from > next { // the next run takes these records from a base
 			return err
 		}
@@ -140,12 +141,15 @@ func (l *layout) addRun(g *offsite.Group, listing *offsite.Listing, bases []base
 			l.add(piece{first: l.next(), last: from - 1, partial: true})
 		}
 	}
-	chunks := listing.Chunks.Between(1, next-1).After(l.next() - 1)
+	chunks, err := l.endsOfRun(g, listing, next)
+	if err != nil {
+		return err
+	}
 	for i, link := range chunks {
 		l.addMissing(g, link.First-1)
 		p := piece{first: l.next(), last: max(link.First, l.next()), group: g, chunk: link}
 		if i+1 < len(chunks) {
-			p.last = chunks[i+1].First - 1
+			p.last, p.unlisted = chunks[i+1].First-1, true
 		} else if chunk, err := l.chunk(&p); err == nil {
 			p.last = chunk.Last
 			if next == noEnd && chunk.Last >= listing.Proven {
@@ -162,16 +166,41 @@ func (l *layout) addRun(g *offsite.Group, listing *offsite.Listing, bases []base
 	return nil
 }
 
-// readableFrom returns the first record to take from chunks that follow missing records, or noEnd. A record needs the start of its segment,
+// endsOfRun returns the chunk that continues the layout, and the last one before record next if that is another.
+func (l *layout) endsOfRun(g *offsite.Group, listing *offsite.Listing, next segment.LSN) (_ []offsite.Link, err error) {
+	first, last := listing.First, listing.Last
+	if first.First == 0 || first.First >= next {
+		return nil, nil
+	}
+	if last.First >= next {
+		if last, err = g.LinkUpTo(l.ctx, first, next-1); err != nil {
+			return nil, err
+		}
+	}
+	if l.next() >= last.First {
+		return []offsite.Link{last}, nil
+	}
+	first, err = g.LinkUpTo(l.ctx, first, l.next())
+	return slices.Compact([]offsite.Link{first, last}), err
+}
+
+// readableFrom returns the first record to take from the chunks from start to last, which follow missing records, or noEnd.
+// A record needs the start of its segment,
 // which has its topology and route sets. Usually the next base has that start.
-func (l *layout) readableFrom(g *offsite.Group, chunks offsite.Chain, bases []baseLog, start segment.LSN) (segment.LSN, error) {
+func (l *layout) readableFrom(g *offsite.Group, bases []baseLog, start, last segment.LSN) (segment.LSN, error) {
 	complete, from := noEnd, noEnd
 	if i := slices.IndexFunc(bases, func(b baseLog) bool { return b.last+1 >= start }); i >= 0 {
 		if complete, from = bases[i].completeFrom(), bases[i].last+1; bases[i].pieces[0].fault != nil {
 			complete = noEnd
 		}
 	}
-	for _, link := range chunks.Between(start, complete-1) {
+	if last = min(last, complete-1); last < start {
+		return from, nil
+	}
+	for link, err := range g.Links(l.ctx, start) {
+		if err != nil || link.First > last {
+			return from, err
+		}
 		chunk, err := l.chunk(&piece{group: g, chunk: link})
 		if isLoss(err) { // a read of these records must fail
 			return link.First, nil

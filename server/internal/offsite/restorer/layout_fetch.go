@@ -15,6 +15,9 @@ import (
 // range should lie within the files that a Reader keeps.
 const rangeBytes = 32 << 20
 
+// listAhead is how much more is listed than has been read, when a segment reaches into unlisted chunks.
+const listAhead = 4
+
 // Ranges implements wal.Source.
 func (l *layout) Ranges() (ranges []wal.SegmentInfo) {
 	defer l.history.begin()()
@@ -23,12 +26,14 @@ func (l *layout) Ranges() (ranges []wal.SegmentInfo) {
 		size := l.history.chunks.estimate(p.chunk)
 		if p.file != nil {
 			size = p.file.Size
+		} else if p.unlisted {
+			size = rangeBytes
 		}
 		if !p.time.IsZero() {
 			earliest = p.time
 		}
 		follows := i > 0 && p.isChunk() && !l.pieces[i-1].partial
-		if n := len(ranges); !follows || !l.pieces[i-1].isChunk() || ranges[n-1].Size >= rangeBytes {
+		if n := len(ranges); !follows || p.unlisted || !l.pieces[i-1].isChunk() || ranges[n-1].Size >= rangeBytes {
 			ranges = append(ranges, wal.SegmentInfo{
 				Path: l.pathOf(&p), Base: p.first, MinTime: earliest, MaxTime: l.end, Old: p.partial, Continues: follows || p.partial,
 			})
@@ -81,12 +86,18 @@ func (l *layout) Fetch(lsn segment.LSN) (f wal.Fetched, err error) {
 // readBack returns the batches of a segment up to that of a record. head says where the segment begins. If a base has the first batches,
 // head is that file: a quiet broker's segment may span the chunks of many days.
 func (l *layout) readBack(lsn segment.LSN) (head piece, entries []wal.Entry, _ error) {
-	start := l.indexOf(lsn)
-	i := start
-	for ; i >= 0 && l.pieces[i].isChunk(); i-- {
-		l.readAhead(i, -1, start-i)
+	i, count := 0, 0
+	for at := lsn; ; at, count = l.pieces[i].first-1, count+1 {
+		var err error
+		if i, err = l.listedAt(at, at-min(at, listAhead*(lsn-at)), at); err != nil {
+			return head, nil, err
+		}
+		if i < 0 || !l.pieces[i].isChunk() {
+			break
+		}
+		l.readAhead(i, -1, count)
 		found, err := l.entries(&l.pieces[i])
-		if err != nil && (i < start || len(found) == 0 || offsite.Header(found[len(found)-1]).Last() < lsn) {
+		if err != nil && (count > 0 || len(found) == 0 || offsite.Header(found[len(found)-1]).Last() < lsn) {
 			return head, nil, err
 		}
 		for _, e := range slices.Backward(found) {
@@ -108,14 +119,17 @@ func (l *layout) readBack(lsn segment.LSN) (head piece, entries []wal.Entry, _ e
 	if i >= 0 && l.pieces[i].fault != nil {
 		return head, nil, l.pieces[i].fault
 	}
-	return head, nil, fmt.Errorf("%s: the start of the log file with record %d is %w", l.pieces[start].group, lsn, offsite.ErrMissing)
+	return head, nil, fmt.Errorf("%s: the start of the log file with record %d is %w", l.pieces[l.indexOf(lsn)].group, lsn, offsite.ErrMissing)
 }
 
 // readOn appends the remaining batches of a segment.
 func (l *layout) readOn(f *wal.Fetched) error {
-	start := l.indexOf(f.Last + 1)
-	for i := start; f.Last+1 < l.next() && l.pieces[i].isChunk(); i++ {
-		l.readAhead(i, +1, downloads+i-start)
+	for count := 0; f.Last+1 < l.next(); count++ {
+		i, err := l.listedAt(f.Last+1, f.Last+1, f.Last+1+listAhead*(f.Last+1-f.First))
+		if err != nil || !l.pieces[i].isChunk() {
+			return err
+		}
+		l.readAhead(i, +1, downloads+count)
 		found, err := l.entries(&l.pieces[i])
 		for _, e := range found {
 			if h := offsite.Header(e); h.First > f.Last && e.Begins {
@@ -136,7 +150,7 @@ func (l *layout) readAhead(from, step, count int) {
 	cache, bytes := l.history.chunks, int64(0)
 	for n := 0; n <= min(count, maxChunksAhead) && bytes < aheadBytes; n++ {
 		i := from + n*step
-		if i < 0 || i >= len(l.pieces) || !l.pieces[i].isChunk() {
+		if i < 0 || i >= len(l.pieces) || !l.pieces[i].isChunk() || l.pieces[i].unlisted {
 			return
 		}
 		p := &l.pieces[i]

@@ -24,6 +24,26 @@ func (l *layout) Before(t time.Time) (segment.LSN, error) {
 // bisect returns the last piece that is known to begin before t, or -1, and the first that is known to begin at t or later, or else the
 // number of pieces. Names have no times, so each step reads an object.
 func (l *layout) bisect(t time.Time) (before, after int, err error) {
+	for {
+		if before, after, err = l.bisectPieces(t); err != nil {
+			return 0, 0, err
+		}
+		switch from := max(before, 0); {
+		case !slices.ContainsFunc(l.pieces[from:max(after, from)], func(p piece) bool { return p.unlisted }):
+			return before, after, nil
+		case after == from+1 && before >= 0:
+			err = l.halve(before)
+		default: // the pieces between them are unreadable
+			err = l.list(l.pieces[from].first, l.pieces[after-1].last)
+		}
+		if err != nil {
+			return 0, 0, err
+		}
+	}
+}
+
+// bisectPieces is bisect without listing more chunks.
+func (l *layout) bisectPieces(t time.Time) (before, after int, err error) {
 	before, after = -1, len(l.pieces)
 	for i := 0; i < after; i++ {
 		if known := l.pieces[i].time; !known.IsZero() && known.Before(t) {
@@ -126,11 +146,27 @@ func (l *layout) oldFileTime(p *piece) (time.Time, error) {
 	return time.Time{}, nil
 }
 
+// listWanted lists the chunks from the start of an extent on, so that the ranges have their sizes. Earlier ones are listed if they are read.
+func (l *layout) listWanted(wanted restoring.Extent) error {
+	first := wanted.First
+	if !wanted.Since.IsZero() {
+		before, _, err := l.bisect(wanted.Since)
+		if err != nil && !isLoss(err) { // a read reports a loss
+			return err
+		}
+		first = l.pieces[max(before, 0)].first
+	}
+	return l.list(first, noEnd)
+}
+
 // endAfter drops the pieces that are not wanted.
 func (l *layout) endAfter(wanted restoring.Extent) error {
 	var last int
 	switch {
 	case wanted.Last != 0:
+		if err := l.list(wanted.Last, wanted.Last); err != nil {
+			return err
+		}
 		last = max(l.indexOf(wanted.Last), 0)
 	case !wanted.Until.IsZero() && wanted.Until.Before(l.end):
 		before, after, err := l.bisect(wanted.Until.Add(time.Nanosecond))
@@ -145,6 +181,9 @@ func (l *layout) endAfter(wanted restoring.Extent) error {
 	}
 	for last+1 < len(l.pieces) && l.pieces[last].partial { // a compacted file takes its names from the next topology snapshot
 		last++
+	}
+	if err := l.list(l.pieces[last].first, l.pieces[last].first); err != nil {
+		return err
 	}
 	if !l.endsWithin(last, wanted) {
 		l.pieces = l.pieces[:last+1]
