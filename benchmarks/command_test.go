@@ -134,3 +134,12 @@ func TestNeighboursAreLoads(t *testing.T) {
 		}
 	}
 }
+
+func TestAPlainRunSaysItsRateAndLatencyInWords(t *testing.T) {
+	t.Parallel()
+	var out bytes.Buffer
+	code := bench(t.Context(), []string{"--url", "amqp://" + startServer(t), "--messages", "300"}, &out, io.Discard)
+	if text := out.String(); code != command.ExitOK || !strings.Contains(text, "messages per second.") || !strings.Contains(text, "half of the messages arrived within") || strings.Contains(text, "kernel") {
+		t.Errorf("exit code %d: %s", code, text)
+	}
+}

@@ -33,9 +33,10 @@ type options struct {
 
 // output says what is written beside the table.
 type output struct {
-	json bool
-	hdr  string // a file; "" is none
-	csv  string
+	json  bool
+	locks bool
+	hdr   string // a file; "" is none
+	csv   string
 
 	force bool // replace files in which there is something
 }
@@ -81,6 +82,7 @@ func declareOptions(flags *pflag.FlagSet) (resolve func() (options, error), data
 	flags.StringVar(&o.settings.Sync, "sync", "disk", "sync level of brokers that the benchmark starts: disk or os")
 	flags.DurationVar(&o.patience, "patience", load.DefaultPatience, "fail after this long without progress")
 	flags.BoolVar(&o.output.json, "json", false, "print one JSON document instead of the table")
+	flags.BoolVar(&o.output.locks, "locks", false, "also print the time that a temporary broker spends under its locks, and that of kernel threads")
 	flags.StringVar(&o.output.hdr, "hdr", "", "write latencies to this file, in HdrHistogram's log format")
 	flags.StringVar(&o.output.csv, "csv", "", "write per-second rates to this CSV file")
 	flags.BoolVarP(&o.output.force, "force", "f", false, "overwrite existing --csv and --hdr files")
@@ -99,6 +101,9 @@ func declareOptions(flags *pflag.FlagSet) (resolve func() (options, error), data
 		faults = append(faults, bodies.apply(flags, o.workloads), o.resolveSearch(flags, trust))
 		o.settings.MQTT = o.protocol.name == protocolMQTT
 		for i := range o.workloads {
+			if len(*names) == 0 && !flags.Changed("latency") {
+				timeIfPossible(&o.workloads[i])
+			}
 			if err := o.workloads[i].Validate(); err != nil {
 				faults = append(faults, fmt.Errorf("%s: %w", o.workloads[i].Name, err))
 			}
@@ -106,6 +111,14 @@ func declareOptions(flags *pflag.FlagSet) (resolve func() (options, error), data
 		faults = append(faults, o.validate(*url))
 		return o, errors.Join(faults...)
 	}, &o.settings.Data
+}
+
+// timeIfPossible measures the latency of a workload that allows it. The predefined ones measure only what they are defined to.
+func timeIfPossible(w *load.Workload) {
+	timed := *w
+	if timed.Latency = true; w.Mode == load.ModeFlow && !w.StopReading && timed.Validate() == nil {
+		w.Latency = true
+	}
 }
 
 // locate finds the broker.
@@ -180,7 +193,7 @@ func newLoadFlags(flags *pflag.FlagSet) *loadFlags {
 	flags.IntVar(&c.Window, "window", 0, "maximum unconfirmed messages per producer; 0 disables confirms")
 	flags.BoolVar(&c.Batches, "batches", false, "publish a whole window, then wait for all of its confirms")
 	flags.IntVar(&c.Rate, "rate", 0, "total publish rate in messages per second, with latency measured from each scheduled send time; 0 is unlimited")
-	flags.BoolVar(&c.Latency, "latency", false, "measure latency even without --rate, from the actual send time")
+	flags.BoolVar(&c.Latency, "latency", false, "measure latency even without --rate, from the actual send time; the default without --workload")
 	flags.IntVar(&c.Prefetch, "prefetch", 0, "prefetch count per consumer; 0 is unlimited")
 	flags.IntVar(&c.AckEvery, "ack-every", 0, "send one ack per this many deliveries")
 	flags.IntVar(&c.ConsumerRate, "consumer-rate", 0, "total consume rate in messages per second; 0 is unlimited")

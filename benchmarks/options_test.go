@@ -77,6 +77,7 @@ func TestOptionsMakeAWorkloadOfTheirOwn(t *testing.T) {
 	want.Arguments = amqp.Table{"x-queue-type": "quorum", "x-max-length": int64(10), "x-single-active-consumer": true}
 	want.Duration, want.Rate, want.Window = 3*time.Second, 50, 10
 	want.Size, _ = load.ParseSizes("100:70,1024:25")
+	want.Latency = true
 	if !reflect.DeepEqual(o.workloads[0], want) {
 		t.Errorf("got %+v, want %+v", o.workloads[0], want)
 	}
@@ -104,7 +105,7 @@ func TestOptionsThatAreNotGivenChangeNothing(t *testing.T) {
 		}
 	}
 	want := load.Base()
-	want.Duration = defaultDuration
+	want.Duration, want.Latency = defaultDuration, true
 	if got := parsed(t).workloads; len(got) != 1 || !reflect.DeepEqual(got[0], want) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}

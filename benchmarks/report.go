@@ -19,6 +19,7 @@ import (
 type report struct {
 	out     io.Writer
 	json    bool
+	locks   bool // show the time under locks and in the kernel
 	results []load.Result
 	notes   []string // the notes already shown
 }
@@ -85,12 +86,12 @@ func (r *report) details(result *load.Result) {
 		r.spread("queues", &e.Queues)
 		r.spread("consumers", &e.Consumers)
 	}
-	if b := result.Broker; b != nil && b.Serial != nil && b.CPU > 0 {
+	if b := result.Broker; r.locks && b != nil && b.Serial != nil && b.CPU > 0 {
 		percent := func(d time.Duration) float64 { return 100 * d.Seconds() / b.CPU.Seconds() }
 		fmt.Fprintf(r.out, "  serial             append lock %.1f %%, state lock %.1f %%, confirming %.1f %% of the CPU time; %.2f µs/msg waited for locks\n",
 			percent(b.Serial.Append), percent(b.Serial.State), percent(b.Serial.Confirm), result.PerMessage(b.Serial.Waited))
 	}
-	if m := result.Machine; m != nil && m.Kernel > 0 {
+	if m := result.Machine; r.locks && m != nil && m.Kernel > 0 {
 		fmt.Fprintf(r.out, "  kernel             %.2f µs/msg in kernel threads, which write and sync for a local broker\n", result.PerMessage(m.Kernel))
 	}
 	if m := result.Machine; m != nil && m.Busy() {
@@ -126,9 +127,12 @@ func (r *report) latency(what string, l *load.Latency) {
 		short(l.P50), short(l.P90), short(l.P99), short(l.P999), short(l.Max))
 }
 
-// finish writes the JSON document.
+// finish writes the JSON document, or sums up a single result.
 func (r *report) finish() error {
 	if !r.json {
+		if len(r.results) == 1 {
+			fmt.Fprint(r.out, "\n", inWords(&r.results[0]))
+		}
 		return nil
 	}
 	encoder := json.NewEncoder(r.out)

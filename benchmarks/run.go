@@ -89,7 +89,7 @@ func measure(ctx context.Context, o options, out, errOut io.Writer) error {
 	if err != nil {
 		return err
 	}
-	r := report{out: out, json: o.output.json}
+	r := report{out: out, json: o.output.json, locks: o.output.locks}
 	var faults []error
 	measured := false
 	for _, w := range o.workloads {

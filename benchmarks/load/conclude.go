@@ -14,7 +14,7 @@ func (m *Measurement) conclude(ctx context.Context, last *Result, failed error) 
 	m.gaveUp = failed != nil
 	last.Unchecked = append(w.Unchecked(), last.Unchecked...)
 	if !w.checked() {
-		last.Unconfirmed = m.published.unconfirmed()
+		m.enterUnchecked(last)
 		if w.StopReading {
 			return errors.Join(failed, m.tidy(ctx))
 		}
@@ -22,7 +22,7 @@ func (m *Measurement) conclude(ctx context.Context, last *Result, failed error) 
 	}
 	in := inspection{Measurement: m}
 	last.enter(m.audit(func(queue int) remains { return in.inspect(ctx, queue) }))
-	if last.Unknown > 0 {
+	if last.Unknown > 0 && len(w.discarding()) == 0 {
 		last.Unchecked = append(last.Unchecked, m.whyUnknown(in.err))
 	}
 	if failed != nil {
@@ -49,6 +49,18 @@ func (m *Measurement) conclude(ctx context.Context, last *Result, failed error) 
 	return errors.Join(in.err, err)
 }
 
+// enterUnchecked counts the messages of a run that nobody has consumed and compared as unknown.
+func (m *Measurement) enterUnchecked(last *Result) {
+	last.Unconfirmed, last.Unverified = m.published.unconfirmed(), true
+	for queue := range m.byQueue {
+		routed, refused, unconfirmed := m.published.countRouted(queue)
+		if m.Workload.Window == 0 {
+			unconfirmed = 0
+		}
+		last.Unknown += excess(routed, refused+unconfirmed)
+	}
+}
+
 func (m *Measurement) whyUnknown(err error) string {
 	switch w := &m.Workload; {
 	case err != nil:
@@ -72,7 +84,11 @@ func (m *Measurement) audit(inspect func(queue int) remains) (all findings) {
 		found := m.auditReaders(queue, remains{})
 		switch {
 		case len(w.discarding()) > 0:
-			found.Unknown, found.Unconfirmed = 0, 0
+		case inspect != nil && (w.keepsConsumed() || w.playsStream(queue)) && (w.Reconnect || m.gaveUp):
+			left := inspect(queue)
+			found = m.auditReaders(queue, left)
+			kept := m.published.auditQueue(queue, nil, left) // after a failure, it must still have what its readers have seen
+			found.Lost, found.Unknown = max(found.Lost, kept.Lost), max(found.Unknown, kept.Unknown)
 		case w.keepsConsumed() && (found.Unknown == 0 || !w.stamped()): // reading the whole stream again would show no loss
 		case found.Unknown+found.Unconfirmed > 0 && inspect != nil:
 			found = m.auditReaders(queue, inspect(queue))

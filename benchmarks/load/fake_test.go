@@ -228,7 +228,7 @@ func TestFaultsOfABrokerAreFound(t *testing.T) {
 			broker: &fakeBroker{mischief: func(m []fakeMessage) []fakeMessage { return m[1:] }},
 		},
 		{
-			name: "drops what it may", stalls: true, change: func(w *Workload) { w.Arguments = amqp.Table{"x-max-length": int64(9)} },
+			name: "drops what it may", change: func(w *Workload) { w.Arguments = amqp.Table{"x-max-length": int64(9)} },
 			broker: &fakeBroker{mischief: func(m []fakeMessage) []fakeMessage { return m[1:] }},
 		},
 	}

@@ -18,6 +18,8 @@ func (m *Measurement) interrupted(ctx context.Context, results []Result) ([]Resu
 		last.Unchecked = append(m.Workload.Unchecked(), "the run was interrupted, so messages in flight are not checked")
 		if m.published.sent != nil && m.Workload.checked() {
 			last.enter(m.audit(nil))
+		} else if m.published.sent != nil {
+			m.enterUnchecked(last)
 		}
 	}
 	err := context.Cause(ctx)

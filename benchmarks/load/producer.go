@@ -110,7 +110,7 @@ func (p *producer) schedule(t timing, pace pacer) {
 	switch {
 	case t.until == 0 && t.measured <= t.start:
 		p.total = p.share
-	case pace.interval > 0 && t.until > 0: // all that is due in time is sent, however late
+	case pace.interval > 0 && t.until > 0: // all that is due in time is sent, unless it is overdue
 		p.total = pace.ready(t.until - 1)
 	case pace.interval > 0:
 		p.total = pace.ready(t.measured-1) + p.share
@@ -137,7 +137,7 @@ func (p *producer) publish() error {
 	}
 	sent := p.base
 	stamps := func(i int) stamp { return p.stamp(sent + uint64(i)) }
-	for sent < p.total {
+	for sent < p.total && !p.isOverdue() {
 		limit, err := p.allowance(sent)
 		if err != nil {
 			return err
@@ -166,6 +166,12 @@ func (p *producer) publish() error {
 		}
 	}
 	return nil
+}
+
+// isOverdue reports whether a producer with a rate is so late that it gives up on the messages that are still due.
+func (p *producer) isOverdue() bool {
+	t := &p.timing
+	return p.pace.interval > 0 && t.until > 0 && p.now > t.until+max(time.Second, (t.until-t.start)/10)
 }
 
 func (p *producer) take(limit int, stamps func(i int) stamp) (frames []byte, n int, err error) {

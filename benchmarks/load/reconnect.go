@@ -178,7 +178,7 @@ const (
 // messages may or may not arrive, and others arrive twice.
 func (m *Measurement) disturbed(r *running) bool {
 	w := &m.Workload
-	if w.lossy() && !isClosed(m.progress.all.done) {
+	if (w.lossy() || w.mayDrop() && r.consume) && !isClosed(m.progress.all.done) {
 		return true
 	}
 	if !w.Reconnect || !r.consume || w.StopReading || w.Mode == ModeConsume && (w.Messages > 0 || w.Duration > 0) {

@@ -171,6 +171,9 @@ func TestUnreadMessagesAreNotLost(t *testing.T) {
 		for _, l := range slices.Concat(m.byQueue...) {
 			missing -= l.messages
 		}
+		if w.keepsConsumed() && r.Unknown > 0 { // it could not be read again, so it may have lost the delivered messages too
+			missing = uint64(w.Messages)
+		}
 		if err == nil || r.Faults.Any() || missing == 0 || test.want(r.Fates) != missing {
 			t.Errorf("got %+v and %+v for %d undelivered messages", r.Faults, r.Fates, missing)
 		}

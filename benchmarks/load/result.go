@@ -50,6 +50,8 @@ type Result struct {
 	Fates
 	Left      uint64   `json:"left"` // messages in the queues after all had been delivered and acknowledged
 	Unchecked []string `json:"unchecked,omitempty"`
+	// Unverified says that no delivery was compared with a publish, so losses are not known.
+	Unverified bool `json:"unverified,omitempty"`
 	// Interrupted says that the run ended before its time.
 	Interrupted bool `json:"interrupted,omitempty"`
 
@@ -147,6 +149,9 @@ func (r *Result) Account() (lines []string) {
 	if len(lines) == 0 && r.Fates == (Fates{}) {
 		return nil
 	}
+	if r.Unverified {
+		return append(lines, fmt.Sprintf("losses not checked: %d unknown, %d unconfirmed, %d refused", r.Unknown, r.Unconfirmed, r.Faults.Refused))
+	}
 	return append(lines,
 		fmt.Sprintf("not delivered: %d lost, %d unconfirmed, %d refused, %d still queued, %d unknown",
 			r.Faults.Lost, r.Unconfirmed, r.Faults.Refused, r.Queued, r.Unknown),
@@ -164,10 +169,6 @@ func (r *Result) Title() string {
 // Trouble describes the faults and the messages that could not be checked, or returns "none".
 func (r *Result) Trouble() string {
 	var found []string
-	unknown := r.Unknown
-	if r.Interrupted { // messages in flight are no trouble
-		unknown = 0
-	}
 	for _, f := range []struct {
 		name  string
 		count uint64
@@ -181,16 +182,19 @@ func (r *Result) Trouble() string {
 		{"left", r.Left},
 		{"still queued", r.Queued},
 		{"redelivered", r.unexpectedRepeats()},
-		{"unknown", unknown},
+		{"unknown", r.Unknown},
 	} {
 		if f.count > 0 {
 			found = append(found, fmt.Sprintf("%d %s", f.count, f.name))
 		}
 	}
-	if len(found) == 0 {
-		return "none"
+	switch {
+	case len(found) > 0:
+		return strings.Join(found, ", ")
+	case r.Unverified:
+		return "unknown"
 	}
-	return strings.Join(found, ", ")
+	return "none"
 }
 
 // messages is what costs are divided by: publishes, and deliveries where there are none.

@@ -64,7 +64,7 @@ func (m *Measurement) watch(ctx context.Context, r *running) error {
 
 // poll ticks when it is time to call ranDry, and never if the number of deliveries is certain.
 func (m *Measurement) poll() <-chan time.Time {
-	if !m.Workload.Reconnect && !m.Workload.lossy() {
+	if !m.Workload.Reconnect && !m.Workload.lossy() && !m.Workload.mayDrop() {
 		return nil
 	}
 	return time.Tick(quietPoll)

@@ -282,14 +282,19 @@ func (w *Workload) Unchecked() []string {
 		reasons = append(reasons, "order is not checked")
 	}
 	if names := w.discarding(); len(names) > 0 {
-		reasons = append(reasons, "losses are not faults: the queues drop messages because of "+strings.Join(names, ", "))
+		reasons = append(reasons, "losses are not known: the queues drop messages because of "+strings.Join(names, ", "))
 	}
 	return reasons
 }
 
+// mayDrop reports whether fewer deliveries than publishes end a run once its queues are empty. A rejected message may wait unseen.
+func (w *Workload) mayDrop() bool {
+	return w.checked() && w.RejectEvery == 0 && len(w.discarding()) > 0
+}
+
 // discarding names the queue arguments by which a broker may drop messages.
 func (w *Workload) discarding() (names []string) {
-	for _, name := range []string{"x-message-ttl", "x-expires", "x-max-length", "x-max-length-bytes", "x-delivery-limit"} {
+	for _, name := range []string{"x-message-ttl", "x-expires", "x-max-length", "x-max-length-bytes", "x-max-age", "x-delivery-limit"} {
 		if _, ok := w.Arguments[name]; ok {
 			names = append(names, name)
 		}

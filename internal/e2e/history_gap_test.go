@@ -118,3 +118,20 @@ func TestRangeBeforeTheHistoryIsReported(t *testing.T) {
 		t.Errorf("a queue's present contents are complete, but got %+v", got)
 	}
 }
+
+func TestARecordingBeginsWithTheCompleteHistory(t *testing.T) {
+	t.Parallel()
+	b := brokertest.Start(t, t.TempDir(), "--segment-size=256KiB", "--retain-bytes=1MiB", "--checkpoint-every=250ms")
+	c := b.Connect(t)
+	c.ConfirmMode()
+	c.Declare("dead", brokertest.QueueSpec{Durable: true})
+	c.SendConfirmed("", "dead", brokertest.Persistent("an old order"))
+	outliveHistory(t, b, c)
+	c.SendConfirmed("", "flood", brokertest.Persistent("a new order"))
+	for from, want := range map[string]string{"--from=": "to 1 queue, ", "--from=1": "to 2 queues, "} {
+		got := brokertest.Run(t, "bench", "--recording", b.Dir, "--flat-out", from)
+		if got.Code != 0 || !strings.Contains(got.Stderr, want) || !strings.Contains(got.Stdout, "left out, since") && !strings.Contains(got.Stdout, "rate is too low") {
+			t.Errorf("%s: want a recording %s and a note in the report; got %+v", from, want, got)
+		}
+	}
+}

@@ -12,16 +12,16 @@ import (
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
 
-// Interactive reports whether a person can be asked. A script that redirects any standard stream is never asked.
+// Interactive reports whether a person can be asked: the standard input is a terminal. Redirected output is not consent.
 func Interactive(c *cobra.Command) bool {
 	in, ok := c.InOrStdin().(*os.File)
-	return ok && terminal.Of(in).IsTerminal() && terminal.Of(c.OutOrStdout()).IsTerminal() && terminal.Of(c.ErrOrStderr()).IsTerminal()
+	return ok && terminal.Of(in).IsTerminal()
 }
 
 // Confirm asks a question, and returns declined unless the answer is yes. If ctx ends first, the goroutine that reads the answer is
 // abandoned, because a blocked read cannot be stopped.
 func Confirm(ctx context.Context, c *cobra.Command, question string, declined error) error {
-	fmt.Fprint(c.ErrOrStderr(), question, " [y/N] ")
+	ask(c, question+" [y/N] ")
 	answers := make(chan string, 1)
 	go func() {
 		line, _ := bufio.NewReader(c.InOrStdin()).ReadString('\n') // no answer means no
@@ -35,4 +35,14 @@ func Confirm(ctx context.Context, c *cobra.Command, question string, declined er
 		}
 	}
 	return ctx.Err()
+}
+
+// ask prints a question where the user sees it, even if the standard error is redirected.
+func ask(c *cobra.Command, text string) {
+	if in, ok := c.InOrStdin().(*os.File); ok && Interactive(c) && !terminal.Of(c.ErrOrStderr()).IsTerminal() {
+		if _, err := in.WriteString(text); err == nil { // a terminal is usually open for writing too
+			return
+		}
+	}
+	fmt.Fprint(c.ErrOrStderr(), text)
 }

@@ -10,13 +10,15 @@ import (
 // Cause is the part of the setup that set a limit.
 type Cause string
 
-// The causes. With any but the first, the broker could carry more.
+// The causes. With any but the first, the broker may be able to carry more.
 const (
 	ByBroker    Cause = "broker"
 	ByGenerator Cause = "generator"
 	ByMachine   Cause = "machine"
 	ByConsumers Cause = "consumers"
 	ByWindow    Cause = "window"
+	// ByUnknown says that the machine was busy, and the broker's share of that is not known.
+	ByUnknown Cause = "unknown"
 )
 
 // saturated is the share of a capacity from which waiting for it dominates the 99th percentile.
@@ -40,7 +42,7 @@ func explain(w *load.Workload, cpus int, held, failed Step) (Cause, string) {
 		return ByWindow, "Producers were waiting for confirms. A larger --window may reach more."
 	}
 	if m := r.Machine; m != nil && m.Broker && m.Busy() {
-		return ByBroker, "Other processes were busy on this machine. To separate the broker from unrelated work, give its process id with --server-pid or ,pid=N."
+		return ByUnknown, "Other processes were busy on this machine, and may include the broker. To separate the broker from unrelated work, give its process id with --server-pid or ,pid=N."
 	}
 	return ByBroker, ""
 }

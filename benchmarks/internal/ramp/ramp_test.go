@@ -125,6 +125,13 @@ func TestCauses(t *testing.T) {
 	}
 }
 
+func TestABusyMachineIsNotBlamedOnAnUnknownProcess(t *testing.T) {
+	r := load.Result{Elapsed: time.Second, Machine: &processors.Shared{CPUs: 2, Elapsed: time.Second, Others: 1900 * time.Millisecond, Broker: true}}
+	if got, reason := explain(&load.Workload{Producers: 1, Consumers: 1}, 2, Step{}, Step{Rate: 1000, Result: r}); got != ByUnknown {
+		t.Errorf("%s (%s), want %s", got, reason, ByUnknown)
+	}
+}
+
 func TestBrokersTakeTurnsAndFailAlone(t *testing.T) {
 	var order string
 	s := Search{Workload: load.Workload{Rate: 1000}, Bound: bound, Brokers: []string{"sound", "lossy", "stuck"}, RecordedRate: 100, Progress: func(string, Step) {}}

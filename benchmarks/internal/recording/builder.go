@@ -9,6 +9,7 @@ import (
 	"math"
 	"slices"
 	"strings"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -27,6 +28,7 @@ type Builder struct {
 	data, entries spool
 	topology      topology
 	host          string // of the messages
+	rangeNote     string
 
 	messages, leftOut, diverted uint64
 	size, bodyBytes             int64
@@ -116,6 +118,9 @@ func (b *Builder) write(m *archive.Message, route uint16) error {
 	return spoolError(err)
 }
 
+// Note takes a remark on the range that is read.
+func (b *Builder) Note(text string) { b.rangeNote = text }
+
 // Topology adds the queues, exchanges and bindings of a log.
 func (b *Builder) Topology(t *history.Topology) { b.topology.logs = append(b.topology.logs, t) }
 
@@ -125,7 +130,7 @@ func (b *Builder) Declared(queues []archive.Declaration) { b.topology.declared =
 // Finish returns the recording, or an error if it has nothing to play.
 func (b *Builder) Finish(ctx context.Context) (_ *Recording, err error) {
 	if b.messages == 0 {
-		return nil, errors.New("the recording is empty: the selected range has no message that a client published")
+		return nil, errors.New(strings.TrimSuffix("the recording is empty: the selected range has no message that a client published; "+b.rangeNote, "; "))
 	}
 	r := &b.recording
 	if err = cmp.Or(b.data.Flush(), b.entries.Flush()); err == nil {
@@ -143,7 +148,8 @@ func (b *Builder) Finish(ctx context.Context) (_ *Recording, err error) {
 	if r.Active == 0 {
 		return nil, errors.New("no message of the recording has reached a queue")
 	}
-	r.period, r.Notes = r.index.schedule(), b.notes()
+	r.period = r.index.schedule()
+	r.Notes = b.notes()
 	b.topology = topology{}
 	return r, nil
 }
@@ -174,6 +180,12 @@ func (b *Builder) route(ctx context.Context) error {
 }
 
 func (b *Builder) notes() (notes []string) {
+	if b.rangeNote != "" {
+		notes = append(notes, b.rangeNote)
+	}
+	if share := b.recording.index.longestPause(); share > 0.5 && b.messages > 100 && b.recording.period > time.Minute {
+		notes = append(notes, fmt.Sprintf("one pause takes %.0f %% of the recording, so its mean rate is far below that of its traffic; choose a range with --from and --to", 100*share))
+	}
 	if b.leftOut > 0 {
 		notes = append(notes, units.Count(b.leftOut, "message")+" left out: dead letters, copies and the broker's own messages")
 	}

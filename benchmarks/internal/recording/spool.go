@@ -102,3 +102,12 @@ func (x index) schedule() (period time.Duration) {
 	last := x.at(n - 1).time
 	return time.Duration(max(last+last/int64(max(n-1, 1)), ms))
 }
+
+// longestPause returns the longest time between two scheduled entries, as a share of the whole.
+func (x index) longestPause() float64 {
+	var longest int64
+	for i := 1; i < x.Len(); i++ {
+		longest = max(longest, x.at(i).time-x.at(i-1).time)
+	}
+	return float64(longest) / float64(max(x.at(x.Len()-1).time, 1))
+}

@@ -6,10 +6,12 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/tools/archive"
 	"github.com/millrace-mq/millrace/tools/command"
@@ -41,6 +43,9 @@ func ReadTraffic(c *cobra.Command, path string, selected selection.Selection, si
 		return err
 	}
 	now := time.Now()
+	if err := skipPartialHistory(c, path, groups, &selected, sink); err != nil {
+		return err
+	}
 	for _, group := range groups {
 		s := &logSource{command: c, data: groupdir.Path(path, group), selected: selected, now: now, progressLabel: "read"}
 		if err := s.check(); err != nil {
@@ -54,6 +59,40 @@ func ReadTraffic(c *cobra.Command, path string, selected selection.Selection, si
 			return err
 		}
 		sink.Topology(s.reader.Topology)
+	}
+	return nil
+}
+
+// skipPartialHistory starts a selection where the complete history of all groups begins, unless the user has chosen a start. Before that,
+// a log has only the messages that still wait in queues, which say nothing about the traffic's rate.
+func skipPartialHistory(c *cobra.Command, path string, groups []int, selected *selection.Selection, sink TrafficSink) error {
+	var gap *api.HistoryGap
+	for _, group := range groups {
+		reader, err := logscan.Open(c, groupdir.Path(path, group))
+		if err != nil {
+			return err
+		}
+		filter, err := reader.Filter(selected, time.Now())
+		if err == nil {
+			gap = gap.Later(reader.Gap(filter, selected))
+		}
+		reader.Close()
+		if err != nil {
+			return err
+		}
+	}
+	if gap == nil {
+		return nil
+	}
+	note := "the recording begins before the complete history, so its rate is too low; that history begins at " + gap.Since
+	if selected.From == "" && selected.Since == "" {
+		note = "messages before " + gap.Since + " are left out, since the folder has only some of them; --from 1 includes them"
+		if selected.From = gap.Since; len(groups) == 1 {
+			selected.From = strconv.FormatUint(gap.From, 10)
+		}
+	}
+	if noted, ok := sink.(interface{ Note(string) }); ok { // TrafficSink is released without this method
+		noted.Note(note)
 	}
 	return nil
 }
