@@ -21,6 +21,12 @@ type DecodedPayload struct {
 	Note      string  `json:"note,omitzero"`
 }
 
+// IncludeUndecodedFlag is the flag that lets a filter select a body which it could not read.
+const (
+	IncludeUndecodedFlag  = "include-undecoded"
+	IncludeUndecodedUsage = "take the fields of a body that cannot be decoded for NULL, so that IS NULL selects it"
+)
+
 // Undecoded counts the bodies that a filter needed, but could not decode.
 type Undecoded struct {
 	Bodies uint64 `json:"bodies"`

@@ -1,61 +1,137 @@
 package bodies
 
 import (
+	"archive/zip"
 	"bytes"
+	"compress/bzip2"
 	"errors"
 	"fmt"
 	"io"
 	"slices"
-	"strings"
 	"unicode/utf8"
 
+	"github.com/andybalholm/brotli"
 	"github.com/klauspost/compress/flate"
 	"github.com/klauspost/compress/gzip"
 	"github.com/klauspost/compress/zlib"
 	"github.com/klauspost/compress/zstd"
+
+	"github.com/millrace-mq/millrace/server/amqp"
 )
 
-// inflater decompresses. It reuses its decoders and memory.
-type inflater struct {
-	gzip    *gzip.Reader
-	zstd    *zstd.Decoder
-	decoded [2]bytes.Buffer // one is read while the other is written
+// IsCompression reports whether a content encoding is a compression. Not all of these are supported.
+func IsCompression(name string) bool {
+	switch name {
+	case "gzip", "x-gzip", "deflate", "zlib", "zstd", "bzip2", "x-bzip2", "bz2", "br", "brotli", "zip",
+		"lz4", "snappy", "x-snappy-framed", "xz", "lzma", "compress", "x-compress":
+		return true
+	}
+	return false
 }
 
-// errLimit says that a decompressed body is too long.
-var errLimit = errors.New("longer than the limit")
+// celeryHeader is where Celery names the compression. celeryNames has its values; what it calls gzip is zlib.
+const celeryHeader = "compression"
 
-// compressionOf recognizes compressed data by its signature.
+var celeryNames = map[string]string{
+	"application/x-gzip": "zlib", "application/x-bz2": "bzip2", "application/x-lzma": "xz", "application/x-brotli": "br", "application/zstd": "zstd",
+}
+
+func celeryCompression(h *amqp.Header) string {
+	table, _ := h.Headers()
+	if !bytes.Contains(table, []byte(celeryHeader)) { // searching is faster than parsing
+		return ""
+	}
+	value, _, _ := table.Lookup(celeryHeader)
+	name, _ := value.Longstr()
+	return celeryNames[string(name)]
+}
+
+// Compressions returns the compressions that a message names, in the order in which they were applied.
+func Compressions(h *amqp.Header) []string {
+	if names := parseLabel("", string(h.Shortstr(amqp.PropertyContentEncoding))).compressions; names != nil {
+		return names
+	}
+	if name := celeryCompression(h); name != "" {
+		return []string{name}
+	}
+	return nil
+}
+
+// compressionOf recognizes compressed data by its signature. That of zlib has two bytes, which other data may have too.
 func compressionOf(data []byte) string {
 	switch {
 	case hasPrefix(data, "\x1f\x8b\x08"):
 		return "gzip"
 	case hasPrefix(data, "\x28\xb5\x2f\xfd"):
 		return "zstd"
+	case hasPrefix(data, "\x78\x9c"), hasPrefix(data, "\x78\xda"), hasPrefix(data, "\x78\x01"), hasPrefix(data, "\x78\x5e"):
+		return "zlib"
+	case hasPrefix(data, "BZh") && hasPrefix(data[min(4, len(data)):], "1AY&SY"):
+		return "bzip2"
+	case hasPrefix(data, "\xfd7zXZ\x00"):
+		return "xz"
+	case hasPrefix(data, "\x04\x22\x4d\x18"):
+		return "lz4"
+	case hasPrefix(data, "\xff\x06\x00\x00sNaPpY"), hasPrefix(data, "\x82SNAPPY\x00"):
+		return "snappy"
 	}
 	return ""
 }
 
-// undoAll undoes the content encodings, the last one first. It stops at one that fails, and cuts a body that is too long.
-func (b *inflater) undoAll(body *Body, encodings string, limit int) {
-	turn := 0
-	for _, encoding := range slices.Backward(strings.Split(encodings, ",")) {
-		encoding = strings.ToLower(strings.TrimSpace(encoding))
-		into := &b.decoded[turn&1]
+// beginsAnObject reports whether data starts as most JSON does, and as no compression does.
+func beginsAnObject(data []byte) bool { return hasPrefix(data, `{"`) }
+
+// inflater decompresses. It reuses its decoders and memory.
+type inflater struct {
+	gzip    *gzip.Reader
+	zlib    io.ReadCloser
+	zstd    *zstd.Decoder
+	brotli  *brotli.Reader
+	decoded [2]bytes.Buffer // one is read while the other is written
+}
+
+// errLimit says that a decompressed body is too long.
+var errLimit = errors.New("longer than the limit")
+
+// decompress undoes the compressions that a message names, or else the one that its body begins with: MQTT has no content encoding.
+func (f *inflater) decompress(b *Body, l *label, h *amqp.Header, limit int) {
+	if l.compressions != nil && (b.Section == "" || !utf8.Valid(b.Data)) {
+		f.undoAll(b, l.compressions, limit)
+		return
+	}
+	if beginsAnObject(b.Data) {
+		return
+	}
+	name := celeryCompression(h)
+	named := name != ""
+	if signed := compressionOf(b.Data); signed != "" {
+		name = signed
+	}
+	if name == "" {
+		return
+	}
+	before := *b
+	f.undoAll(b, []string{name}, limit)
+	if b.From == "" && name == "zlib" && !named {
+		*b = before
+	}
+}
+
+// undoAll undoes compressions, the last one first. It stops at one that fails, and cuts a body that is too long.
+func (f *inflater) undoAll(b *Body, names []string, limit int) {
+	for i, name := range slices.Backward(names) {
+		into := &f.decoded[i&1]
 		into.Reset()
-		switch err := b.undo(encoding, body.Data, into, limit); {
-		case errors.Is(err, errNoEncoding):
-			continue
+		switch err := f.undo(name, b.Data, into, limit); {
 		case errors.Is(err, errLimit):
-			body.undid(encoding, wholeCharacters(into.Bytes()[:limit]))
-			body.fail(fmt.Sprintf("cut: %s decodes to more than %d bytes", encoding, limit))
+			b.undid(name, wholeCharacters(into.Bytes()[:limit]))
+			b.fail(fmt.Sprintf("cut: %s decodes to more than %d bytes", name, limit))
 			return
 		case err != nil:
-			body.fail(fmt.Sprintf("not decoded: %s: %s", encoding, err))
+			b.fail(fmt.Sprintf("not decoded: %s: %s", name, err))
 			return
 		}
-		body.undid(encoding, into.Bytes())
-		turn++
+		b.undid(name, into.Bytes())
 	}
 }
 
@@ -72,42 +148,10 @@ func wholeCharacters(text []byte) []byte {
 	return text
 }
 
-// errNoEncoding is for names that change nothing: many programs give that of a character set.
-var errNoEncoding = errors.New("unknown encoding")
-
-func (b *inflater) undo(encoding string, data []byte, into *bytes.Buffer, limit int) error {
-	var from io.Reader
-	switch encoding {
-	case "gzip", "x-gzip":
-		if b.gzip == nil {
-			b.gzip = new(gzip.Reader)
-		}
-		if err := b.gzip.Reset(bytes.NewReader(data)); err != nil {
-			return err
-		}
-		from = b.gzip
-	case "zstd":
-		if b.zstd == nil {
-			var err error
-			// A frame may ask for a window of any size; this one also bounds what a small frame makes us allocate.
-			if b.zstd, err = zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true),
-				zstd.WithDecoderMaxWindow(uint64(min(max(4*limit, 8<<20), 64<<20)))); err != nil {
-				return err
-			}
-		}
-		if err := b.zstd.Reset(bytes.NewReader(data)); err != nil {
-			return err
-		}
-		from = b.zstd
-	case "deflate":
-		// The name means zlib's format; some programs send the bare one.
-		if r, err := zlib.NewReader(bytes.NewReader(data)); err == nil {
-			from = r
-		} else {
-			from = flate.NewReader(bytes.NewReader(data))
-		}
-	default:
-		return errNoEncoding
+func (f *inflater) undo(name string, data []byte, into *bytes.Buffer, limit int) error {
+	from, err := f.open(name, bytes.NewReader(data), limit)
+	if err != nil {
+		return err
 	}
 	if _, err := io.Copy(into, io.LimitReader(from, int64(limit)+1)); err != nil {
 		return err
@@ -116,4 +160,64 @@ func (b *inflater) undo(encoding string, data []byte, into *bytes.Buffer, limit 
 		return errLimit
 	}
 	return nil
+}
+
+func (f *inflater) open(name string, data *bytes.Reader, limit int) (_ io.Reader, err error) {
+	switch name {
+	case "gzip", "x-gzip":
+		if f.gzip == nil {
+			f.gzip = new(gzip.Reader)
+		}
+		return f.gzip, f.gzip.Reset(data)
+	case "zlib":
+		return f.openZlib(data)
+	case "deflate": // the name means zlib's format; some programs send the bare one
+		bare := *data
+		if r, err := f.openZlib(data); err == nil {
+			return r, nil
+		}
+		return flate.NewReader(&bare), nil
+	case "zstd":
+		if f.zstd == nil {
+			// A frame may ask for a window of any size; this one also bounds what a small frame makes us allocate.
+			if f.zstd, err = zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true),
+				zstd.WithDecoderMaxWindow(uint64(min(max(4*limit, 8<<20), 64<<20)))); err != nil {
+				return nil, err
+			}
+		}
+		return f.zstd, f.zstd.Reset(data)
+	case "bzip2", "x-bzip2", "bz2":
+		return bzip2.NewReader(data), nil
+	case "br", "brotli": // the format limits its window to 16 MiB
+		if f.brotli == nil {
+			f.brotli = brotli.NewReader(nil)
+		}
+		return f.brotli, f.brotli.Reset(data)
+	case "zip":
+		return openZip(data)
+	}
+	return nil, errors.New("this compression is not supported")
+}
+
+func (f *inflater) openZlib(data io.Reader) (io.Reader, error) {
+	if used, ok := f.zlib.(zlib.Resetter); ok {
+		return f.zlib, used.Reset(data, nil)
+	}
+	r, err := zlib.NewReader(data)
+	if err == nil {
+		f.zlib = r
+	}
+	return r, err
+}
+
+// openZip opens the one file of an archive, as Spring AMQP writes it.
+func openZip(data *bytes.Reader) (io.Reader, error) {
+	archive, err := zip.NewReader(data, data.Size())
+	if err != nil {
+		return nil, err
+	}
+	if len(archive.File) != 1 {
+		return nil, fmt.Errorf("the archive has %d files", len(archive.File))
+	}
+	return archive.File[0].Open()
 }

@@ -1,9 +1,9 @@
 package bodies
 
 import (
-	"bytes"
 	"cmp"
 	"encoding/json"
+	"fmt"
 	"strings"
 	"unicode/utf8"
 
@@ -14,19 +14,29 @@ import (
 // DefaultLimit is the default of [Decoder.Limit].
 const DefaultLimit = 16 << 20
 
-// Body is a decoded body. Its bytes are borrowed from the message or the decoder, until the decoder's next call.
+// Body is a message's text, as every tool shows and filters it. Its bytes are borrowed from the message or the decoder, until the decoder's
+// next call.
 type Body struct {
 	Data []byte
-	// Binary is the decompressed body if Data is the JSON form of a binary format, and otherwise nil.
-	Binary []byte
+	// Unpacked is the decompressed body, before Data was made from its binary format or character set.
+	Unpacked []byte
 	// From lists what was undone, such as "gzip, protobuf". It is empty if Data has the stored bytes.
 	From string
 	// Section names the section of AMQP 1.0 that held the body, unless that is a data section.
 	Section string
 	// Note says what could not be done, or was guessed.
-	Note   string
-	JSON   bool // Data is known to be valid JSON
-	Failed bool // a filter cannot see the body's fields, for the reason in Note
+	Note string
+	// Unread says why Data may not be the whole text. It is empty for a binary body that states no format, which may have no text.
+	Unread string
+	// FromBinary is set if Data is the JSON form of a binary format.
+	FromBinary bool
+
+	madeJSON, labelledJSON bool
+}
+
+// IsJSON reports whether Data is valid JSON, and is labelled or was decoded as such.
+func (b *Body) IsJSON() bool {
+	return b.madeJSON || b.labelledJSON && b.Section == "" && utf8.Valid(b.Data) && json.Valid(b.Data)
 }
 
 func (b *Body) undid(step string, data []byte) {
@@ -41,101 +51,56 @@ const maxNote = 400
 
 func (b *Body) fail(note string) {
 	note = strings.ReplaceAll(note, "\u00a0", " ") // the Protobuf library varies its spaces between builds
-	b.Note, b.Failed = strings.ToValidUTF8(note[:min(len(note), maxNote)], ""), true
+	b.Note = strings.ToValidUTF8(note[:min(len(note), maxNote)], "")
+	b.Unread = b.Note
 }
 
-// Decoder decodes one body at a time, and reuses its memory. The zero value only decompresses and converts text.
+// Decoder decodes one body at a time, and reuses its memory. The zero value decodes everything but the binary formats.
 type Decoder struct {
 	// Formats turns on the binary formats.
 	Formats *Formats
-	// Limit is the most bytes that a body may have after each step. It also sets the number of values: one for every 32 bytes.
+	// Limit is the most bytes that a body may have after each step. It also sets the number of values: one for every 32 bytes. A text that
+	// only needs another character set, or its escapes removed, may be four times as long.
 	Limit int
 
 	inflater  inflater
 	out       writer
-	label     label           // of the last message; the next usually has the same
+	labels    labels
 	container containerSchema // of the last Avro container
+	unescaped [2][]byte       // one is read while the other is written
 }
 
-func (d *Decoder) limit() int { return cmp.Or(d.Limit, DefaultLimit) }
+func (d *Decoder) limit() int     { return cmp.Or(d.Limit, DefaultLimit) }
+func (d *Decoder) textLimit() int { return 4 * d.limit() }
 
-// Unpack only decompresses a body, or extracts a value of AMQP 1.0.
-func (d *Decoder) Unpack(h *amqp.Header, data []byte) (b Body) {
-	d.unpack(&b, h, data)
-	return b
-}
-
-func (d *Decoder) unpack(b *Body, h *amqp.Header, data []byte) {
-	b.Data = data
-	if h.Has(amqp.PropertyType) {
-		if value, ok := sections.BodyOf(h, data); ok {
-			b.Data, b.JSON, b.Section = value.Data, value.JSON, value.Section
-		}
-	}
-	if encoding := h.Shortstr(amqp.PropertyContentEncoding); len(encoding) > 0 && b.Section == "" && !bytes.EqualFold(encoding, []byte("utf-8")) {
-		d.inflater.undoAll(b, d.encodings(h), d.limit())
-	}
-	if d.Formats != nil && b.From == "" && !b.Failed {
-		if encoding := compressionOf(b.Data); encoding != "" { // MQTT has no content encoding
-			d.inflater.undoAll(b, encoding, d.limit())
-		}
-	}
-}
-
-// encodings returns the content encodings, separated by commas.
-func (d *Decoder) encodings(h *amqp.Header) string {
-	list := string(h.Shortstr(amqp.PropertyContentEncoding))
-	if d.Formats != nil {
-		return strings.ReplaceAll(list, ":", ",") // Spring AMQP sends gzip:UTF-8
-	}
-	return list
-}
-
-// Decode is Unpack, followed by the binary formats. It leaves text in its character set.
+// Decode returns a message's text. It does not allocate for a body that stays as it is.
 func (d *Decoder) Decode(h *amqp.Header, data []byte) (b Body) {
-	d.unpack(&b, h, data)
-	if d.Formats != nil && !b.Failed && !b.JSON {
-		d.toJSON(&b, h)
+	l := d.labels.of(h.Shortstr(amqp.PropertyContentType), h.Shortstr(amqp.PropertyContentEncoding))
+	b.Data, b.labelledJSON = data, l.isJSON
+	if string(h.Shortstr(amqp.PropertyType)) == sections.EncodedBody {
+		b.takeSection(h)
+	}
+	if !b.madeJSON && b.Unread == "" {
+		d.inflater.decompress(&b, l, h, d.limit())
+	}
+	b.Unpacked = b.Data
+	if b.madeJSON || b.Unread != "" && b.From == "" { // a body that fails is shown raw
+		return b
+	}
+	if b.Unread == "" {
+		d.toJSON(&b, l, h)
+	}
+	if !b.madeJSON && (b.Unread == "" || b.From != "") {
+		d.toUTF8(&b, l)
 	}
 	return b
 }
 
-// Searchable is Decode, and converts UTF-16. It does not allocate for a body that stays as it is.
-func (d *Decoder) Searchable(h *amqp.Header, data []byte) Body {
-	b := d.Decode(h, data)
-	marker := []byte("-16")
-	if bytes.Contains(h.Shortstr(amqp.PropertyContentType), marker) || bytes.Contains(h.Shortstr(amqp.PropertyContentEncoding), marker) {
-		d.toUTF8(&b, h)
+// takeSection replaces the value or sequence sections of AMQP 1.0 by their content.
+func (b *Body) takeSection(h *amqp.Header) {
+	if value, ok := sections.BodyOf(h, b.Data); ok {
+		b.Data, b.madeJSON, b.Section = value.Data, value.JSON, value.Section
+	} else if len(b.Data) > sections.MaxShown && b.Data[0] == 0 { // a section begins with a descriptor
+		b.fail(fmt.Sprintf("not decoded: a value of AMQP 1.0 has more than %d bytes", sections.MaxShown))
 	}
-	return b
-}
-
-// Selectable is Searchable, and converts any other text that is not valid UTF-8.
-func (d *Decoder) Selectable(h *amqp.Header, data []byte) Body {
-	b := d.Searchable(h, data)
-	if !b.JSON && !utf8.Valid(b.Data) {
-		d.toUTF8(&b, h)
-	}
-	return b
-}
-
-// Show is Decode, converts all text to UTF-8, and recognizes JSON by its content type.
-func (d *Decoder) Show(h *amqp.Header, data []byte) Body {
-	b := d.Decode(h, data)
-	if !b.JSON && b.Section == "" {
-		d.toUTF8(&b, h)
-		b.JSON = d.labelOf(h).isJSON && utf8.Valid(b.Data) && json.Valid(b.Data)
-	}
-	return b
-}
-
-func (d *Decoder) toUTF8(b *Body, h *amqp.Header) {
-	if b.JSON || b.Section != "" || b.Failed && b.From == "" && d.Formats != nil { // a body that fails is shown raw
-		return
-	}
-	text, note := inUTF8(d.labelOf(h).contentType, d.encodings(h), b.Data)
-	if !bytes.Equal(text, b.Data) {
-		b.undid("charset", text)
-	}
-	b.Note = cmp.Or(b.Note, note)
 }

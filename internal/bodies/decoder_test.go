@@ -14,6 +14,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/andybalholm/brotli"
 	"github.com/klauspost/compress/gzip"
 	"github.com/twmb/avro"
 	"github.com/twmb/avro/ocf"
@@ -104,6 +105,13 @@ func gzipped(text string) string {
 	return must(&out, w.Close()).String()
 }
 
+func brotliOf(text string) string {
+	var out bytes.Buffer
+	w := brotli.NewWriterLevel(&out, 2)
+	must(w.Write([]byte(text)))
+	return must(&out, w.Close()).String()
+}
+
 func nested(number protowire.Number, content string) string {
 	return string(protowire.AppendString(protowire.AppendTag(nil, number, protowire.BytesType), content))
 }
@@ -131,14 +139,18 @@ func examples() map[string]example {
 	day := time.Date(2026, 1, 2, 0, 0, 0, 0, time.UTC)
 	bill := must(avro.MustParse(billSchema).Encode(map[string]any{"sum": big.NewRat(-199, 10), "day": day, "at": day, "kind": "B", "tags": map[string]string{"x": "A"}}))
 	return map[string]example{
-		"protobuf by parameter":  {contentType: `Application/Protobuf; messageType="shop.Order"`, body: order, want: orderJSON},
-		"protobuf by type alone": {name: "type.googleapis.com/shop.Order", body: order, want: orderJSON},
-		"protobuf by flag":       {as: "Order", contentType: "text/plain", name: "order.created", body: order, want: orderJSON},
-		"own type before flag":   {as: "Tree", name: "shop.Order", body: order, want: orderJSON},
-		"protobuf in gzip":       {contentType: pb, encoding: "gzip", name: "Order", body: gzipped(order), want: orderJSON},
-		"protobuf of Confluent":  {name: "Order", body: "\x00\x00\x00\x00\x08\x00" + order, want: orderJSON},
-		"protobuf of gRPC":       {name: "Order", body: "\x00\x00\x00\x00\x07" + order, want: orderJSON},
-		"protobuf defaults":      {name: "Order", want: `{"order_id":"","total":0,"state":"NEW"}`},
+		"protobuf by parameter":    {contentType: `Application/Protobuf; messageType="shop.Order"`, body: order, want: orderJSON},
+		"protobuf by type alone":   {name: "type.googleapis.com/shop.Order", body: order, want: orderJSON},
+		"protobuf by flag":         {as: "Order", contentType: "text/plain", name: "order.created", body: order, want: orderJSON},
+		"own type before flag":     {as: "Tree", name: "shop.Order", body: order, want: orderJSON},
+		"protobuf in gzip":         {contentType: pb, encoding: "gzip", name: "Order", body: gzipped(order), want: orderJSON},
+		"protobuf of Confluent":    {name: "Order", body: "\x00\x00\x00\x00\x08\x00" + order, want: orderJSON},
+		"Confluent's first type":   {as: "Tree", body: "\x00\x00\x00\x00\x08\x00" + order, want: orderJSON},
+		"Confluent's second type":  {contentType: pb, body: "\x00\x00\x00\x00\x08\x02\x02", want: `{"parts":[],"sizes":[],"names":{}}`},
+		"Confluent's nested type":  {as: "Order", body: "\x00\x00\x00\x00\x08\x04\x02\x00\x08\x05", want: `{"key":5,"value":""}`},
+		"Confluent's unknown type": {contentType: pb, body: "\x00\x00\x00\x00\x08\x02\x12" + order, want: `{"1":"o-1","2":7}`, note: "index [9]"},
+		"protobuf of gRPC":         {name: "Order", body: "\x00\x00\x00\x00\x07" + order, want: orderJSON},
+		"protobuf defaults":        {name: "Order", want: `{"order_id":"","total":0,"state":"NEW"}`},
 		"protobuf of a newer sender": {
 			name: "Order", body: unhex("10 8180808080808010 1809 7801"), want: `{"order_id":"","total":9007199254740993,"state":9,"15":1}`,
 		},
@@ -182,12 +194,15 @@ func examples() map[string]example {
 		"cbor, empty":    {contentType: cb, note: "ends in the middle"},
 		"label and flag": {as: "msgpack", contentType: cb, body: "\xa0", want: `{}`},
 
-		"no label":             {body: order},
-		"JSON despite a flag":  {as: "cbor", body: `{"a":1}`},
-		"text despite a flag":  {as: "Order", contentType: "text/plain", body: "hi"},
-		"gzip without a label": {as: "cbor", body: gzipped("\xa0"), want: `{}`},
-		"gzip of Spring":       {encoding: "gzip:ISO-8859-1", body: gzipped("M\xfcller"), want: "Müller"},
-		"damaged gzip":         {contentType: cb, encoding: "gzip", body: "\xa0", note: "not decoded: gzip"},
+		"no label":                   {body: order},
+		"JSON despite a flag":        {as: "cbor", body: `{"a":1}`},
+		"text despite a flag":        {as: "Order", contentType: "text/plain", body: "hi"},
+		"gzip without a label":       {as: "cbor", body: gzipped("\xa0"), want: `{}`},
+		"gzip of Spring":             {encoding: "gzip:ISO-8859-1", body: gzipped("M\xfcller"), want: "Müller"},
+		"text that begins like zlib": {body: "x^2 + 1"},
+		"unsupported compression":    {encoding: "lz4", body: "abc", note: "lz4: this compression is not supported"},
+		"Cyrillic in its code page":  {contentType: "text/plain; charset=windows-1251", body: "\xe8\xe2\xe0\xed", want: "иван"},
+		"damaged gzip":               {contentType: cb, encoding: "gzip", body: "\xa0", note: "not decoded: gzip"},
 	}
 }
 
@@ -197,8 +212,8 @@ func TestBodiesAreShownAsJSONOrRawWithTheReason(t *testing.T) {
 	for name, e := range examples() {
 		d.Formats = must(NewFormats(cmp.Or(e.as, Auto), schemas))
 		stored := []byte(e.body)
-		got := d.Show(labelled(e.contentType, e.encoding, e.name), stored)
-		if string(got.Data) != cmp.Or(e.want, e.body) || !strings.Contains(got.Note, e.note) || got.Failed != (e.note != "") || (got.From != "") != (e.want != "") {
+		got := d.Decode(labelled(e.contentType, e.encoding, e.name), stored)
+		if string(got.Data) != cmp.Or(e.want, e.body) || !strings.Contains(got.Note, e.note) || (got.Unread != "") != (e.note != "") || (got.From != "") != (e.want != "") {
 			t.Errorf("%s: got %#q from %q with the note %q, want %#q with %q", name, got.Data, got.From, got.Note, e.want, e.note)
 		}
 		if string(stored) != e.body {
@@ -209,7 +224,7 @@ func TestBodiesAreShownAsJSONOrRawWithTheReason(t *testing.T) {
 
 func TestBinaryFormatsAreOptIn(t *testing.T) {
 	for name, e := range examples() {
-		if got := new(Decoder).Decode(labelled(e.contentType, "", e.name), []byte(e.body)); string(got.Data) != e.body || got.Note != "" {
+		if got := new(Decoder).Decode(labelled(e.contentType, "", e.name), []byte(e.body)); got.FromBinary {
 			t.Errorf("%s: got %q, %q", name, got.Data, got.Note)
 		}
 	}
@@ -217,7 +232,7 @@ func TestBinaryFormatsAreOptIn(t *testing.T) {
 
 func TestProtobufWithoutAnySchemaIsNoFailure(t *testing.T) {
 	d := Decoder{Formats: must(NewFormats("protobuf", nil))}
-	if got := d.Show(labelled("", "", "shop.Order"), []byte("\x08\x07")); string(got.Data) != `{"1":7}` || got.Failed {
+	if got := d.Decode(labelled("", "", "shop.Order"), []byte("\x08\x07")); string(got.Data) != `{"1":7}` || got.Unread != "" {
 		t.Errorf("got %s, %q", got.Data, got.Note)
 	}
 }
@@ -225,7 +240,7 @@ func TestProtobufWithoutAnySchemaIsNoFailure(t *testing.T) {
 func TestSearchingJSONDoesNotAllocate(t *testing.T) {
 	h, body := labelled("application/json", "utf-8", "shop.Order"), []byte(`{"a":1}`)
 	for _, d := range []*Decoder{{}, {Formats: must(NewFormats(Auto, allSchemas()))}} {
-		if n := testing.AllocsPerRun(10, func() { d.Searchable(h, body) }); n != 0 {
+		if n := testing.AllocsPerRun(10, func() { d.Decode(h, body) }); n != 0 {
 			t.Errorf("%v allocations", n)
 		}
 	}
@@ -255,6 +270,8 @@ func TestSmallBodiesCannotTakeMuchMemory(t *testing.T) {
 		{as: "cbor", body: strings.Repeat("\xc6", 100_000), note: "64 levels"},
 		{as: "cbor", body: "\xc2\x59\xff\xff" + strings.Repeat("9", 0xffff), note: "bits in a number"},
 		{as: "cbor", body: gzipped(strings.Repeat("\x00", 2*limit)), note: "cut: gzip"},
+		{as: Auto, encoding: "br", body: brotliOf(strings.Repeat("\x00", 20*limit)), note: "cut: br"},
+		{as: Auto, encoding: "bzip2", body: unhex("425a6839314159265359e82cee1c00a0a0c800c00000020008200030cc0529a681204d841204f177245385090e82cee1c0"), note: "cut: bzip2"},
 		{as: "Tree", body: deep, note: "64 levels"},
 		{as: "protobuf", body: deep, note: "64 levels"},
 		{as: "Tree", body: gzipped(strings.Repeat("\x0a\x00", limit/2)), note: "32768 values"},
@@ -269,16 +286,16 @@ func TestSmallBodiesCannotTakeMuchMemory(t *testing.T) {
 		d := Decoder{Formats: must(NewFormats(e.as, schemas)), Limit: limit}
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
-		got := d.Show(labelled("", "", ""), []byte(e.body))
+		got := d.Decode(labelled("", e.encoding, ""), []byte(e.body))
 		runtime.ReadMemStats(&after)
-		if used := after.TotalAlloc - before.TotalAlloc; !got.Failed || !strings.Contains(got.Note, e.note) || used > 16*limit {
+		if used := after.TotalAlloc - before.TotalAlloc; got.Unread == "" || !strings.Contains(got.Note, e.note) || used > 16*limit {
 			t.Errorf("%d, %s: allocated %d bytes; the note is %q, want %q", i, e.as, used, got.Note, e.note)
 		}
 	}
 }
 
 func checkShown(t *testing.T, b Body) {
-	if b.JSON && !(json.Valid(b.Data) && utf8.Valid(b.Data)) || b.Failed && b.Note == "" {
+	if b.IsJSON() && !(json.Valid(b.Data) && utf8.Valid(b.Data)) {
 		t.Fatalf("got %q, %q", b.Data, b.Note)
 	}
 }
@@ -292,7 +309,7 @@ func FuzzBody(f *testing.F) {
 	f.Fuzz(func(t *testing.T, body []byte) {
 		for _, as := range append(Choices(), "Order", "Tree") {
 			d.Formats = must(NewFormats(as, schemas))
-			checkShown(t, d.Show(h, body))
+			checkShown(t, d.Decode(h, body))
 		}
 	})
 }
@@ -306,19 +323,19 @@ func FuzzSchema(f *testing.F) {
 		schemas, _ := parseSchemas([]schemaFile{{"fuzz", schema}}, maxExpanded)
 		for _, types := range schemas.types {
 			d := Decoder{Formats: &Formats{schemas: schemas, types: types}, Limit: 64 << 10}
-			checkShown(t, d.Show(h, body))
+			checkShown(t, d.Decode(h, body))
 		}
 	})
 }
 
-func BenchmarkSearchable(b *testing.B) {
+func BenchmarkDecode(b *testing.B) {
 	all := examples()
 	for _, name := range []string{"avro as JSON", "protobuf by parameter", "avro logical types", "msgpack keys", "cbor keys"} {
 		b.Run(name, func(b *testing.B) {
 			e, d := all[name], Decoder{Formats: must(NewFormats(Auto, allSchemas()))}
 			h, body := labelled(e.contentType, e.encoding, e.name), []byte(e.body)
 			for b.Loop() {
-				d.Searchable(h, body)
+				d.Decode(h, body)
 			}
 		})
 	}

@@ -1,9 +1,12 @@
 // Package bodies makes message bodies readable. It decompresses them, converts text to UTF-8, and turns Protobuf, Avro, MessagePack and
 // CBOR into JSON. Every command and page that shows or searches a body uses it. Routing and delivery never do.
 //
+// There is one view of a body, [Decoder.Decode]. A filter that looks for text tries each reading of it, with and without JSON's escapes:
+// see [Decoder.Holds]. [Matcher] applies such tests and selectors, and says when a body was needed but could not be read.
+//
 //	formats, err := bodies.Flags(flags).Load() // after the flags are parsed; nil unless they ask for decoding
 //	d := bodies.Decoder{Formats: formats}
-//	shown := d.Show(&header, body)
+//	shown := d.Decode(&header, body)
 //
 // [Formats] and [Schemas] are immutable. A [Decoder] belongs to one goroutine. The package starts none.
 //

@@ -55,50 +55,6 @@ func NewFormats(as string, schemas *Schemas) (*Formats, error) {
 	return f, nil
 }
 
-// label is what a content type says.
-type label struct {
-	contentType    string
-	format         format
-	typeName       string
-	isJSON, isText bool
-	isSequence     bool // of CBOR values (RFC 8742)
-}
-
-func (d *Decoder) labelOf(h *amqp.Header) *label {
-	if contentType := h.Shortstr(amqp.PropertyContentType); string(contentType) != d.label.contentType {
-		d.label = parseLabel(string(contentType))
-	}
-	return &d.label
-}
-
-// parseLabel is more lenient than package mime: clients invent these types, and do not quote their parameters.
-func parseLabel(contentType string) label {
-	kind, parameters, _ := strings.Cut(contentType, ";")
-	kind = strings.ToLower(strings.TrimSpace(kind))
-	l := label{contentType: contentType, isJSON: isJSON(contentType), isSequence: strings.HasSuffix(kind, "cbor-seq")}
-	for word := range strings.FieldsFuncSeq(kind, func(c rune) bool { return strings.ContainsRune("/+-.", c) }) {
-		switch word { // the last one counts, as in application/avro+json
-		case "protobuf", "proto":
-			l.format = formatProtobuf
-		case "avro":
-			l.format = formatAvro
-		case "msgpack", "messagepack":
-			l.format = formatMsgpack
-		case "cbor":
-			l.format = formatCBOR
-		case "text", "json", "ndjson", "xml":
-			l.format, l.isText = "", true
-		}
-	}
-	for parameter := range strings.SplitSeq(parameters, ";") {
-		switch name, value, _ := strings.Cut(parameter, "="); strings.ToLower(strings.TrimSpace(name)) {
-		case "proto", "messagetype", "type", "schema":
-			l.typeName = strings.Trim(value, `" `)
-		}
-	}
-	return l
-}
-
 // typeNameOf returns the name that a message gives its type.
 func typeNameOf(l *label, h *amqp.Header) string {
 	if l.typeName != "" {
@@ -140,19 +96,21 @@ func isReadable(l *label, data []byte) bool {
 	if (hasPrefix(start, "{") || hasPrefix(start, "[")) && (l.isJSON || json.Valid(data)) {
 		return true
 	}
-	return l.isText && (isText("text/plain", data) && (len(data) == 0 || data[0] < 0x80 || data[0] > 0xbf) || strings.Contains(l.contentType, "-16"))
+	return l.isText && (isText(data) && (len(data) == 0 || data[0] < 0x80 || data[0] > 0xbf) || charsetOf(data) != nil || strings.Contains(l.contentType, "-16"))
 }
 
 // plan is how one body is decoded.
 type plan struct {
-	format  format
-	types   []*messageType // that it may have
-	missing string         // the type that it names, if no schema has that
+	format     format
+	types      []*messageType // that it may have
+	missing    string         // the type that it names, if no schema has that
+	named      bool           // the message names its type
+	isSequence bool           // of CBOR values
 }
 
 // planFor returns a plan with neither format nor types for a body that is not decoded.
 func (f *Formats) planFor(l *label, h *amqp.Header, data []byte) plan {
-	p := plan{format: cmp.Or(l.format, formatOf(data))}
+	p := plan{format: cmp.Or(l.format, formatOf(data)), isSequence: l.isSequence}
 	stated := p.format != ""
 	if !stated && (f.format == "" && len(f.schemas.types) == 0 || isReadable(l, data)) {
 		return plan{}
@@ -160,6 +118,7 @@ func (f *Formats) planFor(l *label, h *amqp.Header, data []byte) plan {
 	name := typeNameOf(l, h)
 	p.format = cmp.Or(p.format, f.format)
 	if p.types = inFormat(f.schemas.named(name), p.format); len(p.types) > 0 {
+		p.named = true
 		return p
 	}
 	if p.types = inFormat(f.types, p.format); len(p.types) > 0 || p.format == "" {
@@ -182,9 +141,21 @@ func inFormat(types []*messageType, f format) []*messageType {
 	return types
 }
 
+// needsFormats has the reasons why a body is not decoded without [Formats].
+var needsFormats = map[format]string{
+	formatProtobuf: "Protobuf needs --decode-as auto or --schema", formatAvro: "Avro needs --decode-as auto or --schema",
+	formatMsgpack: "MessagePack needs --decode-as auto", formatCBOR: "CBOR needs --decode-as auto",
+}
+
 // toJSON decodes a binary format, if the body has one.
-func (d *Decoder) toJSON(b *Body, h *amqp.Header) {
-	p := d.Formats.planFor(d.labelOf(h), h, b.Data)
+func (d *Decoder) toJSON(b *Body, l *label, h *amqp.Header) {
+	if d.Formats == nil {
+		if stated := cmp.Or(l.format, formatOf(b.Data)); stated != "" && !beginsAnObject(b.Data) {
+			b.Unread = needsFormats[stated]
+		}
+		return
+	}
+	p := d.Formats.planFor(l, h, b.Data)
 	if p.format == "" && len(p.types) == 0 {
 		return
 	}
@@ -201,7 +172,7 @@ func (d *Decoder) toJSON(b *Body, h *amqp.Header) {
 		b.fail(fmt.Sprintf("not decoded: %s: %s", p.format, err))
 		return
 	}
-	b.Binary, b.JSON = b.Data, true
+	b.FromBinary, b.madeJSON = true, true
 	b.undid(string(p.format), d.out.json)
 }
 
@@ -215,7 +186,7 @@ func (d *Decoder) follow(p *plan, data []byte) error {
 		return limitError{"bytes", d.limit()}
 	case p.format == formatMsgpack:
 		return whole(d.out.msgpack(data, 0))
-	case p.format == formatCBOR && d.label.isSequence:
+	case p.format == formatCBOR && p.isSequence:
 		return d.out.cborSequence(data)
 	case p.format == formatCBOR:
 		return whole(d.out.cborChecked(data))
@@ -229,8 +200,34 @@ func (d *Decoder) follow(p *plan, data []byte) error {
 			return fmt.Errorf("no schema has the fingerprint %x", data[len(avroSingleObject):avroSingleObjectBytes])
 		}
 		return nil
+	case p.format == formatProtobuf && !p.named && len(p.types) > 0:
+		if err := p.followIndex(data); err != nil {
+			return err
+		}
 	}
 	return d.tryTypes(p, data)
+}
+
+// followIndex replaces each type by the one that Confluent's prefix chooses in the same file. It does nothing without that prefix.
+func (p *plan) followIndex(data []byte) error {
+	index, _ := splitProtobufFrame(data)
+	if index == nil {
+		return nil
+	}
+	var chosen []*messageType
+	for _, t := range p.types {
+		if t.format != formatProtobuf {
+			continue
+		}
+		if other := t.beside[typeAt(t.descriptor.ParentFile(), index)]; other != nil && !slices.Contains(chosen, other) {
+			chosen = append(chosen, other)
+		}
+	}
+	if chosen == nil {
+		return fmt.Errorf("%w: no schema has a message at Confluent's index %v", errNoType, index)
+	}
+	p.types = chosen
+	return nil
 }
 
 var errNoType = errors.New("unknown type")

@@ -45,7 +45,7 @@ func TestARemoteCallerSendsContentAndNoPath(t *testing.T) {
 	as, packed, err := optionsFor("--schema", path).Remote()
 	must(must(0, err), os.Remove(path))
 	d := Decoder{Formats: must(optionsFor("--decode-as", as, "--schema-data", packed).Load())}
-	if got := d.Show(labelled("", "", ""), []byte("\x02A\x00")); string(got.Data) != `{"name":"A","age":null}` {
+	if got := d.Decode(labelled("", "", ""), []byte("\x02A\x00")); string(got.Data) != `{"name":"A","age":null}` {
 		t.Errorf("got %q, %q", got.Data, got.Note)
 	}
 }

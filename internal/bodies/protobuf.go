@@ -15,23 +15,45 @@ import (
 	"google.golang.org/protobuf/types/dynamicpb"
 )
 
-// withoutProtobufFrame removes the prefix of gRPC or Confluent. Both begin with a zero, which no message does.
-func withoutProtobufFrame(data []byte) []byte {
+// splitProtobufFrame removes the prefix of gRPC or Confluent. Both begin with a zero, which no message does. index is nil unless the prefix
+// is Confluent's: it has the type's place in its file, followed by the places of nested types.
+func splitProtobufFrame(data []byte) (index []int64, message []byte) {
 	if len(data) < confluentBytes || data[0] != 0 {
-		return data
+		return nil, data
 	}
 	rest := data[confluentBytes:]
 	if int(binary.BigEndian.Uint32(data[1:])) == len(rest) && (len(rest) == 0 || rest[0] >= 1<<3) { // a length, and a field's tag
-		return rest
+		return nil, rest
 	}
-	indexes, rest, err := avroLong(rest) // the type's place in its file, in Avro's encoding
-	for ; indexes > 0 && err == nil; indexes-- {
-		_, rest, err = avroLong(rest)
+	count, rest, err := avroLong(rest) // Confluent uses Avro's encoding
+	if err != nil || count < 0 || count > maxDepth {
+		return nil, data
 	}
-	if err != nil || indexes < 0 {
-		return data
+	index = make([]int64, max(count, 1)) // an empty list stands for the first type
+	for i := range count {
+		if index[i], rest, err = avroLong(rest); err != nil {
+			return nil, data
+		}
 	}
-	return rest
+	return index, rest
+}
+
+func withoutProtobufFrame(data []byte) []byte {
+	_, message := splitProtobufFrame(data)
+	return message
+}
+
+// typeAt returns the type at Confluent's index, or nil.
+func typeAt(file protoreflect.FileDescriptor, index []int64) (t protoreflect.MessageDescriptor) {
+	within := file.Messages()
+	for _, i := range index {
+		if i < 0 || i >= int64(within.Len()) {
+			return nil
+		}
+		t = within.Get(int(i))
+		within = t.Messages()
+	}
+	return t
 }
 
 // protobufWriter writes messages whose types are known.

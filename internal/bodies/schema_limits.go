@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 
+	"github.com/twmb/avro"
 	"google.golang.org/protobuf/types/descriptorpb"
 )
 
@@ -53,8 +54,23 @@ func trimAvro(value any, depth int) (err error) {
 				delete(v, key)
 			}
 		}
+		if v["logicalType"] == nil || err == nil && !hasValidLogicalType(v) { // the specification says to ignore an invalid one
+			delete(v, "logicalType")
+			delete(v, "precision")
+			delete(v, "scale")
+		}
 	}
 	return err
+}
+
+// hasValidLogicalType asks the library, which refuses a whole schema for one invalid logical type.
+func hasValidLogicalType(schema map[string]any) bool {
+	if _, simple := schema["type"].(string); !simple || schema["fields"] != nil || schema["items"] != nil || schema["values"] != nil {
+		return false
+	}
+	text, _ := json.Marshal(schema) // it was JSON before
+	_, err := avro.Parse(string(text), avroNames())
+	return err == nil
 }
 
 // checkNames takes the messages within a name of some bytes.

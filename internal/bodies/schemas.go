@@ -36,7 +36,8 @@ type Schemas struct {
 type messageType struct {
 	name       string
 	format     format
-	descriptor protoreflect.MessageDescriptor // nil for Avro
+	descriptor protoreflect.MessageDescriptor                  // nil for Avro
+	beside     map[protoreflect.MessageDescriptor]*messageType // the types of the same descriptor set
 	write      func(w *writer, body []byte) error
 }
 
@@ -175,11 +176,13 @@ func (s *Schemas) addProtobuf(data []byte) error {
 			}
 		}
 	}
+	types := make(map[protoreflect.MessageDescriptor]*messageType)
 	for _, t := range all {
 		name := string(t.FullName())
-		s.add(&messageType{name, formatProtobuf, t, func(w *writer, body []byte) error {
+		types[t] = &messageType{name, formatProtobuf, t, types, func(w *writer, body []byte) error {
 			return protobufWriter{w, s}.decode(t, withoutProtobufFrame(body), 0)
-		}}, !contained[t] && !strings.HasPrefix(name, "google."))
+		}}
+		s.add(types[t], !contained[t] && !strings.HasPrefix(name, "google."))
 	}
 	return nil
 }

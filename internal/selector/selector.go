@@ -2,6 +2,7 @@ package selector
 
 import (
 	"fmt"
+	"slices"
 	"unicode/utf8"
 )
 
@@ -35,6 +36,15 @@ func (s *Selector) Size() int64 {
 		return 0
 	}
 	return 32 + s.root.size()
+}
+
+// TestsBodyForNull reports whether s can be true because a field of the body is missing.
+func (s *Selector) TestsBodyForNull() bool { return s != nil && s.root.hasBodyField(false) }
+
+// hasBodyField reports whether a field of the body is tested for NULL within n. tested says that n itself is.
+func (n *node) hasBodyField(tested bool) bool {
+	tested = tested || n.op == opIsNull || n.op == opExists
+	return tested && n.field != nil && n.field.path != nil || slices.ContainsFunc(n.args, func(arg *node) bool { return arg.hasBodyField(tested) })
 }
 
 // Error says why a text is not a selector.

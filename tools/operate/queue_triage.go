@@ -49,6 +49,7 @@ func filterFlags(c *cobra.Command) *messageFilter {
 	}
 	c.Flags().String("since", "", "only messages that entered the queue at or after this `time`, such as 2h (ago) or 15:04")
 	c.Flags().String("until", "", "only messages that entered the queue up to this `time`; that moment or day is included")
+	c.Flags().Bool(api.IncludeUndecodedFlag, false, api.IncludeUndecodedUsage)
 	filter := &messageFilter{
 		c: c, vhost: vhostFlag(c),
 		records:  c.Flags().Int64Slice("record", nil, "only the messages with these record `numbers`"),
@@ -72,6 +73,9 @@ func (f *messageFilter) request() object {
 	}
 	if f.c.Flag("up-to").Changed {
 		ask["up_to"] = *f.upTo
+	}
+	if f.c.Flag(api.IncludeUndecodedFlag).Value.String() == "true" { // an older broker refuses the field
+		ask["include_undecoded"] = true
 	}
 	return ask
 }
@@ -316,6 +320,9 @@ func triaging(c *cobra.Command, participle string, complete func(ask object) err
 		end, err := f.scan(ctx, a, args[0], c.Name(), ask, nil)
 		if err != nil && end.Done == 0 {
 			return err
+		}
+		if end.Undecoded.Bodies > 0 && ask["selector"] != nil && ask["include_undecoded"] == nil {
+			note(c, "Messages that could not be decoded are left alone; --%s takes their fields for NULL.", api.IncludeUndecodedFlag)
 		}
 		skipped := onlyIf(end.Gone > 0, fmt.Sprintf("; %d skipped: already consumed, unacked or waiting", end.Gone))
 		outcome := participle + onlyIf(end.Edited != "", " with edited "+terminal.Safe(end.Edited))

@@ -19,29 +19,31 @@ func (r *Renderer) body(p *segment.Publish, flags segment.Flags) body {
 	if !r.cfg.Decode && (r.cfg.Format != JSON || flags&segment.FlagAMQP1 == 0) {
 		return body{data: p.Body}
 	}
-	b := bodies.Body{Data: p.Body}
-	switch header, err := amqp.ParseHeader(p.Header); {
-	case err != nil:
-		b.Note = "not decoded: " + err.Error()
-	case !r.cfg.Decode:
-		if value, ok := sections.BodyOf(&header, p.Body); ok {
-			b = bodies.Body{Data: value.Data, JSON: value.JSON, Section: value.Section}
-		}
-	case r.cfg.Format == Hex:
-		b = r.decoder.Unpack(&header, p.Body)
-	case r.cfg.Format == Raw && !r.cfg.Terminal:
-		b = r.decoder.Decode(&header, p.Body)
-	default:
-		b = r.decoder.Show(&header, p.Body)
+	header, err := amqp.ParseHeader(p.Header)
+	if err != nil {
+		return body{data: p.Body, note: "not decoded: " + err.Error()}
 	}
-	return body{data: b.Data, json: b.JSON, note: b.Note, section: b.Section, from: b.From}
+	if !r.cfg.Decode {
+		if value, ok := sections.BodyOf(&header, p.Body); ok {
+			return body{data: value.Data, json: value.JSON, section: value.Section}
+		}
+		return body{data: p.Body}
+	}
+	b := r.decoder.Decode(&header, p.Body)
+	if r.cfg.Format == Hex || r.cfg.Format == Raw && !r.cfg.Terminal && !b.FromBinary { // these are about bytes
+		if b.Note != b.Unread {
+			b.Note = ""
+		}
+		return body{data: b.Unpacked, note: b.Note}
+	}
+	return body{data: b.Data, json: b.IsJSON(), note: b.Note, section: b.Section, from: b.From}
 }
 
 // BodyDecoder makes bodies searchable. The zero value is ready for use, by one goroutine.
 type BodyDecoder struct{ decoder bodies.Decoder }
 
-// Decode decompresses up to 16 MiB of a body and converts UTF-16 to UTF-8. A value of AMQP 1.0 becomes text or JSON. Any other body is
+// Decode decompresses up to 16 MiB of a body and converts its text to UTF-8. A value of AMQP 1.0 becomes text or JSON. Any other body is
 // returned as it is, without allocating. The result is valid until the next call.
 func (d *BodyDecoder) Decode(header *amqp.Header, data []byte) []byte {
-	return d.decoder.Searchable(header, data).Data
+	return d.decoder.Decode(header, data).Data
 }

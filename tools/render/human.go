@@ -1,9 +1,7 @@
 package render
 
 import (
-	"bytes"
 	"encoding/hex"
-	"encoding/json"
 	"fmt"
 	"maps"
 	"math"
@@ -13,6 +11,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/millrace-mq/millrace/internal/bodies"
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/internal/units"
@@ -189,9 +188,8 @@ func (r *Renderer) humanBody(p *segment.Publish, flags segment.Flags) {
 	}
 	data := b.data
 	if b.json {
-		var pretty bytes.Buffer
-		if json.Indent(&pretty, data, "", "  ") == nil { // it is valid
-			data = pretty.Bytes()
+		if indented, ok := bodies.Indent(data); ok {
+			data = indented
 		}
 	}
 	left, text := 0, utf8.Valid(data)

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/message/lossless"
 	"github.com/millrace-mq/millrace/internal/pins"
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
@@ -358,6 +359,9 @@ func (r *Renderer) messageFields(o *object, p *segment.Publish, flags segment.Fl
 	}
 	if b.note != "" {
 		o.text("body_note", b.note)
+	}
+	if kept := lossless.Numbers(b.data); kept != "" {
+		o.text("exact_numbers", kept)
 	}
 	return nil
 }

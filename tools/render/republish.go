@@ -13,6 +13,8 @@ func (o *object) importFields(e *Entry, p *segment.Publish) {
 	flags := e.Record.Flags()
 	if e.HeldBy != "" {
 		o.text("queue", e.HeldBy)
+		exchange, key := amqp.Keys(p.Keys).Split()
+		o.text("exact_route", lossless.Route(string(exchange), string(key)))
 	}
 	if flags&segment.FlagMoved != 0 {
 		o.flag("moved")

@@ -42,9 +42,8 @@ func (t *ContentTest) Test(r segment.Record, p *segment.Publish) (passes, certai
 	case history.IsSecret(p), f.over: // Match masks a secret, and reports a test that takes too long
 		return false, false
 	default:
-		undecoded := f.Undecoded().Bodies
 		passes = f.matchMessage(r.LSN(), p, r.Flags())
-		return passes, !f.over && f.Undecoded().Bodies == undecoded // Match must count such a body
+		return passes, !f.over && f.text.Unread() == "" // Match must count such a body
 	}
 }
 

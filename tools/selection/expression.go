@@ -45,12 +45,17 @@ type fields struct {
 	UserID          string         `expr:"user_id"`
 	AppID           string         `expr:"app_id"`
 	ClusterID       string         `expr:"cluster_id"`
+
+	Readings []string `expr:"$readings"` // of the body; it must be last
 }
+
+// readingsField is not for users: see [names.Visit].
+const readingsField = "$readings"
 
 // Fields lists the names that --where knows, in a sensible order, for a command's help.
 func Fields() []string {
 	kind := reflect.TypeFor[fields]()
-	names := make([]string, kind.NumField())
+	names := make([]string, kind.NumField()-1)
 	for i := range names {
 		names[i] = kind.Field(i).Tag.Get("expr")
 	}
@@ -62,7 +67,8 @@ type expression struct {
 	program *vm.Program
 	machine vm.VM
 	asks    map[string]bool // by name of a field
-	loops   bool            // it may take any time
+	sought  []byte
+	loops   bool // it may take any time
 	failed  uint64
 	err     error // of the first that failed
 }
@@ -76,17 +82,27 @@ func compileExpression(source string) (*expression, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w\nfields: %s", err, strings.Join(Fields(), ", "))
 	}
-	return &expression{program: program, asks: asked.seen, loops: asked.loops}, nil
+	return &expression{program: program, asks: asked.seen, sought: asked.sought, loops: asked.loops}, nil
 }
 
 // names notes the fields that an expression asks for, so that no others are made ready.
 type names struct {
-	seen  map[string]bool
-	loops bool // it has something that is done for each element of a list
+	seen   map[string]bool
+	sought []byte // the texts that it looks for in the body
+	loops  bool   // it has something that is done for each element of a list
 }
 
-// Visit is called for each node of the expression.
+// Visit is called for each node of the expression. It makes body contains "x" and body matches "x" try each reading of the body.
 func (n *names) Visit(node *ast.Node) {
+	if test, ok := (*node).(*ast.BinaryNode); ok && (test.Operator == "contains" || test.Operator == "matches") && test.Left.String() == "body" {
+		if text, literal := test.Right.(*ast.StringNode); literal {
+			n.seen[readingsField], n.sought = true, append(n.sought, text.Value...)
+			ast.Patch(node, &ast.BuiltinNode{Name: "any", Arguments: []ast.Node{
+				&ast.IdentifierNode{Value: readingsField},
+				&ast.PredicateNode{Node: &ast.BinaryNode{Operator: test.Operator, Left: &ast.PointerNode{}, Right: test.Right}},
+			}})
+		}
+	}
 	if _, ok := (*node).(*ast.PredicateNode); ok {
 		n.loops = true
 	}
@@ -132,7 +148,13 @@ func (e *expression) message(f *Filter, r segment.Record, kind string, p *segmen
 	env.DeadLettered = r.Flags()&segment.FlagDeadLettered != 0
 	header, err := amqp.ParseHeader(p.Header)
 	if e.asks["body"] {
-		env.Body = f.bodyText(&header, p.Body)
+		env.Body = string(f.text.Body().Data)
+	}
+	if e.asks[readingsField] {
+		f.text.AnyText(e.sought, func(text []byte) bool {
+			env.Readings = append(env.Readings, string(text))
+			return false
+		})
 	}
 	if err == nil {
 		err = e.properties(&env, &header, r.Flags())
@@ -141,18 +163,12 @@ func (e *expression) message(f *Filter, r segment.Record, kind string, p *segmen
 		e.fault(err)
 		return false
 	}
-	return e.holds(f, &env)
-}
-
-// bodyText returns a body, or the text of a value of AMQP 1.0.
-func (f *Filter) bodyText(h *amqp.Header, body []byte) string {
-	if f.decoded != nil {
-		return string(f.decoded.bytes())
+	holds := e.holds(f, &env)
+	if !e.asks["body"] || !f.text.Doubt() || !holds || f.text.IncludeUnread {
+		return holds
 	}
-	if value, ok := sections.BodyOf(h, body); ok {
-		return string(value.Data)
-	}
-	return string(body)
+	env.Body, env.Readings = "", nil // if it also holds without a body, it may hold only because the text is missing
+	return !e.holds(f, &env)
 }
 
 func (e *expression) properties(env *fields, h *amqp.Header, flags segment.Flags) error {

@@ -1,14 +1,13 @@
 package selection
 
 import (
-	"bytes"
 	"fmt"
 	"regexp"
 	"slices"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/bodies"
-	"github.com/millrace-mq/millrace/internal/message/msgfield"
 	"github.com/millrace-mq/millrace/internal/selector"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -38,10 +37,10 @@ type Filter struct {
 	body       []byte
 	bodyLike   *regexp.Regexp
 	selector   *selector.Selector
-	evaluator  selector.Evaluator[msgfield.Message]
 	where      *expression
 	unroutable bool
-	decoded    *decodedBody // nil if decoding is off
+	text       bodies.Matcher
+	undecoded  api.Undecoded
 
 	messages bool // a test that only a message can pass
 	passed   bool // the current record has passed those tests: see MatchTested
@@ -65,9 +64,7 @@ func (s *Selection) Compile(now time.Time, names Names) (*Filter, error) {
 	if err != nil {
 		return nil, err
 	}
-	if formats != nil {
-		f.decoded = &decodedBody{decoder: bodies.Decoder{Formats: formats}}
-	}
+	f.text.Formats, f.text.IncludeUnread = formats, s.IncludeUndecoded
 	if f.bounds, err = s.bounds(now); err != nil {
 		return nil, err
 	}
@@ -174,21 +171,23 @@ func (f *Filter) matchPublish(r segment.Record, when time.Time, queues []segment
 		return true
 	}
 	p, err := history.MaskBody(r).Publish()
-	return err == nil && f.matchMessage(r.LSN(), &p, r.Flags()) && (f.where == nil || f.where.message(f, r, r.Kind().String(), &p, when, queues))
+	if err != nil {
+		return false
+	}
+	defer f.countUnread(r.LSN())
+	return f.matchMessage(r.LSN(), &p, r.Flags()) && (f.where == nil || f.where.message(f, r, r.Kind().String(), &p, when, queues))
 }
 
 // matchMessage applies the tests that only a message can pass.
 func (f *Filter) matchMessage(lsn segment.LSN, p *segment.Publish, flags segment.Flags) bool {
-	if f.decoded != nil {
-		f.decoded.begin(lsn, p)
-	}
+	f.text.Begin(p.Header, p.Body)
 	switch {
 	case len(f.exchange) > 0 && !f.matchExchange(p),
 		f.keys != nil && !f.keys.match(p, flags),
 		len(f.headers) > 0 && !f.matchHeaders(p.Header),
-		len(f.body) > 0 && !bytes.Contains(f.bodyOf(p), f.body),
+		len(f.body) > 0 && !f.text.Contains(f.body),
 		f.selector != nil && !f.matchSelector(p, flags),
-		f.bodyLike != nil && !f.matchBody(lsn, f.bodyOf(p)):
+		f.bodyLike != nil && !f.matchBody(lsn):
 		return false
 	}
 	return true
@@ -201,14 +200,6 @@ func (f *Filter) matchExchange(p *segment.Publish) bool {
 	}
 	link, _ := p.Link()
 	return link.Exchange != "" && slices.Contains(f.exchange, link.Exchange)
-}
-
-func (f *Filter) matchBody(lsn segment.LSN, body []byte) bool {
-	if len(body) <= quick {
-		return f.bodyLike.Match(body)
-	}
-	body = bytes.Clone(body)
-	return limited(f, "--body-regexp", lsn, func() bool { return f.bodyLike.Match(body) })
 }
 
 func (f *Filter) ofVHost(r segment.Record) bool {
@@ -274,8 +265,11 @@ func (f *Filter) matchBranch(r segment.Record, when time.Time, queues []segment.
 		return !f.messages && f.toQueues(queues) && (f.where == nil || f.where.other(f, r, history.TransactionKind, when))
 	}
 	p, flags, routed := b.Message()
-	return (f.toQueues(queues) || f.toQueues(routed)) && f.matchMessage(r.LSN(), &p, flags) &&
-		(f.where == nil || f.where.message(f, r, history.TransactionKind, &p, when, routed))
+	if !f.toQueues(queues) && !f.toQueues(routed) {
+		return false
+	}
+	defer f.countUnread(r.LSN())
+	return f.matchMessage(r.LSN(), &p, flags) && (f.where == nil || f.where.message(f, r, history.TransactionKind, &p, when, routed))
 }
 
 func (f *Filter) toQueues(queues []segment.QueueID) bool {

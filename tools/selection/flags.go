@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/bodies"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/tools/history"
@@ -33,7 +34,9 @@ type Selection struct {
 	Unroutable bool   // only messages that no binding matched
 	Selector   string // in the language of x-selector
 
-	Decoding *bodies.Options // how the tests read bodies; nil leaves them as they are stored
+	Decoding *bodies.Options // turns on the binary formats; it may be nil
+	// IncludeUndecoded lets a test for missing content select a body that could not be decoded.
+	IncludeUndecoded bool
 }
 
 // Flags registers the flags of a selection and returns where their values will be.
@@ -48,13 +51,14 @@ func Flags(flags *pflag.FlagSet) *Selection {
 	flags.StringArrayVar(&s.Queues, "queue", nil, "select records of the queue with this `name`: its messages, acks, consumers and so on (repeatable)")
 	flags.StringArrayVar(&s.Keys, "key", nil, "select messages whose routing key matches this topic `pattern`: * is one word, # any number of words (repeatable)")
 	flags.StringArrayVar(&s.Headers, "header", nil, "select messages with this header: `name=value`, or name for any value (repeatable; all must match)")
-	flags.StringVar(&s.Body, "body", "", "select messages whose body contains this `text`; only --decode-as decompresses it")
+	flags.StringVar(&s.Body, "body", "", "select messages whose body contains this `text`")
 	flags.StringVar(&s.BodyLike, "body-regexp", "", "select messages whose body matches this regular `expression` (Go syntax)")
 	flags.StringVar(&s.Selector, "selector", "", "select messages for which this SQL `condition` on headers, properties and JSON body is true, such as \"tenant = 'acme' AND body.total > 100\"")
 	flags.StringVar(&s.Where, "where", "", "select records for which this `expression` is true, such as size > 1000 && headers[\"tenant\"] == \"acme\"")
 	flags.BoolVar(&s.Unroutable, "unroutable", false, "select unroutable messages")
 	flags.Uint64Var(&s.Limit, "limit", 0, "stop after this `number` of records")
 	s.Decoding = bodies.LogFlags(flags)
+	flags.BoolVar(&s.IncludeUndecoded, api.IncludeUndecodedFlag, false, api.IncludeUndecodedUsage)
 	return s
 }
 

@@ -79,12 +79,7 @@ func (f *Filter) matchSelector(p *segment.Publish, flags segment.Flags) bool {
 	if err != nil {
 		return false
 	}
-	if f.decoded != nil {
-		f.decoded.evaluator.Reset(decodedMessage{msgfield.New(p.Keys, &header, flags, nil), f.decoded})
-		return f.decoded.evaluator.Matches(f.selector)
-	}
-	f.evaluator.Reset(msgfield.New(p.Keys, &header, flags, p.Body))
-	return f.evaluator.Matches(f.selector)
+	return f.text.Satisfies(f.selector, msgfield.New(p.Keys, &header, flags, nil))
 }
 
 // headerTest asks for a header.

@@ -23,6 +23,9 @@
 // The table "remove" is in the remove*_test.go files. Its rows are the commands by which an operator removes messages. Each needs a dry run,
 // an audit entry with the count, and an undo that outlasts other traffic and kill -9. A new command or route fails until it has a row or a reason.
 //
+// The table "find" is in the find*_test.go files. Its rows are the commands and routes that select messages by their content, and its columns are
+// bodies as senders write them. Each filter must choose by the text, and count the bodies that it could not read. A new filter needs a row.
+//
 // Add a new fault as a case, so that every way meets it. Take the expected result from what a user wants, not from the reference.
 // site_test.go has the brokers and the cells, which know nothing of any table.
 package contract

@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -88,22 +89,25 @@ func (c *cell) do(line string) (string, error) {
 	if isRequest(line) {
 		return c.request(line)
 	}
-	args := strings.Fields(line)
-	if args[0] != "vhost" && args[0] != "audit" {
-		args = append(args, "--vhost", c.vhost)
-	}
-	switch {
-	case strings.Contains(line, " --url "):
-	case c.site.shards > 0: // a follower's folder may lack the latest records
-		args = append(args, "--url", c.site.api)
-	default:
-		args = append(args, "--data", c.site.broker.Dir)
-	}
-	result := brokertest.Run(c.t, args...)
+	result := brokertest.Run(c.t, c.withPlace(strings.Fields(line))...)
 	if result.Code != 0 {
 		return "", fmt.Errorf("%s: exit code %d: %s%s", line, result.Code, result.Stdout, result.Stderr)
 	}
 	return result.Stdout, nil
+}
+
+// withPlace adds the flags for the cell's virtual host and broker to a command.
+func (c *cell) withPlace(args []string) []string {
+	if args[0] != "vhost" && args[0] != "audit" && !slices.Contains(args, "explain") {
+		args = append(args, "--vhost", c.vhost)
+	}
+	switch {
+	case slices.Contains(args, "--url"):
+		return args
+	case c.site.shards > 0: // a follower's folder may lack the latest records
+		return append(args, "--url", c.site.api)
+	}
+	return append(args, "--data", c.site.broker.Dir)
 }
 
 func (c *cell) request(line string) (string, error) {

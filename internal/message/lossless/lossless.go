@@ -3,6 +3,8 @@ package lossless
 import (
 	"bytes"
 	"errors"
+	"fmt"
+	"hash/crc32"
 	"unicode/utf8"
 
 	"github.com/millrace-mq/millrace/internal/message/sections"
@@ -22,6 +24,8 @@ const (
 	safeInteger = 1e15
 	// plainDepth is how deep tables and arrays are examined. Deeper ones are kept whole.
 	plainDepth = 4
+	// maxDepth is how deep package amqp reads them.
+	maxDepth = 64
 )
 
 var emptyHeader = amqp.AppendHeader(nil, 0, &amqp.Properties{})
@@ -30,12 +34,15 @@ var emptyHeader = amqp.AppendHeader(nil, 0, &amqp.Properties{})
 func AppendProperties(dst []byte, h *amqp.Header, flags segment.Flags) []byte {
 	table, _ := h.Headers()
 	if seconds, _ := h.Timestamp(); flags&foreign != 0 && len(table) > 0 || seconds >= safeInteger {
-		return append(append(dst, byte(flags&foreign)), h.Raw...)
+		dst = append(append(dst, byte(flags&foreign)), h.Raw...)
+		kept, _ := amqp.ParseHeader(dst[len(dst)-len(h.Raw):]) // it is a copy of h
+		hideTexts(&kept, flags)
+		return dst
 	}
 	var kept []byte
 	for fields := table.Scan(); fields.Next(); {
 		if key := fields.Key(); string(key) == "x-death" || IsSummaryName(key) || !isPlainText(key) || !isPlain(fields.Value(), 0) {
-			kept = AppendValue(amqp.AppendShortstr(kept, string(key)), fields.Value())
+			kept = appendWithoutTexts(amqp.AppendShortstr(kept, string(key)), fields.Value(), 0)
 		}
 	}
 	if len(kept) == 0 {
@@ -123,4 +130,12 @@ func AppendSection(dst, content []byte) []byte {
 		return wire.AppendString(dst, content)
 	}
 	return wire.AppendBinary(dst, content)
+}
+
+// Route returns the value of exact_route. A line that names a queue goes there, so an import can only warn if its route has been edited.
+func Route(exchange, key string) string {
+	if !utf8.ValidString(exchange + key) { // JSON has other forms for these
+		return ""
+	}
+	return fmt.Sprintf("%08x", crc32.ChecksumIEEE([]byte(exchange+"\x00"+key)))
 }

@@ -16,8 +16,8 @@ import (
 	"github.com/millrace-mq/millrace/server/amqp"
 )
 
-// maxShown is the size of the largest value that is decoded for display. Decoded values take many times their size.
-const maxShown = 1 << 20
+// MaxShown is the size of the largest value that is decoded for display. Decoded values take many times their size.
+const MaxShown = 1 << 20
 
 // ShownAs is the name of the header under which tools show the result of [Show].
 const ShownAs = "x-amqp-1.0"
@@ -106,7 +106,7 @@ func BodyOf(h *amqp.Header, body []byte) (Body, bool) {
 			return b, true
 		}
 	}
-	if len(body) > maxShown {
+	if len(body) > MaxShown {
 		return Body{}, false
 	}
 	list, start := wire.BeginCompound(nil) // so that one limit applies to all sections
@@ -133,7 +133,7 @@ func BodyOf(h *amqp.Header, body []byte) (Body, bool) {
 }
 
 func show(v wire.Value) any {
-	if len(v) > maxShown {
+	if len(v) > MaxShown {
 		return nil
 	}
 	decoded, _ := v.Decode()

@@ -49,3 +49,19 @@ func FromMQTT(h *amqp.Header, flags segment.Flags) bool {
 	_, data, _ := Of(h, flags)
 	return !IsAMQP010(data)
 }
+
+// MQTTProperties returns the encoded properties in the data that MQTT wrote, or nil.
+func MQTTProperties(data []byte) []byte {
+	const hasTopic, hasOrigin, hasProperties, originSize = 8, 16, 32, 8
+	if len(data) == 0 || IsAMQP010(data) || data[0]&hasProperties == 0 {
+		return nil
+	}
+	at := 1
+	if data[0]&hasOrigin != 0 {
+		at += originSize
+	}
+	if data[0]&hasTopic != 0 && at < len(data) {
+		at += 1 + int(data[at])
+	}
+	return data[min(at, len(data)):]
+}

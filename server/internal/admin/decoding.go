@@ -21,15 +21,16 @@ const (
 // A decoder can take many times maxDecoded, so all requests of the process share two, one body at a time.
 var (
 	decoderTurns = make(chan struct{}, 2)
-	decoders     = sync.Pool{New: func() any { return &bodies.Decoder{Limit: maxDecoded} }}
+	decoders     = sync.Pool{New: func() any { return &bodies.Matcher{Decoder: bodies.Decoder{Limit: maxDecoded}} }}
 )
 
 // withDecoder lends a decoder to use, which must not wait for the client.
-func withDecoder(formats *bodies.Formats, use func(*bodies.Decoder)) {
+func withDecoder(formats *bodies.Formats, use func(*bodies.Matcher)) {
 	decoderTurns <- struct{}{}
-	d := decoders.Get().(*bodies.Decoder)
+	d := decoders.Get().(*bodies.Matcher)
 	defer func() {
-		d.Formats = nil
+		d.Formats, d.IncludeUnread = nil, false
+		d.Begin(nil, nil)
 		decoders.Put(d)
 		<-decoderTurns
 	}()
@@ -46,7 +47,7 @@ func (r *request) formats(field func(name string) string) (_ *bodies.Formats, er
 		if err := r.memory.reserve(sentSchemasCost); err != nil {
 			return nil, err
 		}
-		withDecoder(nil, func(*bodies.Decoder) { schemas, err = bodies.UnpackSchemas(sent) })
+		withDecoder(nil, func(*bodies.Matcher) { schemas, err = bodies.UnpackSchemas(sent) })
 		if err != nil {
 			return nil, badRequest("schema_data: " + err.Error())
 		}
@@ -64,21 +65,10 @@ func (r *request) formats(field func(name string) string) (_ *bodies.Formats, er
 	return formats, nil
 }
 
-// decodeBody leaves a large text in its character set, since a conversion would copy it.
-func decodeBody(d *bodies.Decoder, h *amqp.Header, stored []byte) bodies.Body {
-	if len(stored) > maxDecoded {
-		return d.Decode(h, stored)
-	}
-	return d.Selectable(h, stored)
-}
-
-// decodedPayload returns nil if decoding is off or has nothing to add. A negative truncate keeps the whole text.
+// decodedPayload returns nil if decoding has nothing to add. formats may be nil. A negative truncate keeps the whole text.
 func decodedPayload(formats *bodies.Formats, h *amqp.Header, stored []byte, truncate int64) (p *api.DecodedPayload) {
-	if formats == nil {
-		return nil
-	}
-	withDecoder(formats, func(d *bodies.Decoder) {
-		b := decodeBody(d, h, stored)
+	withDecoder(formats, func(d *bodies.Matcher) {
+		b := d.Decode(h, stored)
 		if b.From == "" && b.Note == "" {
 			return
 		}
@@ -95,20 +85,17 @@ func decodedPayload(formats *bodies.Formats, h *amqp.Header, stored []byte, trun
 
 // match applies the scan's filter. work is the number of bytes that decoding counts as.
 func (s *queueScan) match(record segment.Record, now int64) (key triage.Key, chosen bool, work int) {
-	if s.formats == nil || s.filter.Selector == nil && len(s.filter.Text) == 0 {
-		key, chosen = s.filter.Match(record, now)
+	if !s.filter.ReadsBodies() {
+		key, chosen = s.filter.Match(record, now, nil)
 		return key, chosen, 0
 	}
-	withDecoder(s.formats, func(d *bodies.Decoder) {
-		key, chosen = s.filter.MatchDecoded(record, now, func(h *amqp.Header, stored []byte) ([]byte, string) {
-			b := decodeBody(d, h, stored)
-			if b.Failed {
-				work = scannedAtOnce / 16 // it may have reached a limit
-				return b.Data, b.Note
-			}
-			work = len(b.Data)
-			return b.Data, ""
-		}, s.line.Undecoded.Count)
+	withDecoder(s.formats, func(m *bodies.Matcher) {
+		m.IncludeUnread = s.includeUndecoded
+		key, chosen = s.filter.Match(record, now, m)
+		if reason := m.Unread(); reason != "" {
+			s.line.Undecoded.Count(uint64(record.LSN()), reason)
+		}
+		work = m.Work()
 	})
 	return key, chosen, work
 }

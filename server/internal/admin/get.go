@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"unicode/utf8"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/bodies"
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/internal/message/sections"
@@ -57,7 +58,8 @@ type fetch struct {
 	base64   bool            // for text too
 	truncate int64           // negative keeps whole payloads
 	inLines  bool            // the caller separates the messages
-	formats  *bodies.Formats // nil leaves out payload_decoded
+	formats  *bodies.Formats // may be nil
+	decodes  bool            // add payload_decoded even without formats
 
 	r       *request
 	out     *bufio.Writer
@@ -281,7 +283,11 @@ func (f *fetch) writeMessage(record segment.Record, d *queue.Delivery, o object)
 	if err != nil {
 		return err
 	}
-	if decoded := decodedPayload(f.formats, &m.Header, m.Body[0], f.truncate); decoded != nil {
+	var decoded *api.DecodedPayload
+	if f.decodes || f.formats != nil {
+		decoded = decodedPayload(f.formats, &m.Header, m.Body[0], f.truncate)
+	}
+	if decoded != nil {
 		o["payload_decoded"] = decoded
 		if decoded.Text != nil {
 			f.bytes += int64(len(*decoded.Text))

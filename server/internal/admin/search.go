@@ -25,7 +25,7 @@ const (
 )
 
 // searchFlags are the query parameters that any user may pass on to 'millrace log search'. The other filters are for administrators.
-var searchFlags = []string{"since", "from", "to", "partial", "selector", "publisher", api.DecodeAsFlag, api.SchemaDataFlag}
+var searchFlags = []string{"since", "from", "to", "partial", "selector", "publisher", api.DecodeAsFlag, api.SchemaDataFlag, api.IncludeUndecodedFlag}
 
 // searchMessages answers with the lines of 'millrace log search'. An administrator searches the whole log.
 func searchMessages(r *request) (any, error) {

@@ -59,7 +59,7 @@ func downloadMessages(r *request) (any, error) {
 func (s *queueScan) send(from match, count int, truncate int64) error {
 	f := &fetch{r: s.r, truncate: truncate, inLines: true, out: bufio.NewWriterSize(s.out, 32<<10)}
 	if !s.quiet { // a download has only the stored bytes
-		f.formats = s.formats
+		f.formats, f.decodes = s.formats, true
 	}
 	return s.each(func(found []match) error {
 		for _, m := range found {

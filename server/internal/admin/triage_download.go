@@ -3,6 +3,7 @@ package admin
 import (
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/internal/message/lossless"
+	"github.com/millrace-mq/millrace/internal/message/sections"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 )
@@ -19,6 +20,8 @@ func (s *queueScan) addImportFields(o object, record segment.Record, truncate in
 	}
 	flags := record.Flags()
 	o["vhost"], o["queue"] = s.r.names["vhost"], exactText(s.queue.Name)
+	exchange, key := amqp.Keys(p.Keys).Split()
+	o["exact_route"] = lossless.Route(string(exchange), string(key))
 	if flags&segment.FlagDeadLettered != 0 {
 		o["dead_lettered"] = true
 	}
@@ -38,6 +41,13 @@ func (s *queueScan) addImportFields(o object, record segment.Record, truncate in
 		}
 		if kept := lossless.Body(&header, p.Body); len(kept) > 0 {
 			o["exact_body"] = kept
+		}
+		shown := p.Body
+		if value, ok := sections.BodyOf(&header, p.Body); ok {
+			shown = value.Data
+		}
+		if kept := lossless.Numbers(shown); kept != "" {
+			o["exact_numbers"] = kept
 		}
 		return nil
 	})

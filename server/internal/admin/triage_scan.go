@@ -32,18 +32,20 @@ const (
 )
 
 // filterFields are the fields of a body that choose messages.
-var filterFields = []string{"selector", "text", "cause", "source", "header", "value", "records", "offsets", "up_to", "since", "until", "decode_as", "schema_data"}
+var filterFields = []string{"selector", "text", "cause", "source", "header", "value", "records", "offsets", "up_to", "since", "until", "decode_as", "schema_data", "include_undecoded"}
 
 // queueScan is an answer that reads a queue's messages in log order, and reports in lines of [api.TriageLine]. It runs in the broker,
 // unlike a search of the log, because it reads only what the queue's index names, and an action must claim what it finds.
 type queueScan struct {
 	filter  triage.Filter
-	formats *bodies.Formats // nil if decoding is off
+	formats *bodies.Formats // nil leaves the binary formats undecoded
 	within  segment.Range
 	records []segment.LSN // ascending; nil is all
 	offsets []uint64      // of the messages in those records that are bundles; ascending; nil is all
 	work    func() error
 	quiet   bool // send no progress, so that all lines but the last are messages
+
+	includeUndecoded bool
 
 	r        *request
 	ctx      context.Context
@@ -77,7 +79,7 @@ func (r *request) newScan(more ...string) (*queueScan, *body, error) {
 	for _, name := range b.unknown(append(more, filterFields...)...) {
 		b.fail(badRequest(fmt.Sprintf("unknown field %.100q", name)))
 	}
-	s := &queueScan{r: r, filter: b.filter(), records: b.chosenRecords(), offsets: b.chosenOffsets()}
+	s := &queueScan{r: r, filter: b.filter(), records: b.chosenRecords(), offsets: b.chosenOffsets(), includeUndecoded: b.flag("include_undecoded", false)}
 	if s.formats, err = r.formats(b.text); err != nil {
 		return nil, nil, err
 	}

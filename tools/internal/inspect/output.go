@@ -29,7 +29,7 @@ func outputFlags(c *cobra.Command) *output {
 	f.StringVarP(&o.format, "output", "o", "human", "output `format`: human, json (one object per line), raw (bodies only) or hex")
 	command.Choices(c, "output", "human\treadable text", "json\tone object per line", "raw\tmessage bodies only", "hex\thex dump of bodies")
 	f.BoolVar(&o.asJSON, "json", false, "same as --output json")
-	f.BoolVar(&o.decode, "decode", false, "decompress bodies (gzip, zstd, deflate) and format JSON; always on for human, --decode-as and --schema, unless --decode=false")
+	f.BoolVar(&o.decode, "decode", false, "decompress bodies, convert them to UTF-8 and format JSON; always on for human, --decode-as and --schema, unless --decode=false")
 	f.IntVar(&o.maxBody, "max-body", 4096, "show at most this many `bytes` of a body (human and hex); 0 shows all")
 	f.StringVar(&o.separator, "separator", `\n`, "write this `text` after each body (raw), with escapes such as \\n")
 	return o

@@ -79,7 +79,7 @@ func runSearch(c *cobra.Command, words []string, selected selection.Selection, f
 
 // hasCondition reports whether a selection can take the place of a search text.
 func (f searchFlags) hasCondition(s *selection.Selection) bool {
-	return s.Selector+s.Where+f.publisher != ""
+	return s.Selector+s.Where+s.Body+s.BodyLike+f.publisher != ""
 }
 
 func searchFolder(c *cobra.Command, data, text string, selected selection.Selection, f searchFlags, emit func(searchEvent) error) (err error) {

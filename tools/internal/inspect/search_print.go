@@ -273,6 +273,6 @@ func suggestDecoding(c *cobra.Command) {
 	case given(api.DecodeAsFlag):
 		display.Warn(c, `without --schema, Protobuf fields may have only numbers, such as body."2"`)
 	default:
-		display.Warn(c, "if the bodies are compressed or binary, add --decode-as auto or --schema")
+		display.Warn(c, "if the bodies are binary, add --decode-as auto or --schema")
 	}
 }

@@ -113,7 +113,8 @@ const maxRestrictedTail = 64 << 20
 func (s *recordPrinter) gather(from segment.LSN, n uint64) (last []tailRecord, ended bool, err error) {
 	reader, size := s.log, 0
 	reader.Begin(from)
-	next := 0 // the oldest, once there are n
+	s.filter.ForgetFailures() // this pass repeats the last one
+	next := 0                 // the oldest, once there are n
 	for !s.filter.Done() && reader.NextMessage() {
 		if s.filter.Past(reader.LSN(), reader.Time) {
 			ended = true

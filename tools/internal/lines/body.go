@@ -6,14 +6,17 @@ import (
 	"fmt"
 	"io"
 	"regexp"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
+	"github.com/andybalholm/brotli"
 	"github.com/go-json-experiment/json/jsontext"
 	"github.com/klauspost/compress/gzip"
 	"github.com/klauspost/compress/zlib"
 	"github.com/klauspost/compress/zstd"
 
+	"github.com/millrace-mq/millrace/internal/bodies"
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/internal/message/lossless"
 	"github.com/millrace-mq/millrace/internal/message/sections"
@@ -65,6 +68,11 @@ func bodyOf(object *node) (b body, err error) {
 	if err := b.read(value, encoding); err != nil {
 		return b, err
 	}
+	if kept := object.member("exact_numbers"); kept.isSet() && b.isText {
+		if b.data, err = lossless.RestoreNumbers(b.data, string(kept.text)); err != nil {
+			return b, err
+		}
+	}
 	stated, ok := size.integer()
 	b.resized = !ok || stated != int64(len(b.data))
 	return b, nil
@@ -99,11 +107,11 @@ func (b *body) stored(h *amqp.Header, p *packer) (_ []byte, err error) {
 	if b.decoded == "" && !b.isValue && (!b.isText || !b.resized) {
 		return b.data, nil
 	}
-	encoding := strings.ToLower(string(h.Shortstr(amqp.PropertyContentEncoding)))
-	if err := b.checkLabels(strings.ToLower(string(h.Shortstr(amqp.PropertyContentType))), encoding); err != nil {
+	encoding, compressions := strings.ToLower(string(h.Shortstr(amqp.PropertyContentEncoding))), bodies.Compressions(h)
+	if err := b.checkLabels(strings.ToLower(string(h.Shortstr(amqp.PropertyContentType))), encoding, len(compressions)); err != nil {
 		return nil, err
 	}
-	for _, name := range compressions(encoding) {
+	for _, name := range compressions {
 		if b.data, err = p.compress(name, b.data); err != nil {
 			return nil, err
 		}
@@ -119,8 +127,9 @@ var (
 	otherCharset = regexp.MustCompile("utf-?(16|32)|8859|latin|(windows|cp)-?125|shift.jis|euc-|gbk|gb2312|big5|koi8")
 )
 
-func (b *body) checkLabels(contentType, encoding string) error {
-	if undone := len(compressions(b.decoded)); b.decoded != "" && (undone <= strings.Count(b.decoded, ",") || undone != len(compressions(encoding))) {
+func (b *body) checkLabels(contentType, encoding string, compressions int) error {
+	steps := strings.Split(b.decoded, ", ")
+	if b.decoded != "" && (len(steps) != compressions || slices.ContainsFunc(steps, func(step string) bool { return !bodies.IsCompression(step) })) {
 		return fmt.Errorf("the body was decoded from %.80q and cannot be encoded again; print it with --decode=false, "+
 			"or delete decoded_from and make content_type and content_encoding say what to send", b.decoded)
 	}
@@ -167,17 +176,6 @@ func sameJSON(text, before []byte) bool {
 	return err == nil && now.same(&old)
 }
 
-// compressions returns the names of compressions in a list with commas.
-func compressions(list string) (names []string) {
-	for name := range strings.SplitSeq(list, ",") {
-		switch name = strings.TrimSpace(name); name {
-		case "gzip", "x-gzip", "deflate", "zstd":
-			names = append(names, name)
-		}
-	}
-	return names
-}
-
 type compressor interface {
 	io.WriteCloser
 	Reset(io.Writer)
@@ -197,10 +195,14 @@ func (p *packer) compress(name string, data []byte) (_ []byte, err error) {
 		if w, err = zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithZeroFrames(true)); err != nil {
 			return nil, err
 		}
-	case name == "deflate":
+	case name == "deflate", name == "zlib":
 		w = zlib.NewWriter(nil)
-	default:
+	case name == "br", name == "brotli":
+		w = brotli.NewWriter(nil)
+	case name == "gzip", name == "x-gzip":
 		w = gzip.NewWriter(nil)
+	default:
+		return nil, fmt.Errorf("the body cannot be compressed with %s; print it with --decode=false, or make the message name another compression", name)
 	}
 	(*p)[name] = w
 	var packed bytes.Buffer

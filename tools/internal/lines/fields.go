@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/message"
+	"github.com/millrace-mq/millrace/internal/message/lossless"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 )
@@ -32,6 +33,8 @@ func (r *JSON) convert(object *node) error {
 			}
 		}
 	}
+	printed := object.member("exact_route").text
+	m.Rerouted = len(printed) > 0 && m.HasKey && string(printed) != lossless.Route(m.Exchange, m.Key)
 	p, err := propertiesOf(object, &b)
 	if err != nil {
 		return err
@@ -119,7 +122,7 @@ func (r *JSON) take(field *node) (err error) {
 		if _, err = field.flag(); field.kind == 't' {
 			m.Flags |= recordFlags[string(field.name)]
 		}
-	case "properties", "exact_properties", "size", "body", "body_base64", "json", "body_section", "body_note", "exact_body", "decoded_from",
+	case "properties", "exact_properties", "size", "body", "body_base64", "json", "body_section", "body_note", "exact_body", "exact_numbers", "exact_route", "decoded_from",
 		"payload", "payload_bytes", "payload_encoding", "payload_section", "ready", "offset": // these are read elsewhere
 	case "protocol", "history_gap", "cause", "source", "redelivered", "message_count", "payload_decoded":
 	default:

@@ -55,7 +55,7 @@ func first(t testing.TB, text string) *Message {
 	return m
 }
 
-func bodies(r Reader) (all []string, err error) {
+func bodiesOf(r Reader) (all []string, err error) {
 	for {
 		m, err := r.Next()
 		if err != nil {
@@ -155,12 +155,12 @@ func TestAMQP1ValuesKeepTheirTypesOrRefuseAnEdit(t *testing.T) {
 		if m := first(t, line); !bytes.Equal(m.Body, body) || headersOf(m.Header)[sections.HeaderFooter] == nil {
 			t.Errorf("%s gives %q, %q", line, m.Header, m.Body)
 		}
-		got, err := bodies(NewJSON(strings.NewReader(strings.Replace(line, `"old"`, `"new"`, 1))))
+		got, err := bodiesOf(NewJSON(strings.NewReader(strings.Replace(line, `"old"`, `"new"`, 1))))
 		if _, isList := value.(wire.List); isList != strings.Contains(err.Error(), "cannot be edited") ||
 			!isList && got[0] != strings.Replace(string(body), "old", "new", 1) {
 			t.Errorf("an edit of %#v gives %q, %v", value, got, err)
 		}
-		if _, err := bodies(NewJSON(strings.NewReader(strings.Replace(line, "good", "bad", 1)))); !strings.Contains(err.Error(), "cannot be edited") {
+		if _, err := bodiesOf(NewJSON(strings.NewReader(strings.Replace(line, "good", "bad", 1)))); !strings.Contains(err.Error(), "cannot be edited") {
 			t.Errorf("an edit of the footer: %v", err)
 		}
 	}
@@ -210,7 +210,7 @@ var wrongLines = map[string]string{
 
 func TestAWrongLineIsNamed(t *testing.T) {
 	for line, want := range wrongLines {
-		_, err := bodies(NewJSON(strings.NewReader("{\n\"body\":\"" + strings.Repeat("x", 20000) + "\"}\r\n\n" + line + "\n")))
+		_, err := bodiesOf(NewJSON(strings.NewReader("{\n\"body\":\"" + strings.Repeat("x", 20000) + "\"}\r\n\n" + line + "\n")))
 		if !strings.HasPrefix(err.Error(), "line 4: ") || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", line, err, want)
 		}
@@ -219,7 +219,7 @@ func TestAWrongLineIsNamed(t *testing.T) {
 
 func TestLayoutsGiveTheSameMessages(t *testing.T) {
 	want := func(text string, r Reader) {
-		if got, err := bodies(r); err != io.EOF || !slices.Equal(got, []string{"a", "b"}) {
+		if got, err := bodiesOf(r); err != io.EOF || !slices.Equal(got, []string{"a", "b"}) {
 			t.Errorf("%q gives %q, %v", text, got, err)
 		}
 	}
@@ -240,7 +240,7 @@ func TestOnlySingleLinesAreLimited(t *testing.T) {
 	maxLine = 1 << 16
 	text := strings.Repeat(`{"body":"a"}`+"\n", 20000) + `{"body":"` + strings.Repeat("a", 2*maxLine) + `"}`
 	for _, r := range []Reader{NewJSON(strings.NewReader(text)), NewPlain(strings.NewReader(text))} {
-		if _, err := bodies(r); !strings.HasPrefix(err.Error(), "line 20001: it is longer") {
+		if _, err := bodiesOf(r); !strings.HasPrefix(err.Error(), "line 20001: it is longer") {
 			t.Errorf("%T: %v", r, err)
 		}
 	}

@@ -28,6 +28,7 @@ type Message struct {
 	// Held says that it comes from the contents of a queue, which is the only one in Queues.
 	Held         bool
 	HasKey       bool // the line has a routing key, even an empty one
+	Rerouted     bool // its exchange or routing key has been edited
 	VHostDeleted bool
 }
 

@@ -2,6 +2,7 @@ package lines
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"math"
@@ -49,6 +50,7 @@ func propertiesOf(object *node, b *body) (p properties, err error) {
 		}
 		*place = value
 	}
+	p.restoreTexts()
 	if kind := p.named("type"); b.section != "" {
 		if kind.isSet() && string(kind.text) != sections.EncodedBody {
 			return p, fmt.Errorf("properties.type must be %q for a body in a section of AMQP 1.0", sections.EncodedBody)
@@ -59,6 +61,22 @@ func propertiesOf(object *node, b *body) (p properties, err error) {
 		*headers = node{kind: '{'}
 	}
 	return p, nil
+}
+
+// restoreTexts completes exact_properties with the texts of the line's headers.
+func (p *properties) restoreTexts() {
+	if p.flags == 0 {
+		return
+	}
+	headers := p.named("headers").items
+	byName := make(map[string]*node, len(headers))
+	for i := range headers {
+		byName[string(headers[i].name)] = &headers[i]
+	}
+	lossless.RestoreTexts(&p.before, p.flags, func(name string) []byte {
+		text, _ := cmp.Or(byName[name], &absent).bytes() // a value of another kind is an edit
+		return text
+	})
 }
 
 func unknownProperty(name []byte) error {

@@ -2,18 +2,10 @@ package search
 
 import (
 	"bytes"
-	"encoding/binary"
 
-	"github.com/millrace-mq/millrace/internal/message/sections"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 )
-
-// recent is what a Term remembers of earlier messages, because the next one is probably alike.
-type recent struct {
-	missing    int    // the word that the last rejected message lacked
-	plainLabel []byte // the property flags, content type and encoding of the last body that needed no decoding
-}
 
 // Clone returns a Term for another goroutine. t must not have been used yet.
 func (t *Term) Clone() *Term { return new(*t) }
@@ -22,7 +14,7 @@ func (t *Term) Clone() *Term { return new(*t) }
 // [Term.In] has missed last.
 func (t *Term) Excludes(r segment.Record) bool {
 	p, err := r.Publish()
-	if err != nil || len(t.words) == 0 || r.IsBundle() || !t.searchesStoredBody(p.Header) {
+	if err != nil || len(t.words) == 0 || r.IsBundle() || !t.decoder.IsPlain(p.Header, p.Body) {
 		return false
 	}
 	w := &t.words[t.missing]
@@ -34,37 +26,6 @@ func (t *Term) Excludes(r segment.Record) bool {
 	}
 	header, err := amqp.ParseHeader(p.Header)
 	return err != nil || !t.mayBeInScalars(w, &header, r.Flags())
-}
-
-// searchesStoredBody reports true only if a message's content header asks for no decoding. It does not parse all properties.
-func (t *Term) searchesStoredBody(header []byte) bool {
-	const flagsAt, listAt = 12, 14
-	if len(header) < listAt || t.options.Formats != nil { // formats are also recognized by the body itself
-		return false
-	}
-	flags, end := amqp.Property(binary.BigEndian.Uint16(header[flagsAt:])), listAt
-	if flags&amqp.PropertyType != 0 && bytes.Contains(header, []byte(sections.EncodedBody)) {
-		return false
-	}
-	if len(t.plainLabel) > 0 && bytes.HasPrefix(header[flagsAt:], t.plainLabel) {
-		return true
-	}
-	next := func(p amqp.Property) (value []byte) {
-		if start := end + 1; flags&p != 0 && end < len(header) {
-			end = min(start+int(header[end]), len(header))
-			value = header[start:end]
-		}
-		return value
-	}
-	contentType, encoding := next(amqp.PropertyContentType), next(amqp.PropertyContentEncoding)
-	if end == len(header) && flags&(amqp.PropertyContentType|amqp.PropertyContentEncoding) != 0 { // it may be cut off
-		return false
-	}
-	if bytes.Contains(contentType, []byte("-16")) || len(encoding) > 0 && !bytes.EqualFold(encoding, []byte("utf-8")) {
-		return false
-	}
-	t.plainLabel = append(t.plainLabel[:0], header[flagsAt:end]...)
-	return true
 }
 
 // mayMatch is the quick test of a message with its decoded body. It never rejects a message that matches.

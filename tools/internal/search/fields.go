@@ -107,7 +107,8 @@ func (t *Term) text(v amqp.Value) []byte {
 
 // userProperties searches the MQTT 5 user properties that did not become headers, such as the second of two with the same name.
 func (t *Term) userProperties(native []byte, headers amqp.RawTable) {
-	for p := range mqttProperties(native).All() {
+	_, data, _ := xnative.Split(native)
+	for p := range mqtt.Properties(xnative.MQTTProperties(data)).All() {
 		if p.ID != mqtt.UserProperty {
 			continue
 		}
@@ -123,22 +124,4 @@ func (t *Term) userProperties(native []byte, headers amqp.RawTable) {
 			break
 		}
 	}
-}
-
-// mqttProperties returns the properties in the value of x-native. docs/spec/format.md has the layout.
-func mqttProperties(native []byte) mqtt.Properties {
-	const hasTopic, hasOrigin, hasProperties, originSize = 8, 16, 32, 8
-	_, native, _ = xnative.Split(native)
-	at := 0
-	if len(native) == 0 || xnative.IsAMQP010(native) || native[at]&hasProperties == 0 {
-		return nil
-	}
-	bits := native[at]
-	if at++; bits&hasOrigin != 0 {
-		at += originSize
-	}
-	if bits&hasTopic != 0 && at < len(native) {
-		at += 1 + int(native[at])
-	}
-	return native[min(at, len(native)):]
 }

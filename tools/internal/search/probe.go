@@ -3,9 +3,7 @@ package search
 import (
 	"encoding/binary"
 	"math/bits"
-	"slices"
 	"strings"
-	"unicode/utf8"
 )
 
 const (
@@ -13,8 +11,6 @@ const (
 	caseBit = 0x20
 	// maxFalseStarts is how many places a probe compares in vain before it gives up. That keeps a search linear in any text.
 	maxFalseStarts = 16
-	// minAnchor is the length from which a part of a word is rare enough to stand for it.
-	minAnchor = 4
 )
 
 // probe rules out that a text contains a pattern, without converting the text. It compares four of the pattern's bytes at many places at once.
@@ -22,29 +18,6 @@ type probe struct {
 	offsets [4]int  // in the pattern
 	values  [4]byte // at those offsets
 	pattern []byte
-}
-
-// probesFor returns probes of which at least one finds each spelling of a word.
-func probesFor(spellings [][]byte) (probes []probe) {
-	if anchor := anchorOf(spellings); len(spellings) > 1 && len(anchor) >= minAnchor {
-		return []probe{newProbe([]byte(anchor))}
-	}
-	for _, s := range spellings {
-		if !slices.ContainsFunc(probes, func(p probe) bool { return len(s) == len(p.pattern) && p.begins(s) }) {
-			probes = append(probes, newProbe(s))
-		}
-	}
-	return probes
-}
-
-// anchorOf returns the longest run of plain ASCII that all spellings have, such as "ller" for müller.
-func anchorOf(spellings [][]byte) (anchor string) {
-	for run := range strings.FieldsFuncSeq(string(spellings[0]), func(c rune) bool { return c >= utf8.RuneSelf || c == '/' }) {
-		if len(run) > len(anchor) && !slices.ContainsFunc(spellings, func(s []byte) bool { return !strings.Contains(string(s), run) }) {
-			anchor = run
-		}
-	}
-	return anchor
 }
 
 // newProbe takes the last byte of each quarter of a pattern, or its last digit: the digits tell an id from the other ids of its kind.

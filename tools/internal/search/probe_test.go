@@ -24,7 +24,7 @@ func TestProbeFindsAPatternAtEveryPlace(t *testing.T) {
 
 func TestProbesRejectNoTextThatHasTheWord(t *testing.T) {
 	parts := []string{"a", "A", "aaaa", "1", "/", `\/`, "ü", "Ü", "\xfc", `\u00fc`, `\u00DC`, "я", "Я", "ſ", "S"}
-	r, scratch := rand.New(rand.NewPCG(1, 2)), new([2 * window]byte)
+	r, scratch := rand.New(rand.NewPCG(1, 2)), new([]byte)
 	random := func(n int) (text []byte) {
 		for range 1 + r.IntN(n) {
 			text = append(text, parts[r.IntN(len(parts))]...)
@@ -34,7 +34,7 @@ func TestProbesRejectNoTextThatHasTheWord(t *testing.T) {
 	for range 5000 {
 		w, text := newWord(string(random(4)), true), random(200)
 		if _, end := w.find(text, true, scratch); end > 0 && !w.mayBeIn(text) {
-			t.Fatalf("%q in %q", w.spellings, text)
+			t.Fatalf("%q in %q", w.text, text)
 		}
 	}
 }

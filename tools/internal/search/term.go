@@ -42,9 +42,9 @@ type Term struct {
 	words   []word // longest first, because that is usually the rarest
 	inKeys  []word // the same with dots for slashes, as routing keys store MQTT topics
 
-	recent
+	missing int // the word that the last rejected message lacked; the next is probably alike
 	decoder bodies.Decoder
-	lowered [2 * window]byte
+	folded  []byte
 	path    []byte // of the current header
 	number  []byte // the current header's value as text
 
@@ -62,7 +62,7 @@ type Match struct {
 	Field string `json:"field"`
 	// Name is that of a header, with the path to a nested value: "order.items[2].id".
 	Name string `json:"name,omitempty"`
-	// Text is the word as the message spells it. Before and After surround it, and have an ellipsis where they are cut.
+	// Text is the word as the message has it, if need be without JSON's escapes. Before and After surround it, and have an ellipsis where they are cut.
 	Before string `json:"before"`
 	Text   string `json:"text"`
 	After  string `json:"after"`
@@ -124,16 +124,16 @@ func (t *Term) summary(p *segment.Publish) []Match {
 	return slices.DeleteFunc([]Match{{Field: "message_id", After: oneLine(id)}, start}, func(m Match) bool { return m.After == "" })
 }
 
-// Body returns a message's body as it is searched: see [bodies.Decoder.Searchable]. It is valid until the next call of any method.
+// Body returns a message's body as it is searched: see [bodies.Decoder.Decode]. It is valid until the next call of any method.
 func (t *Term) Body(p *segment.Publish) bodies.Body {
 	header, err := amqp.ParseHeader(p.Header)
 	if err != nil {
 		return bodies.Body{Data: p.Body}
 	}
-	return t.decoder.Searchable(&header, p.Body)
+	return t.decoder.Decode(&header, p.Body)
 }
 
-// Failure says why the body of the last message could not be decoded. It is empty if it could, or if there are no [Options.Formats].
+// Failure says why the body of the last message could not be decoded. It is empty if it could.
 func (t *Term) Failure() string { return t.failure }
 
 func (t *Term) search(p *segment.Publish, flags segment.Flags, report bool) bool {
@@ -142,16 +142,19 @@ func (t *Term) search(p *segment.Publish, flags segment.Flags, report bool) bool
 	if err != nil {
 		return false
 	}
-	body := t.decoder.Searchable(&header, p.Body)
-	if body.Failed && t.options.Formats != nil {
-		t.failure = body.Note
-	}
-	if body.Binary == nil && !t.mayMatch(p, flags, &header, body.Data) {
+	body := t.decoder.Decode(&header, p.Body)
+	t.failure = body.Unread
+	if !body.FromBinary && len(body.Data) <= bodies.DefaultLimit && !t.mayMatch(p, flags, &header, body.Data) {
 		return false
 	}
+	return t.searchFields(p, flags, &header, &body, report)
+}
+
+// searchFields is the search without any shortcut.
+func (t *Term) searchFields(p *segment.Publish, flags segment.Flags, header *amqp.Header, body *bodies.Body, report bool) bool {
 	t.seen, t.inValue, t.report, t.matches = 0, false, report, nil
-	t.properties(&header)
-	t.headers(&header, flags)
+	t.properties(header)
+	t.headers(header, flags)
 	exchange, key := amqp.Keys(p.Keys).Split()
 	t.name(exchange)
 	inKey := t.inKeys
@@ -159,16 +162,16 @@ func (t *Term) search(p *segment.Publish, flags segment.Flags, report bool) bool
 		inKey = t.words
 	}
 	t.value(inKey, "routing_key", nil, key)
-	t.value(t.words, "body", nil, body.Data)
-	if !t.complete() { // text in a field of bytes is base64 in JSON
-		t.value(t.words, "body", nil, body.Binary)
-	}
+	t.decoder.Holds(body, t.reader(t.words, "body", nil))
+	t.failure = body.Unread
 	return t.complete()
 }
 
 func (t *Term) contains(w *word, text []byte) bool {
-	_, end := w.find(text, true, &t.lowered)
-	return end > 0
+	return t.decoder.AnyReading(text, func(reading []byte) bool {
+		_, end := w.find(reading, true, &t.folded)
+		return end > 0
+	})
 }
 
 func (t *Term) complete() bool { return t.inValue && t.seen == 1<<len(t.words)-1 }
@@ -179,7 +182,7 @@ func (t *Term) name(name []byte) {
 		return
 	}
 	for i := range t.words {
-		if _, end := t.words[i].find(name, false, &t.lowered); end > 0 {
+		if _, end := t.words[i].find(name, false, &t.folded); end > 0 {
 			t.seen |= 1 << i
 		}
 	}
@@ -187,13 +190,29 @@ func (t *Term) name(name []byte) {
 
 // value searches one value of the message.
 func (t *Term) value(words []word, field string, name, value []byte) {
-	if len(value) == 0 || !t.report && t.complete() {
-		return
+	t.decoder.AnyReading(value, t.reader(words, field, name))
+}
+
+// reader returns a function that searches the readings of one value, and reports when no more are needed.
+func (t *Term) reader(words []word, field string, name []byte) func([]byte) bool {
+	var found uint64
+	return func(reading []byte) bool {
+		if len(reading) > 0 && (t.report || !t.complete()) {
+			found = t.reading(words, found, field, name, reading)
+		}
+		return found == 1<<len(words)-1 || !t.report && t.complete()
 	}
+}
+
+// reading searches a text for the words whose bits are not in found, and returns found with their bits.
+func (t *Term) reading(words []word, found uint64, field string, name, value []byte) uint64 {
 	shownFrom, shownTo := 0, 0 // the excerpt of the last match in this value
 	for i := range words {
+		if found&(1<<i) != 0 {
+			continue
+		}
 		w, text := &words[i], value
-		start, end := w.find(value, false, &t.lowered)
+		start, end := w.find(value, false, &t.folded)
 		if end == 0 && w.binary != nil && field != "body" && bytes.Equal(value, w.binary) {
 			text = hex.AppendEncode(nil, value)
 			end = len(text)
@@ -202,12 +221,13 @@ func (t *Term) value(words []word, field string, name, value []byte) {
 			continue
 		}
 		isNew := t.seen&(1<<i) == 0
-		t.seen, t.inValue = t.seen|1<<i, true
+		t.seen, t.inValue, found = t.seen|1<<i, true, found|1<<i
 		if t.report && len(t.matches) < maxMatches && (shownTo == 0 || isNew && (start < shownFrom || end > shownTo)) {
 			t.matches = append(t.matches, newMatch(field, name, text, start, end, margin))
 			shownFrom, shownTo = start-margin, end+margin
 		}
 	}
+	return found
 }
 
 func newMatch(field string, name, value []byte, start, end, margin int) Match {

@@ -67,10 +67,15 @@ func TestTermsAreFoundInEveryField(t *testing.T) {
 
 		{"declined", withBody("Payment\nDECLINED"), "body: Payment <DECLINED>"},
 		{"müller", withBody("MÜLLER"), "body: <MÜLLER>"},
-		{"Müller", withBody(`"M\u00FCller"`), `body: "<M\u00FCller>"`},
-		{"müller", withBody("M\xfcller"), "body: <M\ufffdller>"},
+		{"Müller", withBody(`"M\u00FCller"`), `body: "<Müller>"`},
+		{"müller", withBody("M\xfcller"), "body: <Müller>"},
 		{"иван", withBody("Иван"), "body: <Иван>"},
-		{"a/b", withBody(`a\/b`), `body: <a\/b>`},
+		{"a/b", withBody(`a\/b`), `body: <a/b>`},
+		{`u00fc`, withBody(`M\u00fcller`), `body: M\<u00fc>ller`},
+		{"4711", withBody(`"\u21164711"`), `body: "№<4711>"`},
+		{"4711", withBody(`"\u4711"`), ""},
+		{"σίσυφος", withBody("ΣΊΣΥΦΟΣ"), "body: <ΣΊΣΥΦΟΣ>"},
+		{"new", withBody(`C:\new`), `body: C:\<new>`},
 		{"needle", withBody(strings.Repeat("x", window-3) + "NEEDLE" + pad + "x"), "body: …" + pad + "<NEEDLE>" + pad + "…"},
 
 		{"4711", withBody("14711 47110"), ""},

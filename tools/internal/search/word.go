@@ -4,22 +4,25 @@ import (
 	"bytes"
 	"encoding/binary"
 	"encoding/hex"
-	"fmt"
 	"slices"
 	"strings"
 	"unicode"
-	"unicode/utf16"
 	"unicode/utf8"
+
+	"github.com/millrace-mq/millrace/internal/bodies"
 )
 
 // word is one word of a term, or its phrase.
 type word struct {
-	spellings [][]byte // the ways in which a message may contain it, with ASCII letters in lower case
-	binary    []byte   // the value that the word spells in hex, as of a binary UUID; nil if it spells none
-	letters   bool     // a spelling has ASCII letters, so the text must be lower-cased
-	scalar    bool     // it may be part of a number or bool, which headers do not store as text
+	text    []byte // folded
+	binary  []byte // the value that the word spells in hex, as of a binary UUID; nil if it spells none
+	letters bool   // it has ASCII letters, so a text must be lower-cased
+	wide    bool   // it has other letters with cases
+	scalar  bool   // it may be part of a number or bool, which headers do not store as text
 
-	probes      []probe // for the spellings
+	// anchor finds the longest part of the word that every text with the word has in its bytes, unless that part is escaped. It has no
+	// pattern if there is no such part.
+	anchor      probe
 	binaryProbe probe
 	slashes     bool // a routing key may spell it with dots
 
@@ -31,22 +34,25 @@ const (
 	digits = "0123456789"
 	// minHexDigits keeps short numbers from being taken for binary ids.
 	minHexDigits = 8
-	// window is how many bytes of a text are lower-cased at once. It fits the CPU's first cache, and is larger than any spelling.
+	// window is how many bytes of a text are folded at once. It fits the CPU's first cache, and is larger than any word.
 	window = 16 << 10
 )
 
 func newWord(text string, partial bool) word {
-	w := word{scalar: strings.Trim(text, digits+".-") == "" || strings.EqualFold(text, "true") || strings.EqualFold(text, "false")}
-	lower := strings.ToLower(text)
-	first, size := utf8.DecodeRuneInString(lower)
-	for _, cased := range []string{text, lower, strings.ToUpper(text), string(unicode.ToUpper(first)) + lower[size:]} {
-		// JSON encoders may escape letters outside ASCII, and some escape slashes.
-		escaped := escapeNonASCII(cased)
-		for _, spelling := range []string{cased, escaped, strings.ReplaceAll(escaped, "/", `\/`), latin1(cased)} {
-			w.add(spelling)
+	isCased := func(c rune) bool {
+		return c >= utf8.RuneSelf && (unicode.SimpleFold(c) != c || unicode.ToLower(c) != c || unicode.ToUpper(c) != c)
+	}
+	w := word{
+		scalar: strings.Trim(text, digits+".-") == "" || strings.EqualFold(text, "true") || strings.EqualFold(text, "false"),
+		wide:   strings.ContainsFunc(text, isCased), slashes: strings.Contains(text, "/"),
+	}
+	w.text = foldWide(lowerASCII(make([]byte, len(text)), []byte(text)))
+	w.letters = slices.ContainsFunc(w.text, func(c byte) bool { return 'a' <= c && c <= 'z' })
+	for run := range strings.FieldsFuncSeq(text, func(c rune) bool { return isCased(c) || !bodies.IsLiteral(c) }) {
+		if len(run) > len(w.anchor.pattern) {
+			w.anchor = newProbe([]byte(run))
 		}
 	}
-	w.probes, w.slashes = probesFor(w.spellings), strings.Contains(text, "/")
 	if raw, err := hex.DecodeString(strings.ReplaceAll(text, "-", "")); err == nil && 2*len(raw) >= minHexDigits {
 		w.binary, w.binaryProbe = raw, newProbe(raw)
 	}
@@ -60,72 +66,47 @@ func newWord(text string, partial bool) word {
 	return w
 }
 
-func (w *word) add(text string) {
-	spelling := lowerASCII(make([]byte, len(text)), []byte(text))
-	if !slices.ContainsFunc(w.spellings, func(s []byte) bool { return bytes.Equal(s, spelling) }) {
-		w.spellings = append(w.spellings, spelling)
-		w.letters = w.letters || slices.ContainsFunc(spelling, func(c byte) bool { return 'a' <= c && c <= 'z' })
-	}
-}
-
-func escapeNonASCII(text string) string {
-	var out []byte
-	for _, unit := range utf16.Encode([]rune(text)) {
-		if unit < utf8.RuneSelf {
-			out = append(out, byte(unit))
-		} else {
-			out = fmt.Appendf(out, `\u%04x`, unit)
-		}
-	}
-	return string(out)
-}
-
-// latin1 returns text in ISO 8859-1, or unchanged if that lacks one of its characters.
-func latin1(text string) string {
-	var out []byte
-	for _, c := range text {
-		if c > unicode.MaxLatin1 {
-			return text
-		}
-		out = append(out, byte(c))
-	}
-	return string(out)
-}
-
-// mayBeIn reports false only if text has no spelling of the word.
+// mayBeIn reports false only if no reading of text has the word.
 func (w *word) mayBeIn(text []byte) bool {
-	for i := range w.probes {
-		if w.probes[i].mayBeIn(text) {
-			return true
-		}
+	if len(w.anchor.pattern) > 0 {
+		return w.anchor.mayBeIn(text) || bodies.MayEscape(text, w.anchor.pattern)
 	}
-	return false
+	return !w.wide || !isASCII(text) || bodies.MayEscape(text, w.text)
 }
 
 // find returns the position of the word in text; end is 0 if it is not there. With anywhere it may be part of a longer number.
-func (w *word) find(text []byte, anywhere bool, scratch *[2 * window]byte) (start, end int) {
+func (w *word) find(text []byte, anywhere bool, scratch *[]byte) (start, end int) {
 	for base := 0; base < len(text); base += window {
-		for i, spelling := range w.spellings {
-			part := text[base:min(base+window+len(spelling)-1, len(text))]
-			if w.letters && (i == 0 || len(text)-base > window) { // a short text is the same part for all spellings
-				lowerASCII(scratch[:], part)
+		part := text[base:min(base+window+len(w.text)-1, len(text))]
+		if w.letters || w.wide {
+			*scratch = slices.Grow((*scratch)[:0], len(part))
+			part = lowerASCII(*scratch, part)
+		}
+		if w.wide {
+			foldWide(part)
+		}
+		for from := 0; ; from++ {
+			at := bytes.Index(part[from:], w.text)
+			if at < 0 {
+				break
 			}
-			if w.letters {
-				part = scratch[:len(part)]
-			}
-			for from := 0; ; from++ {
-				at := bytes.Index(part[from:], spelling)
-				if at < 0 {
-					break
-				}
-				from += at
-				if start, end = base+from, base+from+len(spelling); anywhere || !w.splitsNumber(text, start, end) {
-					return start, end
-				}
+			from += at
+			if start, end = base+from, base+from+len(w.text); !splitsEscape(text, start) && (anywhere || !w.splitsNumber(text, start, end)) {
+				return start, end
 			}
 		}
 	}
 	return 0, 0
+}
+
+// splitsEscape reports whether a position is among the digits of an escape such as \u4711. Another reading has its character.
+func splitsEscape(text []byte, at int) bool {
+	for start := max(0, at-bodies.EscapeSize+1); start < at-1; start++ {
+		if bodies.BeginsWithEscape(text[start:]) {
+			return true
+		}
+	}
+	return false
 }
 
 // splitsNumber reports whether text[start:end] is only part of a number. Leading zeros are padding.
@@ -158,4 +139,43 @@ func lowerASCII(dst, text []byte) []byte {
 		}
 	}
 	return dst
+}
+
+// fold returns the character that stands for all cases of c which have its length in UTF-8.
+func fold(c rune) rune {
+	if lower := unicode.ToLower(unicode.ToUpper(c)); utf8.RuneLen(lower) == utf8.RuneLen(c) {
+		return lower
+	}
+	return c
+}
+
+// foldWide folds the characters outside ASCII in place, and returns text.
+func foldWide(text []byte) []byte {
+	var from, to [64]rune // the last results: a text has few letters, and fold is slow
+	for i := 0; i < len(text); {
+		if text[i] < utf8.RuneSelf {
+			i++
+			continue
+		}
+		c, size := utf8.DecodeRune(text[i:])
+		if slot := c & 63; size > 1 {
+			if from[slot] != c {
+				from[slot], to[slot] = c, fold(c)
+			}
+			utf8.EncodeRune(text[i:], to[slot])
+		}
+		i += size
+	}
+	return text
+}
+
+func isASCII(text []byte) bool {
+	var all uint64
+	for ; len(text) >= 8; text = text[8:] {
+		all |= binary.LittleEndian.Uint64(text)
+	}
+	for _, c := range text {
+		all |= uint64(c)
+	}
+	return all&0x8080808080808080 == 0
 }

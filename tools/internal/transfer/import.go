@@ -29,6 +29,8 @@ messages are published to the original exchanges with the original routing keys.
 The exchanges must exist. So must the queues, unless you use --declare. For an archive made with --held, --declare
 also restores queue arguments and bindings, and reports each binding whose exchange is missing.
 
+--dry-run asks the broker which queues the messages would reach, and sends nothing.
+
 The exit code is 1 if any message was unroutable.`,
 		Example: `
   millrace log import shipping.archive --url amqp://me:secret@test:5672/ --declare
@@ -44,6 +46,7 @@ The exit code is 1 if any message was unroutable.`,
 	selected := logscan.FilterFlags(c)
 	c.Flags().BoolVar(&s.skipDamaged, "skip-damaged", false, "skip damaged parts of the archive")
 	c.Flags().BoolVar(&s.plain, "lines", false, "publish each line of a text as the body of a persistent message")
+	dryRun := c.Flags().Bool("dry-run", false, "send nothing; show which queues would get how many messages")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		s.path, s.selected, s.now = args[0], *selected, time.Now()
 		s.filtered = selectionText(c.Flags()) != ""
@@ -56,12 +59,18 @@ The exit code is 1 if any message was unroutable.`,
 		if err := d.fromArchive(s); err != nil {
 			return err
 		}
-		err := d.rehearse(c.Context(), func(*archive.Message) {})
+		var err error
+		if *dryRun {
+			r := &replay{delivery: d, routes: newRouteAsker(c.Context(), &d.destination)}
+			err = r.showPlan(c)
+		} else {
+			err = d.rehearse(c.Context(), func(*archive.Message) {})
+		}
 		if s.lines != nil {
 			s.lines.warn()
 			err = s.lines.explain(err)
 		}
-		if err != nil {
+		if err != nil || *dryRun {
 			return err
 		}
 		return d.run(c.Context(), "import")

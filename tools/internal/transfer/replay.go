@@ -23,6 +23,7 @@ import (
 
 // replay holds the flags of 'millrace replay'.
 type replay struct {
+	routes    *routeAsker // only in the dry run of an import
 	delivery  *delivery
 	log       logSource
 	archive   archiveSource
@@ -286,7 +287,7 @@ func (r *replay) saveSelection() error {
 func (r *replay) showPlan(c *cobra.Command) error {
 	d := r.delivery
 	plan, f, refusal := newPlan(&d.config), newForecast(r), error(nil)
-	checks, connects := rehearsal{d, make(senders)}, c.Flags().Changed("to-url") || d.via != nil
+	checks, connects := rehearsal{d, make(senders)}, c.Flags().Changed("to-url") || d.via != nil || r.routes != nil && d.absent == nil
 	ctx, giveUp := context.WithCancelCause(c.Context())
 	defer giveUp(nil)
 	d.config.Blocked = func(reason string) { giveUp(fmt.Errorf("the broker is blocking publishers (%s)", reason)) }
@@ -313,6 +314,9 @@ func (r *replay) showPlan(c *cobra.Command) error {
 		refusal = r.checkFormerHost(c)
 	}
 	if refusal = cmp.Or(refusal, d.absent); refusal != nil {
+		if r.routes != nil {
+			return errors.Join(err, fmt.Errorf("this import would be refused: %w", refusal), d.source.finish())
+		}
 		display.Warn(c, "this replay would be refused: %v", refusal)
 	}
 	return errors.Join(err, d.source.finish())
@@ -321,7 +325,7 @@ func (r *replay) showPlan(c *cobra.Command) error {
 // prepare checks all messages, and asks for confirmation at a terminal.
 func (r *replay) prepare(c *cobra.Command) error {
 	d := r.delivery
-	f, asks := newForecast(r), !r.yes && !d.asJSON && command.Interactive(c)
+	f, asks := newForecast(r), !r.yes && command.Interactive(c)
 	err := d.rehearse(c.Context(), func(m *archive.Message) {
 		if asks {
 			f.add(m)

@@ -21,12 +21,16 @@ import (
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
 
+// unknownQueues stands for the queues of a message in a dry run that cannot tell them.
+const unknownQueues = "?"
+
 // forecast counts the messages that each queue will receive from a replay.
 type forecast struct {
 	delivery *delivery
-	log      *logSource // has no topology unless it is the source
-	named    bool       // the URL names the virtual host
-	remote   bool       // the source is a remote log
+	log      *logSource  // has no topology unless it is the source
+	routes   *routeAsker // may be nil
+	named    bool        // the URL names the virtual host
+	remote   bool        // the source is a remote log
 
 	messages   map[string]int    // by the receiver's description
 	duplicates map[string]uint64 // messages that a queue may drop, by its name
@@ -36,7 +40,7 @@ type forecast struct {
 
 func newForecast(r *replay) *forecast {
 	return &forecast{
-		delivery: r.delivery, log: &r.log, named: namesHost(r.delivery.url), remote: r.remote != nil,
+		delivery: r.delivery, log: &r.log, routes: r.routes, named: namesHost(r.delivery.url), remote: r.remote != nil,
 		messages: map[string]int{}, duplicates: map[string]uint64{}, missing: map[string]bool{},
 	}
 }
@@ -57,7 +61,12 @@ func (f *forecast) add(m *archive.Message) []string {
 		f.messages["queue "+display.Name(name)]++
 	}
 	route := f.delivery.config.Route
-	if !known || route.Queue != "" {
+	switch {
+	case f.routes != nil && !known:
+		return []string{unknownQueues}
+	case f.routes != nil:
+		return queues
+	case !known || route.Queue != "":
 		return m.Queues
 	}
 	if route == (republish.Route{}) {
@@ -111,6 +120,12 @@ func (f *forecast) warnings(unchecked bool) (lines []string) {
 		}
 		lines = append(lines, "the data folder no longer has "+strings.Join(missing, ", ")+"; add --to-url to check the destination")
 	}
+	if f.routes != nil {
+		if n := f.messages["no queue"]; n > 0 {
+			lines = append(lines, units.Count(n, "message")+" would reach no queue")
+		}
+		lines = append(lines, f.routes.warnings()...)
+	}
 	return lines
 }
 
@@ -128,10 +143,13 @@ func (f *forecast) route(m *archive.Message) (queues []string, exchange string, 
 	switch {
 	case r.Queue != "":
 		return []string{r.Queue}, "", true
-	case r.Queues, asPublished && exchange == "" && len(m.Queues) > 0:
+	case r.Queues, asPublished && exchange == "" && len(m.Queues) > 0 && f.routes == nil:
 		return m.Queues, "", true
 	case exchange == "":
 		return []string{key}, "", true
+	case f.routes != nil:
+		queues, known = f.routes.queues(config.Address.VHost, exchange, key, m)
+		return queues, exchange, known
 	}
 	if host, ok := f.host(m); ok {
 		if _, exists := f.log.current.Router(host).Exchange(exchange); !exists {

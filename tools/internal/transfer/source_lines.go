@@ -35,9 +35,10 @@ type lineReader struct {
 	records  roaring64.Bitmap // of the lines so far that come from the current log
 	last     segment.LSN
 
-	messages, mayRepeat  uint64         // the latter have headers for deduplication
-	largest, largestLine int            // body
-	suspects             map[string]int // the first line with each user_id
+	messages, mayRepeat     uint64         // the latter have headers for deduplication
+	largest, largestLine    int            // body
+	rerouted, firstRerouted int            // lines whose edited route is not used
+	suspects                map[string]int // the first line with each user_id
 }
 
 func newLineReader(s *archiveSource, in io.Reader) *lineReader {
@@ -158,6 +159,9 @@ func (r *lineReader) inspect(m *lines.Message) {
 	if user := string(header.UserID()); user != "" && len(r.suspects) < maxSuspects {
 		r.suspects[user] = cmp.Or(r.suspects[user], m.Line)
 	}
+	if m.Rerouted && r.delivery.config.Route.Queues {
+		r.rerouted, r.firstRerouted = r.rerouted+1, cmp.Or(r.firstRerouted, m.Line)
+	}
 	if r.delivery.config.Route == (republish.Route{}) && history.HasDeduplicationHeaders(&header) {
 		r.mayRepeat++
 	}
@@ -179,6 +183,10 @@ func (r *lineReader) warn() {
 	}
 	if r.messages == listedByDefault && json.Listed > r.messages {
 		display.Warn(c, "the input has %d of the queue's %d messages; 'log queue --limit 0' prints all", r.messages, json.Listed)
+	}
+	if r.rerouted > 0 {
+		display.Warn(c, "line %d: the edited routing_key or exchange does not route the message, because the line names its queue (%s in all); "+
+			"delete the field queue, or use --as-published", r.firstRerouted, units.Count(r.rerouted, "line"))
 	}
 	if r.mayRepeat > 0 {
 		display.Warn(c, "queues may drop %s as already received; --to-queue and --to-queues bypass deduplication", units.Count(r.mayRepeat, "message"))

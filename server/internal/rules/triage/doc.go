@@ -1,7 +1,7 @@
 // Package triage chooses and groups the messages of a queue for an operator. It works on one record at a time, and does no I/O.
 //
 //	filter := triage.Filter{Header: "error", Cause: new("rejected")}
-//	if key, ok := filter.Match(record, now); ok {
+//	if key, ok := filter.Match(record, now, &matcher); ok {
 //		groups.Add(key, record.Time(), "")
 //	}
 //

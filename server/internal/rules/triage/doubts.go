@@ -8,6 +8,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/millrace-mq/millrace/internal/bodies"
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/internal/selector"
 	"github.com/millrace-mq/millrace/internal/units"
@@ -20,10 +21,9 @@ type evidence struct {
 	absent    []*selector.Selector // tests for those of the selector's names that no message has had
 	hasHeader bool
 
-	partial    int    // chosen messages that have the text only inside a longer word
-	example    string // of such a word
-	inDeaths   int    // chosen messages that have the text only in the broker's headers
-	compressed int    // messages whose bodies could not be searched
+	partial  int    // chosen messages that have the text only inside a longer word
+	example  string // of such a word
+	inDeaths int    // chosen messages that have the text only in the broker's headers
 }
 
 const isPresent = " IS NOT NULL"
@@ -40,21 +40,10 @@ func (e *evidence) noteNames(s *selector.Selector, holds func(*selector.Selector
 	e.absent = slices.DeleteFunc(e.absent, holds)
 }
 
-// noteMiss is called with a message that lacks the text.
-func (e *evidence) noteMiss(h *amqp.Header) {
-	if !h.Has(amqp.PropertyContentEncoding) {
-		return
-	}
-	switch name, _, _ := strings.Cut(string(h.Shortstr(amqp.PropertyContentEncoding)), ":"); name { // Spring appends a character set
-	case "gzip", "deflate", "zip", "zstd", "br", "lz4", "snappy":
-		e.compressed++
-	}
-}
-
 // noteText is called with a chosen message.
-func (e *evidence) noteText(text []byte, m *message.Message, h *amqp.Header) {
+func (e *evidence) noteText(text []byte, body *bodies.Matcher, m *message.Message, h *amqp.Header) {
 	exchange, key := m.Keys.Split()
-	places, inDeaths := [][]byte{m.Body[0], exchange, key}, false
+	places, inDeaths := [][]byte{exchange, key}, false
 	table, _ := h.Headers()
 	for s := table.Scan(); s.Next(); {
 		if name := string(s.Key()); name == "x-death" || strings.HasPrefix(name, "x-first-death-") || strings.HasPrefix(name, "x-last-death-") {
@@ -64,14 +53,15 @@ func (e *evidence) noteText(text []byte, m *message.Message, h *amqp.Header) {
 		}
 	}
 	var longer []byte
-	for _, place := range append(places, h.AppendWithout(nil, amqp.PropertyHeaders)) {
+	isWhole := func(place []byte) bool {
 		word := findWord(place, text)
-		if len(word) == len(text) {
-			return
-		}
 		if longer == nil {
-			longer = word
+			longer = bytes.Clone(word)
 		}
+		return len(word) == len(text)
+	}
+	if body.Holds(body.Body(), isWhole) || slices.ContainsFunc(append(places, h.AppendWithout(nil, amqp.PropertyHeaders)), isWhole) {
+		return
 	}
 	if longer != nil {
 		e.partial, e.example = e.partial+1, cut(string(longer))
@@ -119,6 +109,5 @@ func (f *Filter) Doubts() (doubts []string) {
 	add(e.partial > 0, "in %s, the text %.255q is only part of a longer word, such as %q; a selector or record numbers choose exactly",
 		units.Count(e.partial, "message"), f.Text, e.example)
 	add(e.inDeaths > 0, "in %s, the text %.255q is only in the broker's own headers, such as x-death", units.Count(e.inDeaths, "message"), f.Text)
-	add(e.compressed > 0, "the text was not searched in the compressed body of %s", units.Count(e.compressed, "message"))
 	return doubts
 }

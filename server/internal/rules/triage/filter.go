@@ -5,7 +5,9 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/millrace-mq/millrace/internal/bodies"
 	"github.com/millrace-mq/millrace/internal/message"
+	"github.com/millrace-mq/millrace/internal/message/msgfield"
 	"github.com/millrace-mq/millrace/internal/selector"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -20,7 +22,7 @@ const maxPart = 255
 // Filter chooses messages. The zero value chooses all.
 type Filter struct {
 	Selector *selector.Selector
-	Text     []byte // must occur in the keys, the properties or the body, as they are stored
+	Text     []byte // must occur in the keys, the properties or the body
 	Header   string // gives [Key.Value]
 
 	Cause, Source, Value *string // nil is any
@@ -31,13 +33,9 @@ type Filter struct {
 	evidence evidence
 }
 
-// Match reports whether the filter chooses a message, and returns its key. now is in ms.
-func (f *Filter) Match(record segment.Record, now int64) (Key, bool) {
-	return f.match(record, now, nil)
-}
-
-// match takes a nil decoded if decoding is off.
-func (f *Filter) match(record segment.Record, now int64, decoded *decodedMessage) (Key, bool) {
+// Match reports whether the filter chooses a message, and returns its key. now is in ms. body may be nil unless the filter [Filter.ReadsBodies];
+// afterwards it says whether the choice needed a body that could not be read.
+func (f *Filter) Match(record segment.Record, now int64, body *bodies.Matcher) (Key, bool) {
 	m, err := message.Stored(record)
 	if at := record.Time(); err != nil || at < f.Since || f.Before != 0 && at >= f.Before {
 		return Key{}, false
@@ -48,35 +46,41 @@ func (f *Filter) match(record segment.Record, now int64, decoded *decodedMessage
 		value, found, _ := table.Lookup(f.Header)
 		key.Value, f.evidence.hasHeader = textOf(value), f.evidence.hasHeader || found
 	}
-	holds := func(s *selector.Selector) bool {
-		if decoded != nil {
-			return decoded.matches(s)
-		}
-		matches, _ := message.Evaluate(s, record, now, 0)
-		return matches
+	chosen := !differs(f.Cause, key.Cause) && !differs(f.Source, key.Source) && !differs(f.Value, key.Value)
+	if !f.ReadsBodies() {
+		f.evidence.noteNames(nil, nil)
+		return key, chosen
 	}
+	fields := msgfield.New(m.Keys, &m.Header, m.Flags, nil)
+	fields.Now = now
+	holds := func(s *selector.Selector) bool { return body.Satisfies(s, fields) }
+	body.Begin(m.Header.Raw, m.Body[0])
 	f.evidence.noteNames(f.Selector, holds)
-	if decoded != nil {
-		decoded.needed = false // the evidence chooses nothing
+	body.ForgetUnread() // the evidence chooses nothing
+	if !chosen || len(f.Text) == 0 {
+		return key, chosen && holds(f.Selector)
 	}
-	if differs(f.Cause, key.Cause) || differs(f.Source, key.Source) || differs(f.Value, key.Value) {
+	has := func(text []byte) bool { return bytes.Contains(text, f.Text) }
+	if !has(m.Keys) && !inHeader(&header, body, has) && !body.Contains(f.Text) || !holds(f.Selector) {
 		return key, false
 	}
-	if !bytes.Contains(m.Keys, f.Text) && !bytes.Contains(header.Raw, f.Text) && !bytes.Contains(m.Body[0], f.Text) && !decoded.contains(f.Text) {
-		if decoded == nil || bytes.Equal(decoded.body, m.Body[0]) {
-			f.evidence.noteMiss(&header)
-		}
-		return key, false
-	}
-	matches := holds(f.Selector)
-	if matches && len(f.Text) > 0 {
-		if decoded != nil && decoded.needed && decoded.contains(f.Text) {
-			m.Body = [][]byte{decoded.body}
-		}
-		f.evidence.noteText(f.Text, &m, &header)
-	}
-	return key, matches
+	f.evidence.noteText(f.Text, body, &m, &header)
+	return key, true
 }
+
+// inHeader tests the encoded properties, and the readings of each header's value.
+func inHeader(h *amqp.Header, body *bodies.Matcher, test func([]byte) bool) bool {
+	table, _ := h.Headers()
+	for s := table.Scan(); s.Next(); {
+		if text, ok := s.Value().Longstr(); ok && body.AnyReading(text, test) {
+			return true
+		}
+	}
+	return test(h.Raw)
+}
+
+// ReadsBodies reports whether the filter has a text or a selector.
+func (f *Filter) ReadsBodies() bool { return f.Selector != nil || len(f.Text) > 0 }
 
 // keyOf returns a message's cause and source. For the broker's own dead letters it decodes nothing else, because a scan reads millions.
 func (f *Filter) keyOf(m message.Message) Key {

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/millrace-mq/millrace/internal/bodies"
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -44,7 +45,7 @@ func FuzzOriginOf(f *testing.F) {
 			return
 		}
 		m := &message.Message{Keys: amqp.MakeKeys("", "k"), Header: header, Body: [][]byte{raw}}
-		new(evidence).noteText([]byte("q"), m, &header)
+		new(evidence).noteText([]byte("q"), new(bodies.Matcher), m, &header)
 		if o := OriginOf(m, "q_error"); o.Witness == Broker || max(len(o.Queue), len(o.Exchange), len(o.Key)) > 255 {
 			t.Errorf("a publisher's headers gave %+v", o)
 		}
