@@ -66,7 +66,7 @@ func TestBenchMeasuresABroker(t *testing.T) {
 			if got.Published != row.published || got.Delivered != row.delivered || len(got.Unchecked) > 0 {
 				t.Errorf("%+v", got)
 			}
-			if wants := name == "rate" || name == "confirmed"; wants != (got.Confirm != nil) || wants != (got.EndToEnd != nil) {
+			if slices.Contains(row.args, "--window") != (got.Confirm != nil) || got.EndToEnd == nil {
 				t.Errorf("latencies of %+v", got)
 			}
 		})

@@ -26,7 +26,7 @@ func TestImportSaysWhereAnEditedLineGoes(t *testing.T) {
 	}
 	for _, queue := range []string{"north", "south"} {
 		run("queue declare " + queue)
-		run("binding add amq.direct " + queue + " --key " + queue)
+		run("binding add amq.direct " + queue + " " + queue)
 	}
 	run("queue publish north order --exchange amq.direct")
 	line, _, _ := strings.Cut(run("queue download north"), "\n")

@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 )
@@ -118,6 +119,27 @@ func TestFind(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// A group runs two searches at a time, and neither may need a third.
+func TestSearchesOfAShardedHostDoNotWaitForEachOther(t *testing.T) {
+	brokertest.NeedsProcess(t)
+	c := startCluster(t).newCell(t)
+	done := make(chan error, 8)
+	for range cap(done) {
+		go func() {
+			_, err := c.do("GET /api/search?vhost=$vhost&text=4711")
+			done <- err
+		}()
+	}
+	for range cap(done) {
+		select {
+		case err := <-done:
+			c.Must(err)
+		case <-time.After(4 * brokertest.Timeout):
+			t.Fatal("the searches have not ended")
+		}
 	}
 }
 

@@ -62,6 +62,9 @@ func readsShards(c *cobra.Command, data string) bool {
 		return false
 	}
 	g, _ := ReadGroups(c, data) // the command reports what is wrong with the folder
+	if c.Flags().Changed("group") && slices.Contains(g.Present, group) {
+		return false // a broker runs such a command in one of its turns, and a call back to it could wait forever for another
+	}
 	needed := func(n int) bool { return slices.Contains(g.Missing, n) && (n == group || !c.Flags().Changed("group")) }
 	for name, groups := range g.OfHost {
 		if len(groups) > 1 && (slices.Contains(hosts, name) || len(hosts) == 0 && slices.ContainsFunc(groups, needed)) {
