@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"net/http"
 	"reflect"
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -141,6 +143,28 @@ func TestTenTransfersLoseNoMessageAndRepeatNoJob(t *testing.T) {
 	t.Logf("%d of %d confirmed messages lost, %d of %d jobs repeated", lost, len(j.confirmed), j.repeated.Load(), j.started.Load())
 	if lost > 0 || j.repeated.Load() > 0 {
 		t.Fail()
+	}
+}
+
+func TestFollowersAdmitClientsWhileTheLeaderWaitsForAJob(t *testing.T) {
+	t.Parallel()
+	c := brokertest.StartCluster(t, "--cluster-handover-wait", "1m")
+	leader := c.Leader(t)
+	follower := c.Nodes[(slices.Index(c.Nodes, leader)+1)%len(c.Nodes)]
+	worker := follower.Connect(t)
+	worker.ConfirmMode()
+	worker.Declare("jobs", brokertest.QueueSpec{Durable: true})
+	worker.SendConfirmed("", "jobs", brokertest.Persistent("a long job"))
+	job := worker.Fetch("jobs")
+
+	leader.Signal(syscall.SIGTERM)
+	brokertest.Eventually(t, "the handover to begin", func() bool { return strings.Contains(leader.Stderr.String(), "handing the leadership over") })
+	newcomer := follower.Connect(t)
+	newcomer.ConfirmMode()
+	newcomer.SendConfirmed("", "jobs", brokertest.Persistent("another job"))
+	check(t, job.Ack(false))
+	if code := leader.Wait(brokertest.ClusterTimeout); code != 0 {
+		t.Errorf("the leader has exited with %d", code)
 	}
 }
 

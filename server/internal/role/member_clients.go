@@ -206,6 +206,9 @@ func (m *member) placeRelayed(from string, conn net.Conn) (t *term, client relay
 		n.logger.Debug("relayed connection refused", "node", from, "error", err)
 		return nil, client
 	}
+	if t, _ := m.serving(client.Group); t != nil && chans.Closed(m.defined) && t.enter(&t.clients) { // also while a stop waits for acks
+		return t, client
+	}
 	m.admit(ctx, client.Group, enterClients(&t), nil)
 	return t, client
 }
