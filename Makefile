@@ -81,7 +81,7 @@ quick: ## the tests that start no process or load generator, at their smallest s
 # With an empty cache, 'make test' must take at most twice as long as 'make run'. Most of its time goes into compiling and linking
 # a broker for each package, so it leaves these packages to 'make unit', 'make models' and 'make lint'. 'make unit' also runs the
 # tests that start a process or check old releases' data, which have no small size.
-LATER = /benchmarks /internal/dev/ $(addprefix /server/internal/,rigs/permtest cluster role$$ role/backup role/reception role/relay bridge offsite frontend/clienttest)
+LATER = /benchmarks /internal/dev/ $(addprefix /server/internal/,rigs/permtest rigs/simtest cluster role$$ role/backup role/reception role/relay bridge offsite frontend/clienttest)
 
 .PHONY: test
 test: export MILLRACE_QUICK = 1

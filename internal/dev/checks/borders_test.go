@@ -29,8 +29,8 @@ func TestNothingAboveTheBrokerTakesAHostsLocks(t *testing.T) {
 func TestOnlyTestsUseTheBrokersInternals(t *testing.T) {
 	use := regexp.MustCompile(`\.Internals\(`)
 	for _, f := range goFiles(t) {
-		if !f.test && f.dir != "server/internal/rigs/coretest" && use.Match(f.text) {
-			t.Errorf("%s uses Broker.Internals; call a method of the broker, or add one", f.path)
+		if !f.test && !within(f.dir, "server/internal/rigs/coretest", "server/internal/rigs/simtest") && use.Match(f.text) {
+			t.Errorf("%s uses Internals; call a method of the broker or the node, or add one", f.path)
 		}
 	}
 }

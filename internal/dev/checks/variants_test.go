@@ -11,6 +11,8 @@ import (
 // export_test.go and a running broker.
 var compiledAgain = map[string][]string{
 	"server/internal/broker":            {"server/internal/rigs/coretest"},
+	"server/internal/cluster":           {"server/internal/cluster/replicas", "server/internal/rigs/simtest"},
+	"server/internal/cluster/replicas":  {"server/internal/rigs/simtest"},
 	"server/internal/frontend/amqp091":  {"server/internal/frontend/amqpmux"},
 	"server/internal/bridge/federation": {"server", "server/internal/rigs/servertest", "server/internal/role"},
 }

@@ -7,45 +7,41 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/millrace-mq/millrace/server/internal/rigs/simtest"
 )
 
-// awaitLogged waits until some node has logged a text.
-func (s *sim) awaitLogged(text string) {
-	s.Helper()
-	s.await(text, func() bool { return strings.Contains(s.logged(), text) })
-}
-
 func TestFollowerFindsDamageThatNobodyReads(t *testing.T) {
-	removeOldest := func(m *machine) {
-		paths, _ := filepath.Glob(filepath.Join(m.data, "log", "0*")) // the pattern is valid
-		m.sim.must(os.Remove(paths[0]))
+	removeOldest := func(m *simtest.Machine) {
+		paths, _ := filepath.Glob(filepath.Join(m.Data, "log", "0*")) // the pattern is valid
+		m.Sim.Must(os.Remove(paths[0]))
 	}
-	for name, damage := range map[string]func(*machine){
-		"a flipped byte":               func(m *machine) { m.flip("precious") },
+	for name, damage := range map[string]func(*simtest.Machine){
+		"a flipped byte":               func(m *simtest.Machine) { flip(m, "precious") },
 		"a file removed while running": removeOldest,
-		"a file removed while stopped": func(m *machine) { m.stop(); removeOldest(m); m.start() },
-		"a file and the index removed": func(m *machine) {
-			m.stop()
+		"a file removed while stopped": func(m *simtest.Machine) { m.Stop(); removeOldest(m); m.Start() },
+		"a file and the index removed": func(m *simtest.Machine) {
+			m.Stop()
 			removeOldest(m)
-			m.sim.must(os.RemoveAll(filepath.Join(m.data, "index")))
-			m.start()
+			m.Sim.Must(os.RemoveAll(filepath.Join(m.Data, "index")))
+			m.Start()
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			running(t, func(s *sim) {
+			simtest.Running(t, func(s *simtest.Sim) {
 				want := []string{"precious"}
 				for range 24 {
 					want = append(want, strings.Repeat("x", 6<<10))
 				}
-				s.leader().send(want...)
-				s.awaitEqual()
-				m := s.others(s.leader())[0]
+				s.Leader().Send(want...)
+				s.AwaitEqual()
+				m := s.Others(s.Leader())[0]
 				damage(m)
-				s.awaitLogged("this node's data is damaged")
-				s.awaitHealthy()
-				s.awaitEqual()
-				s.must(s.leader().node.Load().Transfer(s.Context(), m.name))
-				s.wantContents(want...)
+				s.AwaitLogged("this node's data is damaged")
+				s.AwaitHealthy()
+				s.AwaitEqual()
+				s.Must(s.Leader().Node().Transfer(s.Context(), m.Name))
+				s.WantContents(want...)
 			})
 		})
 	}
@@ -55,46 +51,46 @@ func TestFollowerFindsDamageThatNobodyReads(t *testing.T) {
 func TestNodeGetsACopyIfTheOthersHaveCompressedItsDamagedSegment(t *testing.T) {
 	for name, withIndex := range map[string]bool{"found by the background check": true, "found at the start": false} {
 		t.Run(name, func(t *testing.T) {
-			running(t, func(s *sim) {
-				s.leader().sendBacklog()
+			simtest.Running(t, func(s *simtest.Sim) {
+				sendBacklog(s.Leader())
 				noise := make([]byte, 60<<10) // it cannot be compressed, so the segments before it do not wait for more
 				rand.Read(noise)
-				s.leader().send(string(noise))
-				s.leader().sendBacklog()
-				want, m := s.contents(), s.others(s.leader())[0]
-				id := m.id()
-				for _, each := range s.machines {
-					each.kill()
+				s.Leader().Send(string(noise))
+				sendBacklog(s.Leader())
+				want, m := s.Contents(), s.Others(s.Leader())[0]
+				id := m.ID()
+				for _, each := range s.Machines {
+					each.Kill()
 				}
-				path, _ := m.linkOf("order 9 ")
-				pass(2 * time.Hour)
-				for _, other := range s.others(m) {
-					other.start()
+				path, _ := linkOf(m, "order 9 ")
+				simtest.Pass(2 * time.Hour)
+				for _, other := range s.Others(m) {
+					other.Start()
 				}
-				pass(time.Minute)
-				for _, other := range s.others(m) {
-					s.await("compression", func() bool {
-						_, err := os.Stat(filepath.Join(other.data, "log", filepath.Base(path)))
+				simtest.Pass(time.Minute)
+				for _, other := range s.Others(m) {
+					s.Await("compression", func() bool {
+						_, err := os.Stat(filepath.Join(other.Data, "log", filepath.Base(path)))
 						return err != nil
 					})
 				}
 				data, err := os.ReadFile(path)
-				s.must(err)
+				s.Must(err)
 				clear(data[8<<10 : 18<<10]) // more than a batch
-				s.must(os.WriteFile(path, data, 0o640))
+				s.Must(os.WriteFile(path, data, 0o640))
 				if !withIndex {
-					s.must(os.RemoveAll(filepath.Join(m.data, "index")))
+					s.Must(os.RemoveAll(filepath.Join(m.Data, "index")))
 				}
-				m.start()
-				m.awaitSetAside()
-				s.awaitHealthy()
-				s.awaitEqual()
-				m.verify()
-				if m.id() == id {
+				m.Start()
+				awaitSetAside(m)
+				s.AwaitHealthy()
+				s.AwaitEqual()
+				m.Verify()
+				if m.ID() == id {
 					t.Error("the node has its old id")
 				}
-				s.must(s.leader().node.Load().Transfer(s.Context(), m.name))
-				s.wantContents(want...)
+				s.Must(s.Leader().Node().Transfer(s.Context(), m.Name))
+				s.WantContents(want...)
 			})
 		})
 	}

@@ -1,24 +1,22 @@
 package cluster
 
-import "github.com/millrace-mq/millrace/server/internal/state"
+import "time"
 
-// Kill ends the node without a handover.
-func (n *Node) Kill() error {
-	n.cancel(errStopped)
-	<-n.done
-	return n.err
+// Freeze holds the replica's mutex until thaw is called.
+func (n *Node) Freeze() (thaw func()) {
+	r := n.replica()
+	r.mu.Lock()
+	return r.mu.Unlock
 }
 
-// Digest returns a follower's digest.
-func (n *Node) Digest() (state.Digest, error) {
-	if _, f := n.open(); f != nil {
-		return f.Digest()
+// Answered returns when the last heartbeat was sent that a peer has answered.
+func (n *Node) Answered() time.Time {
+	r := n.replica()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	var stamp time.Duration
+	for _, p := range r.peers {
+		stamp = max(stamp, p.answered)
 	}
-	return state.Digest{}, errNotOpen
-}
-
-// WithLevel makes the node one of a build that knows another feature level.
-func (c Config) WithLevel(level int) Config {
-	c.level = level
-	return c
+	return r.started.Add(stamp)
 }

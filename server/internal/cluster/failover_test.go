@@ -11,65 +11,66 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/server/internal/cluster"
+	"github.com/millrace-mq/millrace/server/internal/rigs/simtest"
 	"github.com/millrace-mq/millrace/wal"
 )
 
 func TestConfirmedMessagesSurviveTheLeader(t *testing.T) {
-	running(t, func(s *sim) {
+	simtest.Running(t, func(s *simtest.Sim) {
 		var sent []string
 		for _, body := range []string{"1", "2", "3", "4"} {
-			leader := s.leader()
-			leader.send(body)
+			leader := s.Leader()
+			leader.Send(body)
 			sent = append(sent, body)
-			leader.kill()
-			s.wantContents(sent...)
-			leader.start()
-			s.awaitEqual()
+			leader.Kill()
+			s.WantContents(sent...)
+			leader.Start()
+			s.AwaitEqual()
 		}
 	})
 }
 
 func TestConfirmWaitsForTheSyncOfAMajority(t *testing.T) {
-	running(t, func(s *sim) {
-		leader := s.leader()
-		followers := s.others(leader)
-		for _, hung := range [][]*machine{followers, {leader, followers[0]}} {
+	simtest.Running(t, func(s *simtest.Sim) {
+		leader := s.Leader()
+		followers := s.Others(leader)
+		for _, hung := range [][]*simtest.Machine{followers, {leader, followers[0]}} {
 			for _, m := range hung {
-				m.hang()
+				m.Hang()
 			}
-			if leader.try("early", time.Second) {
-				t.Errorf("confirmed while the syncs of %s and %s hang", hung[0].name, hung[1].name)
+			if leader.Try("early", time.Second) {
+				t.Errorf("confirmed while the syncs of %s and %s hang", hung[0].Name, hung[1].Name)
 			}
-			hung[1].resume()
-			leader.send("with " + hung[0].name + " hung")
-			hung[0].resume()
-			s.awaitHealthy()
+			hung[1].Resume()
+			leader.Send("with " + hung[0].Name + " hung")
+			hung[0].Resume()
+			s.AwaitHealthy()
 		}
 	})
 }
 
 func TestLeaderWithoutAMajorityStopsAndLosesItsUncommittedRecords(t *testing.T) {
-	running(t, func(s *sim) {
-		old := s.leader()
-		old.send("before")
-		broker := old.serving.Load()
-		s.isolate(old)
+	simtest.Running(t, func(s *simtest.Sim) {
+		old := s.Leader()
+		old.Send("before")
+		broker := old.Serving()
+		s.Isolate(old)
 		var confirmed bool
-		s.conns.Go(func() { confirmed = old.try("cut", time.Minute) })
-		s.await("another leader", func() bool {
-			leased := slices.ContainsFunc(s.others(old), func(m *machine) bool { return m.serving.Load() != nil })
+		s.Go(func() { confirmed = old.Try("cut", time.Minute) })
+		s.Await("another leader", func() bool {
+			leased := slices.ContainsFunc(s.Others(old), func(m *simtest.Machine) bool { return m.Serving() != nil })
 			if leased && broker.Leads() {
 				t.Error("two nodes have a lease")
 			}
 			return leased
 		})
-		s.leader().send("after")
-		s.await("the old leader's resignation", func() bool { return old.status().MayFail == -1 })
-		s.heal()
-		s.awaitEqual()
-		s.must(s.leader().node.Load().Transfer(s.Context(), old.name))
-		s.wantContents("before", "after")
-		if !strings.Contains(s.logged(), "uncommitted records are removed") {
+		s.Leader().Send("after")
+		s.Await("the old leader's resignation", func() bool { return old.Status().MayFail == -1 })
+		s.Heal()
+		s.AwaitEqual()
+		s.Must(s.Leader().Node().Transfer(s.Context(), old.Name))
+		s.WantContents("before", "after")
+		if !strings.Contains(s.Logged(), "uncommitted records are removed") {
 			t.Error("nothing was cut")
 		}
 		s.Cleanup(func() { // after the publisher has returned
@@ -81,210 +82,210 @@ func TestLeaderWithoutAMajorityStopsAndLosesItsUncommittedRecords(t *testing.T) 
 }
 
 func TestStoppingLeaderHandsOverWithoutAnElectionTimeout(t *testing.T) {
-	running(t, func(s *sim) {
-		leader, start := s.leader(), time.Now()
-		leader.send("m")
-		leader.stop()
-		s.leader()
+	simtest.Running(t, func(s *simtest.Sim) {
+		leader, start := s.Leader(), time.Now()
+		leader.Send("m")
+		leader.Stop()
+		s.Leader()
 		if time.Since(start) >= cluster.DefaultElectionTimeout {
 			t.Errorf("the handover took %v", time.Since(start))
 		}
-		s.wantContents("m")
+		s.WantContents("m")
 	})
 }
 
 func TestTransferRefusesANodeThatCannotLead(t *testing.T) {
-	running(t, func(s *sim) {
-		leader := s.leader()
-		down := s.others(leader)[0]
-		down.kill()
-		pass(time.Second)
-		for _, name := range []string{down.name, "nobody"} {
-			if err := leader.node.Load().Transfer(s.Context(), name); !errors.Is(err, cluster.ErrRefused) {
+	simtest.Running(t, func(s *simtest.Sim) {
+		leader := s.Leader()
+		down := s.Others(leader)[0]
+		down.Kill()
+		simtest.Pass(time.Second)
+		for _, name := range []string{down.Name, "nobody"} {
+			if err := leader.Node().Transfer(s.Context(), name); !errors.Is(err, cluster.ErrRefused) {
 				t.Errorf("transfer to %s: %v", name, err)
 			}
 		}
-		if st := leader.status(); st.MayFail != 0 || st.MayStop || !st.Ready {
+		if st := leader.Status(); st.MayFail != 0 || st.MayStop || !st.Ready {
 			t.Errorf("with one node down: %+v", st)
 		}
-		s.must(leader.node.Load().Transfer(s.Context(), ""))
-		s.leader().send("two nodes are enough")
+		s.Must(leader.Node().Transfer(s.Context(), ""))
+		s.Leader().Send("two nodes are enough")
 	})
 }
 
 func TestNodeThatCannotBeReachedIsNoReserve(t *testing.T) {
-	running(t, func(s *sim) {
-		leader := s.leader()
-		deaf, other := s.others(leader)[0], s.others(leader)[1]
-		for _, from := range []*machine{leader, other} {
-			s.block(from, deaf)
-			s.await("no reserve", func() bool { return other.status().MayFail == 0 && !other.status().MayStop })
+	simtest.Running(t, func(s *simtest.Sim) {
+		leader := s.Leader()
+		deaf, other := s.Others(leader)[0], s.Others(leader)[1]
+		for _, from := range []*simtest.Machine{leader, other} {
+			s.Block(from, deaf)
+			s.Await("no reserve", func() bool { return other.Status().MayFail == 0 && !other.Status().MayStop })
 			names := func(m api.MemberStatus) bool {
-				return m.Name == deaf.name && strings.HasPrefix(m.Unreachable, from.name+" cannot connect")
+				return m.Name == deaf.Name && strings.HasPrefix(m.Unreachable, from.Name+" cannot connect")
 			}
-			if st := leader.status(); !slices.ContainsFunc(st.Members, names) {
+			if st := leader.Status(); !slices.ContainsFunc(st.Members, names) {
 				t.Errorf("%+v", st)
 			}
-			s.heal()
-			s.awaitHealthy()
+			s.Heal()
+			s.AwaitHealthy()
 		}
 	})
 }
 
 func TestAllNodesRestart(t *testing.T) {
-	running(t, func(s *sim) {
-		s.leader().send("m")
-		for _, m := range s.machines {
-			m.kill()
+	simtest.Running(t, func(s *simtest.Sim) {
+		s.Leader().Send("m")
+		for _, m := range s.Machines {
+			m.Kill()
 		}
-		s.must(os.RemoveAll(filepath.Join(s.machines[1].data, "index")))
-		s.startAll()
-		s.wantContents("m")
-		s.awaitEqual()
+		s.Must(os.RemoveAll(filepath.Join(s.Machines[1].Data, "index")))
+		s.StartAll()
+		s.WantContents("m")
+		s.AwaitEqual()
 	})
 }
 
 func TestFollowerBeyondTheHistoryGetsACopy(t *testing.T) {
-	running(t, func(s *sim) {
-		leader := s.leader()
-		late := s.others(leader)[0]
-		id := late.id()
-		late.kill()
-		leader.send("m")
-		leader.outrun()
-		before := strings.Count(s.logged(), "is installed")
-		late.start()
-		s.awaitEqual()
-		if strings.Count(s.logged(), "is installed") != before+1 || late.id() != id {
-			t.Errorf("no copy was installed, or the id has changed from %s to %s", id, late.id())
+	simtest.Running(t, func(s *simtest.Sim) {
+		leader := s.Leader()
+		late := s.Others(leader)[0]
+		id := late.ID()
+		late.Kill()
+		leader.Send("m")
+		outrun(leader)
+		before := strings.Count(s.Logged(), "is installed")
+		late.Start()
+		s.AwaitEqual()
+		if strings.Count(s.Logged(), "is installed") != before+1 || late.ID() != id {
+			t.Errorf("no copy was installed, or the id has changed from %s to %s", id, late.ID())
 		}
-		s.must(leader.node.Load().Transfer(s.Context(), late.name))
-		s.wantContents("m")
+		s.Must(leader.Node().Transfer(s.Context(), late.Name))
+		s.WantContents("m")
 	})
 }
 
 func TestEmptiedNodeIsANewMember(t *testing.T) {
-	running(t, func(s *sim) {
-		leader := s.leader()
-		emptied, behind := s.others(leader)[0], s.others(leader)[1]
-		id := emptied.id()
-		behind.kill()
-		leader.send("on two disks")
-		leader.kill()
-		emptied.kill()
-		emptied.empty()
+	simtest.Running(t, func(s *simtest.Sim) {
+		leader := s.Leader()
+		emptied, behind := s.Others(leader)[0], s.Others(leader)[1]
+		id := emptied.ID()
+		behind.Kill()
+		leader.Send("on two disks")
+		leader.Kill()
+		emptied.Kill()
+		emptied.Empty()
 		// Under its old id it would elect the node that lacks the message.
-		emptied.start()
-		behind.start()
-		pass(10 * time.Second)
-		if st := behind.status(); st.Leader != "" || st.Ready || emptied.status().Role != api.RoleJoining {
+		emptied.Start()
+		behind.Start()
+		simtest.Pass(10 * time.Second)
+		if st := behind.Status(); st.Leader != "" || st.Ready || emptied.Status().Role != api.RoleJoining {
 			t.Fatalf("without the only node that has the message: %+v", st)
 		}
-		leader.start()
-		s.awaitEqual()
-		if emptied.id() == id {
+		leader.Start()
+		s.AwaitEqual()
+		if emptied.ID() == id {
 			t.Error("the node has its old id")
 		}
-		s.wantContents("on two disks")
+		s.WantContents("on two disks")
 	})
 }
 
 func TestRolledBackDiskIsReplaced(t *testing.T) {
-	running(t, func(s *sim) {
-		leader := s.leader()
-		m, old := s.others(leader)[0], filepath.Join(s.TempDir(), "old")
-		id := m.id()
-		m.kill()
-		s.must(os.CopyFS(old, os.DirFS(m.data)))
-		m.start()
-		leader.send("m")
-		s.awaitEqual()
-		m.kill()
-		m.empty()
-		s.must(os.Rename(old, m.data))
-		m.start()
-		s.await("a new id", func() bool { return m.id() != id && m.id() != "" })
-		s.awaitEqual()
+	simtest.Running(t, func(s *simtest.Sim) {
+		leader := s.Leader()
+		m, old := s.Others(leader)[0], filepath.Join(s.TempDir(), "old")
+		id := m.ID()
+		m.Kill()
+		s.Must(os.CopyFS(old, os.DirFS(m.Data)))
+		m.Start()
+		leader.Send("m")
+		s.AwaitEqual()
+		m.Kill()
+		m.Empty()
+		s.Must(os.Rename(old, m.Data))
+		m.Start()
+		s.Await("a new id", func() bool { return m.ID() != id && m.ID() != "" })
+		s.AwaitEqual()
 	})
 }
 
 // flip damages the first occurrence of text in the machine's segments. Compaction may replace a closed segment that is mostly
 // empty, so text must be in the newest segment or among the messages of a backlog.
-func (m *machine) flip(text string) {
-	m.sim.Helper()
-	paths, _ := filepath.Glob(filepath.Join(m.data, "log", "0*.seg")) // the pattern is valid
+func flip(m *simtest.Machine, text string) {
+	m.Sim.Helper()
+	paths, _ := filepath.Glob(filepath.Join(m.Data, "log", "0*.seg")) // the pattern is valid
 	for _, path := range paths {
 		data, err := os.ReadFile(path)
-		m.sim.must(err)
+		m.Sim.Must(err)
 		if at := strings.Index(string(data), text); at >= 0 {
 			file, err := os.OpenFile(path, os.O_WRONLY, 0)
-			m.sim.must(err)
+			m.Sim.Must(err)
 			_, err = file.WriteAt([]byte{^data[at]}, int64(at))
-			m.sim.must(errors.Join(err, file.Close()))
+			m.Sim.Must(errors.Join(err, file.Close()))
 			return
 		}
 	}
-	m.sim.Fatalf("%s has no %q", m.name, text)
+	m.Sim.Fatalf("%s has no %q", m.Name, text)
 }
 
 func TestDamagedNodeIsRepairedFromTheOthers(t *testing.T) {
-	for name, damage := range map[string]func(s *sim) *machine{
-		"a record of a follower": func(s *sim) *machine {
-			m := s.others(s.leader())[0]
-			m.kill()
-			m.flip("precious")
-			s.must(os.RemoveAll(filepath.Join(m.data, "index")))
-			m.start()
+	for name, damage := range map[string]func(s *simtest.Sim) *simtest.Machine{
+		"a record of a follower": func(s *simtest.Sim) *simtest.Machine {
+			m := s.Others(s.Leader())[0]
+			m.Kill()
+			flip(m, "precious")
+			s.Must(os.RemoveAll(filepath.Join(m.Data, "index")))
+			m.Start()
 			return m
 		},
-		"a record that the leader has to send": func(s *sim) *machine {
-			leader := s.leader()
-			late := s.others(leader)[0]
-			late.kill()
-			s.must(leader.connect(func(c *client) error { return c.publish("churn", "missed", time.Second) }))
-			leader.flip("missed")
-			late.start()
+		"a record that the leader has to send": func(s *simtest.Sim) *simtest.Machine {
+			leader := s.Leader()
+			late := s.Others(leader)[0]
+			late.Kill()
+			s.Must(leader.Connect(func(c *simtest.Client) error { return c.Publish("churn", "missed", time.Second) }))
+			flip(leader, "missed")
+			late.Start()
 			return leader
 		},
-		"the member file": func(s *sim) *machine {
-			m := s.leader()
-			m.kill()
-			s.must(os.WriteFile(filepath.Join(m.data, "member"), []byte("rubbish"), 0o640))
-			m.start()
+		"the member file": func(s *simtest.Sim) *simtest.Machine {
+			m := s.Leader()
+			m.Kill()
+			s.Must(os.WriteFile(filepath.Join(m.Data, "member"), []byte("rubbish"), 0o640))
+			m.Start()
 			return m
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			running(t, func(s *sim) {
-				s.leader().send("precious", "later")
-				s.awaitEqual()
+			simtest.Running(t, func(s *simtest.Sim) {
+				s.Leader().Send("precious", "later")
+				s.AwaitEqual()
 				m := damage(s)
-				m.awaitSetAside()
-				s.awaitEqual()
-				m.verify()
-				s.must(s.leader().node.Load().Transfer(s.Context(), m.name))
-				s.wantContents("precious", "later")
+				awaitSetAside(m)
+				s.AwaitEqual()
+				m.Verify()
+				s.Must(s.Leader().Node().Transfer(s.Context(), m.Name))
+				s.WantContents("precious", "later")
 			})
 		})
 	}
 }
 
 func TestLeaderWithABadDiskGivesWay(t *testing.T) {
-	for name, fault := range map[string]func(*machine){
-		"hung":    (*machine).hang,
-		"full":    func(m *machine) { m.full.Store(true) },
-		"failing": func(m *machine) { m.failing.Store(true) },
+	for name, fault := range map[string]func(*simtest.Machine){
+		"hung":    (*simtest.Machine).Hang,
+		"full":    func(m *simtest.Machine) { m.Full.Store(true) },
+		"failing": func(m *simtest.Machine) { m.Failing.Store(true) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			running(t, func(s *sim) {
-				old := s.leader()
-				old.send("before")
+			simtest.Running(t, func(s *simtest.Sim) {
+				old := s.Leader()
+				old.Send("before")
 				fault(old)
-				s.conns.Go(func() { _ = old.churn(1) }) // it may or may not be confirmed
-				s.await("another leader", func() bool { return s.leader() != old })
-				s.leader().send("after")
-				s.wantContents("before", "after")
-				if name == "failing" && !errors.Is(old.failure(), wal.ErrStopped) {
+				s.Go(func() { _ = old.Churn(1) }) // it may or may not be confirmed
+				s.Await("another leader", func() bool { return s.Leader() != old })
+				s.Leader().Send("after")
+				s.WantContents("before", "after")
+				if name == "failing" && !errors.Is(old.Failure(), wal.ErrStopped) {
 					t.Error("the node has not ended with its log")
 				}
 			})
@@ -293,115 +294,115 @@ func TestLeaderWithABadDiskGivesWay(t *testing.T) {
 }
 
 func TestTimeContinuesAcrossLeaders(t *testing.T) {
-	simulate(t, func(s *sim) {
-		ahead := s.machines[1]
-		ahead.clockError.Store(int64(24 * time.Hour))
+	simtest.Run(t, func(s *simtest.Sim) {
+		ahead := s.Machines[1]
+		ahead.ClockError.Store(int64(24 * time.Hour))
 		check := func(when string) {
-			s.must(s.leader().node.Load().Transfer(s.Context(), ahead.name))
-			if off := time.Since(time.UnixMilli(s.leader().serving.Load().Now())).Abs(); off > time.Second {
+			s.Must(s.Leader().Node().Transfer(s.Context(), ahead.Name))
+			if off := time.Since(time.UnixMilli(s.Leader().Serving().Now())).Abs(); off > time.Second {
 				t.Errorf("%s the broker's time is off by %v", when, off)
 			}
 		}
-		s.startAll()
+		s.StartAll()
 		check("after a transfer")
-		for _, m := range s.machines {
-			m.kill()
+		for _, m := range s.Machines {
+			m.Kill()
 		}
-		pass(time.Hour)
-		s.startAll()
+		simtest.Pass(time.Hour)
+		s.StartAll()
 		check("after a restart of all nodes")
 	})
 }
 
 func TestBackupOfAFollowerIsAPlainFolder(t *testing.T) {
-	running(t, func(s *sim) {
-		s.leader().send("m")
-		s.awaitEqual()
+	simtest.Running(t, func(s *simtest.Sim) {
+		s.Leader().Send("m")
+		s.AwaitEqual()
 		to := filepath.Join(s.TempDir(), "backup")
-		_, err := s.others(s.leader())[0].node.Load().Backup(s.Context(), to)
-		s.must(err)
-		for _, m := range s.machines {
-			m.kill()
-			m.empty()
+		_, err := s.Others(s.Leader())[0].Node().Backup(s.Context(), to)
+		s.Must(err)
+		for _, m := range s.Machines {
+			m.Kill()
+			m.Empty()
 		}
-		s.must(os.Rename(to, s.machines[2].data))
-		s.startAll()
-		s.wantContents("m")
-		s.awaitEqual()
+		s.Must(os.Rename(to, s.Machines[2].Data))
+		s.StartAll()
+		s.WantContents("m")
+		s.AwaitEqual()
 	})
 }
 
 func TestCopyNeedsNoCommit(t *testing.T) {
-	running(t, func(s *sim) {
-		leader := s.leader()
-		late, lost := s.others(leader)[0], s.others(leader)[1]
-		late.kill()
-		leader.send("m")
-		leader.outrun()
-		lost.kill()
-		leader.try("uncommitted", time.Second)
-		leader.kill()
-		leader.start()
-		late.start()
-		s.leader().send("n")
-		s.wantContents("m", "uncommitted", "n")
+	simtest.Running(t, func(s *simtest.Sim) {
+		leader := s.Leader()
+		late, lost := s.Others(leader)[0], s.Others(leader)[1]
+		late.Kill()
+		leader.Send("m")
+		outrun(leader)
+		lost.Kill()
+		leader.Try("uncommitted", time.Second)
+		leader.Kill()
+		leader.Start()
+		late.Start()
+		s.Leader().Send("n")
+		s.WantContents("m", "uncommitted", "n")
 	})
 }
 
 func TestNodeWithAHungDiskIsNotElected(t *testing.T) {
-	running(t, func(s *sim) {
-		leader := s.leader()
-		hung := s.others(leader)[0]
-		hung.hang()
-		s.wantError(leader.node.Load().Transfer(s.Context(), hung.name), "was elected")
-		s.leader().send("m")
+	simtest.Running(t, func(s *simtest.Sim) {
+		leader := s.Leader()
+		hung := s.Others(leader)[0]
+		hung.Hang()
+		s.WantError(leader.Node().Transfer(s.Context(), hung.Name), "was elected")
+		s.Leader().Send("m")
 	})
 }
 
 func TestDamagedLeaderLetsAnotherNodeSendTheCopy(t *testing.T) {
-	running(t, func(s *sim) {
-		leader := s.leader()
-		leader.sendBacklog() // its checkpoint lets the leader reopen its folder and vote
-		want := s.contents()
-		emptied := s.others(leader)[0]
-		emptied.kill()
-		emptied.empty()
-		leader.flip("order 7 ")
-		emptied.start()
-		leader.awaitSetAside()
-		s.awaitEqual()
-		s.wantContents(want...)
+	simtest.Running(t, func(s *simtest.Sim) {
+		leader := s.Leader()
+		sendBacklog(leader) // its checkpoint lets the leader reopen its folder and vote
+		want := s.Contents()
+		emptied := s.Others(leader)[0]
+		emptied.Kill()
+		emptied.Empty()
+		flip(leader, "order 7 ")
+		emptied.Start()
+		awaitSetAside(leader)
+		s.AwaitEqual()
+		s.WantContents(want...)
 	})
 }
 
 func TestFollowerWithAFullDiskFallsBehindAndReturns(t *testing.T) {
-	running(t, func(s *sim) {
-		leader := s.leader()
-		full := s.others(leader)[0]
-		full.full.Store(true)
-		leader.send("m")
-		s.await("the follower to fall behind", func() bool {
-			s.must(leader.connect(func(c *client) error { return c.publish("kept", strings.Repeat("x", 9<<10), time.Second) }))
-			return strings.Contains(s.logged(), "falls behind")
+	simtest.Running(t, func(s *simtest.Sim) {
+		leader := s.Leader()
+		full := s.Others(leader)[0]
+		full.Full.Store(true)
+		leader.Send("m")
+		s.Await("the follower to fall behind", func() bool {
+			s.Must(leader.Connect(func(c *simtest.Client) error { return c.Publish("kept", strings.Repeat("x", 9<<10), time.Second) }))
+			return strings.Contains(s.Logged(), "falls behind")
 		})
-		pass(2 * time.Second)
-		if st := leader.status(); st.MayFail != 0 || st.MayStop {
+		simtest.Pass(2 * time.Second)
+		if st := leader.Status(); st.MayFail != 0 || st.MayStop {
 			t.Errorf("with a full follower: %+v", st)
 		}
-		full.full.Store(false)
-		s.awaitEqual()
+		full.Full.Store(false)
+		s.AwaitEqual()
 	})
 }
 
 // outrun writes until the leader has deleted what an absent follower needs.
-func (m *machine) outrun() {
+func outrun(m *simtest.Machine) {
 	for range 15 {
-		m.sim.must(m.churn(1))
-		pass(time.Second)
+		m.Sim.Must(m.Churn(1))
+		simtest.Pass(time.Second)
 	}
 }
 
-func (m *machine) awaitSetAside() {
-	m.sim.Helper()
-	m.sim.await("the files to be set aside", func() bool { _, err := os.Stat(filepath.Join(m.data, "damaged")); return err == nil })
+func awaitSetAside(m *simtest.Machine) {
+	m.Sim.Helper()
+	m.Sim.Await("the files to be set aside", func() bool { _, err := os.Stat(filepath.Join(m.Data, "damaged")); return err == nil })
 }

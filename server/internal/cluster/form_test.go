@@ -10,191 +10,188 @@ import (
 	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/server/internal/cluster"
 	"github.com/millrace-mq/millrace/server/internal/group"
+	"github.com/millrace-mq/millrace/server/internal/rigs/simtest"
 )
 
 func TestNoClusterIsFoundedWhileAPeerIsMissing(t *testing.T) {
-	simulate(t, func(s *sim) {
-		a, b, c := s.machines[0], s.machines[1], s.machines[2]
-		a.start()
-		b.start()
-		pass(time.Minute)
-		if st := a.status(); st.Cluster != "" || groupdir.IsMember(a.data) || !strings.Contains(st.Waiting, "c does not answer") {
+	simtest.Run(t, func(s *simtest.Sim) {
+		a, b, c := s.Machines[0], s.Machines[1], s.Machines[2]
+		a.Start()
+		b.Start()
+		simtest.Pass(time.Minute)
+		if st := a.Status(); st.Cluster != "" || groupdir.IsMember(a.Data) || !strings.Contains(st.Waiting, "c does not answer") {
 			t.Fatalf("%+v", st)
 		}
-		c.peers = []string{"a", "c"}
-		c.start()
-		pass(time.Minute)
-		if st := a.status(); st.Cluster != "" || !strings.Contains(st.Waiting, "the peer lists differ: c has a,c") {
+		c.Peers = []string{"a", "c"}
+		c.Start()
+		simtest.Pass(time.Minute)
+		if st := a.Status(); st.Cluster != "" || !strings.Contains(st.Waiting, "the peer lists differ: c has a,c") {
 			t.Fatalf("%+v", st)
 		}
-		c.stop()
-		c.peers = []string{"c", "b", "a"}
-		c.start()
-		s.awaitHealthy()
+		c.Stop()
+		c.Peers = []string{"c", "b", "a"}
+		c.Start()
+		s.AwaitHealthy()
 	})
 }
 
 func TestTheFolderWithDataFoundsTheCluster(t *testing.T) {
-	simulate(t, func(s *sim) {
-		s.machines[1].fill("old")
-		s.startAll()
-		s.awaitEqual()
-		s.machines[1].kill()
-		s.wantContents("old")
+	simtest.Run(t, func(s *simtest.Sim) {
+		s.Machines[1].Fill("old")
+		s.StartAll()
+		s.AwaitEqual()
+		s.Machines[1].Kill()
+		s.WantContents("old")
 	})
 }
 
 func TestTwoFoldersWithDataAreRefused(t *testing.T) {
-	simulate(t, func(s *sim) {
-		for _, m := range s.machines[1:] {
-			m.fill(m.name)
+	simtest.Run(t, func(s *simtest.Sim) {
+		for _, m := range s.Machines[1:] {
+			m.Fill(m.Name)
 		}
-		for _, m := range s.machines {
-			m.start()
+		for _, m := range s.Machines {
+			m.Start()
 		}
-		for _, m := range s.machines[1:] {
-			s.wantError(m.failure(), "b and c both have data")
-			if groupdir.IsMember(m.data) {
-				t.Errorf("%s is a member", m.name)
+		for _, m := range s.Machines[1:] {
+			s.WantError(m.Failure(), "b and c both have data")
+			if groupdir.IsMember(m.Data) {
+				t.Errorf("%s is a member", m.Name)
 			}
 		}
 	})
 }
 
 func TestFolderWithDataDoesNotJoin(t *testing.T) {
-	running(t, func(s *sim) {
-		m := s.others(s.leader())[0]
-		m.kill()
-		m.empty()
-		m.fill("own")
-		m.start()
-		s.wantError(m.failure(), "has data of its own")
-		m.verify()
+	simtest.Running(t, func(s *simtest.Sim) {
+		m := s.Others(s.Leader())[0]
+		m.Kill()
+		m.Empty()
+		m.Fill("own")
+		m.Start()
+		s.WantError(m.Failure(), "has data of its own")
+		m.Verify()
 	})
 }
 
 func TestNodeOfAnotherClusterIsIgnored(t *testing.T) {
-	running(t, func(s *sim) {
-		s.leader().send("m")
-		m := s.others(s.leader())[0]
-		peers := m.peers
-		m.kill()
-		m.empty()
-		m.peers = []string{m.name}
-		m.start()
-		s.await("its own cluster", func() bool { return m.status().Ready })
-		other := m.status().Cluster
-		m.kill()
-		m.peers = peers
-		m.start()
-		s.await("the warning", func() bool { return strings.Contains(s.logged(), "belongs to another cluster") })
-		if st := m.status(); st.Cluster != other {
+	simtest.Running(t, func(s *simtest.Sim) {
+		s.Leader().Send("m")
+		m := s.Others(s.Leader())[0]
+		peers := m.Peers
+		m.Kill()
+		m.Empty()
+		m.Peers = []string{m.Name}
+		m.Start()
+		s.Await("its own cluster", func() bool { return m.Status().Ready })
+		other := m.Status().Cluster
+		m.Kill()
+		m.Peers = peers
+		m.Start()
+		s.Await("the warning", func() bool { return strings.Contains(s.Logged(), "belongs to another cluster") })
+		if st := m.Status(); st.Cluster != other {
 			t.Errorf("%+v", st)
 		}
-		m.kill()
-		s.wantContents("m")
+		m.Kill()
+		s.WantContents("m")
 	})
 }
 
 func TestRemovedNodeEndsAndStaysOut(t *testing.T) {
 	for _, up := range []bool{true, false} {
-		running(t, func(s *sim) {
-			leader := s.leader()
-			node, m, other := leader.node.Load(), s.others(leader)[0], s.others(leader)[1]
+		simtest.Running(t, func(s *simtest.Sim) {
+			leader := s.Leader()
+			node, m, other := leader.Node(), s.Others(leader)[0], s.Others(leader)[1]
 			if !up {
-				m.kill()
-				pass(time.Second)
-				if err := node.Remove(s.Context(), other.name); !errors.Is(err, cluster.ErrRefused) {
+				m.Kill()
+				simtest.Pass(time.Second)
+				if err := node.Remove(s.Context(), other.Name); !errors.Is(err, cluster.ErrRefused) {
 					t.Errorf("a removal that costs the majority: %v", err)
 				}
 			}
-			if err := node.Remove(s.Context(), leader.name); !errors.Is(err, cluster.ErrRefused) {
+			if err := node.Remove(s.Context(), leader.Name); !errors.Is(err, cluster.ErrRefused) {
 				t.Errorf("the removal of the leader: %v", err)
 			}
-			s.must(node.Remove(s.Context(), m.name))
+			s.Must(node.Remove(s.Context(), m.Name))
 			if !up {
-				m.start()
+				m.Start()
 			}
-			s.wantError(m.failure(), "was removed")
-			s.wantError(m.launch(), "was removed")
-			leader.send("m")
-			m.empty()
-			m.start()
-			s.awaitEqual()
+			s.WantError(m.Failure(), "was removed")
+			s.WantError(m.Launch(), "was removed")
+			leader.Send("m")
+			m.Empty()
+			m.Start()
+			s.AwaitEqual()
 		})
 	}
 }
 
 func TestRecoverFoundsANewCluster(t *testing.T) {
-	running(t, func(s *sim) {
-		s.leader().send("m")
-		s.awaitEqual()
-		survivor := s.others(s.leader())[1]
-		old := survivor.status().Cluster
-		s.wantError(cluster.Recover(survivor.data), "in use")
-		for _, m := range s.machines {
-			m.kill()
+	simtest.Running(t, func(s *simtest.Sim) {
+		s.Leader().Send("m")
+		s.AwaitEqual()
+		survivor := s.Others(s.Leader())[1]
+		old := survivor.Status().Cluster
+		s.WantError(cluster.Recover(survivor.Data), "in use")
+		for _, m := range s.Machines {
+			m.Kill()
 			if m != survivor {
-				m.empty()
+				m.Empty()
 			}
 		}
-		s.must(cluster.Recover(survivor.data))
-		if !groupdir.IsRewound(survivor.data) {
+		s.Must(cluster.Recover(survivor.Data))
+		if !groupdir.IsRewound(survivor.Data) {
 			t.Error("the next start will not know that records may be lost")
 		}
-		s.startAll()
-		s.leader().send("n")
-		s.awaitEqual()
-		survivor.kill()
-		s.wantContents("m", "n")
-		if s.leader().status().Cluster == old {
+		s.StartAll()
+		s.Leader().Send("n")
+		s.AwaitEqual()
+		survivor.Kill()
+		s.WantContents("m", "n")
+		if s.Leader().Status().Cluster == old {
 			t.Error("the cluster has its old id")
 		}
 	})
 }
 
 func TestClusterGrowsToFiveNodes(t *testing.T) {
-	running(t, func(s *sim) {
-		s.leader().send("m")
+	simtest.Running(t, func(s *simtest.Sim) {
+		s.Leader().Send("m")
 		peers := []string{"a", "b", "c", "d", "e"}
-		for _, m := range s.machines {
-			m.stop()
-			m.peers = peers
-			m.start()
-			s.await("the restarted node", func() bool { return m.status().Ready && m.status().MayFail == 1 })
+		for _, m := range s.Machines {
+			m.Stop()
+			m.Peers = peers
+			m.Start()
+			s.Await("the restarted node", func() bool { return m.Status().Ready && m.Status().MayFail == 1 })
 		}
 		for _, name := range peers[3:] {
-			m := &machine{sim: s, name: name, data: s.TempDir(), peers: peers, segmentSize: 1 << 16}
-			s.mu.Lock()
-			s.machines = append(s.machines, m)
-			s.mu.Unlock()
-			m.start()
+			s.Add(name, peers).Start()
 		}
-		s.awaitEqual()
-		s.leader().kill()
-		s.leader().kill()
-		s.wantContents("m")
+		s.AwaitEqual()
+		s.Leader().Kill()
+		s.Leader().Kill()
+		s.WantContents("m")
 	})
 }
 
 func TestFeatureLevelRisesWithTheLastUpgrade(t *testing.T) {
-	running(t, func(s *sim) {
-		for _, m := range s.machines {
-			pass(2 * time.Second)
-			if s.leader().status().FeatureLevel != group.LevelRegrouping {
-				t.Fatalf("the level has risen before the upgrade of %s", m.name)
+	simtest.Running(t, func(s *simtest.Sim) {
+		for _, m := range s.Machines {
+			simtest.Pass(2 * time.Second)
+			if s.Leader().Status().FeatureLevel != group.LevelRegrouping {
+				t.Fatalf("the level has risen before the upgrade of %s", m.Name)
 			}
-			m.stop()
-			m.level = group.LevelRegrouping + 1
-			m.start()
-			s.awaitHealthy()
-			s.leader().send(m.name)
+			m.Stop()
+			m.Level = group.LevelRegrouping + 1
+			m.Start()
+			s.AwaitHealthy()
+			s.Leader().Send(m.Name)
 		}
-		m := s.machines[0]
-		s.await("the next level", func() bool { return m.status().FeatureLevel == m.level })
-		m.stop()
-		m.level = group.LevelRegrouping
-		s.wantError(m.launch(), fmt.Sprint("feature level ", group.LevelRegrouping+1), "upgrade")
-		s.wantContents("a", "b", "c")
+		m := s.Machines[0]
+		s.Await("the next level", func() bool { return m.Status().FeatureLevel == m.Level })
+		m.Stop()
+		m.Level = group.LevelRegrouping
+		s.WantError(m.Launch(), fmt.Sprint("feature level ", group.LevelRegrouping+1), "upgrade")
+		s.WantContents("a", "b", "c")
 	})
 }

@@ -1,146 +1,123 @@
 package cluster_test
 
 import (
-	"net"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/server/internal/rigs/simtest"
 )
 
-const largePacket = 8 << 10
-
-// narrowConn hangs at the first large write while its machine drops large packets, until the connection is closed.
-type narrowConn struct {
-	net.Conn
-	from *machine
-}
-
-func (c narrowConn) Write(p []byte) (int, error) {
-	if len(p) >= largePacket && c.from.dropsLarge.Load() {
-		_, _ = c.Read(make([]byte, 1)) // the peer sends nothing
-		return 0, net.ErrClosed
-	}
-	return c.Conn.Write(p)
-}
-
-func (m *machine) relayFaults() map[string]string {
-	if to := m.cannotRelayTo.Load(); to != nil {
-		return map[string]string{to.name: "refused"}
-	}
-	return nil
-}
-
 func TestLeaderThatCannotCommitGivesWay(t *testing.T) {
-	running(t, func(s *sim) {
-		old, large := s.leader(), strings.Repeat("x", largePacket)
-		old.send("before")
-		old.dropsLarge.Store(true)
+	simtest.Running(t, func(s *simtest.Sim) {
+		old, large := s.Leader(), strings.Repeat("x", simtest.LargePacket)
+		old.Send("before")
+		old.DropsLarge.Store(true)
 		start := time.Now()
-		old.try(large, time.Second)
-		s.await("another leader", func() bool { return s.leader() != old })
-		s.leader().send(large)
+		old.Try(large, time.Second)
+		s.Await("another leader", func() bool { return s.Leader() != old })
+		s.Leader().Send(large)
 		if time.Since(start) > 5*time.Second {
 			t.Errorf("service has returned after %v", time.Since(start))
 		}
-		s.awaitEqual()
-		if s.leader().node.Load().Yield(old.name, false) {
+		s.AwaitEqual()
+		if s.Leader().Node().Yield(old.Name, false) {
 			t.Error("leadership returns to the node that has given way")
 		}
-		s.wantContents("before", large)
+		s.WantContents("before", large)
 	})
 }
 
 func TestFaultOfAllNodesDoesNotPassTheLeadAround(t *testing.T) {
-	running(t, func(s *sim) {
-		before := s.leader().status().Term
-		for _, m := range s.machines {
-			m.dropsLarge.Store(true)
+	simtest.Running(t, func(s *simtest.Sim) {
+		before := s.Leader().Status().Term
+		for _, m := range s.Machines {
+			m.DropsLarge.Store(true)
 		}
-		for range s.machines {
-			s.leader().try(strings.Repeat("x", largePacket), time.Second)
-			pass(5 * time.Second)
+		for range s.Machines {
+			s.Leader().Try(strings.Repeat("x", simtest.LargePacket), time.Second)
+			simtest.Pass(5 * time.Second)
 		}
-		pass(20 * time.Second)
-		if st := s.leader().status(); st.Term != before+2 || !strings.Contains(api.WhyStalled(st.Members), "its records do not reach") {
+		simtest.Pass(20 * time.Second)
+		if st := s.Leader().Status(); st.Term != before+2 || !strings.Contains(api.WhyStalled(st.Members), "its records do not reach") {
 			t.Errorf("after term %d: %+v", before, st)
 		}
 	})
 }
 
 func TestLeaderStaysAndNamesTheCauseWhileItsFollowersDisksHang(t *testing.T) {
-	running(t, func(s *sim) {
-		leader := s.leader()
-		term, followers := leader.status().Term, s.others(leader)
+	simtest.Running(t, func(s *simtest.Sim) {
+		leader := s.Leader()
+		term, followers := leader.Status().Term, s.Others(leader)
 		for _, m := range followers {
-			m.hang()
+			m.Hang()
 		}
-		leader.try("m", time.Second)
-		pass(10 * time.Second)
-		for _, m := range s.machines {
-			st := m.status()
-			if st.Term != term || st.MayFail != 0 || st.MayStop || !strings.Contains(api.WhyStalled(st.Members), followers[0].name+" is slow") {
+		leader.Try("m", time.Second)
+		simtest.Pass(10 * time.Second)
+		for _, m := range s.Machines {
+			st := m.Status()
+			if st.Term != term || st.MayFail != 0 || st.MayStop || !strings.Contains(api.WhyStalled(st.Members), followers[0].Name+" is slow") {
 				t.Errorf("%+v", st)
 			}
 		}
 		for _, m := range followers {
-			m.resume()
+			m.Resume()
 		}
-		s.awaitHealthy()
+		s.AwaitHealthy()
 	})
 }
 
 func TestLeaderGivesWayIfAMajorityCannotRelayToIt(t *testing.T) {
-	running(t, func(s *sim) {
-		old := s.leader()
-		s.others(old)[0].cannotRelayTo.Store(old)
-		pass(5 * time.Second)
-		if s.leader() != old || old.status().MayFail != 0 {
-			t.Errorf("with one node that cannot relay: %+v", old.status())
+	simtest.Running(t, func(s *simtest.Sim) {
+		old := s.Leader()
+		s.Others(old)[0].CannotRelayTo.Store(old)
+		simtest.Pass(5 * time.Second)
+		if s.Leader() != old || old.Status().MayFail != 0 {
+			t.Errorf("with one node that cannot relay: %+v", old.Status())
 		}
-		s.others(old)[1].cannotRelayTo.Store(old)
-		pass(3 * time.Second)
-		if s.leader() == old {
+		s.Others(old)[1].CannotRelayTo.Store(old)
+		simtest.Pass(3 * time.Second)
+		if s.Leader() == old {
 			t.Error("the leader has stayed")
 		}
 	})
 }
 
 func TestLeaderGivesWayToFollowersThatHearEachOther(t *testing.T) {
-	running(t, func(s *sim) {
-		old, large := s.leader(), strings.Repeat("x", largePacket)
-		apart := s.others(old)[0]
-		s.block(old, apart)
-		s.block(apart, old)
-		pass(10 * time.Second)
-		if s.leader() != old {
+	simtest.Running(t, func(s *simtest.Sim) {
+		old, large := s.Leader(), strings.Repeat("x", simtest.LargePacket)
+		apart := s.Others(old)[0]
+		s.Block(old, apart)
+		s.Block(apart, old)
+		simtest.Pass(10 * time.Second)
+		if s.Leader() != old {
 			t.Fatal("a leader that commits has given way")
 		}
-		old.dropsLarge.Store(true)
-		old.try(large, time.Second)
-		pass(5 * time.Second)
-		if s.leader() == old {
+		old.DropsLarge.Store(true)
+		old.Try(large, time.Second)
+		simtest.Pass(5 * time.Second)
+		if s.Leader() == old {
 			t.Fatal("the leader has stayed")
 		}
-		s.leader().send(large)
+		s.Leader().Send(large)
 	})
 }
 
 func TestEarlierFaultsOfOtherNodesDoNotProlongAnOutage(t *testing.T) {
-	running(t, func(s *sim) {
-		large := strings.Repeat("x", largePacket)
+	simtest.Running(t, func(s *simtest.Sim) {
+		large := strings.Repeat("x", simtest.LargePacket)
 		for round := range 4 {
-			s.must(s.leader().node.Load().Transfer(s.Context(), ""))
-			old := s.leader()
-			old.dropsLarge.Store(true)
-			old.try(large, time.Second)
-			pass(5 * time.Second)
-			if s.leader() == old {
+			s.Must(s.Leader().Node().Transfer(s.Context(), ""))
+			old := s.Leader()
+			old.DropsLarge.Store(true)
+			old.Try(large, time.Second)
+			simtest.Pass(5 * time.Second)
+			if s.Leader() == old {
 				t.Fatalf("round %d: the leader has stayed", round)
 			}
-			old.dropsLarge.Store(false)
-			pass(10 * time.Second)
+			old.DropsLarge.Store(false)
+			simtest.Pass(10 * time.Second)
 		}
 	})
 }

@@ -1,42 +1,40 @@
 package cluster_test
 
 import (
-	"context"
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/millrace-mq/millrace/server/internal/rigs/simtest"
 )
 
-// FinishDeliveries acts as if a consumer never acked.
-func (*server) FinishDeliveries(ctx context.Context) { <-ctx.Done() }
-
 func TestSuccessorIsTheNodeThatStartedLast(t *testing.T) {
-	running(t, func(s *sim) {
+	simtest.Running(t, func(s *simtest.Sim) {
 		for i := range 4 {
-			leader := s.leader()
-			last := s.others(leader)[i%2]
-			last.stop()
-			last.start()
-			pass(3 * time.Second)
-			s.must(leader.node.Load().Transfer(s.Context(), ""))
-			pass(100 * time.Millisecond) // Transfer may return before the old leader's broker has stopped
-			if s.leader() != last {
-				t.Errorf("%s leads, want %s", s.leader().name, last.name)
+			leader := s.Leader()
+			last := s.Others(leader)[i%2]
+			last.Stop()
+			last.Start()
+			simtest.Pass(3 * time.Second)
+			s.Must(leader.Node().Transfer(s.Context(), ""))
+			simtest.Pass(100 * time.Millisecond) // Transfer may return before the old leader's broker has stopped
+			if s.Leader() != last {
+				t.Errorf("%s leads, want %s", s.Leader().Name, last.Name)
 			}
 		}
 	})
 }
 
 func TestRollingRestartChangesTheLeaderTwiceOnlyIfItBeginsThere(t *testing.T) {
-	running(t, func(s *sim) {
+	simtest.Running(t, func(s *simtest.Sim) {
 		for place, most := range []int{2, 1, 1} {
-			leader, changes := s.leader(), 0
-			for _, m := range slices.Insert(s.others(leader), place, leader) {
-				m.stop()
-				m.start()
-				pass(3 * time.Second)
-				if s.leader() != leader {
-					leader, changes = s.leader(), changes+1
+			leader, changes := s.Leader(), 0
+			for _, m := range slices.Insert(s.Others(leader), place, leader) {
+				m.Stop()
+				m.Start()
+				simtest.Pass(3 * time.Second)
+				if s.Leader() != leader {
+					leader, changes = s.Leader(), changes+1
 				}
 			}
 			if changes > most {
@@ -49,34 +47,34 @@ func TestRollingRestartChangesTheLeaderTwiceOnlyIfItBeginsThere(t *testing.T) {
 func TestOnlyAPlannedHandoverWaitsForUnackedMessages(t *testing.T) {
 	const wait = 20 * time.Second
 	for name, c := range map[string]struct {
-		cause func(*sim, *machine)
+		cause func(*simtest.Sim, *simtest.Machine)
 		waits bool
 	}{
-		"transfer": {func(s *sim, m *machine) { s.must(m.node.Load().Transfer(s.Context(), "")) }, true},
-		"stop":     {func(_ *sim, m *machine) { m.stop() }, true},
-		"crash during the wait": {func(s *sim, m *machine) {
-			m.node.Load().Yield("", false)
-			pass(time.Second)
-			m.kill()
-			s.leader()
+		"transfer": {func(s *simtest.Sim, m *simtest.Machine) { s.Must(m.Node().Transfer(s.Context(), "")) }, true},
+		"stop":     {func(_ *simtest.Sim, m *simtest.Machine) { m.Stop() }, true},
+		"crash during the wait": {func(s *simtest.Sim, m *simtest.Machine) {
+			m.Node().Yield("", false)
+			simtest.Pass(time.Second)
+			m.Kill()
+			s.Leader()
 		}, false},
-		"disk hangs during the wait": {func(s *sim, m *machine) {
-			m.node.Load().Yield("", false)
-			m.hang()
-			defer m.resume()
-			go m.try("m", time.Second)
-			s.await("another leader", func() bool { return m.status().Leader != m.name })
+		"disk hangs during the wait": {func(s *simtest.Sim, m *simtest.Machine) {
+			m.Node().Yield("", false)
+			m.Hang()
+			defer m.Resume()
+			go m.Try("m", time.Second)
+			s.Await("another leader", func() bool { return m.Status().Leader != m.Name })
 		}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			running(t, func(s *sim) {
-				m := s.others(s.leader())[0]
-				m.stop()
-				m.handoverWait = wait
-				m.start()
-				pass(3 * time.Second)
-				s.must(s.leader().node.Load().Transfer(s.Context(), m.name))
-				pass(3 * time.Second)
+			simtest.Running(t, func(s *simtest.Sim) {
+				m := s.Others(s.Leader())[0]
+				m.Stop()
+				m.HandoverWait, m.NeverAcks = wait, true
+				m.Start()
+				simtest.Pass(3 * time.Second)
+				s.Must(s.Leader().Node().Transfer(s.Context(), m.Name))
+				simtest.Pass(3 * time.Second)
 				began := time.Now()
 				c.cause(s, m)
 				if took := time.Since(began); took >= wait != c.waits || took > wait+time.Second {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/server/internal/rigs/simtest"
 )
 
 func TestFullLeaderHandsOverAtOnceOnlyToANodeWithAmpleRoom(t *testing.T) {
@@ -17,19 +18,19 @@ func TestFullLeaderHandsOverAtOnceOnlyToANodeWithAmpleRoom(t *testing.T) {
 		"little": {40 << 10, 55 * time.Second, 75 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
-			evenCluster(t, func(s *sim) {
-				leader := s.leader()
+			evenCluster(t, func(s *simtest.Sim) {
+				leader := s.Leader()
 				for range 150 {
-					leader.send(noise(9 << 10))
+					leader.Send(noise(9 << 10))
 				}
-				for _, m := range s.others(leader) {
-					m.free.Store(freeLimit + c.room)
+				for _, m := range s.Others(leader) {
+					m.Free.Store(simtest.FreeLimit + c.room)
 				}
-				pass(15 * time.Second)
-				leader.free.Store(freeLimit - 1)
+				simtest.Pass(15 * time.Second)
+				leader.Free.Store(simtest.FreeLimit - 1)
 				began := time.Now()
-				for s.leader() == leader && time.Since(began) <= c.atMost {
-					pass(time.Second)
+				for s.Leader() == leader && time.Since(began) <= c.atMost {
+					simtest.Pass(time.Second)
 				}
 				if took := time.Since(began); took < c.atLeast || took > c.atMost {
 					t.Errorf("the full node led for %v", took)
@@ -41,49 +42,49 @@ func TestFullLeaderHandsOverAtOnceOnlyToANodeWithAmpleRoom(t *testing.T) {
 
 // Another group, or another program, fills the disk.
 func TestIdleNodeCompactsWhenItsDiskFills(t *testing.T) {
-	evenCluster(t, func(s *sim) {
+	evenCluster(t, func(s *simtest.Sim) {
 		const messages, size = 200, 4000
-		leader := s.leader()
+		leader := s.Leader()
 		for range messages {
-			leader.send(noise(size))
-			s.must(leader.connect(func(c *client) error { return c.publish("churn", noise(size/2), time.Second) }))
+			leader.Send(noise(size))
+			s.Must(leader.Connect(func(c *simtest.Client) error { return c.Publish("churn", noise(size/2), time.Second) }))
 		}
-		pass(time.Minute)
-		for _, m := range append(s.others(leader), leader) {
-			before := brokertest.LogBytes(s.T, m.data)
-			m.free.Store(freeLimit + 80<<10)
-			pass(10 * time.Second)
-			if freed := before - brokertest.LogBytes(s.T, m.data); freed < messages*size/3 {
-				t.Errorf("%s has freed %d of %d bytes", m.name, freed, before)
+		simtest.Pass(time.Minute)
+		for _, m := range append(s.Others(leader), leader) {
+			before := brokertest.LogBytes(s.T, m.Data)
+			m.Free.Store(simtest.FreeLimit + 80<<10)
+			simtest.Pass(10 * time.Second)
+			if freed := before - brokertest.LogBytes(s.T, m.Data); freed < messages*size/3 {
+				t.Errorf("%s has freed %d of %d bytes", m.Name, freed, before)
 			}
 		}
 	})
 }
 
 func TestLongCopyOutlastsAFullLeaderAndReleasesSentFiles(t *testing.T) {
-	evenCluster(t, func(s *sim) {
-		leader := s.leader()
+	evenCluster(t, func(s *simtest.Sim) {
+		leader := s.Leader()
 		for range 150 {
-			leader.send(noise(9 << 10))
+			leader.Send(noise(9 << 10))
 		}
-		emptied, other := s.others(leader)[0], s.others(leader)[1]
-		emptied.kill()
-		emptied.empty()
-		emptied.receiveTime.Store(int64(100 * time.Second / time.Duration(brokertest.LogBytes(s.T, leader.data))))
+		emptied, other := s.Others(leader)[0], s.Others(leader)[1]
+		emptied.Kill()
+		emptied.Empty()
+		emptied.ReceiveTime.Store(int64(100 * time.Second / time.Duration(brokertest.LogBytes(s.T, leader.Data))))
 		links := func() int {
-			paths, _ := filepath.Glob(filepath.Join(leader.data, "outgoing", "*", "log", "*")) // the pattern is valid
+			paths, _ := filepath.Glob(filepath.Join(leader.Data, "outgoing", "*", "log", "*")) // the pattern is valid
 			return len(paths)
 		}
-		emptied.start()
-		s.await("the copy to begin", func() bool { return links() > 0 })
-		all, copies := links(), s.copies()
-		other.free.Store(freeLimit + 40<<10)
-		pass(3 * time.Second)
-		leader.free.Store(freeLimit - 1)
-		pass(75 * time.Second)
-		if left := links(); s.leader() != leader || left == 0 || left > all/2 {
-			t.Errorf("%s leads; %s has %d of the copy's %d links", s.leader().name, leader.name, left, all)
+		emptied.Start()
+		s.Await("the copy to begin", func() bool { return links() > 0 })
+		all, copies := links(), countCopies(s)
+		other.Free.Store(simtest.FreeLimit + 40<<10)
+		simtest.Pass(3 * time.Second)
+		leader.Free.Store(simtest.FreeLimit - 1)
+		simtest.Pass(75 * time.Second)
+		if left := links(); s.Leader() != leader || left == 0 || left > all/2 {
+			t.Errorf("%s leads; %s has %d of the copy's %d links", s.Leader().Name, leader.Name, left, all)
 		}
-		s.await("the copy to be installed", func() bool { return s.copies() > copies })
+		s.Await("the copy to be installed", func() bool { return countCopies(s) > copies })
 	})
 }

@@ -10,20 +10,21 @@ import (
 
 	"github.com/millrace-mq/millrace/server/internal/broker/topology"
 	"github.com/millrace-mq/millrace/server/internal/group"
+	"github.com/millrace-mq/millrace/server/internal/rigs/simtest"
 	"github.com/millrace-mq/millrace/server/internal/store"
 	"github.com/millrace-mq/millrace/wal"
 )
 
 // sendInterleaved fills some segments with the backlogs of "kept" and nine more queues, in turn.
-func (m *machine) sendInterleaved(segments int) {
-	m.sim.must(m.connect(func(c *client) (err error) {
+func sendInterleaved(m *simtest.Machine, segments int) {
+	m.Sim.Must(m.Connect(func(c *simtest.Client) (err error) {
 		for i := 0; i < 48*segments && err == nil; i++ {
 			name := "kept"
 			if i%10 > 0 {
 				name = fmt.Sprint("other", i%10)
 			}
 			if _, err = c.DeclareQueue(topology.QueueDeclaration{Name: name, Durable: true}); err == nil {
-				err = c.publish(name, noise(512), time.Second)
+				err = c.Publish(name, noise(512), time.Second)
 			}
 		}
 		return err
@@ -31,9 +32,9 @@ func (m *machine) sendInterleaved(segments int) {
 }
 
 // regrouped returns the fingerprints of a machine's regrouped files, by name.
-func (m *machine) regrouped() map[string]string {
-	paths, err := filepath.Glob(filepath.Join(m.data, "log", "*.old"))
-	m.sim.must(err)
+func regrouped(m *simtest.Machine) map[string]string {
+	paths, err := filepath.Glob(filepath.Join(m.Data, "log", "*.old"))
+	m.Sim.Must(err)
 	files := make(map[string]string)
 	for _, path := range paths {
 		if wal.IsComplete(path) {
@@ -44,126 +45,126 @@ func (m *machine) regrouped() map[string]string {
 }
 
 // wantSameRegrouped checks that all machines have the same regrouped files, and that there are no fewer than least.
-func (s *sim) wantSameRegrouped(least int) {
+func wantSameRegrouped(s *simtest.Sim, least int) {
 	s.Helper()
-	want := s.leader().regrouped()
-	for _, m := range s.machines {
-		if got := m.regrouped(); len(got) < least || !maps.Equal(got, want) {
-			s.Fatalf("%s has regrouped %v, and the leader %v; want at least %d", m.name, got, want, least)
+	want := regrouped(s.Leader())
+	for _, m := range s.Machines {
+		if got := regrouped(m); len(got) < least || !maps.Equal(got, want) {
+			s.Fatalf("%s has regrouped %v, and the leader %v; want at least %d", m.Name, got, want, least)
 		}
 	}
 }
 
 func TestAllMembersRegroupAlike(t *testing.T) {
-	evenCluster(t, func(s *sim) {
-		leader := s.leader()
-		leader.sendInterleaved(4)
-		want := s.contents()
-		pass(time.Minute)
-		s.wantSameRegrouped(4)
-		leader.kill()
-		s.await("a new leader", func() bool { return s.leader() != leader })
-		s.wantContents(want...)
-		leader.start()
-		s.awaitEqual()
+	evenCluster(t, func(s *simtest.Sim) {
+		leader := s.Leader()
+		sendInterleaved(leader, 4)
+		want := s.Contents()
+		simtest.Pass(time.Minute)
+		wantSameRegrouped(s, 4)
+		leader.Kill()
+		s.Await("a new leader", func() bool { return s.Leader() != leader })
+		s.WantContents(want...)
+		leader.Start()
+		s.AwaitEqual()
 	})
 }
 
 func TestALeaderEndsItsSegmentForARegrouping(t *testing.T) {
-	simulate(t, func(s *sim) {
-		for _, m := range s.machines {
-			m.segmentSize = 256 << 10
+	simtest.Run(t, func(s *simtest.Sim) {
+		for _, m := range s.Machines {
+			m.SegmentSize = 256 << 10
 		}
-		s.startAll()
-		s.leader().declare()
-		s.leader().sendInterleaved(2) // a quarter of these segments
-		want := s.contents()
-		pass(time.Minute)
-		for _, m := range s.machines { // without a history, compaction may come first; it groups the messages too
-			if files, _ := filepath.Glob(filepath.Join(m.data, "log", "*.old")); len(files) == 0 {
-				t.Errorf("%s still has the backlog in a segment", m.name)
+		s.StartAll()
+		s.Leader().Declare()
+		sendInterleaved(s.Leader(), 2) // a quarter of these segments
+		want := s.Contents()
+		simtest.Pass(time.Minute)
+		for _, m := range s.Machines { // without a history, compaction may come first; it groups the messages too
+			if files, _ := filepath.Glob(filepath.Join(m.Data, "log", "*.old")); len(files) == 0 {
+				t.Errorf("%s still has the backlog in a segment", m.Name)
 			}
 		}
-		s.awaitEqual()
-		s.leader().kill()
-		s.wantContents(want...)
+		s.AwaitEqual()
+		s.Leader().Kill()
+		s.WantContents(want...)
 	})
 }
 
 func TestFollowersCatchUpFromRegroupedFiles(t *testing.T) {
-	evenCluster(t, func(s *sim) {
-		leader := s.leader()
-		absent, emptied := s.others(leader)[0], s.others(leader)[1]
-		absent.kill()
-		leader.sendInterleaved(4)
-		want := s.contents()
-		pass(2 * time.Minute)
-		if n := len(leader.regrouped()); n < 4 {
+	evenCluster(t, func(s *simtest.Sim) {
+		leader := s.Leader()
+		absent, emptied := s.Others(leader)[0], s.Others(leader)[1]
+		absent.Kill()
+		sendInterleaved(leader, 4)
+		want := s.Contents()
+		simtest.Pass(2 * time.Minute)
+		if n := len(regrouped(leader)); n < 4 {
 			t.Fatalf("the leader has regrouped %d files while a follower is away", n)
 		}
-		absent.start()
-		s.awaitEqual()
-		emptied.kill()
-		emptied.empty()
-		emptied.start()
-		s.awaitEqual()
-		pass(time.Minute)
-		s.wantSameRegrouped(4)
-		for _, m := range []*machine{absent, emptied} {
-			s.must(s.leader().node.Load().Transfer(s.Context(), m.name))
-			if !slices.Equal(s.contents(), want) {
-				t.Errorf("%s has other messages", m.name)
+		absent.Start()
+		s.AwaitEqual()
+		emptied.Kill()
+		emptied.Empty()
+		emptied.Start()
+		s.AwaitEqual()
+		simtest.Pass(time.Minute)
+		wantSameRegrouped(s, 4)
+		for _, m := range []*simtest.Machine{absent, emptied} {
+			s.Must(s.Leader().Node().Transfer(s.Context(), m.Name))
+			if !slices.Equal(s.Contents(), want) {
+				t.Errorf("%s has other messages", m.Name)
 			}
 		}
 	})
 }
 
 func TestANewLeaderHasTheSegmentsThatWereKeptForAnAbsentFollower(t *testing.T) {
-	evenCluster(t, func(s *sim) {
-		leader := s.leader()
-		leader.sendScattered(80) // a copy could cost these compacted files
-		absent, next, copies := s.others(leader)[0], s.others(leader)[1], s.copies()
-		absent.kill()
-		leader.sendInterleaved(2)
-		pass(2 * time.Minute)
-		leader.kill()
-		absent.start()
-		s.await("a new leader", func() bool { return s.leader() == next })
-		leader.start()
-		s.awaitEqual()
-		if s.copies() != copies {
+	evenCluster(t, func(s *simtest.Sim) {
+		leader := s.Leader()
+		sendScattered(leader, 80) // a copy could cost these compacted files
+		absent, next, copies := s.Others(leader)[0], s.Others(leader)[1], countCopies(s)
+		absent.Kill()
+		sendInterleaved(leader, 2)
+		simtest.Pass(2 * time.Minute)
+		leader.Kill()
+		absent.Start()
+		s.Await("a new leader", func() bool { return s.Leader() == next })
+		leader.Start()
+		s.AwaitEqual()
+		if countCopies(s) != copies {
 			t.Error("a follower that has missed little got a copy")
 		}
 	})
 }
 
-func (s *sim) wantNothingRegrouped(when string) {
+func wantNothingRegrouped(s *simtest.Sim, when string) {
 	s.Helper()
-	pass(time.Minute)
-	for _, m := range s.machines {
-		if files := m.regrouped(); len(files) > 0 {
-			s.Fatalf("%s has regrouped %v %s", m.name, files, when)
+	simtest.Pass(time.Minute)
+	for _, m := range s.Machines {
+		if files := regrouped(m); len(files) > 0 {
+			s.Fatalf("%s has regrouped %v %s", m.Name, files, when)
 		}
 	}
 }
 
 func TestNothingIsRegroupedBeforeTheLastUpgrade(t *testing.T) {
-	simulate(t, func(s *sim) {
-		for _, m := range s.machines {
-			m.level, m.segmentSize = group.LevelRegrouping-1, 32<<10
+	simtest.Run(t, func(s *simtest.Sim) {
+		for _, m := range s.Machines {
+			m.Level, m.SegmentSize = group.LevelRegrouping-1, 32<<10
 		}
-		s.startAll()
-		s.leader().declare()
-		s.leader().sendInterleaved(4)
-		for _, m := range s.machines {
-			s.wantNothingRegrouped("before the upgrade of " + m.name)
-			m.stop()
-			m.level = group.LevelRegrouping
-			m.start()
-			s.awaitHealthy()
+		s.StartAll()
+		s.Leader().Declare()
+		sendInterleaved(s.Leader(), 4)
+		for _, m := range s.Machines {
+			wantNothingRegrouped(s, "before the upgrade of "+m.Name)
+			m.Stop()
+			m.Level = group.LevelRegrouping
+			m.Start()
+			s.AwaitHealthy()
 		}
-		pass(time.Minute)
-		s.wantSameRegrouped(4)
+		simtest.Pass(time.Minute)
+		wantSameRegrouped(s, 4)
 	})
 }
 
@@ -176,18 +177,18 @@ func (idleUploader) Stop()              {}
 
 // A follower may become the leader that has to upload the records.
 func TestNoMemberRegroupsWhatTheBackupLacks(t *testing.T) {
-	simulate(t, func(s *sim) {
-		for _, m := range s.machines {
-			m.uploader, m.segmentSize = idleUploader{}, 32<<10
+	simtest.Run(t, func(s *simtest.Sim) {
+		for _, m := range s.Machines {
+			m.Uploader, m.SegmentSize = idleUploader{}, 32<<10
 		}
-		s.startAll()
-		leader := s.leader()
-		leader.declare()
-		leader.sendInterleaved(4)
-		s.wantNothingRegrouped("before the upload")
-		b := leader.serving.Load()
+		s.StartAll()
+		leader := s.Leader()
+		leader.Declare()
+		sendInterleaved(leader, 4)
+		wantNothingRegrouped(s, "before the upload")
+		b := leader.Serving()
 		b.Internals().Store.SetUploaded(b.Log().Last())
-		pass(time.Minute)
-		s.wantSameRegrouped(4)
+		simtest.Pass(time.Minute)
+		wantSameRegrouped(s, 4)
 	})
 }

@@ -8,126 +8,128 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/millrace-mq/millrace/server/internal/rigs/simtest"
 )
 
 // crashAfter has two nodes confirm messages while the third is down, and then ends both with unsealed segments and no index.
-func (s *sim) crashAfter(bodies ...string) (leader, follower, behind *machine) {
-	s.awaitEqual()
-	leader = s.leader()
-	follower, behind = s.others(leader)[0], s.others(leader)[1]
-	behind.kill()
+func crashAfter(s *simtest.Sim, bodies ...string) (leader, follower, behind *simtest.Machine) {
+	s.AwaitEqual()
+	leader = s.Leader()
+	follower, behind = s.Others(leader)[0], s.Others(leader)[1]
+	behind.Kill()
 	for _, body := range bodies {
-		leader.send(body)
+		leader.Send(body)
 	}
 	synctest.Wait()
-	for _, m := range []*machine{follower, leader} {
+	for _, m := range []*simtest.Machine{follower, leader} {
 		crashed := filepath.Join(s.TempDir(), "data") // kill would seal the segment
-		s.must(os.CopyFS(crashed, os.DirFS(m.data)))
-		s.must(os.RemoveAll(filepath.Join(crashed, "index")))
-		m.kill()
-		m.data = crashed
+		s.Must(os.CopyFS(crashed, os.DirFS(m.Data)))
+		s.Must(os.RemoveAll(filepath.Join(crashed, "index")))
+		m.Kill()
+		m.Data = crashed
 	}
 	return leader, follower, behind
 }
 
 // truncateAt removes the end of a segment, from a text on.
-func (m *machine) truncateAt(text string) {
-	path, _ := m.linkOf(text)
+func truncateAt(m *simtest.Machine, text string) {
+	path, _ := linkOf(m, text)
 	data, err := os.ReadFile(path)
-	m.sim.must(err)
-	m.sim.must(os.Truncate(path, int64(bytes.Index(data, []byte(text)))))
+	m.Sim.Must(err)
+	m.Sim.Must(os.Truncate(path, int64(bytes.Index(data, []byte(text)))))
 }
 
 const lostRecords = "has lost records that it had synced"
 
 func TestElectionWaitsForTheSoundCopyOfALastBatch(t *testing.T) {
-	for name, damage := range map[string]func(*machine, string){
-		"a flipped byte": (*machine).flip,
-		"truncated":      (*machine).truncateAt,
-		"zeroed": func(m *machine, text string) {
-			path, _ := m.linkOf(text)
-			m.truncateAt(text)
-			m.sim.must(os.Truncate(path, 128<<10))
+	for name, damage := range map[string]func(*simtest.Machine, string){
+		"a flipped byte": flip,
+		"truncated":      truncateAt,
+		"zeroed": func(m *simtest.Machine, text string) {
+			path, _ := linkOf(m, text)
+			truncateAt(m, text)
+			m.Sim.Must(os.Truncate(path, 128<<10))
 		},
-		"its file removed": func(m *machine, text string) {
-			path, _ := m.linkOf(text)
-			m.sim.must(os.Remove(path))
+		"its file removed": func(m *simtest.Machine, text string) {
+			path, _ := linkOf(m, text)
+			m.Sim.Must(os.Remove(path))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			running(t, func(s *sim) {
+			simtest.Running(t, func(s *simtest.Sim) {
 				precious := "precious" + strings.Repeat("x", 64<<10) // begins a segment
-				sound, damaged, behind := s.crashAfter(precious)
+				sound, damaged, behind := crashAfter(s, precious)
 				damage(damaged, "precious")
-				damaged.start()
-				behind.start()
-				pass(70 * time.Second)
-				damaged.stop()
-				damaged.start()
-				pass(10 * time.Second)
-				if st := damaged.status(); st.Ready || !strings.Contains(st.Waiting, lostRecords) {
+				damaged.Start()
+				behind.Start()
+				simtest.Pass(70 * time.Second)
+				damaged.Stop()
+				damaged.Start()
+				simtest.Pass(10 * time.Second)
+				if st := damaged.Status(); st.Ready || !strings.Contains(st.Waiting, lostRecords) {
 					s.Errorf("status: %+v", st)
 				}
-				sound.start()
-				s.awaitEqual()
-				s.must(s.leader().node.Load().Transfer(s.Context(), damaged.name))
-				s.wantContents(precious)
+				sound.Start()
+				s.AwaitEqual()
+				s.Must(s.Leader().Node().Transfer(s.Context(), damaged.Name))
+				s.WantContents(precious)
 			})
 		})
 	}
 }
 
 func TestNodeThatLostRecordsVotesForOneThatHasThem(t *testing.T) {
-	running(t, func(s *sim) {
-		damaged, sound, _ := s.crashAfter("precious")
-		damaged.truncateAt("precious")
-		damaged.start()
-		sound.start()
-		s.wantContents("precious")
+	simtest.Running(t, func(s *simtest.Sim) {
+		damaged, sound, _ := crashAfter(s, "precious")
+		truncateAt(damaged, "precious")
+		damaged.Start()
+		sound.Start()
+		s.WantContents("precious")
 	})
 }
 
 func TestBestLogLeadsIfNoNodeHasAllLostRecords(t *testing.T) {
-	running(t, func(s *sim) {
-		better, worse, _ := s.crashAfter("precious", "lost twice")
-		better.truncateAt("lost twice")
-		worse.truncateAt("precious")
-		s.startAll()
-		s.wantContents("precious")
-		s.awaitLogged("confirmed messages may be missing")
+	simtest.Running(t, func(s *simtest.Sim) {
+		better, worse, _ := crashAfter(s, "precious", "lost twice")
+		truncateAt(better, "lost twice")
+		truncateAt(worse, "precious")
+		s.StartAll()
+		s.WantContents("precious")
+		s.AwaitLogged("confirmed messages may be missing")
 	})
 }
 
 func TestUnfinishedWriteDelaysNoElection(t *testing.T) {
-	running(t, func(s *sim) {
-		s.awaitEqual()
+	simtest.Running(t, func(s *simtest.Sim) {
+		s.AwaitEqual()
 		synctest.Wait()
-		before, err := os.ReadFile(filepath.Join(s.others(s.leader())[0].data, "synced"))
-		s.must(err)
-		_, torn, behind := s.crashAfter("unfinished")
-		torn.flip("unfinished")
-		s.must(os.WriteFile(filepath.Join(torn.data, "synced"), before, 0o640)) // as if the sync had never returned
-		torn.start()
-		behind.start()
+		before, err := os.ReadFile(filepath.Join(s.Others(s.Leader())[0].Data, "synced"))
+		s.Must(err)
+		_, torn, behind := crashAfter(s, "unfinished")
+		flip(torn, "unfinished")
+		s.Must(os.WriteFile(filepath.Join(torn.Data, "synced"), before, 0o640)) // as if the sync had never returned
+		torn.Start()
+		behind.Start()
 		start := time.Now()
-		s.leader()
-		if time.Since(start) >= 5*time.Second || strings.Contains(s.logged(), lostRecords) {
+		s.Leader()
+		if time.Since(start) >= 5*time.Second || strings.Contains(s.Logged(), lostRecords) {
 			s.Errorf("the write was taken for a loss, and the election took %v", time.Since(start))
 		}
 	})
 }
 
 func TestCutBatchesAreKeptAside(t *testing.T) {
-	running(t, func(s *sim) {
-		sound, damaged, behind := s.crashAfter("precious")
-		damaged.flip("precious")
-		s.must(os.WriteFile(filepath.Join(damaged.data, "synced"), []byte("rubbish"), 0o640))
-		damaged.start()
-		behind.start()
-		s.leader().send("later")
-		sound.start()
-		s.awaitLogged("kept_in")
-		paths, _ := filepath.Glob(filepath.Join(sound.data, "cut", "*")) // the pattern is valid
+	simtest.Running(t, func(s *simtest.Sim) {
+		sound, damaged, behind := crashAfter(s, "precious")
+		flip(damaged, "precious")
+		s.Must(os.WriteFile(filepath.Join(damaged.Data, "synced"), []byte("rubbish"), 0o640))
+		damaged.Start()
+		behind.Start()
+		s.Leader().Send("later")
+		sound.Start()
+		s.AwaitLogged("kept_in")
+		paths, _ := filepath.Glob(filepath.Join(sound.Data, "cut", "*")) // the pattern is valid
 		if data, err := os.ReadFile(paths[0]); err != nil || !strings.Contains(string(data), "precious") {
 			s.Errorf("%s has %q, %v", paths[0], data, err)
 		}
@@ -135,21 +137,21 @@ func TestCutBatchesAreKeptAside(t *testing.T) {
 }
 
 func TestCrashAfterACutIsNoLoss(t *testing.T) {
-	running(t, func(s *sim) {
-		m, follower, behind := s.crashAfter("uncommitted")
-		follower.truncateAt("uncommitted")
-		s.must(os.Remove(filepath.Join(follower.data, "synced")))
-		follower.start()
-		behind.start()
-		s.leader()
-		m.full.Store(true) // so that no batch follows the cut
-		m.start()
-		s.awaitLogged("uncommitted records are removed")
-		m.kill()
-		m.full.Store(false)
-		m.start()
-		s.awaitEqual()
-		if strings.Contains(s.logged(), lostRecords) {
+	simtest.Running(t, func(s *simtest.Sim) {
+		m, follower, behind := crashAfter(s, "uncommitted")
+		truncateAt(follower, "uncommitted")
+		s.Must(os.Remove(filepath.Join(follower.Data, "synced")))
+		follower.Start()
+		behind.Start()
+		s.Leader()
+		m.Full.Store(true) // so that no batch follows the cut
+		m.Start()
+		s.AwaitLogged("uncommitted records are removed")
+		m.Kill()
+		m.Full.Store(false)
+		m.Start()
+		s.AwaitEqual()
+		if strings.Contains(s.Logged(), lostRecords) {
 			s.Error("the cut was taken for a loss")
 		}
 	})

@@ -1,72 +1,58 @@
 package cluster_test
 
 import (
-	"net"
 	"os"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/millrace-mq/millrace/server/internal/rigs/simtest"
 )
 
-// meteredConn counts the bytes that a machine receives, and slows them down by its receiveTime.
-type meteredConn struct {
-	net.Conn
-	of *machine
-}
-
-func (c meteredConn) Read(p []byte) (int, error) {
-	n, err := c.Conn.Read(p)
-	if n >= 4<<10 { // not heartbeats and reports
-		c.of.received.Add(int64(n))
-		pass(time.Duration(c.of.receiveTime.Load() * int64(n)))
-	}
-	return n, err
-}
-
 func TestReturningFollowerIsSentEachEntryOnce(t *testing.T) {
-	running(t, func(s *sim) {
+	simtest.Running(t, func(s *simtest.Sim) {
 		const count, size = 100, 12 << 10
-		leader := s.leader()
-		m := s.others(leader)[0]
-		s.awaitEqual()
-		m.kill()
-		m.received.Store(0)
-		m.receiveTime.Store(int64(time.Microsecond))
+		leader := s.Leader()
+		m := s.Others(leader)[0]
+		s.AwaitEqual()
+		m.Kill()
+		m.Received.Store(0)
+		m.ReceiveTime.Store(int64(time.Microsecond))
 		for i := range count {
 			if i == count/2 {
-				m.start()
+				m.Start()
 			}
 			if i >= count/2 && i%10 == 0 { // its answers are late, so raft repeats its probes
-				m.silence(150 * time.Millisecond)
+				m.Silence(150 * time.Millisecond)
 			}
-			leader.send(strings.Repeat("x", size))
-			pass(20 * time.Millisecond)
+			leader.Send(strings.Repeat("x", size))
+			simtest.Pass(20 * time.Millisecond)
 		}
-		s.awaitEqual()
-		if got := m.received.Load(); got > count*size*5/4 {
+		s.AwaitEqual()
+		if got := m.Received.Load(); got > count*size*5/4 {
 			t.Errorf("%d bytes were sent for %d", got, count*size)
 		}
 	})
 }
 
 func TestRunningNodeFetchesARemovedFileOnceWithoutASpareVoter(t *testing.T) {
-	running(t, func(s *sim) {
-		leader := s.leader()
-		leader.sendBacklog()
-		want, m := s.contents(), s.others(leader)[0]
-		s.others(leader)[1].kill()
-		path, _ := m.linkOf("order 9 ")
-		m.received.Store(0)
-		s.must(os.Remove(path))
-		s.awaitLogged("was repaired")
+	simtest.Running(t, func(s *simtest.Sim) {
+		leader := s.Leader()
+		sendBacklog(leader)
+		want, m := s.Contents(), s.Others(leader)[0]
+		s.Others(leader)[1].Kill()
+		path, _ := linkOf(m, "order 9 ")
+		m.Received.Store(0)
+		s.Must(os.Remove(path))
+		s.AwaitLogged("was repaired")
 		info, err := os.Stat(path)
-		s.must(err)
-		if got := m.received.Load(); got > info.Size() {
+		s.Must(err)
+		if got := m.Received.Load(); got > info.Size() {
 			t.Errorf("%d bytes were fetched for a file of %d", got, info.Size())
 		}
-		pass(2 * time.Second)
-		m.verify()
-		s.leader().send("later")
-		s.wantContents(append(want, "later")...)
+		simtest.Pass(2 * time.Second)
+		m.Verify()
+		s.Leader().Send("later")
+		s.WantContents(append(want, "later")...)
 	})
 }

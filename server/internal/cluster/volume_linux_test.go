@@ -11,12 +11,13 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/sys/platform"
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/rigs/simtest"
 )
 
 // visitLogs calls fn with the log files of all machines.
-func (s *sim) visitLogs(fn func(*os.File)) {
-	for _, m := range s.machines {
-		paths, _ := filepath.Glob(filepath.Join(m.data, "log", "0*")) // the pattern is valid
+func visitLogs(s *simtest.Sim, fn func(*os.File)) {
+	for _, m := range s.Machines {
+		paths, _ := filepath.Glob(filepath.Join(m.Data, "log", "0*")) // the pattern is valid
 		for _, path := range paths {
 			if file, err := os.Open(path); err == nil { // it may have been compacted
 				fn(file)
@@ -26,12 +27,12 @@ func (s *sim) visitLogs(fn func(*os.File)) {
 	}
 }
 
-func (s *sim) cachedBytes() (bytes int64) {
-	s.visitLogs(func(file *os.File) {
+func cachedBytes(s *simtest.Sim) (bytes int64) {
+	visitLogs(s, func(file *os.File) {
 		info, err := file.Stat()
-		s.must(err)
+		s.Must(err)
 		mapping, err := segment.Map(file, info.Size())
-		s.must(err)
+		s.Must(err)
 		defer mapping.Close()
 		for at, page := int64(0), int64(os.Getpagesize()); at < info.Size(); at += page {
 			if mapping.Cached(at, at+1) {
@@ -43,39 +44,39 @@ func (s *sim) cachedBytes() (bytes int64) {
 }
 
 // coldBytes returns how much of the logs an event brings into an emptied page cache.
-func (s *sim) coldBytes(event func()) int64 {
-	s.visitLogs(func(file *os.File) {
-		s.must(platform.Datasync(file))
-		s.must(platform.DropCache(file, 0))
+func coldBytes(s *simtest.Sim, event func()) int64 {
+	visitLogs(s, func(file *os.File) {
+		s.Must(platform.Datasync(file))
+		s.Must(platform.DropCache(file, 0))
 	})
-	before := s.cachedBytes()
+	before := cachedBytes(s)
 	event()
-	return max(s.cachedBytes()-before, 0)
+	return max(cachedBytes(s)-before, 0)
 }
 
 func TestRoutineEventsDoNotReadTheRetainedLog(t *testing.T) {
 	measure := func(files int, pause time.Duration) map[string]int64 {
 		read := make(map[string]int64)
-		evenCluster(t, func(s *sim) {
-			first := s.leader()
+		evenCluster(t, func(s *simtest.Sim) {
+			first := s.Leader()
 			for range files {
-				first.send(noise(24 << 10))
+				first.Send(noise(24 << 10))
 			}
-			settle := func() { s.awaitEqual(); pass(pause) } // the scrubbers end their pass
+			settle := func() { s.AwaitEqual(); simtest.Pass(pause) } // the scrubbers end their pass
 			settle()
-			read["fail-over"] = s.coldBytes(func() { first.kill(); s.leader().send("m") })
-			s.leader().outrun()
-			copies := s.copies()
-			read["a return"] = s.coldBytes(func() {
-				first.start()
-				s.await("a copy", func() bool { return s.copies() > copies })
+			read["fail-over"] = coldBytes(s, func() { first.Kill(); s.Leader().Send("m") })
+			outrun(s.Leader())
+			copies := countCopies(s)
+			read["a return"] = coldBytes(s, func() {
+				first.Start()
+				s.Await("a copy", func() bool { return countCopies(s) > copies })
 			})
 			settle()
-			read["a handover"] = s.coldBytes(func() {
-				s.must(s.leader().node.Load().Transfer(s.Context(), first.name))
-				s.leader().send("m")
+			read["a handover"] = coldBytes(s, func() {
+				s.Must(s.Leader().Node().Transfer(s.Context(), first.Name))
+				s.Leader().Send("m")
 			})
-			if strings.Contains(s.logged(), "damaged") {
+			if strings.Contains(s.Logged(), "damaged") {
 				t.Error("a node has found damage")
 			}
 		})

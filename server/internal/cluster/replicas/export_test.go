@@ -1,0 +1,8 @@
+package replicas
+
+const FormTime = formTime
+
+var (
+	IsMember   = isMember
+	VoterNames = voterNames
+)
