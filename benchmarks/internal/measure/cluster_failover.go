@@ -24,13 +24,15 @@ const (
 
 // failoverBench measures how long clients wait after the leader is killed.
 type failoverBench struct {
-	rounds int
-	queued int
+	rounds   int
+	queued   int
+	sessions int
 }
 
 func newFailoverBench(flags *flag.FlagSet) *failoverBench {
 	b := &failoverBench{}
-	flags.IntVar(&b.rounds, "failovers", 100, "failover: how often the leader is killed")
+	flags.IntVar(&b.rounds, "failovers", 100, "failover: how often the leader is killed; failover-sessions: the same, 7 by default")
+	flags.IntVar(&b.sessions, "sessions", 100_000, "failover-sessions: persistent MQTT sessions")
 	flags.IntVar(&b.queued, "queued", 10_000_000, "failover: messages in the queue")
 	return b
 }
@@ -45,7 +47,10 @@ func (b *failoverBench) measure(ctx context.Context, t *trial) error {
 		}
 		p := &publisher{nodes: c.nodes, expected: b.queued}
 		for round := range b.rounds {
-			took, err := c.killLeader(ctx, p)
+			killed, took, err := c.killLeader(ctx, p)
+			if err == nil {
+				err = killed.Start()
+			}
 			if err != nil {
 				return fmt.Errorf("round %d: %w", round+1, err)
 			}
@@ -57,44 +62,46 @@ func (b *failoverBench) measure(ctx context.Context, t *trial) error {
 	if len(times) == 0 {
 		return err
 	}
-	seconds := func(percent int) string { return fmt.Sprintf("%.2f s", scorecard.Percentile(times, percent).Seconds()) }
+	median, p95, longest := scorecard.Percentile(times, 50), scorecard.Percentile(times, 95), scorecard.Percentile(times, 100)
 	t.sheet.Table("From kill -9 of the leader to a client's next confirm", "messages queued", "rounds", "median", "p95", "max")
-	t.sheet.Row(fmt.Sprint(b.queued), fmt.Sprint(len(times)), seconds(50), seconds(95), seconds(100))
-	t.sheet.Target(scorecard.Percentile(times, 95) < time.Second, "p95 is %s; the target is under 1 s", seconds(95))
-	t.sheet.Target(scorecard.Percentile(times, 100) < 2*time.Second, "the maximum is %s; the target is under 2 s", seconds(100))
+	t.sheet.Row(fmt.Sprint(b.queued), fmt.Sprint(len(times)), seconds(median), seconds(p95), seconds(longest))
+	t.sheet.Target(p95 < time.Second, "p95 is %s; the target is under 1 s", seconds(p95))
+	t.sheet.Target(longest < 2*time.Second, "the maximum is %s; the target is under 2 s", seconds(longest))
 	return err
 }
 
-// killLeader kills the leader under a publishing client, and returns the time until that client's first confirm on a new connection.
-// It then starts the node again.
-func (c *cluster) killLeader(ctx context.Context, p *publisher) (time.Duration, error) {
+func seconds(d time.Duration) string { return fmt.Sprintf("%.2f s", d.Seconds()) }
+
+// killLeader kills the leader under a publishing client. It returns that node, and the time until the client's first confirm on a new
+// connection.
+func (c *cluster) killLeader(ctx context.Context, p *publisher) (*proc.Node, time.Duration, error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*proc.ClusterTimeout)
 	defer cancel()
 	leader, err := c.nodes.AwaitReady(ctx)
 	if err != nil {
-		return 0, err
+		return nil, 0, err
 	}
 	// A node that has just started does not vote. The random part spreads the kills over the heartbeat interval and the checkpoints.
 	if err := lab.Sleep(ctx, 500*time.Millisecond+rand.N(200*time.Millisecond)); err != nil {
-		return 0, err
+		return nil, 0, err
 	}
 	if err := p.reconnect(ctx); err != nil {
-		return 0, err
+		return nil, 0, err
 	}
 	defer func() { p.conn.HangUp() }()
 	killed := time.Now()
 	if err := leader.Process.Cmd.Process.Kill(); err != nil {
-		return 0, err
+		return nil, 0, err
 	}
 	for p.publish(ctx) == nil { // until the client notices
 	}
 	p.conn.HangUp()
 	if err := p.reconnect(ctx); err != nil {
-		return 0, err
+		return nil, 0, err
 	}
 	took := time.Since(killed)
-	<-leader.Process.Exited
-	return took, leader.Start()
+	leader.Kill() // waits for the exit
+	return leader, took, nil
 }
 
 // publisher is a client that knows all nodes, and tries them in turn.
@@ -105,11 +112,14 @@ type publisher struct {
 	expected int // confirmed messages, which the queue must hold
 }
 
+// node returns the node of the latest attempt to connect.
+func (p *publisher) node() *proc.Node { return p.nodes[p.next%len(p.nodes)] }
+
 // reconnect returns once a message has been confirmed on a new connection.
 func (p *publisher) reconnect(ctx context.Context) error {
 	for {
 		p.next++
-		err := p.connect(ctx, p.nodes[p.next%len(p.nodes)])
+		err := p.connect(ctx, p.node())
 		if err == nil || errors.Is(err, lab.ErrMessages) {
 			return err
 		}

@@ -27,6 +27,7 @@ type launcher struct {
 	millrace  string // the path of the executable
 	data      string // the parent of the data folders
 	serve     string // more flags for cluster nodes
+	mqtt      bool   // cluster nodes have an MQTT port
 	contender contender.Contender
 }
 
@@ -77,6 +78,13 @@ type cluster struct {
 	nodes  proc.Cluster
 }
 
+// withMQTT returns a launcher whose clusters also serve MQTT.
+func (l *launcher) withMQTT() *launcher {
+	changed := *l
+	changed.mqtt = true
+	return &changed
+}
+
 // withCluster starts three nodes, calls use once they are ready, and then kills them and deletes their data.
 func (l *launcher) withCluster(ctx context.Context, flags []string, use func(c *cluster, leader *proc.Node) error) error {
 	return l.withNodes(3, flags, func(c *cluster) error {
@@ -109,7 +117,9 @@ func (l *launcher) withNodes(count int, flags []string, use func(*cluster) error
 		return err
 	}
 	for _, n := range c.nodes {
-		n.MQTT, n.Prepare = "", workIn(c.folder)
+		if n.Prepare = workIn(c.folder); !l.mqtt {
+			n.MQTT = ""
+		}
 	}
 	if err := c.nodes.Start(); err != nil {
 		return err

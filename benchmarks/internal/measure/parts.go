@@ -18,7 +18,7 @@ type measureFunc func(context.Context, *trial) error
 // newParts lists the parts and declares their own flags. Call validate once the flags are parsed.
 func newParts(flags *flag.FlagSet) (parts []part, validate func() error) {
 	aged, selector, tests := newAgedBench(flags), newSelectorBench(flags), newTestBench(flags)
-	spread, volume := newSpreadBench(flags), newVolumeBench(flags)
+	failover, spread, volume := newFailoverBench(flags), newSpreadBench(flags), newVolumeBench(flags)
 	parts = []part{
 		{"compare", plan{rounds: 3, scale: 0.25, lavinMQ: true}.measure},
 		{"apps", plan{rounds: 3, scale: 0.5, lavinMQ: true}.measure},
@@ -30,7 +30,8 @@ func newParts(flags *flag.FlagSet) (parts []part, validate func() error) {
 		{"selector", selector.measure},
 		{"throughput", measureThroughput},
 		{"serial", measureSerial},
-		{"failover", newFailoverBench(flags).measure},
+		{"failover", failover.measure},
+		{"failover-sessions", failover.measureSessions},
 		{"groups", spread.measureGroups},
 		{"shards", spread.measureShards},
 		{"backup", newBackupBench(flags).measure},
