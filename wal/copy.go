@@ -117,7 +117,7 @@ func (p part) copyTo(ctx context.Context, path string) (linked bool, err error) 
 			return true, err
 		}
 	}
-	return false, p.copyBytes(ctx, path)
+	return false, p.copyBytes(ctx, path, platform.Datasync)
 }
 
 // notLinkable reports whether a file must be copied because a hard link is impossible there.
@@ -125,7 +125,7 @@ func notLinkable(err error) bool {
 	return isAny(err, unix.EXDEV, unix.EMLINK, unix.EPERM, errors.ErrUnsupported)
 }
 
-func (p part) copyBytes(ctx context.Context, path string) (err error) {
+func (p part) copyBytes(ctx context.Context, path string, sync func(*os.File) error) (err error) {
 	const piece = 1 << 20 // bytes between two checks of ctx
 	from, err := os.Open(p.path)
 	if err != nil {
@@ -148,7 +148,7 @@ func (p part) copyBytes(ctx context.Context, path string) (err error) {
 		}
 		rest -= n
 	}
-	return platform.Datasync(to)
+	return sync(to)
 }
 
 func syncDir(path string) error {

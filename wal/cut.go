@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/millrace-mq/millrace/internal/sys/platform"
 	"github.com/millrace-mq/millrace/segment"
 )
 
@@ -17,14 +16,17 @@ import (
 //
 // Files go newest first, so a crash leaves a prefix of the old log. The segment that has the cut loses its footer, and is scanned by the
 // next Open.
-func Cut(dir string, from segment.LSN) error {
-	if err := cut(dir, from); err != nil {
+func Cut(dir string, from segment.LSN) error { return Disk{}.Cut(dir, from) }
+
+// Cut is like [Cut], and syncs with d.
+func (d Disk) Cut(dir string, from segment.LSN) error {
+	if err := d.withDefaults().cut(dir, from); err != nil {
 		return fmt.Errorf("cut %s at record %d: %w", dir, from, err)
 	}
 	return nil
 }
 
-func cut(dir string, from segment.LSN) error {
+func (d Disk) cut(dir string, from segment.LSN) error {
 	lock, err := lockDir(dir)
 	if err != nil {
 		return err
@@ -41,9 +43,9 @@ func cut(dir string, from segment.LSN) error {
 			return fmt.Errorf("%s is compacted", path)
 		case n.kind != segmentKind:
 		case n.base < from:
-			return errors.Join(shorten(path, n, from), lock.File.Sync())
+			return errors.Join(d.shorten(path, n, from), d.sync(lock.File))
 		default:
-			if err := errors.Join(os.Remove(path), lock.File.Sync()); err != nil {
+			if err := errors.Join(os.Remove(path), d.sync(lock.File)); err != nil {
 				return err
 			}
 		}
@@ -52,7 +54,7 @@ func cut(dir string, from segment.LSN) error {
 }
 
 // shorten ends a segment before the batch that begins with record from, if it has one.
-func shorten(path string, n name, from segment.LSN) error {
+func (d Disk) shorten(path string, n name, from segment.LSN) error {
 	c, err := openFile(path, n, anyShard, nil)
 	if c != nil {
 		defer releaseAll([]*candidate{c})
@@ -75,7 +77,7 @@ func shorten(path string, n name, from segment.LSN) error {
 	if !mayOverwrite(c.identity) {
 		temporary := filepath.Join(filepath.Dir(path), spareName(1<<62)) // after a crash it is an ordinary spare
 		_ = os.Remove(temporary)                                         // if it is there and stays, the copy fails
-		if err := (part{path: path, size: int64(at)}).copyBytes(context.Background(), temporary); err != nil {
+		if err := (part{path: path, size: int64(at)}).copyBytes(context.Background(), temporary, d.Datasync); err != nil {
 			return asFull(err)
 		}
 		return os.Rename(temporary, path)
@@ -88,5 +90,5 @@ func shorten(path string, n name, from segment.LSN) error {
 	if err := file.Truncate(int64(at)); err != nil {
 		return err
 	}
-	return platform.Datasync(file)
+	return d.sync(file)
 }

@@ -12,7 +12,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/wal"
 )
 
@@ -49,7 +48,7 @@ func (r *replica) receiveFiles(head *copyHead, c *conn) error {
 			return err
 		}
 	}
-	return errors.Join(log.Check(), groupdir.Sync(f.join(incomingLog), f.join(incomingIndex), f.join(logDir), f.path))
+	return errors.Join(log.Check(), f.syncFolders(f.join(incomingLog), f.join(incomingIndex), f.join(logDir), f.path))
 }
 
 // logOf checks the names in a copy, and returns its log files.

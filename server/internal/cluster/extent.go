@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os"
 
-	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/internal/sys/crcfile"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/group"
@@ -41,7 +40,7 @@ func (f folder) saveExtent(e extent) error {
 		err = errors.Join(crcfile.Write(file, e), f.sync(file), file.Close())
 	}
 	if err != nil {
-		return errors.Join(os.RemoveAll(f.join(extentName)), groupdir.Sync(f.path))
+		return errors.Join(os.RemoveAll(f.join(extentName)), f.syncFolders(f.path))
 	}
 	return nil
 }

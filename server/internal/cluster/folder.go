@@ -133,7 +133,7 @@ func (f folder) install(s *memberState) error {
 		if err := errors.Join(os.RemoveAll(f.join(indexDir)), os.RemoveAll(index.RebuildMarker(f.join(indexDir)))); err != nil {
 			return err
 		}
-		if err := errors.Join(os.Rename(f.join(incomingIndex), f.join(indexDir)), groupdir.Sync(f.path)); err != nil {
+		if err := errors.Join(os.Rename(f.join(incomingIndex), f.join(indexDir)), f.syncFolders(f.path)); err != nil {
 			return err
 		}
 	}
@@ -146,7 +146,7 @@ func (f folder) install(s *memberState) error {
 			return err
 		}
 	}
-	if err := errors.Join(f.discardIncoming(), groupdir.Sync(f.join(logDir))); err != nil {
+	if err := errors.Join(f.discardIncoming(), f.syncFolders(f.join(logDir))); err != nil {
 		return err
 	}
 	f.unlinkReused()
@@ -175,7 +175,7 @@ func (f folder) moveLog(to string) error {
 			return err
 		}
 	}
-	return groupdir.Sync(f.join(logDir))
+	return f.syncFolders(f.join(logDir))
 }
 
 // setAside empties a damaged member's folder, and keeps its files in place of those that were set aside before. The member file is
@@ -196,7 +196,7 @@ func (f folder) setAside() error {
 	if err := os.Rename(f.join(indexDir), f.join(damagedDir, indexDir)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	return errors.Join(os.Remove(f.join(memberName)), groupdir.Sync(f.path))
+	return errors.Join(os.Remove(f.join(memberName)), f.syncFolders(f.path))
 }
 
 // Recover turns the folder of a stopped member into a plain one, which can run alone or found a new cluster. It keeps all records,

@@ -152,7 +152,7 @@ func (f folder) create(slot []byte) error {
 	if err := os.Rename(file.Name(), f.join(memberName)); err != nil {
 		return err
 	}
-	return groupdir.Sync(f.path)
+	return f.syncFolders(f.path)
 }
 
 func (f folder) sync(file *os.File) error {
@@ -160,4 +160,21 @@ func (f folder) sync(file *os.File) error {
 		return f.disk.Datasync(file)
 	}
 	return platform.Datasync(file)
+}
+
+// syncFolders makes the entries of folders durable. A test's disk must see that, or its power cuts would undo it.
+func (f folder) syncFolders(paths ...string) error {
+	if f.disk.Datasync == nil {
+		return groupdir.Sync(paths...)
+	}
+	for _, path := range paths {
+		dir, err := os.Open(path)
+		if err == nil {
+			err = errors.Join(f.disk.Datasync(dir), dir.Close())
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }

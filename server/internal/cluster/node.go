@@ -76,7 +76,7 @@ func Start(cfg Config) (*Node, error) {
 	n.heads = wal.LoadHeads(n.folder.join(headsName))
 	s, err := n.load()
 	if parent := filepath.Dir(n.folder.path); err == nil && cfg.Group > 0 { // lock may have made both
-		err = groupdir.Sync(parent, filepath.Dir(parent))
+		err = n.folder.syncFolders(parent, filepath.Dir(parent))
 	}
 	if err != nil && !errors.Is(err, ErrMemberFile) {
 		return nil, errors.Join(err, lock.Close())

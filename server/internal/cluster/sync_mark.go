@@ -7,7 +7,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/internal/sys/crcfile"
 	"github.com/millrace-mq/millrace/server/internal/chans"
 	"github.com/millrace-mq/millrace/server/internal/cluster/consensus"
@@ -120,7 +119,7 @@ func (m *syncMark) sync() {
 	}
 	m.warn(m.folder.sync(file))
 	if isNew {
-		m.warn(groupdir.Sync(m.folder.path))
+		m.warn(m.folder.syncFolders(m.folder.path))
 	}
 }
 

@@ -260,7 +260,7 @@ func (r *replica) cut(keep uint64) error {
 	term, _ := r.storage.Term(keep) // raft cuts no committed entry, so this one is not compacted
 	r.mu.Unlock()
 	r.lowerMark(position{Term: term, Index: keep})
-	if err := wal.Cut(dir, from); err != nil {
+	if err := r.node.folder.disk.Cut(dir, from); err != nil {
 		return err
 	}
 	r.mu.Lock()
