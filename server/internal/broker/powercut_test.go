@@ -23,6 +23,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/broker/topology"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/rigs/coretest"
+	"github.com/millrace-mq/millrace/server/internal/rigs/powercut"
 	"github.com/millrace-mq/millrace/wal"
 )
 
@@ -90,7 +91,7 @@ type powerRun struct {
 	f       *coretest.Fixture
 	machine *machine
 	direct  wal.DirectWrites
-	chance  *rand.Rand // owned by who holds the machine's lock
+	chance  *rand.Rand // used only while the machine's disk is paused
 	sum     *powerSum
 
 	done  atomic.Bool
@@ -115,7 +116,7 @@ func (r *powerRun) run(cuts int) {
 	r.machine = newMachine(r.t, data)
 	r.mu.told = told{published: map[string]bool{}, acking: map[string]bool{}, delivered: map[string]map[segment.LSN]bool{}}
 	r.f = &coretest.Fixture{TB: r.t, Config: broker.Config{
-		Data: data, SegmentSize: 64 << 10, Sync: wal.SyncDisk, Direct: r.direct, Disk: r.machine.disk(), IndexFS: r.machine.indexFS(),
+		Data: data, SegmentSize: 64 << 10, Sync: wal.SyncDisk, Direct: r.direct, Disk: r.machine.log.Log(nil), IndexFS: r.machine.indexFS(),
 		CheckpointEvery: 15 * time.Millisecond,
 	}}
 	r.f.Start()
@@ -136,19 +137,17 @@ func (r *powerRun) run(cuts int) {
 	r.sinks = map[string]*coretest.Sink{"": publisher.Sink, "plain": plain.Sink, "dying": dying.Sink, "letters": letters.Sink, "synced": keeper.Sink}
 
 	r.cuts = make(chan remains)
-	left, seed := cuts, r.chance.Uint64() // the chance belongs to the machine's lock from here on
-	r.machine.mu.Lock()
-	r.machine.mu.event = func() {
+	left, seed := cuts, r.chance.Uint64() // from here on only the paused disk uses the chance
+	r.machine.log.BeforeEach(func(log powercut.Paused) {
 		if left == 0 || r.chance.IntN(25) != 0 {
 			return
 		}
 		left--
-		r.cut()
+		r.cut(log)
 		if left == 0 {
 			close(r.cuts)
 		}
-	}
-	r.machine.mu.Unlock()
+	})
 
 	var clients sync.WaitGroup
 	clients.Go(func() { r.publish(publisher, rand.New(rand.NewPCG(seed, 1))) })
@@ -178,7 +177,7 @@ func (r *powerRun) run(cuts int) {
 }
 
 // cut notes what is known, and what would be left. The machine stands still meanwhile.
-func (r *powerRun) cut() {
+func (r *powerRun) cut(log powercut.Paused) {
 	r.mu.Lock()
 	known := r.mu.told.clone()
 	known.confirmed = r.sinks[""].Confirmed(1)
@@ -198,7 +197,7 @@ func (r *powerRun) cut() {
 			r.t.Error(err)
 			return
 		}
-		index, err := r.machine.cutLocked(folder, r.chance)
+		index, err := r.machine.cut(log, folder, r.chance)
 		if err != nil {
 			r.t.Error(err)
 			return
