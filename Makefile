@@ -81,7 +81,7 @@ quick: ## the tests that start no process or load generator, at their smallest s
 # With an empty cache, 'make test' must take at most twice as long as 'make run'. Most of its time goes into compiling and linking
 # a broker for each package, so it leaves these packages to 'make unit', 'make models' and 'make lint'. 'make unit' also runs the
 # tests that start a process or check old releases' data, which have no small size.
-LATER = /benchmarks /internal/dev/ $(addprefix /server/internal/,rigs/permtest rigs/simtest cluster role$$ role/backup role/reception role/relay bridge offsite frontend/clienttest)
+LATER = /benchmarks /internal/dev/ $(addprefix /server/internal/,rigs/permtest rigs/powercut rigs/simtest cluster role$$ role/backup role/reception role/relay bridge offsite frontend/clienttest)
 
 .PHONY: test
 test: export MILLRACE_QUICK = 1
@@ -222,6 +222,16 @@ crash: ## kills, power cuts, flipped bytes, lost files, full disks, uses after r
 .PHONY: aged
 aged: plain-build ## the aged run on a disk of 500 MB: no message may be missing, and no disk alarm raised; needs root
 	$(FIGURES) -only aged -aged-disk 500 -aged-passes 4 -serve=--disk-free-limit=10MB $(ARGS)
+
+SEEDS = 0-299
+
+.PHONY: simulation
+simulation: ## random faults and power cuts on a cluster in fake time, for SEEDS
+	$(STRICT_TEST) -count=1 -timeout 0 -run '^TestRandomFaults$$' ./server/internal/rigs/simtest $(ARGS) -args -sim.seeds=$(SEEDS)
+
+.PHONY: simulation-controls
+simulation-controls: ## the same with a commit without a majority, and with a follower that answers before its sync; both must be caught
+	go run ./server/internal/rigs/simtest/controls
 
 .PHONY: chaos
 chaos: ## 3 nodes, then 5 with 4 groups, under load with kills, faults of network, DNS and disks, and clock jumps for CHAOS; ARGS="-fault DNS -seed 7"

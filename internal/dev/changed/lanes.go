@@ -12,7 +12,7 @@ var lanes = []struct{ name, paths string }{
 	{"e2e", "README.md docs cmd server tools router wal internal/e2e internal/message internal/policy internal/wire internal/dev/brokertest"},
 	{"race", "wal internal/forward broker state store frontend bridge cluster group role"},
 	{"race-rest", "index benchmarks admin offsite queue"},
-	{"cluster", "cluster group role internal/dev/chaos rigs/permtest"},
+	{"cluster", "cluster group role internal/dev/chaos rigs/permtest rigs/simtest rigs/powercut"},
 	{"upgrade", "segment internal/schema cluster role"},
 	{"storage", "wal segment index store internal/dev/crash internal/dev/smalldisk"},
 	{"backups", "offsite role/backup internal/bucket internal/dev/seaweed"},

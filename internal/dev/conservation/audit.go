@@ -99,8 +99,9 @@ func (a *account) String() string {
 	return text
 }
 
-// judge counts the fates of the confirmed messages, as far as the logs have been read. A message in several queues may have several.
-func (l *Ledger) judge() (map[Fate]int, error) {
+// Judge counts the fates of the confirmed messages, as far as the logs have been read. A message in several queues may have several.
+// A run that empties its queues itself calls it in place of [Ledger.Check].
+func (l *Ledger) Judge() (map[Fate]int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	all := &audit{Ledger: l, accounts: map[string]*account{}}

@@ -48,7 +48,7 @@ func (l *Ledger) Check(ctx context.Context, b Broker, peers ...Broker) (fates ma
 		return err
 	}
 	err = l.await(ctx, brokers, step, func() (err error) {
-		fates, err = l.judge()
+		fates, err = l.Judge()
 		return err
 	})
 	return fates, err
@@ -82,7 +82,7 @@ func (l *Ledger) await(ctx context.Context, brokers []Broker, step, verdict func
 			}
 			quiet = 0
 		case polls%loopPolls == 0:
-			if _, err := l.judge(); errors.Is(err, ErrLoop) {
+			if _, err := l.Judge(); errors.Is(err, ErrLoop) {
 				return err
 			}
 		}

@@ -213,6 +213,7 @@ func TestRolledBackDiskIsReplaced(t *testing.T) {
 // empty, so text must be in the newest segment or among the messages of a backlog.
 func flip(m *simtest.Machine, text string) {
 	m.Sim.Helper()
+	m.SkipsReplays.Store(true)
 	paths, _ := filepath.Glob(filepath.Join(m.Data, "log", "0*.seg")) // the pattern is valid
 	for _, path := range paths {
 		data, err := os.ReadFile(path)

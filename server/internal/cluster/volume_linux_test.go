@@ -58,6 +58,9 @@ func TestRoutineEventsDoNotReadTheRetainedLog(t *testing.T) {
 	measure := func(files int, pause time.Duration) map[string]int64 {
 		read := make(map[string]int64)
 		evenCluster(t, func(s *simtest.Sim) {
+			for _, m := range s.Machines {
+				m.SkipsReplays.Store(true)
+			}
 			first := s.Leader()
 			for range files {
 				first.Send(noise(24 << 10))

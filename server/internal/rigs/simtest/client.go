@@ -23,8 +23,9 @@ type Client struct {
 	sink    sink
 }
 
-// sink notes what the broker tells a client.
+// sink notes what the broker tells a client, until its machine's power is cut.
 type sink struct {
+	machine              *Machine
 	confirmed, delivered chan struct{}
 
 	mu         sync.Mutex
@@ -32,13 +33,21 @@ type sink struct {
 }
 
 func (s *sink) Deliver(deliveries []queue.Delivery) {
+	if s.machine.off.Load() {
+		return
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.deliveries = append(s.deliveries, deliveries...)
 	chans.Signal(s.delivered)
 }
 
-func (s *sink) Confirm(uint16, uint64, bool)              { s.confirmed <- struct{}{} }
+func (s *sink) Confirm(uint16, uint64, bool) {
+	if !s.machine.off.Load() {
+		s.confirmed <- struct{}{}
+	}
+}
+
 func (*sink) Refuse(uint16, uint64)                       {}
 func (*sink) Facts() *broker.Facts                        { return nil }
 func (*sink) Cancel(uint16, string)                       {}
@@ -60,7 +69,7 @@ func (s *Server) connect(use func(*Client) error) error {
 	if err != nil {
 		return err
 	}
-	c := &Client{Server: s, sink: sink{confirmed: make(chan struct{}, 1), delivered: make(chan struct{}, 1)}}
+	c := &Client{Server: s, sink: sink{machine: s.Machine, confirmed: make(chan struct{}, 1), delivered: make(chan struct{}, 1)}}
 	if c.Connection, err = s.Connect(broker.UserOf(login), "/", &c.sink); err != nil {
 		return err
 	}

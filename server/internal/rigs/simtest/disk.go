@@ -17,17 +17,20 @@ const FreeLimit = 1 << 20
 
 // Disk returns a disk that injects the machine's faults, and skips the real syncs.
 func (m *Machine) Disk() wal.Disk {
-	return wal.Disk{
-		Datasync: m.awaitSync,
-		Allocate: func(file *os.File, size int64, _ func(int64) error) error { return file.Truncate(size) },
-		Free: func(string) (uint64, error) {
-			if m.Full.Load() {
-				return 0, nil
-			}
-			return cmp.Or(m.Free.Load(), 1<<40), nil
-		},
+	disk := wal.Disk{Datasync: m.awaitSync, Allocate: allocate}
+	if m.disk != nil {
+		disk = m.disk.Log(m.awaitSync)
 	}
+	disk.Free = func(string) (uint64, error) {
+		if m.Full.Load() {
+			return 0, nil
+		}
+		return cmp.Or(m.Free.Load(), 1<<40), nil
+	}
+	return disk
 }
+
+func allocate(file *os.File, size int64, _ func(int64) error) error { return file.Truncate(size) }
 
 // awaitSync takes as long as a sync does, and returns its result.
 func (m *Machine) awaitSync(file *os.File) error {

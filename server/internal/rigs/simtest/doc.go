@@ -1,5 +1,6 @@
 // Package simtest runs a whole cluster in a synctest bubble: real brokers and data folders, with fake time and a network of pipes.
-// It has no front ends, so its clients call the broker.
+// It has no front ends, relay or directory, so its clients call the leader's broker. Package role tests those, and `make chaos` the
+// kernel, DNS and signals.
 //
 //	simtest.Running(t, func(s *simtest.Sim) {
 //		old := s.Leader()
@@ -8,5 +9,29 @@
 //		s.WantContents("m")
 //	})
 //
-// Fake time stands still while a goroutine waits for a mutex or a real socket.
+// [Machine.Kill] leaves the files whole, so that a test can damage them exactly. [Sim.CutPower] tears all that is unsynced: the log, the
+// index, the member file and a copy that is being received.
+//
+// At every promotion, the new leader's digest must equal that of a fresh start from a copy of its log.
+//
+// # Random faults
+//
+// TestRandomFaults turns a seed into a list of faults, and plays them while clients publish, consume and change the topology. One seed in
+// five has several groups. In the end, each confirmed message must be consumed, the conservation check must pass, all members must have
+// the same state, and no node may have taken a fault for damage. `make unit` plays 30 seeds. A seed takes about 1.5 CPU seconds.
+//
+//	make simulation SEEDS=300-1999
+//	make simulation-controls   # breaks replication in two ways, and the seeds must notice both
+//
+// A seed repeats its faults, but not the order in which goroutines run. A failed run prints its list, with the node and the fake time
+// of each fault. Save that in testdata, where each test run replays it, and repeat it until it fails again:
+//
+//	go test ./server/internal/rigs/simtest -run Lists -sim.lists testdata/NAME.faults -sim.replays 200 -failfast
+//
+// # Limits
+//
+// Fake time stands still while a goroutine waits for a mutex or a real socket. So a test hangs in real time if it delays a sync under a
+// mutex that another goroutine needs.
+//
+// Each connection has a goroutine, for which [Sim.End] waits.
 package simtest

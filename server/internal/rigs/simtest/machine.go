@@ -15,6 +15,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/cluster"
 	"github.com/millrace-mq/millrace/server/internal/cluster/follower"
 	"github.com/millrace-mq/millrace/server/internal/cluster/replicas"
+	"github.com/millrace-mq/millrace/server/internal/rigs/powercut"
 	"github.com/millrace-mq/millrace/server/internal/store"
 	"github.com/millrace-mq/millrace/wal"
 )
@@ -44,7 +45,11 @@ type Machine struct {
 	Received      atomic.Int64  // bytes, without heartbeats and reports
 	ReceiveTime   atomic.Int64  // for each of those bytes; a time.Duration
 	DropsLarge    atomic.Bool   // it cannot send a LargePacket
+	SkipsReplays  atomic.Bool   // its promotions are not compared with a fresh start, because the test damages its log or measures reads
 	CannotRelayTo atomic.Pointer[Machine]
+
+	disk *powercut.Disk // nil without Sim.PowerCuts; owned by the test's goroutine
+	off  atomic.Bool    // its power is cut, and it has not been killed yet
 
 	set         atomic.Pointer[replicas.Set]
 	serving     [groupdir.Max]atomic.Pointer[Server]
@@ -99,6 +104,9 @@ func (m *Machine) Start() {
 
 // Launch is Start for a node that may refuse to start.
 func (m *Machine) Launch() error {
+	if m.Sim.PowerCuts && m.disk == nil {
+		m.disk = powercut.New(m.Sim, m.Data)
+	}
 	cfg := m.brokerConfig()
 	node := cluster.Config{
 		Name: m.Name, Peers: cluster.NewRoster(m.Peers, nil), Dial: m.dial,
@@ -122,6 +130,10 @@ func (m *Machine) brokerConfig() broker.Config {
 		Data: m.Data, SegmentSize: m.SegmentSize, CheckpointEvery: time.Second, Disk: m.Disk(), IndexFS: store.UnsyncedFS(),
 		Logger: slog.New(slog.NewTextHandler(m.Sim, nil)).With("on", m.Name), Clock: broker.Clock{Wall: m.wall}, Uploader: m.Uploader,
 	}
+	if m.disk != nil {
+		cfg.IndexFS = m.disk.Index()
+	}
+	cfg.RetainTime = m.Sim.RetainTime
 	cfg.Alarms.DiskFree, cfg.Alarms.Sources.Free = FreeLimit, cfg.Disk.Free
 	return cfg
 }
@@ -136,7 +148,14 @@ func (m *Machine) lead(cfg broker.Config, group int, t cluster.Takeover) (cluste
 	if err != nil {
 		return nil, err
 	}
-	return &Server{Broker: b, machine: m, group: group, closing: make(chan struct{})}, nil
+	s := &Server{Broker: b, Machine: m, Group: group, Term: t.Cluster.Member().Term, closing: make(chan struct{})}
+	if promoted := m.Sim.Promoted; promoted != nil {
+		promoted(s)
+	}
+	if !m.SkipsReplays.Load() {
+		s.compareWithReplay(cfg.Data)
+	}
+	return s, nil
 }
 
 func (m *Machine) wall() time.Time { return time.Now().Add(time.Duration(m.ClockError.Load())) }
@@ -195,12 +214,17 @@ func (m *Machine) Failure() error {
 // Empty deletes the data folder of a stopped machine.
 func (m *Machine) Empty() {
 	m.Sim.Note("empty %s", m.Name)
+	m.releaseDisk()
 	m.Sim.Must(os.RemoveAll(m.Data))
 }
 
-// Verify checks the log's files.
+// Verify checks the log files of all groups.
 func (m *Machine) Verify() {
 	m.Sim.Helper()
-	report, err := wal.Verify(filepath.Join(m.Data, "log"))
-	m.Sim.Must(errors.Join(err, report.Err()))
+	groups, err := groupdir.List(m.Data)
+	m.Sim.Must(err)
+	for _, group := range groups {
+		report, err := wal.Verify(filepath.Join(m.Folder(group), "log"))
+		m.Sim.Must(errors.Join(err, report.Err()))
+	}
 }

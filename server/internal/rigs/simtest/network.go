@@ -30,15 +30,24 @@ func (n *network) add(m *Machine) {
 
 // Block breaks the connections that one machine has made to another, and refuses new ones.
 func (s *Sim) Block(from, to *Machine) {
-	n := &s.network
+	s.network.mu.Lock()
+	s.network.blocked[route{from, to}] = true
+	s.network.mu.Unlock()
+	s.network.breakPipes()
+}
+
+func (n *network) breakPipes() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.blocked[route{from, to}] = true
 	for pipe, r := range n.pipes {
-		if n.blocked[r] {
+		if n.isDownLocked(r) {
 			pipe.Close()
 		}
 	}
+}
+
+func (n *network) isDownLocked(r route) bool {
+	return n.blocked[r] || r.from.off.Load() || r.to.off.Load()
 }
 
 // Separate blocks both directions between two machines.
@@ -71,7 +80,7 @@ func (m *Machine) dial(_ context.Context, name string) (net.Conn, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	r := route{m, n.machines[name]}
-	if r.to == nil || n.blocked[r] {
+	if r.to == nil || n.isDownLocked(r) {
 		return nil, errUnreachable
 	}
 	set := r.to.Set()

@@ -2,12 +2,11 @@ package simtest_test
 
 import (
 	"context"
+	"flag"
 	"fmt"
-	"math/rand/v2"
-	"os"
 	"path/filepath"
-	"slices"
-	"strconv"
+	"regexp"
+	"strings"
 	"sync"
 	"testing"
 	"testing/cryptotest"
@@ -17,105 +16,126 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/rigs/simtest"
 )
 
-// faults are played on one machine, a second one and the leader, any of which may be the same. heal undoes all of them.
-var faults = []struct {
-	name string
-	play func(s *simtest.Sim, m, other *simtest.Machine)
-}{
-	{"kill", func(_ *simtest.Sim, m, _ *simtest.Machine) { m.Kill() }},
-	{"stop", func(_ *simtest.Sim, m, _ *simtest.Machine) { m.Stop() }},
-	{"kill all", func(s *simtest.Sim, _, _ *simtest.Machine) {
+var (
+	seeds   = flag.String("sim.seeds", "", "the first and the last seed, such as 30-299; by default the size of the test run decides")
+	lists   = flag.String("sim.lists", "testdata/*.faults", "the pattern of the files with lists of faults")
+	replays = flag.Int("sim.replays", 0, "how often each list is played; by default the size of the test run decides")
+)
+
+func TestRandomFaults(t *testing.T) {
+	first, last := uint64(0), testsize.Pick[uint64](1, 30, 2000)-1
+	if *seeds != "" {
+		if _, err := fmt.Sscanf(*seeds, "%d-%d", &first, &last); err != nil {
+			t.Fatalf("-sim.seeds needs a range such as 30-299: %v", err)
+		}
+	}
+	for seed := first; seed <= last; seed++ {
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) { play(t, seed, planOf(seed)) })
+	}
+}
+
+// Goroutines run in another order each time, so a list that has failed once may need many replays to fail again.
+func TestListsThatHaveFailed(t *testing.T) {
+	paths, err := filepath.Glob(*lists)
+	if len(paths) == 0 {
+		t.Fatalf("no file matches %s: %v", *lists, err)
+	}
+	times := *replays
+	if times == 0 {
+		times = testsize.Pick(1, 2, 50)
+	}
+	for _, path := range paths {
+		p, err := readPlan(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for i := range uint64(times) {
+			t.Run(fmt.Sprint(filepath.Base(path), " ", i), func(t *testing.T) { play(t, i, p) })
+		}
+	}
+}
+
+// falseAlarm matches what a node logs if it has lost data. No fault here damages a synced byte.
+var falseAlarm = regexp.MustCompile(`.*(damaged|has lost records|may be missing|unusable).*`)
+
+// play runs clients while the faults come and go. The seed decides on raft ids and election timeouts.
+func play(t *testing.T, seed uint64, p plan) {
+	cryptotest.SetGlobalRandom(t, seed)
+	played := []string{fmt.Sprintf(headFormat, p.machines, p.groups)}
+	defer func() {
+		if t.Failed() || testing.Verbose() {
+			t.Logf("to replay these faults, save them in testdata/NAME.faults:\n%s", strings.Join(played, "\n"))
+		}
+	}()
+	simtest.RunOn(t, p.machines, func(s *simtest.Sim) {
+		var groups []*clients
+		for group := range p.groups {
+			groups = append(groups, newClients(s, group))
+		}
+		s.Groups, s.PowerCuts, s.RetainTime = p.groups, true, history
+		s.Promoted = func(server *simtest.Server) { groups[server.Group].promoted(server) }
+		s.StartAll()
+
+		var running sync.WaitGroup
+		ctx, stop := context.WithCancel(s.Context())
+		defer stop()
+		for _, c := range groups {
+			c.start(ctx, &running)
+		}
+		s.Go(running.Wait)
+		for _, f := range p.faults {
+			leader := s.LeaderOf(f.group)
+			m := append([]*simtest.Machine{leader}, s.Others(leader)...)[f.node]
+			second := s.Others(m)[f.other]
+			played = append(played, fmt.Sprintf("%-72v # at %s on %s, with %s; %s leads", f, time.Now().Format("04:05.000"), m.Name, second.Name, leader.Name))
+			s.Note("fault: %v, on %s", f, m.Name)
+			kinds[kindOf(f.kind)].play(scene{s, f, m, second})
+			outlast(f.lasts, groups)
+			heal(s)
+		}
+		stop()
+		running.Wait()
+
+		s.AwaitEqual()
+		for _, c := range groups {
+			c.check()
+		}
+		s.AwaitEqual()
 		for _, m := range s.Machines {
 			m.Kill()
+			m.Verify()
 		}
-	}},
-	{"empty", func(_ *simtest.Sim, m, _ *simtest.Machine) { m.Kill(); m.Empty() }},
-	{"lose the index", func(s *simtest.Sim, m, _ *simtest.Machine) {
-		m.Kill()
-		s.Must(os.RemoveAll(filepath.Join(m.Data, "index")))
-	}},
-	{"isolate", func(s *simtest.Sim, m, _ *simtest.Machine) { s.Isolate(m) }},
-	{"isolate two leaders in turn", func(s *simtest.Sim, _, _ *simtest.Machine) {
-		first := s.Leader()
-		s.Isolate(first)
-		s.Await("another leader", func() bool { return s.Leader() != first })
-		s.Heal()
-		s.Isolate(s.Leader())
-	}},
-	{"block one way", func(s *simtest.Sim, m, other *simtest.Machine) { s.Block(m, other) }},
-	{"block both ways", func(s *simtest.Sim, m, other *simtest.Machine) { s.Block(m, other); s.Block(other, m) }},
-	{"hang", func(_ *simtest.Sim, m, _ *simtest.Machine) { m.Hang() }},
-	{"fill", func(_ *simtest.Sim, m, _ *simtest.Machine) { m.Full.Store(true) }},
-	{"transfer", func(s *simtest.Sim, m, _ *simtest.Machine) { _ = s.Leader().Node().Transfer(s.Context(), m.Name) }}, // it may be refused
+		if line := falseAlarm.FindString(s.Logged()); line != "" {
+			s.Errorf("a fault was taken for damage: %s", line)
+		}
+		if s.Promotions.Load() == 0 {
+			s.Error("no promotion was compared with a fresh start")
+		}
+	})
 }
 
-// TestRandomFaults publishes to every node that believes that it leads, while faults come and go.
-func TestRandomFaults(t *testing.T) {
-	for seed := range uint64(testsize.Pick(1, 3, 300)) {
-		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			cryptotest.SetGlobalRandom(t, seed) // ids and election timeouts
-			simtest.Running(t, func(s *simtest.Sim) { playFaults(s, rand.New(rand.NewPCG(seed, 0))) })
-		})
+func outlast(d time.Duration, groups []*clients) {
+	setIdle := func(idle bool) {
+		for _, c := range groups {
+			c.idle.Store(idle)
+		}
 	}
+	simtest.Pass(min(d, time.Second))
+	setIdle(true)
+	simtest.Pass(d - time.Second)
+	setIdle(false)
 }
 
-func playFaults(s *simtest.Sim, random *rand.Rand) {
-	ctx, stop := context.WithCancel(s.Context())
-	var publishers sync.WaitGroup
-	defer publishers.Wait()
-	defer stop()
-	confirmed := make([][]string, len(s.Machines))
-	for i, m := range s.Machines {
-		publishers.Go(func() {
-			for n := 0; ctx.Err() == nil; n++ {
-				if body := m.Name + strconv.Itoa(1e6+n); m.Try(body, 2*time.Second) {
-					confirmed[i] = append(confirmed[i], body)
-				}
-				simtest.Pass(40 * time.Millisecond)
-				if n%25 == 0 {
-					_ = m.Churn(1) // it only fills the log
-				}
-			}
-		})
-	}
-	const rounds = 12
-	for range rounds {
-		fault, m := faults[random.IntN(len(faults))], s.Machines[random.IntN(len(s.Machines))]
-		if random.IntN(2) == 0 {
-			m = s.Leader()
+func heal(s *simtest.Sim) {
+	s.Note("heal")
+	s.Heal()
+	for _, m := range s.Machines {
+		m.Resume()
+		m.Full.Store(false)
+		if m.Set() == nil {
+			m.Start()
 		}
-		s.Note("fault: %s, on %s", fault.name, m.Name)
-		fault.play(s, m, s.Others(m)[random.IntN(2)])
-		simtest.Pass(time.Duration(random.IntN(1<<(8+random.IntN(7)))) * time.Millisecond)
-		s.Heal()
-		for _, m := range s.Machines {
-			m.Resume()
-			m.Full.Store(false)
-			if m.Node() == nil {
-				m.Start()
-			}
-		}
-		simtest.Pass(time.Second) // until the reports are current
-		s.AwaitHealthy()
 	}
-	stop()
-	publishers.Wait()
-	s.AwaitEqual()
-	found, total := s.Contents(), 0
-	for i, m := range s.Machines {
-		own := slices.DeleteFunc(slices.Clone(found), func(body string) bool { return body[:1] != m.Name })
-		if !slices.IsSorted(own) || len(slices.Compact(slices.Clone(own))) != len(own) {
-			s.Errorf("the messages that %s took are doubled or out of order: %q", m.Name, own)
-		}
-		for _, body := range confirmed[i] {
-			if _, ok := slices.BinarySearch(own, body); !ok {
-				s.Errorf("%s was confirmed and is lost", body)
-			}
-		}
-		total += len(confirmed[i])
-		m.Verify()
-	}
-	if total < rounds {
-		s.Errorf("only %d messages were confirmed", total)
-	}
+	simtest.Pass(time.Second) // until the reports are current
+	s.AwaitHealthy()
 }

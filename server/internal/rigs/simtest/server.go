@@ -11,8 +11,9 @@ import (
 // Server is the broker of one term, and its cluster.Leader.
 type Server struct {
 	*broker.Broker
-	machine *Machine
-	group   int
+	Machine *Machine
+	Group   int
+	Term    uint64
 	closing chan struct{}
 
 	mu      sync.Mutex // orders the start of a client and the close
@@ -20,12 +21,12 @@ type Server struct {
 }
 
 // Serve implements cluster.Leader.
-func (s *Server) Serve() { s.machine.serving[s.group].Store(s) }
+func (s *Server) Serve() { s.Machine.serving[s.Group].Store(s) }
 
 // FinishDeliveries implements cluster.Leader.
 func (s *Server) FinishDeliveries(ctx context.Context) {
 	s.Broker.FinishDeliveries(ctx)
-	if s.machine.NeverAcks {
+	if s.Machine.NeverAcks {
 		<-ctx.Done()
 	}
 }
@@ -33,7 +34,7 @@ func (s *Server) FinishDeliveries(ctx context.Context) {
 // Close implements cluster.Leader.
 func (s *Server) Close() error {
 	s.mu.Lock()
-	s.machine.serving[s.group].Store(nil)
+	s.Machine.serving[s.Group].Store(nil)
 	close(s.closing)
 	s.mu.Unlock()
 	s.Stop()
@@ -69,5 +70,5 @@ func (m *Machine) Alone(use func(*Client) error) {
 	m.Sim.Helper()
 	b, err := broker.Open(m.brokerConfig())
 	m.Sim.Must(err)
-	m.Sim.Must(errors.Join((&Server{Broker: b, machine: m}).connect(use), b.Close()))
+	m.Sim.Must(errors.Join((&Server{Broker: b, Machine: m}).connect(use), b.Close()))
 }

@@ -10,16 +10,24 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
 // Sim is a cluster of machines. If its test fails, it prints the log of all nodes.
 type Sim struct {
 	*testing.T
 	Machines []*Machine
-	// Groups is how many raft groups a machine asks for when it starts; 0 means 1.
-	Groups int
-	// Writes counts the writes on the dialing ends of all connections.
-	Writes atomic.Int64
+
+	// A test may change these while no machine starts or is promoted.
+	Groups     int           // how many raft groups they ask for; 0 means 1
+	RetainTime time.Duration // their history
+	PowerCuts  bool          // their disks note what is unsynced, for CutPower; the test must not change their files
+	Promoted   func(*Server) // called before a new leader serves; may be nil
+
+	Writes     atomic.Int64 // on the dialing ends of all connections
+	Promotions atomic.Int64 // that were compared with a fresh start
 
 	network    network
 	goroutines sync.WaitGroup
@@ -165,15 +173,23 @@ func (s *Sim) AwaitLogged(text string) {
 	s.Await(text, func() bool { return strings.Contains(s.Logged(), text) })
 }
 
-// AwaitHealthy waits until all machines are voters of group 0 and have caught up.
+// AwaitHealthy waits until all voters have caught up. With one group, all machines must be voters.
 func (s *Sim) AwaitHealthy() {
 	s.Helper()
 	s.Await("a healthy cluster", func() bool {
-		return !slices.ContainsFunc(s.Machines, func(m *Machine) bool {
-			st := m.Status()
-			return !st.Ready || st.MayFail != (len(s.Machines)-1)/2 || len(st.Members) != len(s.Machines)
-		})
+		return !slices.ContainsFunc(s.Machines, func(m *Machine) bool { return !m.isHealthy() })
 	})
+}
+
+func (m *Machine) isHealthy() bool {
+	s := m.Sim
+	if s.Groups <= 1 || m.Set() == nil {
+		st := m.Status()
+		return st.Ready && st.MayFail == (len(s.Machines)-1)/2 && len(st.Members) == len(s.Machines)
+	}
+	st := m.Set().Status()
+	return st.Ready && len(st.Groups) == s.Groups && len(st.Members) == len(s.Machines) &&
+		!slices.ContainsFunc(st.Groups, func(g api.GroupStatus) bool { return g.Waiting != "" || g.MayFail != 1 })
 }
 
 // Leader waits for a leader that serves group 0.
@@ -196,23 +212,35 @@ func (s *Sim) LeaderOf(group int) (leader *Machine) {
 	return leader
 }
 
-// AwaitEqual waits until the cluster is healthy, and the followers of group 0 have the leader's state.
+// AwaitEqual waits until the cluster is healthy, and all followers have their leaders' states.
 func (s *Sim) AwaitEqual() {
 	s.Helper()
 	s.AwaitHealthy()
-	leader := s.Leader()
-	for _, m := range s.Others(leader) {
-		s.Await("the digest of "+m.Name, func() bool {
-			want, err := leader.Serving().Digest()
-			s.Must(err)
-			got, err := m.Node().Internals().Digest()
-			if err != nil || got.LSN != want.LSN {
-				return false
-			}
-			if found := want.Differences(&got); found != nil {
-				s.Fatalf("%s differs from %s: %q", m.Name, leader.Name, found)
-			}
-			return true
-		})
+	for group := range max(s.Groups, 1) {
+		for _, m := range s.Machines {
+			s.Await(fmt.Sprintf("the digest of group %d on %s", group, m.Name), func() bool { return m.hasLeadersState(group) })
+		}
 	}
+}
+
+// hasLeadersState ends the test if the states differ at the same record.
+func (m *Machine) hasLeadersState(group int) bool {
+	s := m.Sim
+	leader, node := s.LeaderOf(group), m.Set().Node(group)
+	if leader == m || node == nil {
+		return true
+	}
+	var want state.Digest
+	err := leader.ConnectGroup(group, func(c *Client) (err error) {
+		want, err = c.Server.Digest()
+		return err
+	})
+	got, failed := node.Internals().Digest()
+	if err != nil || failed != nil || got.LSN != want.LSN {
+		return false
+	}
+	if found := want.Differences(&got); found != nil {
+		s.Fatalf("%s differs from %s in group %d: %q", m.Name, leader.Name, group, found)
+	}
+	return true
 }
