@@ -311,6 +311,7 @@ func (c *conn) disconnect(p mqtt.Packet) error {
 		c.session.expiry = min(expiry, c.server.cfg.MaxSessionExpiry)
 	}
 	if d.Code == mqtt.Success {
+		c.noteUnheldLeave()
 		c.session.will = nil
 		c.session.endSleep()
 	}

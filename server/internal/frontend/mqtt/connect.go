@@ -246,7 +246,9 @@ func (c *conn) open(p *mqtt.Connect, id string, made bool, login access.SavedLog
 		one.staleIDs = nil
 	}
 	one.sensor.Store(sensorState)
-	err = c.storeConnect(expiry, lastWill)
+	if err = c.storeConnect(expiry, lastWill); err == nil {
+		c.cancelEqualWill(wasStored)
+	}
 	// CONNACK promises the will, the session, and the end of the one before. An earlier connection may have changed the session without
 	// waiting for the sync, so this wait also justifies the packets that resume resends and the acks that resendAck repeats.
 	// In a cluster every CONNACK waits: the next leader must not bring back a will or a session that an earlier connection has ended.
@@ -405,6 +407,9 @@ func (c *conn) endSession(cutOff, interrupted bool) {
 	c.out.wait() // the writer may still be sending the last packets
 	c.leaveSys()
 	c.keepUnfinished()
+	if !cutOff && !interrupted {
+		c.noteUnheldLeave()
+	}
 	switch {
 	case cutOff, s.will == nil:
 	case interrupted:

@@ -10,8 +10,9 @@ import (
 // signs of that: a keep-alive timeout and a successor. A successor has connected since that input, has a retained will on
 // the same topic, and has changed the topic. That is how a device looks that returns under another client identifier.
 //
-// A held will also loses the flag once its device is back, even if that publishes nothing: see [twins]. The new will takes over the duty
-// to mark the device as gone. A lost relay may be noticed only after that return.
+// A device that returns cancels its held will: see will_held.go. That fails if it has changed the will's properties, or if its lost relay
+// is noticed only after the return. The held will then loses the flag, even if the device publishes nothing: see [twins]. The new will
+// takes over the duty to mark the device as gone.
 //
 // The order of these events is kept in memory: see [willTopic]. The log has the outcome, as the flag in the session's record.
 
@@ -62,8 +63,10 @@ func (s *session) noteLeft(wasDead, interrupted bool) {
 	}
 }
 
-// trackWill registers the session's will with its topic if it is retained, and unregisters an earlier one.
+// trackWill registers the session's will with its topic if it is retained, and unregisters an earlier one. It also
+// calls trackHold.
 func (s *Server) trackWill(one *session) {
+	s.trackHold(one)
 	if old := one.tracked; old != nil && old != one.will {
 		old.topic.of.twins.remove(old.twins)
 		old.topic.remove(one)

@@ -92,6 +92,26 @@ func (s *Server) acquireIfIdle(one *session) bool {
 	return true
 }
 
+// acquireIfAbsent gives a session to housekeeping unless a client has it, and reports whether it could. It waits for a running review.
+func (s *Server) acquireIfAbsent(one *session) bool {
+	for !s.acquireIfIdle(one) {
+		s.mu.Lock()
+		if s.halted() || s.mu.sessions[one.key] != one || one.conn != nil && one.conn != housekeeping {
+			s.mu.Unlock()
+			return false
+		}
+		if one.conn != nil && one.left == nil {
+			one.left = make(chan struct{})
+		}
+		left := one.left
+		s.mu.Unlock()
+		if left != nil {
+			<-left
+		}
+	}
+	return true
+}
+
 // sessionLocked returns a client's session, and adds an empty one if there is none.
 func (s *Server) sessionLocked(key sessionKey) *session {
 	one := s.mu.sessions[key]

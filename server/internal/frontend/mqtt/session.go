@@ -45,7 +45,8 @@ type session struct {
 	claimed       []uint16      // our packet identifiers with a stored message, while offline; see claim.go
 	backlog       *backlog      // retained messages still to be sent, while offline; usually nil
 
-	tracked *will // the will that its topic counts, even if it has been cancelled since; see trackWill
+	tracked *will  // the will that its topic counts, even if it has been cancelled since; see trackWill
+	heldAs  uint64 // the fingerprint under which [heldWills] has the session, or 0
 
 	// The footprint in the accounts; see limits.go. Any goroutine may read countedObjects.
 	countedObjects atomic.Int32
@@ -69,7 +70,7 @@ type will struct {
 	twins     *twins     // nil if topic is
 	connected uint64     // when the will was set, by the topic's clock
 	date      uint64     // when the client was last known to be there, by the same clock
-	renewed   bool       // the session still had a will when the client connected
+	renewed   bool       // the client has cancelled an earlier will by connecting, or is known to have none held
 
 	// See term.go.
 	graces    uint16 // how many leaders have given the client time to return

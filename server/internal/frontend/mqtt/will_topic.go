@@ -10,7 +10,9 @@ type willTopics struct {
 	mu     sync.RWMutex // a leaf lock
 	byName map[string]*willTopic
 
-	twins twinSets // has its own lock
+	// These have their own locks.
+	twins twinSets
+	held  heldWills // retained or not
 }
 
 // willTopic orders the changes of one topic and the departures of the clients whose wills name it. Its dates are values of clock. Wills

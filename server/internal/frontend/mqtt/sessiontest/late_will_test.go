@@ -48,12 +48,17 @@ func TestHeldWillYieldsToANewerRetainedMessage(t *testing.T) {
 	s.wantStates("state=online/1 state=gone/1", "online")
 }
 
+// otherProperties changes a will so that it no longer cancels an earlier one.
+func otherProperties(c *mqtt.Connect) {
+	c.Will.Properties = c.Will.Properties.AppendText(mqtt.CorrelationData, []byte("another"))
+}
+
 func TestHeldWillPrecedesTheAnnouncementOfItsDevice(t *testing.T) {
 	s := newLeaderSite(t)
 	s.watchState()
 	s.handOver(0, client(t, s.address, mqtt.V5, "first", retainedWill("state", 0)),
 		s.resume("other", false, retainedWill("state", 0), func(c *mqtt.Connect) { c.Will.Payload = []byte("dead") }))
-	back := client(t, s.address, mqtt.V5, "second", retainedWill("state", 0)).announce()
+	back := client(t, s.address, mqtt.V5, "second", retainedWill("state", 0), otherProperties).announce()
 	s.deleteAll("other") // makes its will due
 	s.wantStates("state=gone/1 state=online/1 state=dead/1", "online")
 	back.Disconnect()
@@ -63,7 +68,7 @@ func TestHeldWillIsNotRetainedOnceItsDeviceIsBack(t *testing.T) {
 	s := newLeaderSite(t)
 	s.watchState()
 	s.handOver(0, s.resume("first", false, retainedWill("state", 0)).announce())
-	back := client(t, s.address, mqtt.V5, "second", retainedWill("state", 0))
+	back := client(t, s.address, mqtt.V5, "second", retainedWill("state", 0), otherProperties)
 	s.deleteAll("first") // makes its will due
 	s.wantStates("state=online/1 state=gone/1", "online")
 	back.hangUp()
