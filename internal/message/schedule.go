@@ -13,8 +13,14 @@ const (
 	HeaderDeliveryDelay = "x-opt-delivery-delay"
 )
 
-// CheckSchedule sets Due from the headers of a new message. Errors are *refusal.Error.
-func (m *Message) CheckSchedule() error {
+// TimeScale converts a time of day to the scale of [Message.Time], both in ms. Nil stands for no conversion.
+type TimeScale func(timeOfDay int64) int64
+
+// CheckSchedule is [Message.Schedule] for a message whose Time is a time of day.
+func (m *Message) CheckSchedule() error { return m.Schedule(nil) }
+
+// Schedule sets Due from the headers of a new message. Errors are *refusal.Error.
+func (m *Message) Schedule(scale TimeScale) error {
 	m.Due = 0
 	table, _ := m.Header.Headers()
 	var at, delay amqp.Value
@@ -29,35 +35,35 @@ func (m *Message) CheckSchedule() error {
 	if at.Type == 0 && delay.Type == 0 {
 		return nil
 	}
-	return m.schedule(at, delay)
+	return m.schedule(at, delay, scale)
 }
 
 // ScheduleTransferred sets Due for a message from another broker or an archive. Unless its ticket says otherwise, its delay has already
 // begun there, so only a delivery time counts. An invalid header is ignored, because it must not block the messages behind this one.
-func (m *Message) ScheduleTransferred(ticket amqp.Ticket) {
+func (m *Message) ScheduleTransferred(ticket amqp.Ticket, scale TimeScale) {
 	if m.Due = 0; ticket&amqp.TicketDue != 0 {
 		return
 	}
 	if ticket&amqp.TicketScheduled != 0 {
-		_ = m.CheckSchedule()
+		_ = m.Schedule(scale)
 		return
 	}
 	table, _ := m.Header.Headers()
 	if at, found, _ := table.Lookup(HeaderDeliveryTime); found {
-		_ = m.schedule(at, amqp.Value{})
+		_ = m.schedule(at, amqp.Value{}, scale)
 	}
 }
 
 // schedule sets Due from the values of the two headers. A missing one is the zero Value.
-func (m *Message) schedule(at, delay amqp.Value) error {
-	ms, err := m.delayOf(at, delay)
+func (m *Message) schedule(at, delay amqp.Value, scale TimeScale) error {
+	ms, err := m.delayOf(at, delay, scale)
 	if err == nil && ms > 0 {
 		m.Due = m.Time + ms
 	}
 	return err
 }
 
-func (m *Message) delayOf(at, delay amqp.Value) (ms int64, err error) {
+func (m *Message) delayOf(at, delay amqp.Value, scale TimeScale) (ms int64, err error) {
 	name, expected, value := HeaderDeliveryTime, "an integer with milliseconds since 1970", at
 	if at.Type == 0 {
 		name, expected, value = HeaderDeliveryDelay, "an integer with milliseconds", delay
@@ -70,12 +76,12 @@ func (m *Message) delayOf(at, delay amqp.Value) (ms int64, err error) {
 	switch {
 	case at.Type == 0:
 	case ok:
-		ms = max(ms, 0) - m.Time
+		ms = m.until(ms, scale)
 	default:
 		decoded, _ := at.Decode()
 		var seconds amqp.Timestamp
 		seconds, ok = decoded.(amqp.Timestamp)
-		ms = int64(min(seconds, 1<<50))*1000 - m.Time
+		ms = m.until(int64(min(seconds, 1<<50))*1000, scale)
 	}
 	switch {
 	case !ok:
@@ -86,6 +92,15 @@ func (m *Message) delayOf(at, delay amqp.Value) (ms int64, err error) {
 		ms++ // Time was truncated to ms; round up so that the message is never early
 	}
 	return ms, nil
+}
+
+// until returns the ms from the message's Time to a time of day.
+func (m *Message) until(timeOfDay int64, scale TimeScale) int64 {
+	at := min(max(timeOfDay, 0), 1<<60) // leaves room for the conversion
+	if scale != nil {
+		at = scale(at)
+	}
+	return at - m.Time
 }
 
 // WithDeliveryTime adds a delivery time in ms to a content header that has none, so that a copy does not start its delay again.

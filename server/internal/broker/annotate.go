@@ -19,7 +19,10 @@ func (s *Session) AnnotationsOf(entries wire.Value, o queue.Outcome) *Annotation
 	}
 	a := &Annotations{section: message.OutcomeAnnotations(entries)}
 	if o != queue.Rejected && o != queue.Declined {
-		a.due = message.DueOf(entries, s.connection.vhost.broker.Now())
+		b := s.connection.vhost.broker
+		if due := message.DueOf(entries, b.TimeOfDay(b.Now())); due != 0 {
+			a.due = b.fromTimeOfDay(due)
+		}
 	}
 	return a
 }

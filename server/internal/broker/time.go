@@ -39,6 +39,8 @@ func (c Clock) withDefaults() Clock {
 // start, or until the time of day has caught up. The broker logs that. Times of day that clients and operators read elsewhere
 // come from the machine's clock: those in x-death and on standard error, and in the names of folders set aside.
 //
+// While the broker's time is ahead, the times of day that clients give are converted: see time_ahead.go.
+//
 // A cluster may never restart as a whole, so it corrects its leader's time with [Broker.AdjustTime].
 //
 // Heartbeats, socket timeouts, retry delays and measured durations use Go's monotonic clock, which stops while the machine is suspended.
@@ -48,6 +50,9 @@ type brokerTime struct {
 	started time.Time    // only its monotonic reading counts
 	origin  atomic.Int64 // the broker's time at started, plus the time for which the machine was suspended since, plus adjustments
 	latest  atomic.Int64 // the highest result of now
+
+	// byMajority is how far the broker's time is ahead of the clocks of its cluster's majority, in ms. It is nil until that is known.
+	byMajority atomic.Pointer[int64]
 
 	// Owned by the goroutine that watches for alarms.
 	slept  time.Duration // the suspended time already accounted for
@@ -107,6 +112,10 @@ func (t *brokerTime) warnIfChanged(logger *slog.Logger) {
 		if off.Abs() >= leastDifference {
 			logger.Warn("the system clock differs from the cluster's time, which follows the clocks of most nodes", "difference", off.Round(time.Second))
 		}
+		return
+	}
+	if off < 0 {
+		logger.Warn("the system clock is behind the broker's time, which never goes back; see 'millrace attention'", "difference", off.Round(time.Second))
 		return
 	}
 	logger.Warn("the system clock has changed; the broker adopts the new time at its next start. "+

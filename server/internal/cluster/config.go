@@ -86,4 +86,6 @@ type Leader interface {
 	Now() int64
 	// AdjustTime moves the broker's time forward, or stops it for a while if by is negative. It must not block.
 	AdjustTime(by time.Duration)
+	// SetAhead says how far the broker's time is ahead of the clocks of the majority. It must not block.
+	SetAhead(by time.Duration)
 }

@@ -21,12 +21,13 @@ type steering struct {
 	// provisional is set while the time comes from the few clocks that were known after a start of all nodes. It is corrected at once,
 	// before many deadlines depend on it.
 	provisional bool
+	measured    bool          // the clocks of a majority have been known in this term
 	off         time.Duration // the difference that is being watched, or 0
 	since       time.Time
 }
 
-// active reports whether a correction may be due at the next tick.
-func (s *steering) active() bool { return s.provisional || s.off != 0 }
+// active reports whether a correction or the first measurement may be due at the next tick.
+func (s *steering) active() bool { return s.provisional || !s.measured || s.off != 0 }
 
 // correction returns what to add to the cluster's time. offsets says how far each known clock is ahead of that time.
 func (s *steering) correction(offsets []time.Duration, majority int) time.Duration {
@@ -34,6 +35,7 @@ func (s *steering) correction(offsets []time.Duration, majority int) time.Durati
 		s.off = 0
 		return 0
 	}
+	s.measured = true
 	slices.Sort(offsets)
 	atLeast, atMost := offsets[len(offsets)-majority], offsets[majority-1]
 	off, provisional := max(atLeast, 0)+min(atMost, 0), s.provisional
@@ -74,7 +76,11 @@ func (o *opening) steerTimeLocked() {
 			add(p.wall.now())
 		}
 	}
-	by := r.steering.correction(offsets, max(voters/2+1, 2))
+	majority := max(voters/2+1, 2)
+	by := r.steering.correction(offsets, majority)
+	if len(offsets) >= majority {
+		o.leader.SetAhead(max(-r.steering.off, 0))
+	}
 	if by >= time.Second {
 		r.logger.Warn("the cluster's time was behind the clocks of most nodes, and is set forward", "by", by)
 	}

@@ -58,3 +58,49 @@ func TestLateClockOfTheFounderIsCorrectedAtOnce(t *testing.T) {
 		wantTime(s, time.Second/4, 0)
 	})
 }
+
+// wantAhead checks by how much the leader converts the times of day that clients give.
+func wantAhead(s *simtest.Sim, want time.Duration) {
+	s.Helper()
+	if got := s.Leader().Serving().Ahead(); (got - want).Abs() > want/16 {
+		s.Fatalf("the leader takes its time to be ahead by %v, want %v", got, want)
+	}
+}
+
+func TestClusterKnowsThatItsTimeIsAheadOfCorrectedClocks(t *testing.T) {
+	simtest.Run(t, func(s *simtest.Sim) {
+		const wrong = 8 * time.Hour
+		setClocks(s, wrong, wrong, wrong)
+		s.StartAll()
+		wantAhead(s, 0)
+		setClocks(s, 0, 0, 0)
+		simtest.Pass(2 * time.Second)
+		wantAhead(s, wrong)
+		s.Leader().Kill()
+		wantAhead(s, wrong)
+		for _, m := range s.Machines {
+			m.Kill()
+		}
+		s.StartAll()
+		wantAhead(s, wrong)
+	})
+}
+
+func TestWrongClockOfTheLeaderDelaysNoScheduledMessage(t *testing.T) {
+	simtest.Running(t, func(s *simtest.Sim) {
+		simtest.Pass(time.Second)
+		s.Leader().ClockError.Store(int64(-8 * time.Hour))
+		simtest.Pass(2 * time.Second)
+		wantAhead(s, 0)
+	})
+}
+
+// The broker relies on this to leave distant delivery times unconverted.
+func TestClusterCatchesUpWithinFourTimesTheDifference(t *testing.T) {
+	simtest.Running(t, func(s *simtest.Sim) {
+		const back = -20 * time.Second
+		setClocks(s, back, back, back)
+		wantTime(s, -4*back, back)
+		wantAhead(s, 0)
+	})
+}

@@ -148,3 +148,6 @@ func (l leader) Now() int64 { return l.term.broker.Now() }
 
 // AdjustTime implements cluster.Leader.
 func (l leader) AdjustTime(by time.Duration) { l.term.broker.AdjustTime(by) }
+
+// SetAhead implements cluster.Leader.
+func (l leader) SetAhead(by time.Duration) { l.term.broker.SetAhead(by) }

@@ -242,7 +242,7 @@ func (b *Batch) publishHeld(h *Host, d *Decision, store Store) {
 func (b *Batch) PublishCommitted(h *Host, p *message.Message, r *Route, now int64) {
 	arrived := p.Time
 	if p.Time = now; p.Due != 0 {
-		_ = p.CheckSchedule() // its publish has checked the headers
+		_ = p.Schedule(h.of.cfg.FromTimeOfDay) // its publish has checked the headers
 	}
 	if r.delaying > 0 {
 		p.Delay = message.DelayOf(&p.Header)

@@ -84,6 +84,8 @@ type Config struct {
 	MemoryLimit func() int64
 	// Now timestamps new records. Applying a record never calls it.
 	Now func() int64
+	// FromTimeOfDay, if set, converts the delivery time of a new message to the scale of Now.
+	FromTimeOfDay func(ms int64) int64
 	// Pause calls its argument between two appends, with the last record's LSN.
 	Pause func(func(last segment.LSN))
 	// InLog reports whether the log still has any record in a range.

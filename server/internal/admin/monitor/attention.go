@@ -38,6 +38,7 @@ const (
 	MappingsLow      = "mappings-low"
 	DamagedRecords   = "damaged-records"
 	CertificateEnds  = "certificate-expires"
+	TimeAhead        = "time-ahead"
 
 	UnansweredTransactions = "unanswered-transactions"
 	HeldByHeader           = "held-by-header"
@@ -72,6 +73,8 @@ const (
 	fillsWithin = 72 * time.Hour
 	// certificateWithin is how soon a certificate must expire to be reported.
 	certificateWithin = 30 * 24 * time.Hour
+	// reportedAhead is how far the broker's time must be ahead of the clock to be reported.
+	reportedAhead = time.Minute
 	// firstLook is how long a queue is watched of which nothing is known.
 	firstLook = time.Second
 	// findingsOfKind is how many findings of one kind are listed individually.
@@ -352,6 +355,15 @@ func (m *Monitor) machine(certificates []Certificate) []Finding {
 	}
 	if f, ok := CountMappings().finding(); ok {
 		found = append(found, f)
+	}
+	if ahead := m.broker.Ahead(); ahead >= reportedAhead {
+		found = append(found, Finding{
+			Kind: TimeAhead,
+			Text: fmt.Sprintf("the broker's time is %s ahead of the clock, which was set back; messages that were scheduled before then can be early",
+				units.RoundDuration(ahead)),
+			Advice: "check the clocks. If they are right, stop the broker, or all nodes, for that long. " +
+				"A running cluster also catches up by itself, in two to four times as long",
+		})
 	}
 	if r := m.broker.Recovery().Log; r.Lost() > 0 {
 		var files []string

@@ -90,6 +90,16 @@ func TestDelayedWillExpiresWithItsToken(t *testing.T) {
 	s.has("[a b]", "[crashed early]")
 }
 
+func TestTokenOfAWillExpiresByTheCorrectedClock(t *testing.T) {
+	s := newTokenSite(t, &tokens{lasts: time.Hour})
+	s.stopFor(8 * time.Hour)
+	s.putUser("other") // the log gets a time from the wrong clock
+	s.stopFor(-8 * time.Hour)
+	s.resume("a", false, login("device", "token:state"), retainedWill("state", 60)).DisconnectWithWill()
+	s.deleteAll("a") // makes its will due
+	s.has("[]", "[state]")
+}
+
 func TestWillWaitsForItsLoginService(t *testing.T) {
 	service := &tokens{}
 	s := newTokenSite(t, service)

@@ -1,0 +1,59 @@
+package broker
+
+import "time"
+
+// The broker's time never goes back, so it stays ahead after a wrong clock is corrected. Durations do not mind, but a time of day from a
+// client would seem to have come too soon. So the broker adds the difference to it on arrival. A broker whose time is behind converts
+// nothing: it steps forward sooner or later, and a converted time would then be early.
+//
+// Due times that are already in the log stay as they are. The index does not know which of them came from a delay, and the clock that
+// seems corrected may be the wrong one. Setting the broker's time back was rejected too, because searches and retention rely on the order
+// of the times in the log.
+
+const (
+	// leastAhead is the smallest difference that counts. Anything less may come from reading the clocks.
+	leastAhead = 100 * time.Millisecond
+	// unsetClock is the difference beyond which the machine has probably lost its time of day, so nothing is converted.
+	unsetClock = 10 * 365 * 24 * time.Hour
+	// A cluster loses a difference within catchUpFactor times its size, after a pause of less than catchUpPause.
+	catchUpFactor = 4
+	catchUpPause  = time.Minute
+)
+
+// SetAhead notes how far the broker's time is ahead of the clocks of its cluster's majority. From then on the machine's own clock does not
+// count. The caller must repeat it regularly, and must slow the broker's time down until the difference is gone.
+func (b *Broker) SetAhead(by time.Duration) { b.clock.time.byMajority.Store(new(by.Milliseconds())) }
+
+// Ahead returns how far the broker's time is ahead of the time of day, or 0.
+func (b *Broker) Ahead() time.Duration {
+	t, ms := b.clock.time, int64(0)
+	if known := t.byMajority.Load(); known != nil {
+		ms = *known
+	} else {
+		ms = t.now() - t.clock.Wall().UnixMilli() // in this order, a pause adds nothing
+	}
+	if ms < leastAhead.Milliseconds() {
+		return 0
+	}
+	return time.Duration(ms) * time.Millisecond
+}
+
+// conversion returns the ms between a time of day and the broker's time for the same moment.
+func (b *Broker) conversion() int64 {
+	if ahead := b.Ahead(); ahead < unsetClock {
+		return ahead.Milliseconds()
+	}
+	return 0
+}
+
+// TimeOfDay converts a broker's time to a time of day, both in ms since 1970.
+func (b *Broker) TimeOfDay(ms int64) int64 { return ms - b.conversion() }
+
+// fromTimeOfDay returns a broker's time that comes no sooner than a time of day. In a cluster it may come later, by up to the difference.
+func (b *Broker) fromTimeOfDay(ms int64) int64 {
+	ahead := b.conversion()
+	if b.clock.time.byMajority.Load() != nil && ms > b.Now()-ahead+catchUpFactor*ahead+catchUpPause.Milliseconds() {
+		return ms // the difference is gone by then
+	}
+	return ms + ahead
+}
