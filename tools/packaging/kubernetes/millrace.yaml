@@ -47,7 +47,8 @@ spec:
   # Each replica needs an entry in --cluster-peers. To add nodes, change both together.
   replicas: 3
   serviceName: millrace-peers
-  # In order, the first pod would wait for the others forever. Updates still replace one pod at a time.
+  # In order, the first pod would wait for the others forever. In parallel, a rollout deletes a pod even while another is down, and the
+  # disruption budget does not apply. So the preStop hook guards the majority.
   podManagementPolicy: Parallel
   minReadySeconds: 10
   selector:
@@ -72,8 +73,8 @@ spec:
       automountServiceAccountToken: false
       # Variables such as MILLRACE_PORT would look like settings.
       enableServiceLinks: false
-      # Keep this above --cluster-handover-wait, or above twice that with several groups.
-      terminationGracePeriodSeconds: 120
+      # A week. It includes the preStop hook, which waits for a pod that is down.
+      terminationGracePeriodSeconds: 604800
       securityContext:
         runAsNonRoot: true
         runAsUser: 10001
@@ -137,11 +138,23 @@ spec:
             - {name: http, containerPort: 15672}
             - {name: metrics, containerPort: 15692}
             - {name: cluster, containerPort: 5680}
+          # A deleted pod keeps running while the majority needs it. One that is not ready has no majority to keep, and stops at once.
+          lifecycle:
+            preStop:
+              exec:
+                command:
+                  - sh
+                  - -c
+                  - |
+                    probe() { wget -q -Y off -T 10 -O /dev/null "http://127.0.0.1:15692/health/$1"; }
+                    while ! probe may-stop && probe ready; do sleep 1; done
           # This one answers during recovery too, and never depends on other nodes.
           livenessProbe:
             httpGet: {path: /health/live, port: metrics}
             timeoutSeconds: 5
             failureThreshold: 6
+            # A hung broker must not get the pod's week.
+            terminationGracePeriodSeconds: 120
           readinessProbe:
             httpGet: {path: /health/ready, port: metrics}
             periodSeconds: 2
