@@ -3,11 +3,15 @@
 package packaging_test
 
 import (
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 )
 
 // callsOf runs a container's command, and returns how it has called millrace. In wget's place, the peers that are ready answer.
@@ -58,5 +62,34 @@ func TestContainersRestoreBeforeTheyStart(t *testing.T) {
 		if c.got != c.want {
 			t.Errorf("%s: got %q, want %q", name, c.got, c.want)
 		}
+	}
+}
+
+// toolsOfImage returns a folder with the image's wget and timeout. It is empty if BusyBox is not installed.
+func toolsOfImage(t *testing.T) string {
+	t.Helper()
+	tools := t.TempDir()
+	if busybox, err := exec.LookPath("busybox"); err == nil {
+		for _, name := range []string{"wget", "timeout"} {
+			if err := os.Symlink(busybox, filepath.Join(tools, name)); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	return tools
+}
+
+func TestTheImagesWgetFindsARunningCluster(t *testing.T) {
+	brokertest.SkipIfShort(t)
+	peer := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	defer peer.Close()
+	script, err := os.ReadFile("container/scripts/restore-if-needed.sh")
+	if err != nil {
+		t.Fatal(err)
+	}
+	cmd := exec.Command("sh", "-c", strings.ReplaceAll(string(script), ":15692", ""), "sh", peer.Listener.Addr().String())
+	cmd.Env = []string{"PATH=" + toolsOfImage(t) + ":/usr/bin:/bin", "MILLRACE_BACKUP_TO=" + t.TempDir()}
+	if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(out), "the cluster is running") {
+		t.Errorf("%v: %s", err, out)
 	}
 }

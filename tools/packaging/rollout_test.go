@@ -90,7 +90,7 @@ func (s *statefulSet) control() {
 	}
 }
 
-// delete starts the pod's preStop hook, with the image's wget if that is installed.
+// delete starts the pod's preStop hook.
 func (s *statefulSet) delete(p *pod) {
 	s.Helper()
 	container := s.spec.at("template.spec.containers.0")
@@ -101,11 +101,8 @@ func (s *statefulSet) delete(p *pod) {
 	if len(command) == 0 {
 		command = []string{"true"}
 	}
-	tools := s.TempDir()
+	tools := toolsOfImage(s.T)
 	err := os.WriteFile(filepath.Join(tools, "sleep"), []byte("#!/bin/sh\necho sleeping; exec /bin/sleep 0.1"), 0o700)
-	if busybox, missing := exec.LookPath("busybox"); err == nil && missing == nil {
-		err = os.Symlink(busybox, filepath.Join(tools, "wget"))
-	}
 	if err == nil {
 		cmd := exec.Command(command[0], command[1:]...)
 		cmd.Env = []string{"PATH=" + tools + ":/usr/bin:/bin"}
@@ -185,7 +182,7 @@ func TestStopTimeoutsOutlastTheHandoverWait(t *testing.T) {
 		}
 		return d
 	}
-	needed := 2*duration(settingsInImage(t, nil, "serve")["cluster-handover-wait"]) + time.Minute
+	needed := 2*duration(settingsInImage(t, []string{"MILLRACE_DEFAULT_PASS=secret"}, "serve", "--default-user=admin")["cluster-handover-wait"]) + time.Minute
 	pod := readManifests(t, "kubernetes/millrace.yaml")["StatefulSet/millrace"].at("spec.template.spec")
 	unit, err := os.ReadFile("millrace.service")
 	if err != nil {

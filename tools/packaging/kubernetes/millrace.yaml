@@ -146,7 +146,7 @@ spec:
                   - sh
                   - -c
                   - |
-                    probe() { wget -q -Y off -T 10 -O /dev/null "http://127.0.0.1:15692/health/$1"; }
+                    probe() { timeout 10 wget -q -Y off -O /dev/null "http://127.0.0.1:15692/health/$1"; }
                     while ! probe may-stop && probe ready; do sleep 1; done
           # This one answers during recovery too, and never depends on other nodes.
           livenessProbe:

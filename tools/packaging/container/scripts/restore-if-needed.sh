@@ -5,7 +5,8 @@
 # data than the backup, and this node copies that when it joins.
 [ -n "$MILLRACE_BACKUP_TO" ] || exit 0
 for peer; do
-  if wget -q -Y off -T 3 -O /dev/null "http://$peer:15692/health/ready" 2>/dev/null; then
+  # The image's wget crashes if it gets -T.
+  if timeout 3 wget -q -Y off -O /dev/null "http://$peer:15692/health/ready" 2>/dev/null; then
     echo "the cluster is running on $peer; nothing was restored"
     exit 0
   fi
