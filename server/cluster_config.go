@@ -35,8 +35,8 @@ type ClusterConfig struct {
 	// RebalanceAfter is how long one of several groups must be healthy before its leadership returns to the preferred node. The default is
 	// a minute; negative means never.
 	RebalanceAfter time.Duration
-	// HandoverWait is how long a planned handover or a stop waits for consumers to ack their messages, at most five minutes. Deliveries pause
-	// meanwhile. With zero it waits only while acks keep arriving, for up to a second.
+	// HandoverWait is how long a planned handover or a stop waits for consumers to ack their messages, at most five minutes. Only quick
+	// consumers get new ones meanwhile. With zero it waits only while acks keep arriving, for up to a second. The command's default is 25 s.
 	HandoverWait time.Duration
 }
 

@@ -16,8 +16,8 @@ func (f *serveFlags) cluster(flags *pflag.FlagSet) {
 	flags.StringVar(&c.Listen, "cluster-listen", "", "`address` to listen on for other nodes; defaults to this node's entry in --cluster-peers")
 	flags.DurationVar(&c.ElectionTimeout, "cluster-election-timeout", 300*time.Millisecond,
 		"time without a leader before a node starts an election; raise it for slow networks")
-	flags.DurationVar(&c.HandoverWait, "cluster-handover-wait", 0,
-		"time that a stop or a planned handover waits for unacked messages, while deliveries pause; 0 waits only for acks that are under way")
+	flags.DurationVar(&c.HandoverWait, "cluster-handover-wait", 25*time.Second,
+		"longest time that a stop or a planned handover waits for running jobs, while quick consumers are served; 0 waits only for acks that are under way")
 	flags.IntVar(&c.Groups, "cluster-groups", 1, "`number` of raft groups to spread the virtual hosts over, at most 64; it can only grow")
 	flags.DurationVar(&f.rebalanceAfter, "cluster-rebalance-after", time.Minute,
 		"time after which a healthy group's leadership returns to its preferred node, which closes its connections; 0 disables it")

@@ -168,6 +168,38 @@ func TestFollowersAdmitClientsWhileTheLeaderWaitsForAJob(t *testing.T) {
 	}
 }
 
+func TestDefaultHandoverFinishesAJobAndServesOtherClientsMeanwhile(t *testing.T) {
+	t.Parallel()
+	c := brokertest.NewCluster(t)
+	for _, n := range c.Nodes {
+		n.KeepsHandoverWait = true
+	}
+	c.Start(t)
+	leader := c.Leader(t)
+	follower := c.Others(leader)[0]
+	worker, other := follower.Connect(t), follower.Connect(t)
+	worker.ConfirmMode()
+	worker.Declare("jobs", brokertest.QueueSpec{Durable: true})
+	worker.Declare("quick", brokertest.QueueSpec{Durable: true})
+	worker.SendConfirmed("", "jobs", brokertest.Persistent("a long job"))
+	job := worker.Fetch("jobs")
+
+	leader.Signal(syscall.SIGTERM)
+	brokertest.Eventually(t, "the handover to begin", func() bool { return strings.Contains(leader.Stderr.String(), "handing the leadership over") })
+	time.Sleep(2 * time.Second) // pause: a job that outlasts the wait for acks under way
+	worker.SendConfirmed("", "quick", brokertest.Persistent("a quick job"))
+	check(t, other.Fetch("quick").Ack(false))
+	check(t, job.Ack(false))
+	if code := leader.Wait(brokertest.ClusterTimeout); code != 0 {
+		t.Errorf("the leader has exited with %d", code)
+	}
+	var rest []any
+	untilAnswered(t, follower, http.MethodPost, "/api/queues/%2F/jobs/get", map[string]any{"count": 1, "ackmode": "ack_requeue_true", "encoding": "auto"}, &rest)
+	if len(rest) > 0 {
+		t.Errorf("the job will be repeated: %v", rest)
+	}
+}
+
 // wantEqualDigests lets each node of an idle cluster lead, and compares the messages in their queues.
 func wantEqualDigests(t *testing.T, c *brokertest.Cluster) {
 	t.Helper()

@@ -23,6 +23,11 @@ type Node struct {
 	URL string // amqp://guest:guest@host:port/
 	API string // http://host:port
 
+	// KeepsHandoverWait leaves --cluster-handover-wait at its default. Otherwise this checkout's binary starts with 0, because many tests
+	// stop a node while they hold a message. Flags override both.
+	KeepsHandoverWait bool
+
+	ownBinary  bool   // the kit has chosen Binary; a released one may lack that flag
 	earlierLog string // stderr of the earlier processes
 }
 
@@ -42,12 +47,15 @@ func electionTimeout() time.Duration {
 func (n *Node) Launch(t testing.TB) {
 	t.Helper()
 	if n.Binary == "" {
-		n.Binary = Binary(t)
+		n.Binary, n.ownBinary = Binary(t), true
 	}
 	b := &Broker{URL: n.URL, Dir: n.Dir}
 	n.Prepare = func(cmd *exec.Cmd) {
 		b.prepare(cmd)
 		cmd.Args = append(cmd.Args, "--segment-size", segmentSize, "--cluster-election-timeout", electionTimeout().String())
+		if n.ownBinary && !n.KeepsHandoverWait {
+			cmd.Args = append(cmd.Args, "--cluster-handover-wait", "0")
+		}
 	}
 	check(t, n.Node.Start())
 	b.Process, n.earlierLog = n.Process, n.Log()

@@ -19,7 +19,7 @@ func (s *Session) Acquire(browser *queue.Consumer, lsns []segment.LSN, noAck boo
 	if browsed == nil {
 		return tags[:len(lsns)], nil
 	}
-	err := c.get(browsed.Name, func(q *queue.Queue) (err error) {
+	err := c.get(browsed.Name, s, noAck, func(q *queue.Queue) (err error) {
 		if q == browsed { // else it was deleted, and another queue has its name
 			tags, err = q.Acquire(tags, browser, lsns[len(tags):], noAck, c.vhost.broker.Now())
 		}

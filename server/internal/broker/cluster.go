@@ -66,8 +66,8 @@ func (b *Broker) mayDeliver() bool { return !b.handover.paused.Load() && b.term.
 // lease resigns within seconds.
 func (c *Connection) awaitLease() error {
 	term := c.vhost.broker.term
-	c.pollInTerm(func() bool { return term.Leased() || c.paused() })
-	if term.Ended() {
+	c.pollInTerm(func() bool { return term.Leased() || c.vhost.broker.handover.paused.Load() || c.RelayInterrupted() })
+	if term.Ended() || c.RelayInterrupted() {
 		return ErrNotLeader
 	}
 	return nil

@@ -147,7 +147,7 @@ func (c *Connection) Ended(consumer *queue.Consumer) bool {
 
 // Take delivers one message of a queue to a basic.get (CONS-11). found is false when the queue is empty.
 func (c *Connection) Take(name string, s *Session, noAck bool) (found bool, err error) {
-	err = c.get(router.CleanName(name), func(q *queue.Queue) (err error) {
+	err = c.get(router.CleanName(name), s, noAck, func(q *queue.Queue) (err error) {
 		if found, err = q.Take(s.Session, noAck, c.vhost.broker.Now()); found && c.Traces.Enabled() {
 			c.Traces.noteGot(s.Session, q.Name)
 		}
@@ -157,8 +157,8 @@ func (c *Connection) Take(name string, s *Session, noAck bool) (found bool, err 
 }
 
 // get calls take with a queue that the user may read, under the state lock. If take returns one of the errors by which [queue.Queue.Take]
-// asks for another try, get waits as needed and calls it again. While deliveries pause for a handover, it may return nil without a call.
-func (c *Connection) get(name string, take func(*queue.Queue) error) error {
+// asks for another try, get waits as needed and calls it again. While a handover holds the session back, it may return nil without a call.
+func (c *Connection) get(name string, s *Session, noAck bool, take func(*queue.Queue) error) error {
 	vh := c.vhost
 	for {
 		generation, err := c.Rights.mayRead(name)
@@ -182,7 +182,7 @@ func (c *Connection) get(name string, take func(*queue.Queue) error) error {
 			vh.Topology.RUnlock()
 			continue
 		}
-		if wait := c.waitBeforeGetLocked(q); wait != nil {
+		if wait := c.waitBeforeGetLocked(q, s, noAck); wait != nil {
 			vh.UnlockQuiet()
 			vh.Topology.RUnlock()
 			if err := wait(); errors.Is(err, errPaused) {
@@ -230,11 +230,11 @@ func (c *Connection) get(name string, take func(*queue.Queue) error) error {
 }
 
 // waitBeforeGetLocked returns what a get in a cluster must wait for first, without a lock, or nil.
-func (c *Connection) waitBeforeGetLocked(q *queue.Queue) (wait func() error) {
+func (c *Connection) waitBeforeGetLocked(q *queue.Queue, s *Session, noAck bool) (wait func() error) {
 	switch b := c.vhost.broker; {
 	case b.cfg.Cluster == nil:
-	case c.paused():
-		return c.holdPausedGet
+	case !s.mayGetLocked(q, noAck):
+		return func() error { return s.holdPausedGet(q, noAck) }
 	case !b.term.Leased():
 		return c.awaitLease
 	case q.Durable && q.HasPriorities() && c.appended > b.term.Safe(): // the client's own last message may be the first to go

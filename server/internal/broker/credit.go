@@ -26,7 +26,7 @@ func (c *Connection) ChangeCredit(consumer *queue.Consumer, report bool, change 
 		vh.Queues.Agenda.SyncedTo(vh.broker.term.Safe())
 	}
 	consumer.SetCredit(credit)
-	if credit.Drain && c.stopAwaitsAcksLocked() { // no message will come, and the client may ack only after the drain
+	if credit.Drain && c.stopAwaitsAcksLocked(consumer) { // no message will come, and the client may ack only after the drain
 		consumer.CutDrainShort()
 	}
 	if report {
@@ -37,9 +37,9 @@ func (c *Connection) ChangeCredit(consumer *queue.Consumer, report bool, change 
 	vh.unlockAndSend(vh.broker.Now(), true)
 }
 
-// stopAwaitsAcksLocked reports whether a handover or a relay's stop has ended the connection's deliveries, and some are still unacked.
-func (c *Connection) stopAwaitsAcksLocked() bool {
-	return (c.draining() || c.vhost.broker.handover.paused.Load()) &&
+// stopAwaitsAcksLocked reports whether a handover or a relay's stop holds a consumer back, and its connection has unacked deliveries.
+func (c *Connection) stopAwaitsAcksLocked(consumer *queue.Consumer) bool {
+	return (consumer.HeldBack() || c.vhost.broker.handover.paused.Load()) &&
 		slices.ContainsFunc(c.sessions, func(s *Session) bool { return s.Unsettled() > 0 })
 }
 

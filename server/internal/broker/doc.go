@@ -97,7 +97,7 @@
 //
 // # Leading a cluster
 //
-// With Config.Cluster set, a Broker lasts for one term, and differs from a single node in these ways (cluster.go, handover.go):
+// With Config.Cluster set, a Broker lasts for one term, and differs from a single node in these ways (cluster.go, handover.go, wind_down.go):
 //
 //   - Durable queues deliver only safe messages, and no queue delivers without the lease.
 //   - A damaged record is reported and stays in its queue: see [Broker.AwaitsRepair].

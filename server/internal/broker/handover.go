@@ -7,11 +7,14 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/internal/chans"
+	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
-// handover is the progress of [Broker.Drain].
+// handover is the progress of [Broker.FinishDeliveries] and [Broker.Drain].
 type handover struct {
+	windDown  atomic.Pointer[windDown] // nil until the wait for jobs begins
+	finishing atomic.Bool              // FinishDeliveries was called
+
 	paused atomic.Bool // nothing more is delivered
 	begun  atomic.Bool // Drain was called
 	closed atomic.Bool // no more publishes are appended
@@ -30,34 +33,34 @@ const (
 // reconnect to the next leader.
 func (b *Broker) HandingOver() bool { return b.handover.begun.Load() || b.term.Ended() }
 
-// PauseDeliveries stops deliveries for the rest of the term. Only a leader that is about to hand over may call it.
-func (b *Broker) PauseDeliveries() { b.handover.paused.Store(true) }
-
-// paused reports whether the connection gets no more deliveries, because the leader is about to hand over or the relay to stop.
-func (c *Connection) paused() bool { return c.vhost.broker.handover.paused.Load() || c.draining() }
-
 // errPaused makes a get find no message.
 var errPaused = errors.New("deliveries have paused")
 
-// holdPausedGet delays a get through a short pause, so that its client reconnects and does not take the queue for empty. The connection
-// reads nothing meanwhile. So the get finds no message if acks are outstanding, or if a long pause would hold up publishes.
-func (c *Connection) holdPausedGet() error {
-	b := c.vhost.broker
-	if !c.HasUnacked() {
-		deadline := time.Now().Add(2 * ackTimeout)
-		c.pollInTerm(func() bool { return c.RelayInterrupted() || !b.HandingOver() && time.Now().After(deadline) })
-	}
-	if b.term.Ended() || c.RelayInterrupted() {
-		return ErrNotLeader
-	}
-	return errPaused
+// mayGetLocked reports whether a handover or a relay's stop, if there is one, lets the session take a message from a queue.
+func (s *Session) mayGetLocked(q *queue.Queue, noAck bool) bool {
+	return !s.connection.vhost.broker.handover.paused.Load() && s.MayGet(q, noAck)
 }
 
-// FinishDeliveries stops deliveries, and waits until none is unacked, or until ctx or the term ends. Clients are otherwise served as usual.
-// Only a cluster's leader may call it, and must call Drain next.
-func (b *Broker) FinishDeliveries(ctx context.Context) {
-	b.PauseDeliveries()
-	b.awaitAllAcks(ctx, anyConnection)
+// holdPausedGet delays a get through a short pause, so that its client does not take the queue for empty. It returns nil if the get may go
+// on. The connection reads nothing meanwhile. So the get finds no message if acks are outstanding, or if a long pause would hold up publishes.
+func (s *Session) holdPausedGet(q *queue.Queue, noAck bool) error {
+	c, b, resumed := s.connection, s.connection.vhost.broker, false
+	if !c.HasUnacked() {
+		deadline := time.Now().Add(2 * ackTimeout)
+		c.pollInTerm(func() bool {
+			c.vhost.LockQueues()
+			resumed = s.mayGetLocked(q, noAck)
+			c.vhost.UnlockQuiet()
+			return resumed || c.RelayInterrupted() || !b.HandingOver() && time.Now().After(deadline)
+		})
+	}
+	switch {
+	case b.term.Ended() || c.RelayInterrupted():
+		return ErrNotLeader
+	case resumed:
+		return nil
+	}
+	return errPaused
 }
 
 // Drain prepares a planned change of leader, so that the next leader finds what a clean stop would leave:
@@ -73,7 +76,7 @@ func (b *Broker) Drain(ctx context.Context) {
 	if b.cfg.Cluster == nil || b.handover.begun.Swap(true) {
 		return
 	}
-	b.PauseDeliveries()
+	b.handover.paused.Store(true)
 	b.awaitAcks(ctx, anyConnection)
 	b.partWithPublishers(ctx)
 	b.handover.closed.Store(true)
@@ -91,16 +94,6 @@ func (b *Broker) Drain(ctx context.Context) {
 }
 
 func anyConnection(*Connection) bool { return true }
-
-// awaitAllAcks waits until no delivery is unacked or unsent, or until ctx or the term ends.
-func (b *Broker) awaitAllAcks(ctx context.Context, of func(*Connection) bool) {
-	const interval = 25 * time.Millisecond // a count visits every channel, and the wait may be long
-	for !b.term.Ended() && b.countOpenDeliveries(of) > 0 {
-		if !chans.Sleep(ctx, interval) {
-			return
-		}
-	}
-}
 
 // awaitAcks waits until no delivery is unacked or unsent, or their number has stopped falling.
 func (b *Broker) awaitAcks(ctx context.Context, of func(*Connection) bool) {

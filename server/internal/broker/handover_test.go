@@ -168,7 +168,6 @@ func TestGetDuringAHandoverHoldsUpNoAck(t *testing.T) {
 		c.SendConfirmed("q", "next")
 		done := inBackground(func() error { c.F.Broker.FinishDeliveries(t.Context()); return nil })
 		synctest.Wait()
-		coretest.Want(t, "the get of a client without a job", c.F.Client().Drain("q"), "")
 		began := time.Now()
 		coretest.Want(t, "the worker's get", c.Drain("q"), "")
 		coretest.Want(t, "its duration", time.Since(began), time.Duration(0))

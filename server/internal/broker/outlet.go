@@ -51,12 +51,9 @@ func (o *Outlet) init(c *Connection) {
 	}
 }
 
-// Room implements [queue.Outlet].
-func (o *Outlet) Room() bool { return !o.conn.draining() && o.takesMore() }
-
 // KeepsUp implements [queue.Outlet]. It ignores the deliveries of the current dispatch, so a batch of any size is taken whole.
 func (o *Outlet) KeepsUp() bool {
-	if o.conn.draining() || o.pausedForMemory() {
+	if o.pausedForMemory() {
 		return false
 	}
 	messages, bytes := o.messages.Load(), o.bytes.Load()
@@ -64,8 +61,8 @@ func (o *Outlet) KeepsUp() bool {
 		o.pause.spare && bytes+messages*keepUpOverhead < keepUpBytes && o.conn.vhost.broker.Now()-o.filledAt < keepUpTime
 }
 
-// takesMore is Room for a direct reply, which a running job may need while its relay drains.
-func (o *Outlet) takesMore() bool {
+// Room implements [queue.Outlet].
+func (o *Outlet) Room() bool {
 	if o.pausedForMemory() {
 		return false
 	}

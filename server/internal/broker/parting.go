@@ -20,10 +20,10 @@ type Parter interface {
 	MustPart() bool
 }
 
-// MayPart reports whether a handover or a relay's stop has ended the connection's deliveries, while its publishes are still stored.
+// MayPart reports whether a handover or a relay's stop is about to close the connection, while its publishes are still stored.
 func (c *Connection) MayPart() bool {
 	b := c.vhost.broker
-	return c.paused() && !b.handover.closed.Load() && !b.term.Ended()
+	return c.windsDown() && !b.handover.closed.Load() && !b.term.Ended()
 }
 
 // partWithPublishers closes the clients that publish without confirms, and waits for their last messages.

@@ -3,11 +3,13 @@ package broker
 import (
 	"context"
 	"time"
+
+	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
 // Relay is the state of the node that relays a client. Its methods take no lock, and stay true once they are.
 type Relay interface {
-	// Draining reports whether the node has begun to stop. The client gets no more deliveries, but may ack and publish.
+	// Draining reports whether the node has begun to stop. The client winds down, and may ack and publish.
 	Draining() bool
 	// Interrupted reports whether the node has stopped, is lost or has cut the client off. The client has then not failed.
 	Interrupted() bool
@@ -23,9 +25,12 @@ func (c *Connection) RelayInterrupted() bool {
 	return c.user.Relay != nil && c.user.Relay.Interrupted()
 }
 
-// AwaitRelayedAcks waits for the acks of the clients whose relay is draining: for all until ctx ends, and then for those under way.
+// AwaitRelayedAcks waits for the jobs of the clients whose relay is draining, until ctx ends. It then stops their deliveries, and waits for
+// the acks that are under way.
 func (b *Broker) AwaitRelayedAcks(ctx context.Context) {
-	b.awaitAllAcks(ctx, (*Connection).draining)
+	w := b.newWindDown(ctx, true)
+	w.awaitJobs(ctx)
+	w.review(queue.WindDown{Stopped: true})
 	b.awaitAcks(context.WithoutCancel(ctx), (*Connection).draining)
 }
 

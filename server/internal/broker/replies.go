@@ -143,7 +143,7 @@ func (rs *replySender) pending() bool { return len(rs.requesters) > 0 }
 func (rs *replySender) send(vh *VHost, p *message.Message) (routed bool) {
 	vh.LockQueues()
 	requester := vh.serving.replies[string(p.Keys.RoutingKey())]
-	room := requester != nil && requester.connection.Outlet.takesMore()
+	room := requester != nil && requester.connection.Outlet.Room()
 	current := room && requester.connection.Rights.currentLocked(vh.broker.Now())
 	vh.UnlockQuiet()
 	if !room {

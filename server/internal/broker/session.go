@@ -53,6 +53,9 @@ func (c *Connection) OpenSession(number uint16) (*Session, error) {
 	}
 	c.vhost.LockQueues()
 	c.sessions = append(c.sessions, s)
+	if c.windsDown() { // it gets no job before the next review
+		s.WindDown(queue.WindDown{}, c.vhost.broker.Now())
+	}
 	c.vhost.UnlockQuiet()
 	s.emitOpened()
 	return s, nil

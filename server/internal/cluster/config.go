@@ -73,7 +73,7 @@ type Takeover struct {
 type Leader interface {
 	// Serve admits clients. The node calls it once the term's first records are committed. It must not block.
 	Serve()
-	// FinishDeliveries stops deliveries, and waits until none is unacked, or until ctx ends.
+	// FinishDeliveries waits until consumers have finished their jobs, or until ctx ends. Quick consumers are served meanwhile.
 	FinishDeliveries(ctx context.Context)
 	// Drain prepares a planned handover. It stops deliveries, reads the acknowledgements that are under way, and waits until they are
 	// safe. It returns early if ctx or the term ends.

@@ -228,7 +228,7 @@ func (c *Consumer) Cancel() {
 func (c *Consumer) takesAny() bool { return c.Selector == nil && c.canTake() }
 
 func (c *Consumer) canTake() bool {
-	if !c.hasCredit() {
+	if !c.hasCredit() || c.HeldBack() {
 		return false
 	}
 	outlet := c.Session.outlet

@@ -182,6 +182,8 @@ func (c *Consumer) isDrained(waits bool) bool {
 		return r.caughtUp && len(r.chosen) == 0 && (c.acquiring == nil || len(c.acquiring.returned) == 0)
 	case q.paused.Load() || !c.Active() || c.Late() || q.Ready() == 0:
 		return true
+	case c.HeldBack() && c.Session.Unsettled() > 0: // the client may ack only after the drain
+		return true
 	case q.line.isReserving(c):
 		return false
 	}

@@ -36,6 +36,7 @@
 //	demand.go         idle consumers, for federation
 //	room.go           what consumers take before a limit or a deadline applies
 //	grace.go          expiry and limits while a consumer waits for the broker
+//	wind_down.go      deliveries before a planned disconnect
 //	retime.go         deadlines after a change of TTL
 //	journal.go        settlements that are not logged yet
 //	horizon*.go       the redelivered flag after a crash: Queue.Horizon

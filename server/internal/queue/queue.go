@@ -117,6 +117,7 @@ type Queue struct {
 	exclusive *Consumer            // nil without an exclusive consumer
 	served    uint64               // Agenda.served at the last delivery
 	lastUsed  int64                // time of the last use, in ms (TTL-06)
+	longJobAt int64                // when a wind-down last saw one of its jobs take long, in ms
 	excused   []segment.LSN        // messages that were already excused one failed delivery
 	doubtedTo segment.LSN          // the newest message that may have gone out before a restart, or to a lost or timed-out consumer
 	ackedLate map[segment.LSN]bool // messages acked after a timeout; removed if their next consumer times out too

@@ -91,7 +91,7 @@ func (c *Consumer) places() int {
 	if !c.hasCredit() || !c.Session.outlet.Room() && !c.Session.outlet.KeepsUp() {
 		return 0
 	}
-	n := manyPlaces
+	n := c.windDownPlaces()
 	if c.Limit > 0 && !c.NoAck {
 		n = min(n, c.Limit-c.unsettled)
 	}

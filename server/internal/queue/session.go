@@ -111,7 +111,8 @@ type Session struct {
 	limit         int // of all consumers together; 0 is no limit (QOS-03)
 	sharedUnacked int // deliveries that count towards limit; basic.get does not (QOS-04)
 	reserved      reservations
-	closing       bool // closed, or its connection has been asked to close it
+	windDown      *windingDown // nil unless the session winds down
+	closing       bool         // closed, or its connection has been asked to close it
 	closed        bool
 	recovering    bool // a recover is unfinished, so deliveries pause
 
@@ -274,6 +275,9 @@ func (s *Session) CloseSome(o Outcome, limit int) (more bool) {
 func (s *Session) settle(u *unsettled, o Outcome, logged *Settlement) {
 	q, c := u.queue, u.consumer
 	by := s.refOf(q, c)
+	if s.windDown != nil {
+		s.windDown.noteSettled(u, o)
+	}
 	if o != Acked && logged == &unlogged {
 		o = u.afterCancel(o)
 	}

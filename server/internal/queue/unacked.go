@@ -79,6 +79,23 @@ func (l *unackedList) first(c *Consumer) (unsettled, bool) {
 	return unsettled{}, false
 }
 
+// firstThat returns the oldest unsettled delivery that matches; false if there is none.
+func (l *unackedList) firstThat(matches func(unsettled) bool) (unsettled, bool) {
+	for _, p := range l.old {
+		for i := p.next(0, nil); i < p.n; i = p.next(i+1, nil) {
+			if u := p.unpack(i); matches(u) {
+				return u, true
+			}
+		}
+	}
+	for i := range l.recent.len() {
+		if u := l.recent.at(i); u.queue != nil && matches(*u) {
+			return *u, true
+		}
+	}
+	return unsettled{}, false
+}
+
 // has reports whether the delivery can be settled.
 func (l *unackedList) has(tag Tag) bool {
 	if p, i := l.find(tag); p != nil {

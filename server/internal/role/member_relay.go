@@ -32,14 +32,19 @@ func (m *member) awaitRelayedAcks(ctx context.Context) {
 	waiting.Wait()
 }
 
-// drainRelayed begins a stop by closing the clients that this node relays. The groups that it leads pause their deliveries meanwhile, so
-// that all consumers share one wait for acks.
+// drainRelayed begins a stop by closing the clients that this node relays. The groups that it leads begin no long job meanwhile, so that
+// all consumers share one wait.
 func (m *member) drainRelayed() {
 	wait := m.cfg.HandoverWait
 	if wait > 0 {
-		m.acksDue.Store(new(time.Now().Add(wait)))
+		due := time.Now().Add(wait)
+		m.acksDue.Store(&due)
+		var holding sync.WaitGroup
+		defer holding.Wait()
+		ctx, cancel := context.WithDeadline(context.Background(), due)
+		defer cancel()
 		for _, t := range m.terms() {
-			t.broker.PauseDeliveries()
+			holding.Go(func() { t.use(func() { t.broker.HoldLongJobs(ctx) }) })
 		}
 	}
 	m.relay.Drain(wait)

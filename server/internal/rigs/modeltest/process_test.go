@@ -45,7 +45,7 @@ func (r *run) entry() entry {
 }
 
 // fixedFlags turn off the login back-off, and the alarms, which depend on the machine.
-var fixedFlags = []string{"--login-wait", "0", "--memory-limit", "0", "--disk-free-limit", "0"}
+var fixedFlags = []string{"--login-wait", "0", "--memory-limit", "0", "--disk-free-limit", "0", "--cluster-handover-wait", "0"}
 
 var announcements = regexp.MustCompile(`(?s)listening on (127[\d.:]+).*management API on (http://[\d.:]+).*MQTT on ([\d.:]+)\n`)
 

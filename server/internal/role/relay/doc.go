@@ -20,8 +20,8 @@
 //
 // # Stopping
 //
-// [Relay.Drain] tells the leaders that this node stops. They pause deliveries to its clients, wait for acks, and close each client in its
-// own protocol. A leader does not count that as the client's failure, nor the loss of the shared connection.
+// [Relay.Drain] tells the leaders that this node stops. They wait for the jobs of its clients, and close each client in its own
+// protocol. A leader does not count that as the client's failure, nor the loss of the shared connection.
 //
 // # HTTP
 //
