@@ -18,8 +18,6 @@ const (
 	stopTimeout   = 5 * time.Second
 	answerTimeout = 15 * time.Second
 
-	// slowDisk is how far the leader's disk may be behind the majority's.
-	slowDisk = 2 * time.Second
 	// slowOpen is how long a new leader may take to open its folder.
 	slowOpen = time.Minute
 	// shortestTerm keeps nodes that are all unfit from passing the lead around quickly.
@@ -186,28 +184,17 @@ func (o *opening) transfer(to memberID) {
 	}
 }
 
-// checkFitLocked hands over if this node's disk is damaged, full, slow or hung, and another node can do better.
+// checkFitLocked hands over if this node's disk is damaged, full, slow or hung, and another node can do better. See slow_disk.go.
 func (o *opening) checkFitLocked() {
 	r := o.replica
-	if o.log != nil && o.barrierSince.IsZero() { // a write that hangs holds the append lock, and leaves nothing unsynced
-		o.barrierSince = time.Now()
-		r.spawnLocked(func() {
-			o.log.Barrier()
-			r.mu.Lock()
-			defer r.mu.Unlock()
-			o.barrierSince = time.Time{}
-		})
-	}
+	blocked := o.watchDiskLocked()
 	successor, ok := o.successorLocked("")
 	if !ok {
 		return
 	}
-	why, blocked, limit := "", time.Duration(0), slowDisk
+	why, limit := "", blockedAppends
 	if r.peers[successor.ID].report.Penalty >= mediumPenalty { // all disks may be slow
-		limit *= 3
-	}
-	if !o.barrierSince.IsZero() {
-		blocked = r.pauses.since(o.barrierSince)
+		limit *= 2
 	}
 	switch of := o.conditionsLocked(); {
 	case r.damage != nil: // a follower may need that record
@@ -223,14 +210,14 @@ func (o *opening) checkFitLocked() {
 		why = "its data folder does not open"
 	case o.opened == nil && r.own.DiskFull: // an open broker calls LowOnDisk
 		why = "its disk is full"
-	case len(r.unsynced) > 0 && r.unsynced[0].Index <= o.pastCommits[1] && r.pauses.since(r.unsynced[0].at) > limit:
+	case o.syncLagLocked() > lastingDiskFault, o.disk.delays > lastingDiskFault/2:
 		why, r.gaveWayAt = "its disk is slow", time.Now()
 	case blocked > limit:
 		why, r.gaveWayAt = "its disk does not answer", time.Now()
 	}
 	if why != "" {
 		o.handOverLocked(successor, why)
-		if blocked > slowDisk/4 { // the journal cannot be written, so there is nothing to drain
+		if blocked > reportEvery { // the journal cannot be written, so there is nothing to drain
 			o.endTerm()
 		}
 	}

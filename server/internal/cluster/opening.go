@@ -274,7 +274,7 @@ type leadership struct {
 	unfit        string // why the node wants to hand over
 	unfitAt      time.Time
 	lowDisk      lowDisk
-	barrierSince time.Time // when the pending check of the append lock began
+	disk         diskWatch
 }
 
 func (l *leadership) init() {

@@ -12,7 +12,7 @@ type pauses struct {
 // noteTick reports whether a pause has just ended. While the process runs, the calls are about interval apart at most.
 func (p *pauses) noteTick(interval time.Duration) (resumed bool) {
 	now := time.Now()
-	if resumed = !p.tickedAt.IsZero() && now.Sub(p.tickedAt) > interval+slowDisk/2; resumed {
+	if resumed = !p.tickedAt.IsZero() && now.Sub(p.tickedAt) > interval+time.Second; resumed {
 		p.resumedAt = now
 	}
 	p.tickedAt = now
