@@ -26,19 +26,20 @@ const (
 // reachLeader offers a client or request to a group's leader until the leader accepts it, and returns false if ctx ends first.
 // It calls local while this node serves, and remote while another one leads. If remote is nil, it fails unless this node leads.
 func (m *member) reachLeader(ctx context.Context, group int, local func(*term) bool, remote func(relay.Leader) bool) bool {
+	current := func() (string, <-chan struct{}) { return m.groups.Leader(group) }
 	for ctx.Err() == nil {
 		t, termChanged := m.serving(group)
 		if t != nil && local(t) {
 			return true
 		}
-		name, leaderChanged := m.groups.Leader(group)
+		name, leaderChanged := current()
 		var retry <-chan time.Time
 		switch {
 		case name == m.cfg.Name:
 		case remote == nil:
 			return false
 		case name == "":
-		case remote(relay.Leader{Name: name, Group: group, Changed: leaderChanged}):
+		case remote(relay.Leader{Name: name, Group: group, Changed: leaderChanged, Current: current}):
 			return true
 		default:
 			retry = time.After(leaderRetryDelay)

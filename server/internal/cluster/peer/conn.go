@@ -25,7 +25,7 @@ type conn struct {
 
 	writeMu sync.Mutex
 
-	isRaft, dead atomic.Bool
+	isRaft, hasClients, dead atomic.Bool
 	// The network's watch goroutine owns these.
 	skipChecks   int
 	silentChecks int // consecutive checks that found a retransmission unanswered

@@ -26,7 +26,9 @@
 //
 // # Dead connections
 //
-// A connection fails about five seconds after the other machine has stopped answering; a relayed one may take ten.
+// A connection fails about five seconds after the other machine has stopped answering; a relayed one may take ten, and that
+// of [Clients] fifteen.
+//
 // TCP_USER_TIMEOUT alone cannot do that: Linux also applies it to a peer that answers but does not read, such as a leader that blocks a
 // relayed publisher for an hour. So the network asks the kernel each second whether retransmissions and probes are being answered.
 //

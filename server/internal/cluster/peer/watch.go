@@ -15,6 +15,8 @@ const (
 	checkEvery = time.Second
 	// maxSilence is how many checks or probes in a row may go unanswered.
 	maxSilence = 4
+	// sharedSilence takes its place on the connection that a node's clients share. They would all be closed, so it outlasts a short cut.
+	sharedSilence = 15
 	// idleSkips is how many checks a relayed connection without output skips.
 	idleSkips = 3
 	// Keep-alive probes begin after this much idle time. Relayed connections are many, so they send fewer.
@@ -30,6 +32,10 @@ var errDead = errors.New("the other node's machine has stopped answering")
 // watchAs sets the timeouts that suit a service.
 func (c *conn) watchAs(service Service) error {
 	keepAlive := net.KeepAliveConfig{Enable: true, Idle: relayedIdle, Interval: checkEvery, Count: maxSilence}
+	if c.isShared() {
+		keepAlive.Count = sharedSilence - int(relayedIdle/checkEvery)
+		c.hasClients.Store(true)
+	}
 	if service == Raft {
 		keepAlive.Idle = raftIdle
 		c.isRaft.Store(true)
@@ -72,8 +78,12 @@ func (c *conn) check() {
 	} else {
 		c.silentChecks = 0
 	}
+	limit := maxSilence * checkEvery
+	if c.hasClients.Load() {
+		limit = sharedSilence * checkEvery
+	}
 	// The kernel repeats a probe that it could not send more often, so the counts alone may be reached during a short outage.
-	if (c.silentChecks >= maxSilence || state.Probes >= maxSilence) && state.Silence >= maxSilence*checkEvery {
+	if (c.silentChecks >= maxSilence || state.Probes >= maxSilence) && state.Silence >= limit {
 		c.dead.Store(true)
 		_ = c.tcp.SetLinger(0) // Close then drops the unsent bytes, which would otherwise arrive long after the partition
 		_ = c.raw.Control(func(fd uintptr) { _ = unix.Shutdown(int(fd), unix.SHUT_RDWR) })

@@ -23,6 +23,11 @@
 // [Relay.Drain] tells the leaders that this node stops. They wait for the jobs of its clients, and close each client in its own
 // protocol. A leader does not count that as the client's failure, nor the loss of the shared connection.
 //
+// # Silence
+//
+// A link outlasts 15 s in which its node knows no leader, and ends when another is known. A leader closes the shared connection of a node
+// that has answered nothing for a minute, although its kernel does.
+//
 // # HTTP
 //
 // Requests share connections, so [Relay.Forward] puts the description into a header of each request. The leader calls [Unwrap].

@@ -21,10 +21,9 @@ type Link struct {
 // the caller must call [Link.Copy] or [Link.Open].
 func (r *Relay) Connect(ctx context.Context, to Leader, c Client) (*Link, error) {
 	c.Group = to.Group
-	leads := r.whileLeading(to)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(leads, cancel)()
+	defer context.AfterFunc(r.whileLeading(to), cancel)()
 	s, conn, err := r.reach(ctx, to.Name)
 	if s != nil {
 		conn, err = s.open(ctx)
@@ -43,7 +42,7 @@ func (r *Relay) Connect(ctx context.Context, to Leader, c Client) (*Link, error)
 		conn.Close()
 		return nil, err
 	}
-	return &Link{conn: conn, protocol: c.Protocol, leads: leads}, nil
+	return &Link{conn: conn, protocol: c.Protocol, leads: r.untilReplaced(to)}, nil
 }
 
 // onChange has abort called soon after the leader changes.

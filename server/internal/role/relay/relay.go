@@ -25,7 +25,18 @@ type Leader struct {
 	Group int
 	// Changed is closed when the leader or its term changes. It is nil for a request to a node in any role.
 	Changed <-chan struct{}
+	// Current returns the group's leader, or "" if none is known, and its next Changed. With it, links outlast a short time without a leader.
+	Current func() (name string, changed <-chan struct{})
 }
+
+// leadership is a node's lead of a group, through any gaps in which this node knows no leader.
+type leadership struct {
+	node  string
+	group int
+}
+
+// leaderlessTimeout is how long links stay open while no leader is known. This node may only be cut off, while the term goes on.
+const leaderlessTimeout = 15 * time.Second
 
 // changeGrace is how long a former leader's final output may take to reach its client.
 const changeGrace = 100 * time.Millisecond
@@ -41,6 +52,7 @@ type Relay struct {
 	mu struct {
 		sync.Mutex
 		leads    map[<-chan struct{}]context.Context // by Leader.Changed; each ends when its channel is closed
+		links    map[leadership]context.Context      // see untilReplaced
 		paths    map[string]*path                    // by node
 		stopping bool                                // new clients are refused
 	}
@@ -50,6 +62,7 @@ type Relay struct {
 func New(cfg Config) *Relay {
 	r := &Relay{cfg: cfg}
 	r.mu.leads = make(map[<-chan struct{}]context.Context)
+	r.mu.links = make(map[leadership]context.Context)
 	r.mu.paths = make(map[string]*path)
 	r.open, r.close = context.WithCancel(context.Background())
 	r.transport = r.newTransport()
@@ -88,6 +101,54 @@ func (r *Relay) whileLeading(to Leader) context.Context {
 		})
 	}
 	return r.mu.leads[to.Changed]
+}
+
+// untilReplaced returns a context that ends when another leader is known, none has been for leaderlessTimeout, or the relay is closed.
+// A node that begins another term closes the clients of its last one itself.
+func (r *Relay) untilReplaced(to Leader) context.Context {
+	if to.Current == nil {
+		return r.whileLeading(to)
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.open.Err() != nil {
+		return r.open
+	}
+	key := leadership{to.Name, to.Group}
+	if r.mu.links[key] == nil {
+		leads, cancel := context.WithCancel(r.open)
+		r.mu.links[key] = leads
+		r.watchers.Go(func() {
+			defer cancel()
+			r.awaitReplacement(to)
+			r.mu.Lock()
+			defer r.mu.Unlock()
+			delete(r.mu.links, key)
+		})
+	}
+	return r.mu.links[key]
+}
+
+func (r *Relay) awaitReplacement(of Leader) {
+	var timeout <-chan time.Time
+	for {
+		name, changed := of.Current()
+		switch {
+		case name == of.Name:
+			timeout = nil
+		case name != "":
+			return
+		case timeout == nil:
+			timeout = time.After(leaderlessTimeout)
+		}
+		select {
+		case <-changed:
+		case <-timeout:
+			return
+		case <-r.open.Done():
+			return
+		}
+	}
 }
 
 // afterChange calls f once changeGrace has passed after leads has ended. f may still be called after stop.

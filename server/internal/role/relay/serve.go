@@ -37,6 +37,11 @@ func (h Host) ServeShared(conn net.Conn) {
 	workers.Go(func() {
 		s.run(func(wait time.Duration) { workers.Go(func() { h.drain(open, s, wait) }) })
 	})
+	workers.Go(func() {
+		if s.awaitSilence(open) {
+			conn.Close() // the other node finds that when it thaws, and closes its clients
+		}
+	})
 	for {
 		raw, err := s.mux.AcceptStream()
 		if err != nil {
@@ -46,6 +51,27 @@ func (h Host) ServeShared(conn net.Conn) {
 		accepted := s.add(raw)
 		workers.Go(func() { h.Serve(accepted) })
 	}
+}
+
+// The kernel of a frozen node keeps its connection alive. The leader gives that node's clients up after maxSilentChecks checks without
+// input. It counts checks and not time, so that its own pause is not taken for the other node's.
+const (
+	silenceCheckEvery = 5 * time.Second
+	maxSilentChecks   = 11
+)
+
+// awaitSilence returns true when the other node has clients and has long stopped answering, or false when ctx ends.
+func (s *session) awaitSilence(ctx context.Context) bool {
+	for silent := 0; chans.Sleep(ctx, silenceCheckEvery); {
+		if s.heard.Swap(false) || !s.hasStreams() {
+			silent = 0
+		} else if silent++; silent == maxSilentChecks {
+			return true
+		} else {
+			s.sendProbe()
+		}
+	}
+	return false
 }
 
 // drain closes the clients of a stopping node. It goes on until open ends, because a client may still be on its way to the broker.

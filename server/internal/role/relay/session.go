@@ -35,6 +35,7 @@ type session struct {
 	emptied chan struct{} // capacity 1; signalled when the last stream has closed
 
 	draining, drained atomic.Bool // on the leader: the steps of the other node's stop
+	heard             atomic.Bool // input has arrived since awaitSilence last looked
 
 	mu struct {
 		sync.Mutex
@@ -130,17 +131,21 @@ func (s *session) hasStreams() bool {
 	return len(s.mu.streams) > 0
 }
 
-// probe waits until a large packet has gone to the other node and back. It sends none while an earlier one is unanswered.
-func (s *session) probe(ctx context.Context) error {
+// sendProbe asks for an echo, unless an earlier probe is unanswered. The echo closes the result.
+func (s *session) sendProbe() <-chan struct{} {
 	s.mu.Lock()
+	defer s.mu.Unlock()
 	if s.mu.echoed == nil {
 		s.mu.echoed = make(chan struct{})
 		s.notices.send(notice{kind: noticeProbe})
 	}
-	echoed := s.mu.echoed
-	s.mu.Unlock()
+	return s.mu.echoed
+}
+
+// probe waits until a large packet has gone to the other node and back.
+func (s *session) probe(ctx context.Context) error {
 	select {
-	case <-echoed:
+	case <-s.sendProbe():
 		return nil
 	case <-s.mux.CloseChan():
 		return net.ErrClosed

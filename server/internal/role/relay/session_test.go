@@ -24,6 +24,7 @@ type sharedConn struct{ net.Conn }
 type wire struct {
 	writes     atomic.Int32
 	dropsLarge atomic.Bool
+	mute       atomic.Bool // like a frozen process
 }
 
 // wiredConn writes to a wire.
@@ -35,7 +36,7 @@ type wiredConn struct {
 func (c wiredConn) Write(p []byte) (int, error) {
 	const jumboFrame = 9000
 	c.writes.Add(1)
-	if len(p) > jumboFrame && c.dropsLarge.Load() {
+	if len(p) > jumboFrame && c.dropsLarge.Load() || c.mute.Load() {
 		return len(p), nil
 	}
 	return c.Conn.Write(p)

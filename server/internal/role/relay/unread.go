@@ -36,6 +36,9 @@ type meteredConn struct {
 func (c *meteredConn) Read(p []byte) (int, error) {
 	const typeData = 0
 	n, err := c.Conn.Read(p)
+	if n > 0 {
+		c.session.heard.Store(true)
+	}
 	for rest := p[:n]; len(rest) > 0; {
 		skipped := min(c.body, len(rest))
 		copied := copy(c.header[c.filled:], rest[skipped:])
