@@ -45,7 +45,7 @@ func TestRollingRestartChangesTheLeaderTwiceOnlyIfItBeginsThere(t *testing.T) {
 }
 
 func TestOnlyAPlannedHandoverWaitsForUnackedMessages(t *testing.T) {
-	const wait = 20 * time.Second
+	const wait = 45 * time.Second // longer than a leader bears a hung sync
 	for name, c := range map[string]struct {
 		cause func(*simtest.Sim, *simtest.Machine)
 		waits bool
