@@ -186,6 +186,7 @@ func TestNothingHappensInADeletedVirtualHost(t *testing.T) {
 	changeAccess(f, access.DeleteVHost{Name: "v"})
 	c.MustFlush()
 	coretest.Want(t, "deliveries", len(c.Sink.Take()), 0)
+	coretest.Want(t, "consumers that were cancelled before their connection closed", c.Sink.Cancels(), "")
 	changeAccess(f, coretest.PutHost("v"), access.SetPermission{Permission: access.Permission{User: "guest", VHost: "v", Configure: ".*", Write: ".*", Read: ".*"}})
 	_, err := c.DeclareQueue(topology.QueueDeclaration{Name: "late", Durable: true})
 	coretest.WantError(t, err, refusal.Gone, "vhost 'v' is deleted")

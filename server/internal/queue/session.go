@@ -133,6 +133,9 @@ func NewSession(number uint16, outlet Outlet) *Session {
 // Outlet is where the channel's deliveries go.
 func (s *Session) Outlet() Outlet { return s.outlet }
 
+// Closing reports whether the session is closed, or its connection has been asked to close it.
+func (s *Session) Closing() bool { return s.closing }
+
 // unsettled is a delivery whose outcome is not known yet.
 type unsettled struct {
 	tag      Tag

@@ -35,7 +35,7 @@ func (h *Host) apply(c *Change, lsn segment.LSN, at int64) error {
 	case schema.DeleteQueue:
 		h.pinChange(c, lsn, at)
 		h.holdRemoval(c, lsn) // first, so that the messages are never unprotected
-		h.applyDeleteQueue(&c.Queue)
+		h.applyDeleteQueue(&c.Queue, c.HostName != "")
 		h.dropHolding(exchanges)
 	case schema.PauseQueue, schema.ResumeQueue:
 		h.applyPause(&c.Queue, c.Op == schema.PauseQueue)
@@ -117,7 +117,8 @@ func (h *Host) applyPause(d *queue.Declaration, paused bool) {
 	}
 }
 
-func (h *Host) applyDeleteQueue(d *queue.Declaration) {
+// applyDeleteQueue deletes a queue. withHost says that the deletion of the virtual host follows.
+func (h *Host) applyDeleteQueue(d *queue.Declaration, withHost bool) {
 	if r := h.of.recovery(); r != nil {
 		r.deleted[d.ID] = struct{}{} // even if the index no longer has the queue
 	}
@@ -134,7 +135,11 @@ func (h *Host) applyDeleteQueue(d *queue.Declaration) {
 	defer h.UnlockAndDispatch()
 	delete(h.Queues.ByID, q.ID)
 	h.chargeWhileHeld(q)
-	h.leader.Cancelled(q, q.Delete())
+	if consumers := q.Delete(); !withHost {
+		h.leader.Cancelled(q, consumers)
+	} else if len(consumers) > 0 {
+		h.Queues.unnotified = append(h.Queues.unnotified, cancellation{q, consumers})
+	}
 	h.Windows.reviewLocked(q)
 	h.of.drop(q.ID)
 }

@@ -87,6 +87,8 @@ type Host struct {
 		ByID   map[segment.QueueID]*queue.Queue
 		Agenda *queue.Agenda
 		pager  index.Pager
+
+		unnotified []cancellation // see DeletionFailed
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
 // HostDeletion is what the record of a virtual host's deletion keeps for an undo. The directory's record has Access. The record in each
@@ -22,6 +23,23 @@ type HostDeletion struct {
 	First    segment.LSN // the first of those deletions, or 0
 	Messages int
 	Unlisted int // of Messages, those that no deletion lists, because the disk was full
+}
+
+// cancellation is the consumers that a queue had when it was deleted.
+type cancellation struct {
+	of        *queue.Queue
+	consumers []*queue.Consumer
+}
+
+// DeletionFailed cancels the consumers of the queues that were deleted ahead of a virtual host that stays after all. They were not told
+// then, because a client whose host is deleted must only see its connection close.
+func (h *Host) DeletionFailed() {
+	h.LockQueues()
+	defer h.UnlockAndDispatch()
+	for _, c := range h.Queues.unnotified {
+		h.leader.Cancelled(c.of, slices.DeleteFunc(c.consumers, func(c *queue.Consumer) bool { return c.Session.Closing() }))
+	}
+	h.Queues.unnotified = nil
 }
 
 // maxHostDefinition bounds the record, in bytes. It is enough for some 200,000 queues with a binding each.

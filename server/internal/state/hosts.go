@@ -75,6 +75,7 @@ func (h *Host) Empty() {
 		h.of.drop(id)
 	}
 	clear(h.Queues.ByID)
+	h.Queues.unnotified = nil
 	clear(h.Topology.Holding)
 	h.ClientKeys.close()
 	h.Windows.closeLocked()

@@ -129,6 +129,8 @@ func (r *Registry) logAccessLocked(author access.Author, changes []access.Change
 	for _, h := range deleted {
 		if err == nil {
 			h.Empty() // without the append lock, because it may take long
+		} else {
+			h.DeletionFailed()
 		}
 		h.Topology.Unlock()
 	}
