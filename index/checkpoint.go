@@ -257,6 +257,14 @@ func (c *Checkpoint) Commit(mark segment.LSN) error {
 	return nil
 }
 
+// Abandon gives the checkpoint up. The next one stores its changes, as after a failed Commit.
+func (c *Checkpoint) Abandon() {
+	s := c.store
+	s.commit.Lock()
+	defer s.commit.Unlock()
+	c.done, s.commit.objects, s.commit.dropped = true, c.objects, c.dropped
+}
+
 func (c *Checkpoint) mayCommitLocked(mark segment.LSN) error {
 	s := c.store
 	switch {

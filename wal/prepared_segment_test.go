@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/millrace-mq/millrace/internal/dev/testsize"
 	"github.com/millrace-mq/millrace/segment"
@@ -187,4 +188,48 @@ func TestPowerCutWhileACatalogueIsNumbered(t *testing.T) {
 		t.Errorf("%d of %d catalogues were torn", lost, cuts)
 	}
 	t.Logf("crash: 1 rounds, %d cut points, %d faults, %d looked for, 0 lost", cuts, lost, cuts*int(stated-1))
+}
+
+func TestPostponedSnapshotIsWrittenOnceItIsDue(t *testing.T) {
+	cfg := foresighted(2, new(atomic.Bool))
+	cfg.Dir, cfg.Disk, cfg.SegmentSize = t.TempDir(), unsyncedDisk(), 64<<10
+	start := func() *Log {
+		l, err := Open(cfg)
+		must(t, err)
+		l.PostponeSnapshot(32 << 10)
+		must(t, l.Start())
+		return l
+	}
+	lastContinues := func(l *Log) bool { return l.Segments()[len(l.Segments())-1].Continues }
+	for _, log := range []string{"is empty", "ends with a snapshot"} {
+		l := start()
+		if lastContinues(l) {
+			t.Errorf("a log that %s has begun without a snapshot", log)
+		}
+		closeLog(t, l)
+	}
+	l := start()
+	appendBodies(t, l, "m")
+	closeLog(t, l)
+
+	// Each term writes far less than makes a snapshot due, so the bytes of all terms must count.
+	l = start()
+	first := l.SnapshotLSN()
+	if !lastContinues(l) {
+		t.Error("the snapshot was not postponed")
+	}
+	for range 2 * snapshotShare {
+		appendBodies(t, l, strings.Repeat("x", 32<<10))
+		closeLog(t, l)
+		l = start()
+	}
+	for deadline := time.Now().Add(time.Minute); l.SnapshotLSN() == first; runtime.Gosched() {
+		if time.Now().After(deadline) || l.Written() > snapshotShare*(16<<10) {
+			t.Fatal("no snapshot follows")
+		}
+		appendBodies(t, l, "m")
+		must(t, l.SyncTo(t.Context(), l.Last()))
+	}
+	closeLog(t, l)
+	verify(t, cfg.Dir)
 }

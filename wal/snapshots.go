@@ -8,8 +8,8 @@ import "github.com/millrace-mq/millrace/segment"
 //
 // If no snapshot is ready by then, the segment begins without one. The preallocator begins another segment as soon as one is.
 //
-// In two cases a long snapshot is taken from Config.Catalogue while appends wait: at a start, and when the disk has room for no
-// file but the reserve. Without a snapshot the oldest segments could not be deleted.
+// In two cases a long snapshot is taken from Config.Catalogue while appends wait: at a start without [Log.PostponeSnapshot], and
+// when the disk has room for no file but the reserve. Without a snapshot the oldest segments could not be deleted.
 type SnapshotAhead struct {
 	// Long reports whether a topology snapshot would be long now. It is called under the append lock.
 	Long func() bool
@@ -27,6 +27,7 @@ type snapshots struct {
 	log        *Log
 	prepared   *preparedSegment // for the next segment, or nil
 	overdue    bool             // the active segment should begin with a snapshot, but none was ready
+	postponed  bool             // see PostponeSnapshot
 	lastAt     int64            // the log's Written at the last snapshot
 	lastBytes  int64            // length of the last snapshot
 	unwritten  []*segment.Batch // parts that a full disk has kept from the active segment
@@ -36,6 +37,28 @@ type snapshots struct {
 func (sn *snapshots) sizeLocked() int64                        { return sn.lastBytes }
 func (sn *snapshots) makeDueLocked()                           { sn.lastAt = sn.log.Written() - snapshotShare*sn.lastBytes }
 func (sn *snapshots) isPrewrittenLocked(b *segment.Batch) bool { return b == sn.prewritten }
+
+// PostponeSnapshot has Start treat a long topology snapshot as a running log does: it is made in the background, once enough bytes follow
+// the last one. bytes is about its length. Call it before Start, and only if the log already has all that a snapshot would state.
+//
+// It does nothing if the log ends with a snapshot. A crash may have cut that short, and only another snapshot keeps its stale horizons
+// from taking effect.
+func (l *Log) PostponeSnapshot(bytes int64) {
+	last := l.SnapshotLSN()
+	if kind := l.kindOf(l.Last()); last == 0 || kind == 0 || kind == segment.KindTopologySnapshot {
+		return
+	}
+	var since int64
+	for file := range l.SegmentsFrom(last) {
+		since += file.End
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if ahead := l.cfg.SnapshotAhead; ahead.Make != nil && ahead.Long() {
+		sn := &l.snapshots
+		sn.postponed, sn.lastBytes, sn.lastAt = true, bytes, l.Written()-since
+	}
+}
 
 // preparedSegment is a spare with a topology snapshot in it, whose records have no numbers yet.
 type preparedSegment struct {
@@ -50,12 +73,13 @@ func (sn *snapshots) nextLocked(need int64) (parts []*segment.Batch, prepared *p
 	if !sn.dueLocked(sn.log.Written()) {
 		return nil, nil
 	}
+	atStart := sn.log.mu.active == nil && !sn.postponed
 	if parts, ok := sn.preparedLocked(need); parts != nil {
 		return parts, sn.prepared
 	} else if !ok {
 		sn.dropPreparedLocked()
 	}
-	if sn.log.cfg.SnapshotAhead.Make == nil || sn.log.mu.active == nil || sn.log.spares.scarceLocked() || !sn.log.cfg.SnapshotAhead.Long() {
+	if sn.log.cfg.SnapshotAhead.Make == nil || atStart || sn.log.spares.scarceLocked() || !sn.log.cfg.SnapshotAhead.Long() {
 		return sn.log.cfg.Catalogue(), nil
 	}
 	sn.overdue = true
@@ -230,8 +254,8 @@ func (sn *snapshots) writeLocked(vital bool) error {
 }
 
 // dueLocked reports whether the next segment should begin with a topology snapshot, when written is the number of bytes
-// appended by then. The first segment after a start does. Later ones do as long as snapshots are a small share of the log. A file
-// with the newest snapshot, and all files behind it, are kept until there is another (see Retire).
+// appended by then. The first segment after a start does, unless its snapshot is postponed. Later ones do as long as snapshots are a small
+// share of the log. A file with the newest snapshot, and all files behind it, are kept until there is another (see Retire).
 func (sn *snapshots) dueLocked(written int64) bool {
-	return sn.log.cfg.Catalogue != nil && (sn.log.mu.active == nil || written-sn.lastAt >= snapshotShare*sn.lastBytes)
+	return sn.log.cfg.Catalogue != nil && (sn.log.mu.active == nil && !sn.postponed || written-sn.lastAt >= snapshotShare*sn.lastBytes)
 }

@@ -42,6 +42,14 @@ func New(cfg Config) *Control {
 	return c
 }
 
+// With returns a Control with other settings, and with c's state and generation. c must not change any more.
+func (c *Control) With(cfg Config) *Control {
+	next := New(cfg)
+	next.state.Store(c.state.Load())
+	next.generation.Store(c.generation.Load())
+	return next
+}
+
 // LoopbackUsers returns the users that may connect from this machine only, sorted.
 func (c *Control) LoopbackUsers() []string { return slices.Sorted(maps.Keys(c.loopback)) }
 

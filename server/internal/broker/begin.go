@@ -43,7 +43,7 @@ func (b *Broker) begin() error {
 		if err := vh.readHidden(vh.ClientKeys.Recover, vh.Windows.Recover); err != nil {
 			return err
 		}
-		vh.restartTimers(b.Now())
+		b.recovery.Messages += vh.resumeQueues(b.Now())
 		if vh.Branches.InUse() {
 			vh.checkBackAt(b.Now())
 		}
@@ -52,11 +52,6 @@ func (b *Broker) begin() error {
 			b.recovery.Exchanges++
 		}
 		b.recovery.Queues += len(vh.Queues.ByID) - len(vh.Topology.Holding)
-		for _, q := range vh.Queues.ByID {
-			if q.Rules().Holds.HasMessages() {
-				b.recovery.Messages += q.Ready() + q.Waiting().Total()
-			}
-		}
 	}
 	b.hasBegun.Store(true)
 	return nil
@@ -90,16 +85,17 @@ func (vh *VHost) readHidden(recoverers ...recoverer) error {
 	return nil
 }
 
-// restartTimers starts the queues' timers and dead-lettering after a recovery. Messages that expired meanwhile are removed, but downtime
-// does not count as disuse (TTL-06). The replay has already given each queue its current rules.
-func (vh *VHost) restartTimers(now int64) {
+// resumeQueues calls [queue.Agenda.Resume], and returns the number of ready and waiting messages that have not expired.
+func (vh *VHost) resumeQueues(now int64) (messages int) {
 	vh.LockQueues()
-	defer vh.UnlockAndDispatchAt(now)
-	vh.Queues.Agenda.NoteStart()
-	for _, q := range vh.Queues.ByID {
-		q.ResumeDeaths()
-		q.SetRules(q.Rules(), now)
+	resumed := vh.Queues.Agenda.Resume(now)
+	vh.UnlockAndDispatchAt(now)
+	for _, q := range resumed {
+		if q.Rules().Holds.HasMessages() {
+			messages += q.Ready() + q.Waiting().Total()
+		}
 	}
+	return messages
 }
 
 // logStart appends the start record, which marks the end of all earlier transient messages and queues.

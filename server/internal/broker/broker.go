@@ -148,7 +148,7 @@ func (c Config) withDefaults() Config {
 		c.SyncGather = -1
 	}
 	c.HeavyRate = cmp.Or(c.HeavyRate, turnRate)
-	c.ConsumerTimeout = cmp.Or(c.ConsumerTimeout, 30*time.Minute)
+	c.ConsumerTimeout = cmp.Or(c.ConsumerTimeout, state.DefaultConsumerTimeout)
 	if c.Alarms.Sources.Free == nil {
 		c.Alarms.Sources.Free = wal.Free
 	}
@@ -310,7 +310,7 @@ func newBroker(cfg Config) *Broker {
 	b := &Broker{cfg: cfg, logger: cfg.Logger, stop: make(chan struct{}), broken: make(chan struct{})}
 	b.limits.Store(&cfg.Limits)
 	b.branchLimits, b.checks = cfg.branchLimits(), cfg.checkSchedule()
-	b.state = state.New(state.Config{
+	b.state = store.NewState(cfg.Cluster, state.Config{
 		LoopbackUsers: cfg.LoopbackUsers, Logins: cfg.Logins, ConsumerTimeout: cfg.ConsumerTimeout, EveryReturnFails: cfg.EveryReturnFails,
 		SegmentSize: cfg.SegmentSize, Logger: cfg.Logger, Now: b.Now, Pause: func(f func(segment.LSN)) { b.log.BetweenAppends(f) }, NewLeader: b.newVHost,
 		InLog: func(r segment.Range) bool { return b.log.HasAny(r) }, MemoryLimit: func() int64 { return b.alarms.MemoryLimit() },

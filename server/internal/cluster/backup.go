@@ -82,15 +82,21 @@ func (o *opening) awaitUsers() {
 
 // CopyIndex calls [store.Store.CopyIndex] on a follower.
 func (n *Node) CopyIndex(name string) error {
+	err := errNotOpen
+	n.useFollower(func(f *follower.Follower) { err = f.CopyIndex(name) })
+	return err
+}
+
+// useFollower calls use if the folder is open as a follower, and keeps it open meanwhile.
+func (n *Node) useFollower(use func(*follower.Follower)) {
 	o, f := n.open()
 	if f == nil {
-		return errNotOpen
+		return
 	}
-	if f, _ = o.use(); f == nil {
-		return errNotOpen
+	if f, _ = o.use(); f != nil {
+		defer o.users.Done()
+		use(f)
 	}
-	defer o.users.Done()
-	return f.CopyIndex(name)
 }
 
 // Access checks logins against a follower's own copy of the users. It returns nil unless the folder is open as a follower.

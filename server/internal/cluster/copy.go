@@ -247,7 +247,7 @@ func (r *replica) receiveCopy(p *peer, c *conn) error {
 
 // install replaces the folder's contents by a copy that raft has accepted. The writer calls it.
 func (r *replica) install(a *arrival) error {
-	if err := r.closeFolder(false); err != nil {
+	if err := r.closeFolder(dropState); err != nil {
 		return err
 	}
 	if level := a.head.Membership.Level; level > r.cfg.level {

@@ -226,16 +226,28 @@ func (o *opening) followerPositionsLocked() (oldest segment.LSN, absent []segmen
 	return oldest, absent
 }
 
+// closing says what a follower does when its folder is closed.
+type closing int
+
+const (
+	dropState       closing = iota
+	checkpointState         // if the whole log is committed
+	keepState               // for the broker that opens the folder next
+)
+
 // close ends the term and closes the folder.
-func (o *opening) close(checkpoint bool) error {
+func (o *opening) close(how closing) error {
 	o.cancel()
 	if o.term != 0 {
 		<-o.closed
 		return o.closeErr
 	}
 	o.awaitUsers()
-	if !checkpoint || o.handle.Safe() < o.log.Last() {
+	if how != checkpointState || o.handle.Safe() < o.log.Last() {
 		o.handle.End()
+	}
+	if how == keepState {
+		return o.follower.CloseToLead()
 	}
 	return o.follower.Close()
 }

@@ -162,7 +162,7 @@ func (r *replica) run() (err error) {
 		r.leading = nil
 		r.mu.Unlock()
 		r.node.setLeader("", 0)
-		closed := r.closeFolder(true)
+		closed := r.closeFolder(checkpointState)
 		r.workers.Wait()
 		r.mark.close()
 		if err = context.Cause(r.ctx); closed != nil && (errors.Is(err, errStopped) || errors.Is(err, errStartOver) || errors.Is(err, errRepairable)) {

@@ -13,6 +13,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/chans"
+	"github.com/millrace-mq/millrace/server/internal/cluster/follower"
 	"github.com/millrace-mq/millrace/server/internal/group"
 )
 
@@ -76,9 +77,7 @@ func (r *replica) measure() {
 			o.log.SetKeepFree(keep) // the limit may have been reloaded
 		}
 		r.mu.Unlock()
-		if _, f := r.node.open(); f != nil {
-			f.CheckPressure()
-		}
+		r.node.useFollower((*follower.Follower).CheckPressure)
 	}
 }
 

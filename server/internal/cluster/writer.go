@@ -210,7 +210,11 @@ func (r *replica) apply(w write) error {
 
 // reopen closes the folder, removes the entries after index keep, and opens it in another role.
 func (r *replica) reopen(o *opening, keep uint64) error {
-	if err := r.closeOpening(false); err != nil {
+	how := dropState
+	if o.term != 0 && r.written.Index == keep {
+		how = keepState
+	}
+	if err := r.closeOpening(how); err != nil {
 		return err
 	}
 	if r.written.Index < keep { // this node was deposed before its broker could write raft's first entry
@@ -338,17 +342,17 @@ func (r *replica) openFound() error {
 }
 
 // closeFolder is like closeOpening, but keeps nothing open for the next role, so the files may be replaced.
-func (r *replica) closeFolder(checkpoint bool) error {
-	return errors.Join(r.closeOpening(checkpoint), r.carryover.Release(r.logger))
+func (r *replica) closeFolder(how closing) error {
+	return errors.Join(r.closeOpening(how), r.carryover.Release(r.logger))
 }
 
-// closeOpening closes the broker or the follower, which syncs the log. With checkpoint, a follower whose log is all committed writes one.
-func (r *replica) closeOpening(checkpoint bool) error {
+// closeOpening closes the broker or the follower, which syncs the log.
+func (r *replica) closeOpening(how closing) error {
 	o := r.opening
 	if o == nil {
 		return nil
 	}
-	err := o.close(checkpoint)
+	err := o.close(how)
 	r.setOpening(nil)
 	if err == nil {
 		r.noteSynced(r.written.Last)

@@ -53,6 +53,7 @@ type Agenda struct {
 	refusing   []*Queue // have dead letters that no queue accepted
 	manyDeaths bool     // a queue's dead letters exceed backlogThreshold
 	untimed    []*Queue // see retime.go
+	recovered  []*Queue // see resume.go
 	starts     []*ConsumerRef
 	sweepAt    int // length of starts at which ended consumers are removed
 	timers     timers

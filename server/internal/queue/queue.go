@@ -160,6 +160,9 @@ func New(d Declaration, entries *index.Queue, agenda *Agenda) *Queue {
 
 // Recovered prepares the queue after a replay. It requeues entries in flight, sets redelivered flags and drops transient messages.
 func (q *Queue) Recovered() error {
+	q.Reread() // a follower's read may have failed long ago
+	q.stats.restart()
+	q.lastUsed = max(q.lastUsed, q.agenda.now())
 	for lane := range q.lanes.each {
 		lane.Recover(false)
 		q.waits.recovered(lane)
@@ -174,6 +177,7 @@ func (q *Queue) Recovered() error {
 		q.horizon.recovered()
 		q.doubtedTo = min(q.doubtedTo, q.horizon.At())
 	}
+	q.noteRecovered()
 	return q.lanes.err()
 }
 

@@ -139,6 +139,14 @@ func (st *Stats) EndReplay() {
 	}
 }
 
+// restart clears the counts after a replay, which counts publishes but no deliveries or acks. An open change keeps its difference.
+func (st *Stats) restart() {
+	if c := st.change; c != nil {
+		c.Counts = c.Counts.Since(st.counts)
+	}
+	st.counts = Counts{}
+}
+
 func (st *Stats) depth() Depth {
 	waiting, _ := st.q.waits.count(index.StatesWaiting)
 	return Depth{st.q.Ready(), st.q.Unsettled(), st.q.consumers.len(), waiting}

@@ -146,6 +146,7 @@ func (m *member) startGroups(cfg *Settings, logins []access.Step) (*replicas.Set
 			Data: b.Data, SegmentSize: b.SegmentSize, CheckpointEvery: b.CheckpointEvery,
 			Disk: b.Disk, Direct: b.Direct, WriteBuffer: m.followerWriteBuffer(cfg.MemoryLimit),
 			LoopbackUsers: b.LoopbackUsers, Logins: logins, Logger: n.logger,
+			ConsumerTimeout: b.ConsumerTimeout, EveryReturnFails: b.EveryReturnFails,
 		},
 		RelayFaults: m.relayWatch.Faults,
 		DiskFree:    func() uint64 { return n.settings.Load().Broker.Alarms.DiskFree },

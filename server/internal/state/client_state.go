@@ -165,6 +165,7 @@ func (ck *ClientKeys) Recover(read func(segment.LSN, func(segment.Record) error)
 		return err
 	}
 	slices.Sort(lsns)
+	ck.byKey = make(map[string]segment.LSN, len(lsns)) // growing it would take longer than reading the records
 	for _, lsn := range lsns {
 		var c stateChange
 		if err := read(lsn, func(r segment.Record) error {

@@ -24,12 +24,13 @@ type Memory struct {
 // pools is the memory that all virtual hosts share.
 type pools struct{ objects, clients *budget.Pool }
 
-func newPools(memoryLimit func() int64) pools {
+// newPools returns pools that read the limit from cfg each time, because a promotion replaces it.
+func newPools(cfg *Config) pools {
 	size := func() int64 {
-		if memoryLimit == nil || memoryLimit() == 0 {
+		if cfg.MemoryLimit == nil || cfg.MemoryLimit() == 0 {
 			return 0
 		}
-		return max(memoryLimit()/100*poolPercent, minPoolBytes)
+		return max(cfg.MemoryLimit()/100*poolPercent, minPoolBytes)
 	}
 	return pools{budget.NewPool(string(access.MaxObjectMemory), size), budget.NewPool(string(access.MaxClientMemory), size)}
 }

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"slices"
 	"weak"
 
@@ -102,14 +103,16 @@ func (v *View) appendTo(batch *segment.Batch, now int64) {
 
 // SnapshotIsLong reports whether TopologySnapshot would take long. The append lock is held.
 func (s *State) SnapshotIsLong() bool {
-	if size := s.Snapshot.size; size > 0 {
-		return size > longSnapshot
-	}
+	return cmp.Or(s.Snapshot.size, s.EstimateSnapshot()) > longSnapshot
+}
+
+// EstimateSnapshot returns roughly how many bytes a new snapshot would take. The topology must not change meanwhile.
+func (s *State) EstimateSnapshot() int {
 	n := 0
 	for _, h := range s.Hosts() {
 		n += RouterOf(h).Len()
 	}
-	return n > longTopology
+	return n * longSnapshot / longTopology
 }
 
 // SnapshotAhead returns the first batch of TopologySnapshot, building it if necessary, and a function that returns the changes since.

@@ -22,6 +22,8 @@ type State struct {
 	cfg Config
 	// replay is the open Replayer, or nil. It changes only while a single goroutine uses the state.
 	replay *Replayer
+	// See promotion.go.
+	reservedIDs, staleRules bool
 
 	// Control holds users, permissions and virtual hosts. Writes hold the log's append lock; reads need no lock.
 	Control *access.Control
@@ -94,11 +96,19 @@ type Config struct {
 	NewLeader func(*Host) Leader
 }
 
+// DefaultConsumerTimeout is a broker's default for Config.ConsumerTimeout.
+const DefaultConsumerTimeout = 30 * time.Minute
+
+func (c *Config) access() access.Config {
+	return access.Config{LoopbackUsers: c.LoopbackUsers, Steps: c.Logins, TopicQueues: c.TopicQueues}
+}
+
+// New returns an empty state.
 func New(cfg Config) *State {
-	s := &State{cfg: cfg, Control: access.New(access.Config{LoopbackUsers: cfg.LoopbackUsers, Steps: cfg.Logins, TopicQueues: cfg.TopicQueues})}
+	s := &State{cfg: cfg, Control: access.New(cfg.access())}
 	s.longRoutings = make(chan struct{}, max(runtime.GOMAXPROCS(0)/2, 1))
 	s.activity = make(chan struct{}, 1)
-	s.pools = newPools(cfg.MemoryLimit)
+	s.pools = newPools(&s.cfg)
 	s.all.Store(new([]*Host))
 	return s
 }

@@ -79,6 +79,6 @@ func LastHostIn(entry []byte) uint32 {
 func (r *Replayer) ReserveHostIDs(last segment.LSN) {
 	const limit = 1 << 31 // leaves half of the ids; no broker has created that many virtual hosts
 	if r.hasTopology && !r.knowsUsed {
-		r.state.Used.LastHost = max(r.state.Used.LastHost, uint32(min(last, limit)))
+		r.state.Used.LastHost, r.state.reservedIDs = max(r.state.Used.LastHost, uint32(min(last, limit))), true
 	}
 }

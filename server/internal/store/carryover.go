@@ -13,7 +13,8 @@ import (
 )
 
 // Carryover passes a data folder from a store that closes to the next one that opens it. Clients wait while a cluster's node changes
-// its role, and a full close and open take over a dozen more syncs. The state is not passed on: the next store recovers it as usual.
+// its role, and a full close and open take over a dozen more syncs. A follower that is about to lead also passes on its state: see
+// [Store.CloseToLead]. Otherwise the next store recovers the state as usual.
 //
 // In between the folder stays locked, and only [wal.Cut] may change it. The zero value is empty. One goroutine may use it at a time.
 type Carryover struct {
@@ -21,6 +22,8 @@ type Carryover struct {
 	index *index.Store
 	log   *wal.CleanClose            // may be nil
 	notes map[segment.LSN]*fileNotes // or each change of role would measure and sample all files again
+
+	followed *followed // may be nil
 }
 
 // Carrier is a group.Cluster whose stores use a Carryover.
@@ -51,16 +54,23 @@ func (s *Store) takeCarryover() bool {
 	if !ok {
 		return false
 	}
-	held := carrier.Carryover().take()
-	s.lock, s.Index, s.cfg.Log.After = held.lock, held.index, held.log
+	c := carrier.Carryover()
+	if c.followed != nil && c.followed.state != s.State { // the index.Store belongs to that state
+		if err := c.Release(s.cfg.Logger); err != nil {
+			s.cfg.Logger.Warn("data folder not unlocked cleanly", "error", err)
+		}
+	}
+	held := c.take()
+	s.lock, s.Index, s.cfg.Log.After, s.followed = held.lock, held.index, held.log, held.followed
 	if held.notes != nil {
 		s.Compactor.notes = held.notes
 	}
 	return held.lock != nil
 }
 
-// leaveCarryover leaves the lock and a sound index to the next store, and reports whether it did. The log must be closed.
-func (s *Store) leaveCarryover() bool {
+// leaveCarryover leaves the lock and a sound index to the next store, with f unless that is nil, and reports whether it did. The log must
+// be closed.
+func (s *Store) leaveCarryover(f *followed) bool {
 	carrier, ok := s.cfg.Term.Cluster().(Carrier)
 	if !ok || s.Log == nil || s.Index == nil || s.indexDamaged.Load() {
 		return false
@@ -68,10 +78,13 @@ func (s *Store) leaveCarryover() bool {
 	if _, err := os.Stat(index.RebuildMarker(s.cfg.indexDir())); !errors.Is(err, fs.ErrNotExist) { // a rebuild is unfinished
 		return false
 	}
-	next := s.Index.Reopen()
-	if next == nil {
+	next := s.Index
+	if f == nil {
+		next = s.Index.Reopen()
+	}
+	if next == nil || !next.Sound() {
 		return false
 	}
-	*carrier.Carryover() = Carryover{lock: s.lock, index: next, log: s.Log.CleanClose(), notes: s.Compactor.notes}
+	*carrier.Carryover() = Carryover{lock: s.lock, index: next, log: s.Log.CleanClose(), notes: s.Compactor.notes, followed: f}
 	return true
 }

@@ -198,6 +198,7 @@ func (c *Checkpointer) Write() error {
 
 	before := s.protected(unlogged)
 	if err := c.awaitLog(); err != nil {
+		ck.Abandon() // a follower's state lives on in the leader that takes its place
 		return err
 	}
 	if err := ck.Commit(mark); err != nil {
@@ -243,8 +244,8 @@ func (c *Checkpointer) awaitLog() error {
 }
 
 // awaitCommittedJournal is awaitLog for a cluster's leader, which never goes on without the journal. Its index would lack messages that
-// the other nodes still have, and it would retire their records. It gives up only if no later checkpoint can follow, which would lack the
-// topology that this one has taken. A journal that waits for disk space makes the leader hand over.
+// the other nodes still have, and it would retire their records. It gives up only if no later checkpoint can follow.
+// A journal that waits for disk space makes the leader hand over.
 func (c *Checkpointer) awaitCommittedJournal() error {
 	s, journal := c.store, c.store.cfg.Journal
 	for !journal.Await(journalTimeout) || journal.Err() != nil {

@@ -17,16 +17,20 @@ import (
 type Recovery struct {
 	Log      wal.Recovery
 	Rebuilt  bool // the index was missing or unusable, and was rebuilt from the log
+	Promoted bool // the state is a follower's, so nothing was loaded or replayed
 	Replayed int  // records
 }
 
-// recover loads the last checkpoint, replays the log after it, and starts the log.
+// recover loads the last checkpoint and replays the log after it, unless a follower has left its state. It then starts the log.
 func (s *Store) recover() error {
 	if err := s.checkIndexFitsLog(); err != nil {
 		return err
 	}
 	var err error = indexTooOld{}
-	if !s.compactedPastIndex() {
+	f := s.followed
+	if s.followed = nil; f != nil {
+		err = s.promote(f)
+	} else if !s.compactedPastIndex() {
 		err = s.replay(&spiller{store: s})
 	}
 	if s.Index.Mark() > 0 && (errors.Is(err, index.ErrCorrupt) || errors.Is(err, indexTooOld{})) {
@@ -40,6 +44,9 @@ func (s *Store) recover() error {
 	}
 	s.Recovery.Rebuilt = s.Recovery.Rebuilt || s.Index.Mark() == 0 && s.Log.Last() > 0
 	s.Scrubber.findMissingOldest()
+	if s.Recovery.Promoted {
+		s.Log.PostponeSnapshot(f.snapshotBytes())
+	}
 	return s.Log.Start()
 }
 

@@ -41,6 +41,7 @@ type Store struct {
 	Filters     *FilterBuilder
 	Timeline    *timeline.Recorder
 
+	followed      *followed     // from the Carryover, until the recovery
 	carriedOver   bool          // set by Close: the lock now belongs to the next store
 	keepsAll      atomic.Bool   // see KeepAll
 	peersUpgraded atomic.Bool   // see checkPeers
@@ -114,7 +115,7 @@ type Journal interface {
 	Full() bool
 }
 
-// New returns a store for an empty state. It does not touch the disk until Open.
+// New returns a store for an empty state, or one from [NewState]. It does not touch the disk until Open.
 func New(st *state.State, cfg Config) *Store {
 	if cfg.skipsSyncs() {
 		cfg.IndexFS, cfg.Log.Disk.Datasync = UnsyncedFS(), func(*os.File) error { return nil }
@@ -123,8 +124,12 @@ func New(st *state.State, cfg Config) *Store {
 	s.Checkpoints, s.Compactor, s.TTLUpdater = newCheckpointer(s), newCompactor(s), newTTLUpdater(s)
 	s.Scrubber = &Scrubber{store: s, grown: make(chan struct{}, 1), damaged: make(map[string]bool)}
 	s.Filters = &FilterBuilder{store: s, changed: make(chan struct{}, 1)}
-	s.Timeline = timeline.New(timeline.Config{State: st, Now: cfg.Now, Publishes: cfg.Publishes})
+	s.Timeline = timeline.New(s.timelineConfig())
 	return s
+}
+
+func (s *Store) timelineConfig() timeline.Config {
+	return timeline.Config{State: s.State, Now: s.cfg.Now, Publishes: s.cfg.Publishes}
 }
 
 // Open creates the data folder if necessary, locks it, and recovers the state. When it succeeds, the log has begun a new segment and
@@ -198,12 +203,14 @@ func errDamaged(dir string, records int) error {
 
 // Close closes the log and the index, and unlocks the folder, except for what it leaves in a [Carryover]. It writes no checkpoint. The
 // goroutines must have ended.
-func (s *Store) Close() error {
+func (s *Store) Close() error { return s.close(nil) }
+
+func (s *Store) close(f *followed) error {
 	var errs []error
 	if s.Log != nil {
 		errs = append(errs, s.Log.Close())
 	}
-	if s.carriedOver = s.carriedOver || s.leaveCarryover(); s.carriedOver {
+	if s.carriedOver = s.carriedOver || s.leaveCarryover(f); s.carriedOver {
 		return errors.Join(errs...)
 	}
 	if s.Index != nil {

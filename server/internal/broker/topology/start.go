@@ -1,12 +1,16 @@
 package topology
 
 import (
+	"cmp"
+	"slices"
+
 	"github.com/millrace-mq/millrace/internal/schema"
+	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
-// Start makes what a recovery found in a virtual host fit for clients: what does not survive a restart goes, and exchanges get
-// the queues that they lack.
+// Start prepares a recovered virtual host for clients. It deletes the objects that do not survive a restart, and declares missing holding
+// queues.
 func (h *Host) Start() error {
 	if err := h.dropTransient(); err != nil {
 		return err
@@ -36,11 +40,14 @@ func (h *Host) dropTransient() error {
 	h.Topology.Lock()
 	defer h.Topology.Unlock()
 	var gone, autoDelete []*state.Change
-	for _, q := range h.Topology.Router.Queues() {
-		if !q.Durable {
+	h.LockQueues()
+	for _, q := range h.Queues.Agenda.Recovered() {
+		if !q.Durable && q.Rules().Holds == queue.ForConsumers {
 			gone = append(gone, &state.Change{Op: schema.DeleteQueue, Queue: q.Declaration})
 		}
 	}
+	h.UnlockQuiet()
+	slices.SortFunc(gone, func(a, b *state.Change) int { return cmp.Compare(a.Queue.Name, b.Queue.Name) })
 	for x := range h.Topology.Router.Exchanges() {
 		switch {
 		case h.lasts(&x):

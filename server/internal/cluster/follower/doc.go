@@ -1,6 +1,6 @@
 // Package follower keeps a copy of a broker's durable state in a data folder of its own, from the broker's log alone. It serves no
 // clients, writes no record and decides nothing: messages expire, die or are dropped only when the leader's log says so. After Close, or
-// after a crash, a broker can open the folder and serve it.
+// after a crash, a broker can open the folder and serve it. After [Follower.CloseToLead] it takes over the state too.
 //
 // Package cluster gives it batches from the network, and says which are committed. Tests use a [Feed], which reads the log of a broker on
 // the same machine, in this process or another:

@@ -39,6 +39,9 @@ type Config struct {
 	// LoopbackUsers and Logins are those of broker.Config, for [Follower.Access].
 	LoopbackUsers []string
 	Logins        []access.Step
+	// ConsumerTimeout and EveryReturnFails are those of broker.Config. If they differ, a promotion computes every queue's rules again.
+	ConsumerTimeout  time.Duration
+	EveryReturnFails bool
 	// Cluster says which records are committed. Without it all are.
 	Cluster group.Cluster
 	// Replicated says that the batches are a cluster's although Cluster is nil, as in a restore.
@@ -57,6 +60,7 @@ func (c Config) withDefaults() Config {
 	c.SegmentSize = cmp.Or(c.SegmentSize, 64<<20)
 	c.CheckpointEvery = cmp.Or(c.CheckpointEvery, 5*time.Second)
 	c.CheckpointBytes = cmp.Or(c.CheckpointBytes, 256<<20)
+	c.ConsumerTimeout = cmp.Or(c.ConsumerTimeout, state.DefaultConsumerTimeout)
 	if c.LoopbackUsers == nil {
 		c.LoopbackUsers = access.DefaultLoopbackUsers()
 	}
@@ -85,7 +89,8 @@ func (c Config) member() *wal.Member {
 type Follower struct {
 	// Immutable after Open.
 	store   *store.Store
-	term    *group.Term // checkpoints and compaction wait for its Safe
+	control *access.Control // the store's, until a promotion replaces that
+	term    *group.Term     // checkpoints and compaction wait for its Safe
 	logger  *slog.Logger
 	stop    chan struct{}
 	workers sync.WaitGroup
@@ -129,9 +134,11 @@ func newFollower(cfg Config) *Follower {
 	now := func() int64 { return time.Now().UnixMilli() }
 	st := state.New(state.Config{
 		Follows: true, SegmentSize: cfg.SegmentSize, Logger: cfg.Logger, Now: now, Pause: f.pause, LoopbackUsers: cfg.LoopbackUsers, Logins: cfg.Logins,
+		Clustered: cfg.Cluster != nil, ConsumerTimeout: cfg.ConsumerTimeout, EveryReturnFails: cfg.EveryReturnFails,
 		InLog:     func(r segment.Range) bool { return f.store.Log.HasAny(r) },
 		NewLeader: func(h *state.Host) state.Leader { return passive{h.Leader(), h, f.store.TTLUpdater} },
 	})
+	f.control = st.Control
 	f.term = group.NewTerm(group.Config{Cluster: cfg.Cluster, OnSafe: func(segment.LSN) { f.store.Checkpoints.Notice() }})
 	f.store = store.New(st, store.Config{
 		Data: cfg.Data, SegmentSize: cfg.SegmentSize, SkipsDamage: cfg.SkipsDamage,
@@ -238,7 +245,7 @@ func (f *Follower) fail(err error) {
 }
 
 // Access checks logins against the follower's copy of the users.
-func (f *Follower) Access() *access.Control { return f.store.Control }
+func (f *Follower) Access() *access.Control { return f.control }
 
 // Checkpointed returns the last record that the latest checkpoint covers.
 func (f *Follower) Checkpointed() segment.LSN { return f.store.Index.Mark() }
@@ -266,7 +273,20 @@ func (f *Follower) Backup(ctx context.Context, to string) (store.Backup, error) 
 func (f *Follower) CopyIndex(name string) error { return f.store.CopyIndex(name) }
 
 // Close writes a checkpoint, unless the follower has failed or its term has ended, and closes the data folder. Later calls do nothing.
-func (f *Follower) Close() error {
+func (f *Follower) Close() error { return f.close(f.store.Close) }
+
+// CloseToLead is like Close, but leaves the state to the broker that opens the folder next: see [store.Store.CloseToLead]. No call of
+// another method may be under way, or follow.
+func (f *Follower) CloseToLead() error {
+	return f.close(func() error {
+		if f.Err() != nil { // the state may be between two batches
+			return f.store.Close()
+		}
+		return f.store.CloseToLead()
+	})
+}
+
+func (f *Follower) close(closeStore func() error) error {
 	f.taking.Lock()
 	defer f.taking.Unlock()
 	if f.taking.closed {
@@ -280,7 +300,7 @@ func (f *Follower) Close() error {
 	if f.Err() == nil && !f.term.Ended() {
 		err = f.store.Checkpoints.WriteLast()
 	}
-	return errors.Join(err, f.store.Close())
+	return errors.Join(err, closeStore())
 }
 
 // noJournal is the [store.Journal] of a follower, whose queues change only after the log has.

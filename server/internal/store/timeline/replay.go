@@ -54,12 +54,15 @@ func (r *Recorder) EndReplay() {
 	r.endStepLocked()
 	for _, h := range r.cfg.State.Hosts() {
 		h.LockQueues()
-		for _, q := range h.Queues.ByID {
+		for _, q := range h.Queues.Agenda.Recovered() {
 			q.Stats().EndReplay()
 		}
 		h.UnlockQuiet()
 	}
 }
+
+// Reconfigure connects a follower's recorder to the leader that takes over its state. Nothing else may use the recorder meanwhile.
+func (r *Recorder) Reconfigure(cfg Config) { r.cfg = cfg }
 
 func (r *Recorder) endStepLocked() {
 	to := r.step.to.Load()
