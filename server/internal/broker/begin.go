@@ -94,6 +94,7 @@ func (vh *VHost) resumeQueues(now int64) (messages int) {
 		if q.Rules().Holds.HasMessages() {
 			messages += q.Ready() + q.Waiting().Total()
 		}
+		vh.broker.retention.noteIfOld(vh, q)
 	}
 	return messages
 }

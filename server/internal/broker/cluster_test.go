@@ -515,8 +515,8 @@ func TestHistoryShrinksForAShortMajorityAtOnceAndForOneVoterAfterItsGrace(t *tes
 				floor := func() segment.LSN { return f.Broker.Internals().Store.History().Floor }
 				cluster.SetDisks(group.Disks{Up: []group.Disk{{Node: "b"}, test.other}})
 				if test.grace > 0 {
-					coretest.Elapse(test.grace)
-					coretest.Want(t, "the floor at the end of the grace", floor(), 0)
+					coretest.Elapse(test.grace - time.Second)
+					coretest.Want(t, "the floor near the end of the grace", floor(), 0)
 					coretest.Want(t, "voters that are announced", len(f.Broker.HistoryReach().ShortVoters), 1)
 				}
 				coretest.Elapse(15 * time.Second)

@@ -16,6 +16,12 @@ type retentionWorker struct {
 	broker *Broker
 	kick   chan struct{} // capacity 1
 	view   *wal.View     // owned by the goroutine
+	old    []oldStream   // likewise, once it runs
+}
+
+type oldStream struct {
+	vhost *VHost
+	queue *queue.Queue
 }
 
 func newRetentionWorker(b *Broker) *retentionWorker {
@@ -37,21 +43,21 @@ func (r *retentionWorker) run(stop <-chan struct{}) {
 	}
 }
 
+// noteIfOld notes a recovered queue if it is a stream of an older version. It must be called before run.
+func (r *retentionWorker) noteIfOld(vh *VHost, q *queue.Queue) {
+	if q.Stream && !q.CountsHeaders && q.AsStream().State().HeadersAfter == 0 {
+		r.old = append(r.old, oldStream{vh, q})
+	}
+}
+
 // convertOldStreams makes the streams of older versions count the overhead of new messages. After an error, the next start does that.
 func (r *retentionWorker) convertOldStreams() {
-	for vh := range r.broker.hosts {
-		var old []*queue.Queue
-		for q := range vh.QueuesInTurn {
-			if q.Stream && !q.CountsHeaders && q.AsStream().State().HeadersAfter == 0 {
-				old = append(old, q)
-			}
-		}
-		for _, q := range old {
-			if state.CountHeaders(r.broker.term, vh.Host.Host, q, r.broker.log.Last()) != nil {
-				return
-			}
+	for _, s := range r.old {
+		if state.CountHeaders(r.broker.term, s.vhost.Host.Host, s.queue, r.broker.log.Last()) != nil {
+			break
 		}
 	}
+	r.old = nil
 }
 
 // shedRetry is the delay in ms before a failed removal of a stream's messages is retried. The usual cause is a full disk.

@@ -71,9 +71,6 @@ func awaitConversion(f *coretest.Fixture, name string) {
 func TestUpgradeRemovesNothingFromAStream(t *testing.T) {
 	coretest.InEveryEnd(t, func(t *testing.T, end func(*coretest.Fixture)) {
 		f := coretest.Open(t)
-		declareOldStream(f, "earlier")
-		f.Restart()
-		awaitConversion(f, "earlier") // so that this run does not convert the next one
 		declareOldStream(f, "s")
 		sendHeaders(f.Client(), "s", 50)
 		f.Client().SendConfirmed("s", "last")
