@@ -56,7 +56,10 @@ func TestListsThatHaveFailed(t *testing.T) {
 }
 
 // falseAlarm matches what a node logs if it has lost data. No fault here damages a synced byte.
-var falseAlarm = regexp.MustCompile(`.*(damaged|has lost records|may be missing|unusable).*`)
+var falseAlarm = regexp.MustCompile(`.*(damaged|corrupt|has lost records|may be missing|unusable).*`)
+
+// tornWrite is part of the warning about an unsynced write that a power cut has torn.
+const tornWrite = "unless a crash interrupted that write"
 
 // play runs clients while the faults come and go. The seed decides on raft ids and election timeouts.
 func play(t *testing.T, seed uint64, p plan) {
@@ -105,8 +108,10 @@ func play(t *testing.T, seed uint64, p plan) {
 			m.Kill()
 			m.Verify()
 		}
-		if line := falseAlarm.FindString(s.Logged()); line != "" {
-			s.Errorf("a fault was taken for damage: %s", line)
+		for _, line := range falseAlarm.FindAllString(s.Logged(), -1) {
+			if !strings.Contains(line, tornWrite) {
+				s.Errorf("a fault was taken for damage: %s", line)
+			}
 		}
 		if s.Promotions.Load() == 0 {
 			s.Error("no promotion was compared with a fresh start")
