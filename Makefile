@@ -365,7 +365,7 @@ bench-compare: build ## the workloads of SUITE on Millrace, and on RabbitMQ and 
 # Data is below TMPDIR, which must not be a memory file system and needs 12 GiB.
 .PHONY: bench-cluster
 bench-cluster: build ## clusters on this machine: throughput beside RabbitMQ, serial time, fail-over, groups and shards; ARGS="-only failover"
-	$(FIGURES) -only throughput,serial,failover,groups,shards $(ARGS)
+	$(FIGURES) -only throughput,serial,failover,failover-sessions,disruptions,groups,shards $(ARGS)
 
 .PHONY: bench-backup
 bench-backup: build ## compression of cold backlogs; a continuous backup's seconds at risk, cost and restore speed; ARGS="-to s3://bucket/prefix"

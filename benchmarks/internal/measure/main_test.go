@@ -54,6 +54,7 @@ func TestBadFlagsAreRefusedBeforeAnythingStarts(t *testing.T) {
 		"-millrace amqp://127.0.0.1": "must be the path of an executable",
 		"-store -match W3":           "whole parts",
 		"-volume-rows drain,all":     `"all" is not one of drain,`,
+		"-events leader,all":         `"all" is not one of leader,`,
 		"apps":                       `unexpected argument "apps"`,
 	} {
 		var out, errOut strings.Builder

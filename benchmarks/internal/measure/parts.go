@@ -19,6 +19,7 @@ type measureFunc func(context.Context, *trial) error
 func newParts(flags *flag.FlagSet) (parts []part, validate func() error) {
 	aged, selector, tests := newAgedBench(flags), newSelectorBench(flags), newTestBench(flags)
 	failover, spread, volume := newFailoverBench(flags), newSpreadBench(flags), newVolumeBench(flags)
+	disruptions := newDisruptionBench(flags)
 	parts = []part{
 		{"compare", plan{rounds: 3, scale: 0.25, lavinMQ: true}.measure},
 		{"apps", plan{rounds: 3, scale: 0.5, lavinMQ: true}.measure},
@@ -32,6 +33,7 @@ func newParts(flags *flag.FlagSet) (parts []part, validate func() error) {
 		{"serial", measureSerial},
 		{"failover", failover.measure},
 		{"failover-sessions", failover.measureSessions},
+		{"disruptions", disruptions.measure},
 		{"groups", spread.measureGroups},
 		{"shards", spread.measureShards},
 		{"backup", newBackupBench(flags).measure},
@@ -40,5 +42,7 @@ func newParts(flags *flag.FlagSet) (parts []part, validate func() error) {
 		{"aged-streams", aged.measureStreams},
 		{"volume", volume.measure},
 	}
-	return parts, func() error { return cmp.Or(selector.validate(), aged.validate(), volume.validate()) }
+	return parts, func() error {
+		return cmp.Or(selector.validate(), aged.validate(), volume.validate(), disruptions.validate())
+	}
 }

@@ -18,6 +18,7 @@ type RabbitMQ struct {
 	Dir      string          // an empty folder
 	Settings string          // further lines of rabbitmq.conf
 	Plugins  []string        // plugins to enable
+	MQTT     bool            // enables that plugin, with a port for each node
 	Prepare  func(*exec.Cmd) // optional; called before the start of each process
 
 	// Start sets the other fields.
@@ -32,6 +33,7 @@ type RabbitMQ struct {
 type RabbitMQNode struct {
 	*Process        // the latest
 	AMQP     string // host:port
+	MQTT     string // host:port, or "" without the plugin
 
 	name string
 	env  []string
@@ -44,6 +46,9 @@ func (r *RabbitMQ) Start(ctx context.Context, count int) error {
 		return err
 	}
 	epmd := fmt.Sprint(ports[0])
+	if r.MQTT {
+		r.Plugins = append(slices.Clone(r.Plugins), "rabbitmq_mqtt")
+	}
 	if err := r.configure(epmd, ports[1:1+count], ports[1+count:]); err != nil {
 		return err
 	}
@@ -89,6 +94,14 @@ func (r *RabbitMQ) configure(epmdPort string, amqpPorts, distributionPorts []int
 	}
 	for i, n := range r.Nodes {
 		file, settings := "rabbitmq.conf", "listeners.tcp.1 = "+n.AMQP+"\n"
+		if r.MQTT {
+			ports, reserveErr := r.ports.Reserve("127.0.0.1", 1)
+			if reserveErr != nil {
+				return reserveErr
+			}
+			n.MQTT = fmt.Sprint("127.0.0.1:", ports[0])
+			settings += "mqtt.listeners.tcp.1 = " + n.MQTT + "\n"
+		}
 		if len(r.Nodes) > 1 {
 			file, settings = fmt.Sprintf("rabbitmq-%d.conf", i+1), settings+peers
 		}
@@ -101,14 +114,22 @@ func (r *RabbitMQ) configure(epmdPort string, amqpPorts, distributionPorts []int
 }
 
 // StartNodes starts all nodes on their folders, and waits until they serve clients. Call it to restart them after they were killed.
-func (r *RabbitMQ) StartNodes(ctx context.Context) (err error) {
-	for _, n := range r.Nodes {
+func (r *RabbitMQ) StartNodes(ctx context.Context) error { return r.startNodes(ctx, r.Nodes...) }
+
+// StartNode is StartNodes for one node that has exited.
+func (r *RabbitMQ) StartNode(ctx context.Context, n *RabbitMQNode) error { return r.startNodes(ctx, n) }
+
+func (r *RabbitMQ) startNodes(ctx context.Context, nodes ...*RabbitMQNode) (err error) {
+	for _, n := range nodes {
 		if n.Process, err = r.start(n.env, filepath.Join(r.Home, "sbin", "rabbitmq-server")); err != nil {
 			return err
 		}
 	}
-	for _, n := range r.Nodes {
-		if err := n.AwaitAMQP(ctx, n.AMQP); err != nil {
+	for _, n := range nodes {
+		if err = n.AwaitAMQP(ctx, n.AMQP); err == nil && n.MQTT != "" {
+			err = n.AwaitPort(ctx, n.MQTT)
+		}
+		if err != nil {
 			return fmt.Errorf("start the RabbitMQ in %s: %w\n%s", r.Home, err, &n.Output)
 		}
 	}
