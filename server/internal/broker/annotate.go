@@ -20,8 +20,8 @@ func (s *Session) AnnotationsOf(entries wire.Value, o queue.Outcome) *Annotation
 	a := &Annotations{section: message.OutcomeAnnotations(entries)}
 	if o != queue.Rejected && o != queue.Declined {
 		b := s.connection.vhost.broker
-		if due := message.DueOf(entries, b.TimeOfDay(b.Now())); due != 0 {
-			a.due = b.fromTimeOfDay(due)
+		if due := message.DueOf(entries, b.TimeOfDay().Now()); due != 0 {
+			a.due = b.TimeOfDay().toBrokerTime(due)
 		}
 	}
 	return a

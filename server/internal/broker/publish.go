@@ -74,7 +74,7 @@ func (s *Session) readHeaders(p *message.Message, scheduled, hasCopies bool) (co
 		copies, err = s.connection.routes.carbonCopies(p)
 	}
 	if scheduled && err == nil {
-		err = p.Schedule(s.connection.vhost.broker.fromTimeOfDay)
+		err = p.Schedule(s.connection.vhost.broker.TimeOfDay().toBrokerTime)
 	}
 	return copies, err
 }

@@ -20,13 +20,21 @@ const (
 	catchUpPause  = time.Minute
 )
 
+// TimeOfDay is the part of a broker that compares its time with the time of day, and converts between them. Times are in ms since 1970.
+type TimeOfDay struct{ of *Broker }
+
+// TimeOfDay returns that part.
+func (b *Broker) TimeOfDay() TimeOfDay { return TimeOfDay{b} }
+
 // SetAhead notes how far the broker's time is ahead of the clocks of its cluster's majority. From then on the machine's own clock does not
 // count. The caller must repeat it regularly, and must slow the broker's time down until the difference is gone.
-func (b *Broker) SetAhead(by time.Duration) { b.clock.time.byMajority.Store(new(by.Milliseconds())) }
+func (d TimeOfDay) SetAhead(by time.Duration) {
+	d.of.clock.time.byMajority.Store(new(by.Milliseconds()))
+}
 
 // Ahead returns how far the broker's time is ahead of the time of day, or 0.
-func (b *Broker) Ahead() time.Duration {
-	t, ms := b.clock.time, int64(0)
+func (d TimeOfDay) Ahead() time.Duration {
+	t, ms := d.of.clock.time, int64(0)
 	if known := t.byMajority.Load(); known != nil {
 		ms = *known
 	} else {
@@ -39,20 +47,23 @@ func (b *Broker) Ahead() time.Duration {
 }
 
 // conversion returns the ms between a time of day and the broker's time for the same moment.
-func (b *Broker) conversion() int64 {
-	if ahead := b.Ahead(); ahead < unsetClock {
+func (d TimeOfDay) conversion() int64 {
+	if ahead := d.Ahead(); ahead < unsetClock {
 		return ahead.Milliseconds()
 	}
 	return 0
 }
 
-// TimeOfDay converts a broker's time to a time of day, both in ms since 1970.
-func (b *Broker) TimeOfDay(ms int64) int64 { return ms - b.conversion() }
+// At converts a broker's time to a time of day.
+func (d TimeOfDay) At(ms int64) int64 { return ms - d.conversion() }
 
-// fromTimeOfDay returns a broker's time that comes no sooner than a time of day. In a cluster it may come later, by up to the difference.
-func (b *Broker) fromTimeOfDay(ms int64) int64 {
-	ahead := b.conversion()
-	if b.clock.time.byMajority.Load() != nil && ms > b.Now()-ahead+catchUpFactor*ahead+catchUpPause.Milliseconds() {
+// Now returns the time of day. In a cluster it is that of the majority.
+func (d TimeOfDay) Now() int64 { return d.At(d.of.Now()) }
+
+// toBrokerTime returns a broker's time that comes no sooner than a time of day. In a cluster it may come later, by up to the difference.
+func (d TimeOfDay) toBrokerTime(ms int64) int64 {
+	ahead := d.conversion()
+	if d.of.clock.time.byMajority.Load() != nil && ms > d.Now()+catchUpFactor*ahead+catchUpPause.Milliseconds() {
 		return ms // the difference is gone by then
 	}
 	return ms + ahead

@@ -48,7 +48,8 @@ func TestDeliveryTimeIsKeptAfterTheClockIsCorrected(t *testing.T) {
 				f := coretest.OpenOn(t, m, eightHours)
 				c := f.Client()
 				c.DelayedExchange("later", "fanout", "q", "")
-				if m.Set(0); restarts {
+				m.Set(0)
+				if restarts {
 					f.Restart()
 					c = f.Client()
 				}
@@ -83,7 +84,7 @@ func TestStopRemovesTheDifferenceAndExpiresNothing(t *testing.T) {
 	for _, stop := range []struct{ until, ahead time.Duration }{{0, eightHours}, {5 * time.Hour, 3 * time.Hour}, {eightHours, 0}} {
 		m.Set(stop.until)
 		f.Restart()
-		coretest.Want(t, "ahead", f.Broker.Ahead().Round(time.Hour), stop.ahead)
+		coretest.Want(t, "ahead", f.Broker.TimeOfDay().Ahead().Round(time.Hour), stop.ahead)
 		coretest.Want(t, "ready", f.Client().Ready("q"), 1)
 	}
 }
@@ -104,7 +105,7 @@ func TestClusterConvertsDeliveryTimesOnlyUntilItHasCaughtUp(t *testing.T) {
 	t.Parallel()
 	m := &coretest.Clocks{}
 	f := coretest.OpenOn(t, m, eightHours)
-	f.Broker.SetAhead(eightHours) // this machine's clock is still wrong
+	f.Broker.TimeOfDay().SetAhead(eightHours) // this machine's clock is still wrong
 	coretest.Want(t, "soon", dueIn(f, "soon", time.Hour), time.Hour)
 	coretest.Want(t, "next week", dueIn(f, "week", 7*aDay), 7*aDay-eightHours)
 }

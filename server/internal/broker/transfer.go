@@ -59,7 +59,7 @@ func (s *Session) routeTransferred(p *message.Message, to Transfer) (*state.Rout
 	if err != nil {
 		return nil, err
 	}
-	p.ScheduleTransferred(to.Ticket, c.vhost.broker.fromTimeOfDay)
+	p.ScheduleTransferred(to.Ticket, c.vhost.broker.TimeOfDay().toBrokerTime)
 	return route, nil
 }
 

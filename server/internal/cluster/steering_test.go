@@ -62,7 +62,7 @@ func TestLateClockOfTheFounderIsCorrectedAtOnce(t *testing.T) {
 // wantAhead checks by how much the leader converts the times of day that clients give.
 func wantAhead(s *simtest.Sim, want time.Duration) {
 	s.Helper()
-	if got := s.Leader().Serving().Ahead(); (got - want).Abs() > want/16 {
+	if got := s.Leader().Serving().TimeOfDay().Ahead(); (got - want).Abs() > want/16 {
 		s.Fatalf("the leader takes its time to be ahead by %v, want %v", got, want)
 	}
 }

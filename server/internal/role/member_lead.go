@@ -150,4 +150,4 @@ func (l leader) Now() int64 { return l.term.broker.Now() }
 func (l leader) AdjustTime(by time.Duration) { l.term.broker.AdjustTime(by) }
 
 // SetAhead implements cluster.Leader.
-func (l leader) SetAhead(by time.Duration) { l.term.broker.SetAhead(by) }
+func (l leader) SetAhead(by time.Duration) { l.term.broker.TimeOfDay().SetAhead(by) }

@@ -356,7 +356,7 @@ func (m *Monitor) machine(certificates []Certificate) []Finding {
 	if f, ok := CountMappings().finding(); ok {
 		found = append(found, f)
 	}
-	if ahead := m.broker.Ahead(); ahead >= reportedAhead {
+	if ahead := m.broker.TimeOfDay().Ahead(); ahead >= reportedAhead {
 		found = append(found, Finding{
 			Kind: TimeAhead,
 			Text: fmt.Sprintf("the broker's time is %s ahead of the clock, which was set back; messages that were scheduled before then can be early",

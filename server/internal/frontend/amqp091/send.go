@@ -105,7 +105,7 @@ func (c *conn) withReturns(d *queue.Delivery, header []byte, due int64) []byte {
 	}
 	if d.Consumer.Transfers {
 		if due != 0 && d.Consumer.Reading.Finder != nil && !d.Redelivered {
-			return message.WithDeliveryTime(header, c.Config.Broker.TimeOfDay(due))
+			return message.WithDeliveryTime(header, c.Config.Broker.TimeOfDay().At(due))
 		}
 		return header
 	}

@@ -34,7 +34,7 @@ func (c *conn) publishOwnWill() {
 // resumeOwner returns the login that the will of an absent client is published with. A will without a delay was due when its
 // connection ended, while its login was still valid, so only a delayed will expires with the login.
 func (s *Server) resumeOwner(one *session) (access.Login, error) {
-	if one.will.delay > 0 && one.will.owner.Expired(s.broker.TimeOfDay(s.broker.Now())) {
+	if one.will.delay > 0 && one.will.owner.Expired(s.broker.TimeOfDay().Now()) {
 		return access.Login{}, broker.LoginExpired
 	}
 	login, err := s.broker.Control().ResumeClient(one.will.owner, one.key.vhost.Name)

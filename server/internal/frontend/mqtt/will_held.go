@@ -70,7 +70,8 @@ func (all *heldWills) remove(hash uint64, one *session) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	if equal := all.byHash[hash]; equal != nil {
-		if delete(equal.sessions, one); len(equal.sessions) == 0 {
+		delete(equal.sessions, one)
+		if len(equal.sessions) == 0 {
 			delete(all.byHash, hash)
 		}
 	}

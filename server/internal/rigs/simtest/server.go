@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"time"
 
 	"github.com/millrace-mq/millrace/server/internal/broker"
 )
@@ -30,6 +31,9 @@ func (s *Server) FinishDeliveries(ctx context.Context) {
 		<-ctx.Done()
 	}
 }
+
+// SetAhead implements cluster.Leader.
+func (s *Server) SetAhead(by time.Duration) { s.TimeOfDay().SetAhead(by) }
 
 // Close implements cluster.Leader.
 func (s *Server) Close() error {
