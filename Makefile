@@ -230,7 +230,7 @@ simulation: ## random faults and power cuts on a cluster in fake time, for SEEDS
 	$(STRICT_TEST) -count=1 -timeout 0 -run '^TestRandomFaults$$' ./server/internal/rigs/simtest $(ARGS) -args -sim.seeds=$(SEEDS)
 
 .PHONY: simulation-controls
-simulation-controls: ## the same with a commit without a majority, and with a follower that answers before its sync; both must be caught
+simulation-controls: ## the same with a commit without a majority, an answer before the sync, and a wrong state after a promotion; each must be caught
 	go run ./server/internal/rigs/simtest/controls
 
 .PHONY: chaos

@@ -50,9 +50,16 @@ func (c *clients) start(ctx context.Context, running *sync.WaitGroup) {
 		return errors.Join(err, client.DeclareQueues())
 	})
 	for _, m := range c.Machines {
-		sent := 0
+		sent, term := 0, uint64(0)
+		declare := func(ctx context.Context, client *simtest.Client) error {
+			if client.Server.Term != term {
+				term = client.Server.Term
+				c.wantNoTransientQueues(client)
+			}
+			return changeTopology(ctx, client)
+		}
 		publish := func(ctx context.Context, client *simtest.Client) error { return c.publish(ctx, client, m.Name, &sent) }
-		for _, work := range []func(context.Context, *simtest.Client) error{publish, c.work, changeTopology} {
+		for _, work := range []func(context.Context, *simtest.Client) error{publish, c.work, declare} {
 			running.Go(func() {
 				for chans.Sleep(ctx, 50*time.Millisecond) {
 					_ = m.ConnectGroup(c.group, func(client *simtest.Client) error { return work(ctx, client) }) // faults end connections
@@ -177,6 +184,15 @@ func changeTopology(ctx context.Context, client *simtest.Client) (err error) {
 		}
 	}
 	return err
+}
+
+// wantNoTransientQueues checks a new leader. Digests cannot: a replay of its log would keep the queues that it has forgotten to delete.
+func (c *clients) wantNoTransientQueues(client *simtest.Client) {
+	for _, name := range []string{"transient", "exclusive"} {
+		if _, err := client.DeclareQueue(topology.QueueDeclaration{Name: name, Passive: true, AcceptsAny: true}); err == nil {
+			c.Errorf("group %d: the queue %q has survived into term %d", c.group, name, client.Server.Term)
+		}
+	}
 }
 
 // promoted makes a new leader the source of the ledger, before it can remove any record.

@@ -12,7 +12,7 @@
 // [Machine.Kill] leaves the files whole, so that a test can damage them exactly. [Sim.CutPower] tears all that is unsynced: the log, the
 // index, the member file and a copy that is being received.
 //
-// At every promotion, the new leader's digest must equal that of a fresh start from a copy of its log.
+// At every promotion, the new leader's digest must equal that of a fresh start from a copy of its log, at the same record.
 //
 // # Random faults
 //
@@ -21,7 +21,7 @@
 // the same state, and no node may have taken a fault for damage. `make unit` plays 30 seeds. A seed takes about 1.5 CPU seconds.
 //
 //	make simulation SEEDS=300-1999
-//	make simulation-controls   # breaks replication in two ways, and the seeds must notice both
+//	make simulation-controls   # breaks the cluster in three ways, and the seeds must notice each
 //
 // A seed repeats its faults, but not the order in which goroutines run. A failed run prints its list, with the node and the fake time
 // of each fault. Save that in testdata, where each test run replays it, and repeat it until it fails again:

@@ -144,6 +144,14 @@ func (m *Machine) lead(cfg broker.Config, group int, t cluster.Takeover) (cluste
 	if group > 0 {
 		cfg.Data, cfg.Logger = groupdir.Path(cfg.Data, group), cfg.Logger.With("group", group)
 	}
+	var fresh string
+	if !m.SkipsReplays.Load() {
+		var err error
+		if fresh, err = m.copyLog(cfg.Data); err != nil {
+			return nil, err
+		}
+		defer os.RemoveAll(fresh)
+	}
 	b, err := broker.Open(cfg)
 	if err != nil {
 		return nil, err
@@ -152,8 +160,11 @@ func (m *Machine) lead(cfg broker.Config, group int, t cluster.Takeover) (cluste
 	if promoted := m.Sim.Promoted; promoted != nil {
 		promoted(s)
 	}
-	if !m.SkipsReplays.Load() {
-		s.compareWithReplay(cfg.Data)
+	if fresh == "" {
+		return s, nil
+	}
+	if err := s.compareWithFreshStart(fresh); err != nil {
+		m.Sim.Errorf("%s, promoted in term %d of group %d: %v", m.Name, s.Term, group, err)
 	}
 	return s, nil
 }

@@ -3,51 +3,42 @@ package simtest
 import (
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/cluster/follower"
 	"github.com/millrace-mq/millrace/server/internal/state"
 	"github.com/millrace-mq/millrace/wal"
 )
 
-// errMoved says that the broker's own workers have changed the log while it was copied.
-var errMoved = errors.New("the log keeps changing")
-
-// compareWithReplay fails the test unless a broker that has just opened has the state of a fresh start from a copy of its log. That start
-// has no index, so it shares nothing with what the broker has taken over from its follower. It takes no fake time.
-func (s *Server) compareWithReplay(data string) {
-	sim, err := s.Machine.Sim, errMoved
-	for attempt := 0; attempt < 100 && errors.Is(err, errMoved); attempt++ {
-		var got state.Digest
-		if got, err = s.Digest(); err != nil { // its term has ended, or its disk is full
-			sim.Note("%s has no digest to compare: %v", s.Machine.Name, err)
-			return
+// copyLog copies the closed log of a node that is about to lead to a new data folder.
+func (m *Machine) copyLog(data string) (fresh string, err error) {
+	if fresh, err = os.MkdirTemp(filepath.Dir(m.Data), "fresh"); err != nil {
+		return "", err
+	}
+	from, to := filepath.Join(data, "log"), filepath.Join(fresh, "log")
+	entries, err := os.ReadDir(from)
+	err = errors.Join(err, os.Mkdir(to, 0o750))
+	for _, entry := range entries {
+		if ext := filepath.Ext(entry.Name()); ext == ".seg" || ext == ".old" {
+			contents, failed := os.ReadFile(filepath.Join(from, entry.Name()))
+			err = errors.Join(err, failed, os.WriteFile(filepath.Join(to, entry.Name()), contents, 0o640))
 		}
-		err = s.compare(&got, data)
 	}
-	if err != nil {
-		sim.Note("the promotion of %s fails its check", s.Machine.Name)
-		sim.Errorf("%s, promoted in term %d of group %d: %v", s.Machine.Name, s.Term, s.Group, err)
-	}
-	sim.Promotions.Add(1)
+	return fresh, err
 }
 
-func (s *Server) compare(got *state.Digest, data string) error {
-	fresh, err := os.MkdirTemp(filepath.Dir(s.Machine.Data), "replay")
-	if err != nil {
-		return err
-	}
-	defer os.RemoveAll(fresh)
-	if err := copyLog(filepath.Join(data, "log"), filepath.Join(fresh, "log")); err != nil {
-		return err
-	}
-	if s.Log().Last() != got.LSN {
-		return errMoved
+// compareWithFreshStart compares a broker that has just opened with a follower that starts from the folder of copyLog. That has no index,
+// so it shares nothing with what the broker has taken over. It takes no fake time.
+func (s *Server) compareWithFreshStart(fresh string) error {
+	sim := s.Machine.Sim
+	promoted, err := s.Digest()
+	if err != nil { // its term has ended, or its disk is full
+		sim.Note("%s has no digest to compare: %v", s.Machine.Name, err)
+		return nil
 	}
 	f, err := follower.Open(follower.Config{
 		Data: fresh, SegmentSize: s.Machine.SegmentSize, Replicated: true, SkipsFilters: true, IndexFS: vfs.NewMem(),
@@ -56,37 +47,48 @@ func (s *Server) compare(got *state.Digest, data string) error {
 	if err != nil {
 		return fmt.Errorf("a fresh start: %w", err)
 	}
-	want, err := f.Digest()
-	if err := errors.Join(err, f.Close()); err != nil {
-		return fmt.Errorf("a fresh start: %w", err)
-	}
-	if found := want.Differences(got); found != nil || want.LSN != got.LSN {
-		return fmt.Errorf("its state at record %d differs from a fresh start's at %d: %q", got.LSN, want.LSN, found)
-	}
-	return nil
+	sim.Promotions.Add(1)
+	return errors.Join(s.replay(f, &promoted), f.Close())
 }
 
-// copyLog copies the files of an open log. [wal.Log.Hold] would wait for a mutex, and so could stop fake time.
-func copyLog(from, to string) error {
-	before, err := recordFiles(from)
-	err = errors.Join(err, os.Mkdir(to, 0o750))
-	for _, name := range before {
-		data, failed := os.ReadFile(filepath.Join(from, name))
-		err = errors.Join(err, failed, os.WriteFile(filepath.Join(to, name), data, 0o640))
-	}
-	after, failed := recordFiles(from)
-	if errors.Is(err, fs.ErrNotExist) || !slices.Equal(before, after) {
-		return errMoved
-	}
-	return errors.Join(err, failed)
-}
-
-func recordFiles(dir string) (names []string, err error) {
-	entries, err := os.ReadDir(dir)
-	for _, entry := range entries {
-		if ext := filepath.Ext(entry.Name()); ext == ".seg" || ext == ".old" {
-			names = append(names, entry.Name())
+// replay gives the follower what the broker has logged up to its digest. That begins with a snapshot of the broker's topology, which could
+// pass a mistake on to the follower. So the snapshot must change nothing.
+func (s *Server) replay(f *follower.Follower, promoted *state.Digest) error {
+	entries := s.Log().Entries(f.Applied() + 1)
+	takeWhile := func(more func(next segment.LSN) bool) (state.Digest, error) {
+		for f.Applied() < promoted.LSN && more(f.Applied()+1) {
+			entry, err := entries.Next()
+			if err == nil {
+				err = f.Take(entry)
+			}
+			if err != nil {
+				return state.Digest{}, err
+			}
 		}
+		return f.Digest()
 	}
-	return names, err
+	start, err := f.Digest()
+	if err != nil {
+		return err
+	}
+	snapshot, err := takeWhile(s.isSnapshot)
+	if err != nil {
+		return err
+	}
+	start.LSN = snapshot.LSN
+	if found := snapshot.Differences(&start); found != nil {
+		return fmt.Errorf("its snapshot differs from a fresh start's state: %q", found)
+	}
+	end, err := takeWhile(func(segment.LSN) bool { return true })
+	if found := promoted.Differences(&end); err == nil && found != nil {
+		return fmt.Errorf("its digest differs from a fresh start's: %q", found)
+	}
+	return err
+}
+
+func (s *Server) isSnapshot(lsn segment.LSN) bool {
+	view := s.NewView()
+	defer view.Release()
+	record, err := view.Record(lsn)
+	return err == nil && record.Kind() == segment.KindTopologySnapshot // Entries reports the error
 }
