@@ -36,7 +36,6 @@ type sparePool struct {
 	next         uint64        // number of the next spare file
 	needed       int64         // least size that the newest segment needed
 	wanted       int64         // size of the spare that an append waits for, or 0
-	waiting      int           // goroutines in awaitLocked
 	err          error         // why the last attempt to make a spare failed; nil allows another
 	reserveInUse bool          // only vital batches are admitted
 	reserveOwed  bool          // a reserve file was deleted; its successor may go below Config.KeepFree
@@ -56,13 +55,6 @@ func (sp *sparePool) init(l *Log) {
 
 // SetKeepFree changes Config.KeepFree while the log is open. It frees no space that is already in use.
 func (l *Log) SetKeepFree(bytes uint64) { l.spares.keepFree.Store(bytes) }
-
-// AwaitsFile reports whether an append is waiting for the next segment's file. Such an append does not hold up [Log.Barrier].
-func (l *Log) AwaitsFile() bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.spares.waiting > 0
-}
 
 // admitsLocked reports whether a batch may use the active segment. If not, it has waited with the lock released, and the caller must
 // check everything again.
@@ -212,8 +204,8 @@ func (sp *sparePool) awaitLocked(size int64, reserve int) error {
 	sp.err = nil
 	wake(sp.log.wakePreallocator)
 	before := sp.log.mu.active
-	sp.waiting++
-	defer func() { sp.waiting-- }()
+	sp.log.Sharing.awaitingFile.Add(1)
+	defer sp.log.Sharing.awaitingFile.Add(-1)
 	for {
 		switch {
 		case sp.log.mu.stopped != nil:

@@ -28,7 +28,7 @@ func (c *Connection) RelayInterrupted() bool {
 // AwaitRelayedAcks waits for the jobs of the clients whose relay is draining, until ctx ends. It then stops their deliveries, and waits for
 // the acks that are under way.
 func (b *Broker) AwaitRelayedAcks(ctx context.Context) {
-	w := b.newWindDown(ctx, true)
+	w := newWindDown(ctx, b, true)
 	w.awaitJobs(ctx)
 	w.review(queue.WindDown{Stopped: true})
 	b.awaitAcks(context.WithoutCancel(ctx), (*Connection).draining)

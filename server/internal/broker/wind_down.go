@@ -36,7 +36,7 @@ type windDownState struct {
 }
 
 // newWindDown begins a wait that ends at the deadline of ctx.
-func (b *Broker) newWindDown(ctx context.Context, relayed bool) *windDown {
+func newWindDown(ctx context.Context, b *Broker, relayed bool) *windDown {
 	w := &windDown{broker: b, relayed: relayed, began: b.Now()}
 	if due, ok := ctx.Deadline(); ok {
 		w.lateAt = due.Add(-min(lastJobTime, time.Until(due)/2))
@@ -45,15 +45,15 @@ func (b *Broker) newWindDown(ctx context.Context, relayed bool) *windDown {
 }
 
 // handoverWindDown returns the wind-down of all clients, and begins it if necessary.
-func (b *Broker) handoverWindDown(ctx context.Context) *windDown {
-	b.handover.windDown.CompareAndSwap(nil, b.newWindDown(ctx, false))
+func handoverWindDown(ctx context.Context, b *Broker) *windDown {
+	b.handover.windDown.CompareAndSwap(nil, newWindDown(ctx, b, false))
 	return b.handover.windDown.Load()
 }
 
 // HoldLongJobs keeps new jobs from slow consumers, and serves the quick ones until ctx or the term ends. It is for a leader that will call
 // FinishDeliveries, but must first wait for something else. The deadline of ctx is that of both waits.
 func (b *Broker) HoldLongJobs(ctx context.Context) {
-	w := b.handoverWindDown(ctx)
+	w := handoverWindDown(ctx, b)
 	for !b.term.Ended() && !b.handover.finishing.Load() {
 		w.review(queue.WindDown{ServesQuick: true})
 		if !chans.Sleep(ctx, windDownInterval) {
@@ -66,7 +66,7 @@ func (b *Broker) HoldLongJobs(ctx context.Context) {
 // otherwise served as usual. Only a cluster's leader may call it, and must call Drain next.
 func (b *Broker) FinishDeliveries(ctx context.Context) {
 	b.handover.finishing.Store(true)
-	b.handoverWindDown(ctx).awaitJobs(ctx)
+	handoverWindDown(ctx, b).awaitJobs(ctx)
 }
 
 // awaitJobs returns when no job is running and none can begin, or when ctx or the term ends.
@@ -109,7 +109,7 @@ func (w *windDown) reviewLocked(clients []*Connection, rules queue.WindDown) (fo
 			if w.relayed == draining || !s.WindsDown() { // a relay's stop comes before the handover
 				s.WindDown(rules, now)
 			}
-			found.add(windDownState{s.ReviewJobs(now), s.MayAwaitReply() || len(s.Replies.consumers) > 0})
+			found.add(windDownState{s.ReviewJobs(now), s.MayAwaitReply() || s.Replies.consuming()})
 		}
 	}
 	if w.relayed && found.callers && slices.ContainsFunc(clients, w.hasEarlierJobLocked) { // its worker may be on another node

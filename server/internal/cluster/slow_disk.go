@@ -45,7 +45,7 @@ func (o *opening) watchDiskLocked() (blocked time.Duration) {
 func (o *opening) probeAppends(lags bool) {
 	r := o.replica
 	o.log.Barrier() // a write that hangs holds the append lock, and leaves nothing unsynced
-	for lags && o.log.AwaitsFile() && chans.Sleep(o.serving, r.tickLength()) {
+	for lags && o.log.Sharing.AwaitsFile() && chans.Sleep(o.serving, r.tickLength()) {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()

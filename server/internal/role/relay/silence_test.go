@@ -67,7 +67,8 @@ func TestClientsOutlastShortCutsButNotAnotherLeaderOrALongCut(t *testing.T) {
 				if isClosed() {
 					t.Error("a short cut has closed the client")
 				}
-				if end(known); !isClosed() {
+				end(known)
+				if !isClosed() {
 					t.Error("the client is still connected")
 				}
 			})
