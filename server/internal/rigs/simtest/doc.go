@@ -18,7 +18,7 @@
 //
 // TestRandomFaults turns a seed into a list of faults, and plays them while clients publish, consume and change the topology. One seed in
 // five has several groups. In the end, each confirmed message must be consumed, the conservation check must pass, all members must have
-// the same state, and no node may have taken a fault for damage. `make unit` plays 30 seeds. A seed takes about 1.5 CPU seconds.
+// the same state, and no node may have taken a fault for damage. `make unit` plays 30 seeds. A seed takes about two CPU seconds.
 //
 //	make simulation SEEDS=300-1999
 //	make simulation-controls   # breaks the cluster in three ways, and the seeds must notice each

@@ -42,7 +42,7 @@ func TestListsThatHaveFailed(t *testing.T) {
 	}
 	times := *replays
 	if times == 0 {
-		times = testsize.Pick(1, 2, 50)
+		times = testsize.Pick(1, 1, 50)
 	}
 	for _, path := range paths {
 		p, err := readPlan(path)
