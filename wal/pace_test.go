@@ -51,7 +51,7 @@ func TestBackgroundWorkTakesSmallSteps(t *testing.T) {
 		{"scrubbing", first.End, func() error { _, err := l.Scrub(ScrubPosition{}, first.Size); return err }},
 		{"reading for a filter", first.End, func() error { return ReadSealed(first, func(segment.Record, int64) error { return nil }) }},
 		{"copying", 2 * first.End, func() error {
-			return part{path: first.Path, size: first.End}.copyBytes(t.Context(), filepath.Join(t.TempDir(), "copy"))
+			return part{path: first.Path, size: first.End}.copyBytes(t.Context(), filepath.Join(t.TempDir(), "copy"), (*os.File).Sync)
 		}},
 		{"writing a footer", 1 << 20, func() error { return l.sealer.write(scratch, make([]byte, 1<<20), 0) }},
 		{"writing a topology snapshot", 1 << 20, func() error {
