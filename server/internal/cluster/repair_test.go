@@ -24,7 +24,7 @@ func sendBacklog(m *simtest.Machine) {
 // linkOf returns the segment that has a text, and a hard link to it such as a backup makes.
 func linkOf(m *simtest.Machine, text string) (path, link string) {
 	m.Sim.Helper()
-	m.SkipsReplays.Store(true) // the callers damage the file
+	m.SkipsReplays.Store(true)                                        // the callers damage the file
 	paths, _ := filepath.Glob(filepath.Join(m.Data, "log", "0*.seg")) // the pattern is valid
 	for _, path := range paths {
 		if data, err := os.ReadFile(path); err == nil && bytes.Contains(data, []byte(text)) {

@@ -58,8 +58,8 @@ func TestListsThatHaveFailed(t *testing.T) {
 // falseAlarm matches what a node logs if it has lost data. No fault here damages a synced byte.
 var falseAlarm = regexp.MustCompile(`.*(damaged|corrupt|has lost records|may be missing|unusable).*`)
 
-// tornWrite is part of the warning about an unsynced write that a power cut has torn.
-const tornWrite = "unless a crash interrupted that write"
+// tornWrite matches the warnings about unsynced writes that a power cut has torn: the last batch, or a new segment's header.
+var tornWrite = regexp.MustCompile(`unless a crash interrupted that write|damaged header rewritten`)
 
 // play runs clients while the faults come and go. The seed decides on raft ids and election timeouts.
 func play(t *testing.T, seed uint64, p plan) {
@@ -109,7 +109,7 @@ func play(t *testing.T, seed uint64, p plan) {
 			m.Verify()
 		}
 		for _, line := range falseAlarm.FindAllString(s.Logged(), -1) {
-			if !strings.Contains(line, tornWrite) {
+			if !tornWrite.MatchString(line) {
 				s.Errorf("a fault was taken for damage: %s", line)
 			}
 		}
