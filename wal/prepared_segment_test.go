@@ -193,10 +193,10 @@ func TestPowerCutWhileACatalogueIsNumbered(t *testing.T) {
 func TestPostponedSnapshotIsWrittenOnceItIsDue(t *testing.T) {
 	cfg := foresighted(2, new(atomic.Bool))
 	cfg.Dir, cfg.Disk, cfg.SegmentSize = t.TempDir(), unsyncedDisk(), 64<<10
+	cfg.SnapshotAhead.Postponed = func() int64 { return 32 << 10 }
 	start := func() *Log {
 		l, err := Open(cfg)
 		must(t, err)
-		l.PostponeSnapshot(32 << 10)
 		must(t, l.Start())
 		return l
 	}

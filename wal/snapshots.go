@@ -8,7 +8,7 @@ import "github.com/millrace-mq/millrace/segment"
 //
 // If no snapshot is ready by then, the segment begins without one. The preallocator begins another segment as soon as one is.
 //
-// In two cases a long snapshot is taken from Config.Catalogue while appends wait: at a start without [Log.PostponeSnapshot], and
+// In two cases a long snapshot is taken from Config.Catalogue while appends wait: at a start, unless it is postponed, and
 // when the disk has room for no file but the reserve. Without a snapshot the oldest segments could not be deleted.
 type SnapshotAhead struct {
 	// Long reports whether a topology snapshot would be long now. It is called under the append lock.
@@ -19,6 +19,9 @@ type SnapshotAhead struct {
 	// since is called under the append lock when the segment begins. It returns the changes since Make, of bounded length,
 	// or false if there are too many: then the snapshot is useless.
 	Make func() (snapshot *segment.Batch, since func() (*segment.Batch, bool))
+	// Postponed, if set, is called by Start. If the log already has all that a snapshot would state, it may return about how long one is.
+	// A long snapshot is then made as in a running log: in the background, once enough bytes follow the last one. Otherwise it returns 0.
+	Postponed func() (bytes int64)
 }
 
 // snapshots decides which segments begin with a topology snapshot, and writes those. A snapshot lets all older files go, but one in each
@@ -27,7 +30,7 @@ type snapshots struct {
 	log        *Log
 	prepared   *preparedSegment // for the next segment, or nil
 	overdue    bool             // the active segment should begin with a snapshot, but none was ready
-	postponed  bool             // see PostponeSnapshot
+	postponed  bool             // see postpone
 	lastAt     int64            // the log's Written at the last snapshot
 	lastBytes  int64            // length of the last snapshot
 	unwritten  []*segment.Batch // parts that a full disk has kept from the active segment
@@ -38,14 +41,19 @@ func (sn *snapshots) sizeLocked() int64                        { return sn.lastB
 func (sn *snapshots) makeDueLocked()                           { sn.lastAt = sn.log.Written() - snapshotShare*sn.lastBytes }
 func (sn *snapshots) isPrewrittenLocked(b *segment.Batch) bool { return b == sn.prewritten }
 
-// PostponeSnapshot has Start treat a long topology snapshot as a running log does: it is made in the background, once enough bytes follow
-// the last one. bytes is about its length. Call it before Start, and only if the log already has all that a snapshot would state.
-//
-// It does nothing if the log ends with a snapshot. A crash may have cut that short, and only another snapshot keeps its stale horizons
-// from taking effect.
-func (l *Log) PostponeSnapshot(bytes int64) {
+// postpone applies SnapshotAhead.Postponed at a start. It does nothing if the log ends with a snapshot. A crash may have cut that short, and
+// only another snapshot keeps its stale horizons from taking effect.
+func (sn *snapshots) postpone() {
+	l, ahead := sn.log, sn.log.cfg.SnapshotAhead
+	if ahead.Postponed == nil {
+		return
+	}
+	bytes := ahead.Postponed()
+	if bytes == 0 {
+		return
+	}
 	last := l.SnapshotLSN()
-	if kind := l.kindOf(l.Last()); last == 0 || kind == 0 || kind == segment.KindTopologySnapshot {
+	if kind := kindOf(l, l.Last()); last == 0 || kind == 0 || kind == segment.KindTopologySnapshot {
 		return
 	}
 	var since int64
@@ -54,8 +62,7 @@ func (l *Log) PostponeSnapshot(bytes int64) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if ahead := l.cfg.SnapshotAhead; ahead.Make != nil && ahead.Long() {
-		sn := &l.snapshots
+	if ahead.Long() {
 		sn.postponed, sn.lastBytes, sn.lastAt = true, bytes, l.Written()-since
 	}
 }

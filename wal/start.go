@@ -21,6 +21,7 @@ import (
 //   - The new segment comes before the sealing, so that a crash in between never looks like a clean shutdown. Recovery ends a
 //     segment where the next begins, whatever bytes follow.
 func (l *Log) Start() error {
+	l.snapshots.postpone()
 	l.mu.Lock()
 	if l.mu.started || l.mu.closed {
 		l.mu.Unlock()

@@ -13,12 +13,12 @@
 // headers of the segments a table of terms. An uncommitted suffix is cut while the log is closed. The index's database stays open, which
 // saves most of the syncs: see store.Carryover. No page of the older log files is read: see wal.Heads.
 //
-// An elected follower cuts nothing, so its broker takes over the state in memory: see store.Store.CloseToLead. That is still a start, but
-// it loads no queue, and does not wait for a long topology snapshot: see wal.Log.PostponeSnapshot.
+// An elected follower cuts nothing, so its broker takes over the state in memory: see store.CloseToLead. That is still a start, but
+// it loads no queue, and does not wait for a long topology snapshot: see wal.SnapshotAhead.
 //
 // Both roles apply a batch when they write it, and store a checkpoint only once all that it reflects is committed. Before a cut the state
-// is simply dropped, as is that of a deposed leader, and replayed from the last checkpoint. Applying only committed batches on followers was
-// rejected: it needs a second way to recover, and a cut in an open log.
+// is simply dropped, as is that of a deposed leader, and replayed from the last checkpoint. Applying only committed batches on
+// followers was rejected: it needs a second way to recover, and a cut in an open log.
 //
 // # An append
 //

@@ -20,7 +20,7 @@ type followed struct {
 	timeline *timeline.Recorder
 }
 
-// NewState returns the state for a leader's store: the one that a follower has left with [Store.CloseToLead], or else an empty one.
+// NewState returns the state for a leader's store: the one that a follower has left with [CloseToLead], or else an empty one.
 // cluster may be nil.
 func NewState(cluster group.Cluster, cfg state.Config) *state.State {
 	carrier, ok := cluster.(Carrier)
@@ -32,22 +32,22 @@ func NewState(cluster group.Cluster, cfg state.Config) *state.State {
 	return st
 }
 
-// CloseToLead is Close for a follower that has applied its whole log and is about to lead. It also leaves the state in the [Carryover], if
+// CloseToLead is [Store.Close] for a follower that has applied its whole log and is about to lead. It also leaves the state in the [Carryover], if
 // it can. The log must not be cut before the leader opens it.
-func (s *Store) CloseToLead() error {
+func CloseToLead(s *Store) error {
 	if !s.CanLead() {
 		return s.Close()
 	}
-	return s.close(&followed{s.State, s.Log.Last(), s.Checkpoints.topology, s.Checkpoints.streams, s.Timeline})
+	return closeLeaving(s, &followed{s.State, s.Log.Last(), s.Checkpoints.topology, s.Checkpoints.streams, s.Timeline})
 }
 
 // promote takes the place of a replay.
-func (s *Store) promote(f *followed) error {
+func (f *followed) promote(s *Store) error {
 	if last := s.Log.Last(); last != f.last {
 		return fmt.Errorf("%s ends with record %d, and had %d before it was reopened: %w", s.cfg.logDir(), last, f.last, segment.ErrCorrupt)
 	}
 	s.Timeline = f.timeline
-	s.Timeline.Reconfigure(s.timelineConfig())
+	s.Timeline.Reconfigure(timelineConfig(s))
 	defer s.EndFollowing().Close()
 	if err := s.Recovered(); err != nil {
 		return err
@@ -57,7 +57,11 @@ func (s *Store) promote(f *followed) error {
 	return nil
 }
 
-// snapshotBytes estimates the length of a topology snapshot of the state.
-func (f *followed) snapshotBytes() int64 {
-	return int64(max(f.state.EstimateSnapshot(), f.topology.whole))
+// postponedSnapshot implements [wal.SnapshotAhead.Postponed]. A promotion reserves no id, so its snapshot would tell the
+// other nodes nothing new.
+func postponedSnapshot(s *Store) (bytes int64) {
+	if !s.Recovery.Promoted {
+		return 0
+	}
+	return int64(max(s.EstimateSnapshot(), s.Checkpoints.topology.whole))
 }

@@ -29,7 +29,7 @@ func (s *Store) recover() error {
 	var err error = indexTooOld{}
 	f := s.followed
 	if s.followed = nil; f != nil {
-		err = s.promote(f)
+		err = f.promote(s)
 	} else if !s.compactedPastIndex() {
 		err = s.replay(&spiller{store: s})
 	}
@@ -44,9 +44,6 @@ func (s *Store) recover() error {
 	}
 	s.Recovery.Rebuilt = s.Recovery.Rebuilt || s.Index.Mark() == 0 && s.Log.Last() > 0
 	s.Scrubber.findMissingOldest()
-	if s.Recovery.Promoted {
-		s.Log.PostponeSnapshot(f.snapshotBytes())
-	}
 	return s.Log.Start()
 }
 

@@ -275,14 +275,14 @@ func (f *Follower) CopyIndex(name string) error { return f.store.CopyIndex(name)
 // Close writes a checkpoint, unless the follower has failed or its term has ended, and closes the data folder. Later calls do nothing.
 func (f *Follower) Close() error { return f.close(f.store.Close) }
 
-// CloseToLead is like Close, but leaves the state to the broker that opens the folder next: see [store.Store.CloseToLead]. No call of
+// CloseToLead is like Close, but leaves the state to the broker that opens the folder next: see [store.CloseToLead]. No call of
 // another method may be under way, or follow.
 func (f *Follower) CloseToLead() error {
 	return f.close(func() error {
 		if f.Err() != nil { // the state may be between two batches
 			return f.store.Close()
 		}
-		return f.store.CloseToLead()
+		return store.CloseToLead(f.store)
 	})
 }
 
