@@ -47,10 +47,12 @@ func (q *Queue) die(e Entry, reason string) {
 func (h *Host) settle() {
 	h.noteKeeping()
 	// The broker moves dead letters in batches of any size, and takes their queues in any order.
-	sources := map[*Queue]string{}
+	sources, served := map[*Queue]string{}, map[*Queue][]Delivery{}
 	for h.broker.effects.Unspecified == "" {
 		for _, q := range Sorted(h.Queues) {
+			before := len(h.broker.effects.Deliveries)
 			q.dispatch()
+			served[q] = append(served[q], h.broker.effects.Deliveries[before:]...)
 		}
 		deaths := h.deaths
 		if h.deaths = nil; len(deaths) == 0 {
@@ -63,6 +65,9 @@ func (h *Host) settle() {
 				h.unspecifiedIf(again && (before != source || q.noticesDeadLetterBatches()), "dead letters race with each other")
 				h.unspecifiedIf(d.refused && q.hasHad(d.Message), "a message races with its dead letter from a full queue")
 				h.unspecifiedIf(q.hasSelected() && (q.Drops() || q.prioritized()), "a dead letter races with a selector's search")
+				// The broker may hold a delivery back until its horizon is logged.
+				otherRank := func(sent Delivery) bool { return q.rank(sent.Message) != q.rank(d.Message) }
+				h.unspecifiedIf(slices.ContainsFunc(served[q], otherRank), "a dead letter races with a delivery of another priority")
 				sources[q] = source
 			}
 		}
