@@ -73,8 +73,13 @@ func (vh *VHost) readHidden(recoverers ...recoverer) error {
 		}
 		return nil
 	}
+	defer view.Release()
+	reads := 0
 	read := func(lsn segment.LSN, use func(segment.Record) error) error {
-		defer view.Release() // the records may be spread over all files of the log
+		const atOnce = 32
+		if reads++; reads%atOnce == 0 { // the records may be spread over all files of the log
+			view.Release()
+		}
 		return view.Read(lsn, use)
 	}
 	for _, rebuild := range recoverers {

@@ -1,7 +1,10 @@
 package state
 
 import (
+	"cmp"
 	"fmt"
+	"iter"
+	"slices"
 
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
@@ -108,7 +111,7 @@ func (r *Replayer) applyStart(lsn segment.LSN) (err error) {
 	for _, h := range r.state.Hosts() {
 		h.LockQueues()
 		h.Queues.Agenda.NoteStart()
-		for _, q := range h.Queues.ByID {
+		for q := range queuesByAge(h) {
 			if lsn < r.snapshotLSN { // the horizons are those of a later time
 				q.DropTransient()
 			} else {
@@ -128,7 +131,7 @@ func (r *Replayer) applyStart(lsn segment.LSN) (err error) {
 func (s *State) Recovered() error {
 	for _, h := range s.Hosts() {
 		h.Queues.Agenda.Rewound = s.Used.rewound
-		for _, q := range h.Queues.ByID {
+		for q := range queuesByAge(h) {
 			var err error
 			if s.cfg.Follows {
 				q.DropTransient()
@@ -142,4 +145,25 @@ func (s *State) Recovered() error {
 		}
 	}
 	return nil
+}
+
+// queuesByAge yields a host's queues in the order of their ids. That is roughly their order in memory, so a visit to very many takes far
+// less time than in the map's order.
+func queuesByAge(h *Host) iter.Seq[*queue.Queue] {
+	type entry struct {
+		id    segment.QueueID // sorting by the queue's own field would touch each queue
+		queue *queue.Queue
+	}
+	all := make([]entry, 0, len(h.Queues.ByID))
+	for id, q := range h.Queues.ByID {
+		all = append(all, entry{id, q})
+	}
+	slices.SortFunc(all, func(a, b entry) int { return cmp.Compare(a.id, b.id) })
+	return func(yield func(*queue.Queue) bool) {
+		for _, e := range all {
+			if !yield(e.queue) {
+				return
+			}
+		}
+	}
 }
