@@ -3,9 +3,13 @@ package broker_test
 import (
 	"crypto/rand"
 	"errors"
+	"sync/atomic"
 	"testing"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/millrace-mq/millrace/internal/refusal"
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/broker/topology"
@@ -173,6 +177,23 @@ func TestVirtualHostsAreWorldsOfTheirOwn(t *testing.T) { // CONN-15
 	after, _ := f.Broker.Access().VHost("v")
 	coretest.Want(t, "number", after.ID, before.ID)
 	coretest.Want(t, "messages there", there.Ready("q"), 2)
+}
+
+func TestConsumerOfADeletedQueueIsCancelledIfItsVirtualHostStays(t *testing.T) {
+	t.Parallel()
+	var full atomic.Bool
+	var cfg broker.Config
+	cfg.Disk.WriteAt = coretest.FailWrites(&full, schema.DeleteVHost, unix.ENOSPC)
+	f := coretest.OpenWith(t, cfg)
+	c := f.Client()
+	c.Durable("q")
+	c.MustConsume("q", queue.Consumer{Tag: "c"})
+	full.Store(true)
+	err := f.Broker.ChangeAccess(access.DeleteVHost{Name: "/"})
+	full.Store(false)
+	coretest.Want(t, "the deletion has failed", err != nil, true)
+	coretest.Want(t, "the queue exists", c.Exists("q"), false)
+	coretest.Want(t, "cancelled consumers", c.Sink.Cancels(), "1:c")
 }
 
 func TestNothingHappensInADeletedVirtualHost(t *testing.T) {

@@ -93,6 +93,26 @@ func TestPromotionIsAStartToQueues(t *testing.T) {
 	})
 }
 
+func TestPromotionAppliesTheLeadersSettings(t *testing.T) {
+	simtest.Run(t, func(s *simtest.Sim) {
+		for _, m := range s.Machines {
+			m.ConsumerTimeout = time.Minute
+		}
+		s.StartAll()
+		s.Leader().Declare()
+		s.AwaitEqual()
+		s.Leader().Kill()
+		next := s.Leader().Serving()
+		vh := next.VHost("/")
+		q := vh.QueueNamed("kept")
+		vh.LockQueues()
+		defer vh.UnlockQuiet()
+		if got := q.Rules().AckTimeout; !next.Recovery().Promoted || got != time.Minute.Milliseconds() {
+			s.Errorf("the ack timeout is %d ms after %+v", got, next.Recovery())
+		}
+	})
+}
+
 func TestNewLeaderStoresTheCheckpointThatItGaveUpAsAFollower(t *testing.T) {
 	simtest.Running(t, func(s *simtest.Sim) {
 		old := s.Leader()

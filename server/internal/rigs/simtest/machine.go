@@ -34,6 +34,8 @@ type Machine struct {
 	Uploader     broker.Uploader
 	HandoverWait time.Duration
 	NeverAcks    bool // its brokers act as if a consumer never acked
+	// ConsumerTimeout is that of its brokers. Its followers have the default, as if the setting had been reloaded.
+	ConsumerTimeout time.Duration
 
 	// A test may change these at any time.
 	Free          atomic.Uint64 // bytes on its disk unless that is Full; 0 is plenty
@@ -133,7 +135,7 @@ func (m *Machine) brokerConfig() broker.Config {
 	if m.disk != nil {
 		cfg.IndexFS = m.disk.Index()
 	}
-	cfg.RetainTime = m.Sim.RetainTime
+	cfg.RetainTime, cfg.ConsumerTimeout = m.Sim.RetainTime, m.ConsumerTimeout
 	cfg.Alarms.DiskFree, cfg.Alarms.Sources.Free = FreeLimit, cfg.Disk.Free
 	return cfg
 }
