@@ -18,7 +18,7 @@ func TestPlannedCloseStoresWhatWasPublishedBeforeCloseOk(t *testing.T) {
 	}{
 		"handover":                {handOver, true},
 		"handover, silent client": {handOver, false},
-		"stop after a pause":      {func(s *server) { s.broker.PauseDeliveries(); s.stopper.Stop() }, true},
+		"stop after a wind-down":  {func(s *server) { s.broker.FinishDeliveries(s.t.Context()); s.stopper.Stop() }, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
