@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -103,11 +104,8 @@ func TestPromotionAppliesTheLeadersSettings(t *testing.T) {
 		s.AwaitEqual()
 		s.Leader().Kill()
 		next := s.Leader().Serving()
-		vh := next.VHost("/")
-		q := vh.QueueNamed("kept")
-		vh.LockQueues()
-		defer vh.UnlockQuiet()
-		if got := q.Rules().AckTimeout; !next.Recovery().Promoted || got != time.Minute.Milliseconds() {
+		synctest.Wait() // the broker is idle, so the rules need no lock
+		if got := next.VHost("/").QueueNamed("kept").Rules().AckTimeout; !next.Recovery().Promoted || got != time.Minute.Milliseconds() {
 			s.Errorf("the ack timeout is %d ms after %+v", got, next.Recovery())
 		}
 	})

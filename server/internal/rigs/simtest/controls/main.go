@@ -38,7 +38,7 @@ var controls = []control{
 		name:      "a promotion that changes the state",
 		source:    "server/internal/cluster/follower/follower.go",
 		place:     "func (f *Follower) CloseToLead() error {",
-		statement: `for _, h := range f.store.Hosts() { for q := range h.QueuesInTurn { if q.Name == "kept" { q.Name = "other" } } };`,
+		statement: `for _, h := range f.store.Hosts() { if q := h.QueueNamed("kept"); q != nil { q.Name = "other" } };`,
 		want:      "differs from a fresh start's",
 	},
 }
