@@ -315,8 +315,8 @@ func TestAuditListsEveryRemovalByAnOperator(t *testing.T) {
 		`ann from \S+ queue.move many in vhost /, 300 messages to elsewhere`,
 		`ann from \S+ queue.get transient in vhost /, 1 message`,
 		`ann from \S+ queue.reject transient in vhost /, 1 message`,
-		`ann from \S+ mqtt.delete-session door-1 in vhost /, 1 session`,
-		`ann from \S+ mqtt.delete-retained door/# in vhost /, 1 message`,
+		`ann from \S+ mqtt.delete-session door-1 in vhost /, 1 session, record \d+`,
+		`ann from \S+ mqtt.delete-retained door/# in vhost /, 1 message, record \d+`,
 		`\(operator\): queue.remove-copies elsewhere in vhost /, 300 messages, by the undo in queue many`,
 		`guest from \S+ queue.move-away away in vhost /, to amqp://127.0.0.1:\d+`,
 	} {
