@@ -106,8 +106,8 @@ func (q *Queue) setDeadline(c *chunk, slot int, deadline int64) {
 	}
 }
 
-// clearDeadline takes the deadline from a slot of a loaded chunk.
-func (q *Queue) clearDeadline(c *chunk, slot int) {
+// extendDeadline gives a slot of a loaded chunk a later deadline, or none with 0, if it has one. The caller must mark the slot as changed.
+func (q *Queue) extendDeadline(c *chunk, slot int, deadline int64) {
 	if deadlines := c.page.deadlines(); deadlines == nil || deadlines[slot] == 0 {
 		return
 	}
@@ -115,7 +115,7 @@ func (q *Queue) clearDeadline(c *chunk, slot int) {
 	if c.generation != never && c.generation > q.store.committed.Load() { // a checkpoint may be reading them
 		optional.deadlines = slices.Clone(optional.deadlines)
 	}
-	optional.deadlines[slot] = 0
+	optional.deadlines[slot] = deadline
 }
 
 // noteDeadline updates the bounds for a slot that became ready; 0 and noDeadline are none.

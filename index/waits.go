@@ -151,6 +151,20 @@ func (q *Queue) HasWait(from, to segment.LSN, w segment.Wait) bool {
 	return false
 }
 
+// Postpone makes a woken entry wait again, until a later time. Its deadline moves by as much.
+func (q *Queue) Postpone(woken Woken, until int64) {
+	c, slot := q.locate(woken.Position)
+	if c == nil || !testBit(c.page.live, slot) {
+		return
+	}
+	w := woken.Wait
+	if deadlines := c.page.deadlines(); deadlines != nil {
+		q.extendDeadline(c, slot, deadlines[slot]+until-w.Until())
+	}
+	q.setWait(c, slot, w.Next(w.Kind(), until, w.Attempts()))
+	q.hold(c, slot)
+}
+
 func (q *Queue) setWait(c *chunk, slot int, w segment.Wait) {
 	optional := c.page.makeOptional()
 	if optional.waits == nil {
@@ -160,7 +174,7 @@ func (q *Queue) setWait(c *chunk, slot int, w segment.Wait) {
 		q.discardReadySummary()
 	}
 	if w.Released() {
-		q.clearDeadline(c, slot)
+		q.extendDeadline(c, slot, 0)
 	}
 	optional.waits[slot], q.dirty = w, true
 	c.changed(slot)

@@ -45,7 +45,7 @@ func TestAMQP1ForConsumersOfAMQP091(t *testing.T) {
 	})
 	same(t, "body", string(m.Body[0]), "ab")
 	same(t, "further keys", m.FurtherKeys(), [][]byte{[]byte("a"), []byte("b")})
-	if err := m.CheckSchedule(); err != nil || m.Due != 1234 {
+	if err := m.Schedule(nil); err != nil || m.Due != 1234 {
 		t.Errorf("due at %d, %v", m.Due, err)
 	}
 }

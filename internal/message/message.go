@@ -120,7 +120,7 @@ func Stored(record segment.Record) (Message, error) {
 }
 
 // ScanHeaders makes the one pass over a new message's headers that every publish pays for. It sets Sequenced and Transactional, clears
-// Due, and reports whether the message needs [Message.CheckSchedule], and whether its CC and BCC headers must be read. That reading reports
+// Due, and reports whether the message needs [Message.Schedule], and whether its CC and BCC headers must be read. That reading reports
 // a malformed table. A message in the stored form of AMQP 1.0 or 0-10 is adopted: see [Message.Adopt].
 func (m *Message) ScanHeaders() (scheduled, copies bool) {
 	m.Due, m.Sequenced, m.Transactional = 0, false, false

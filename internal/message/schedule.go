@@ -16,9 +16,6 @@ const (
 // TimeScale converts a time of day to the scale of [Message.Time], both in ms. Nil stands for no conversion.
 type TimeScale func(timeOfDay int64) int64
 
-// CheckSchedule is [Message.Schedule] for a message whose Time is a time of day.
-func (m *Message) CheckSchedule() error { return m.Schedule(nil) }
-
 // Schedule sets Due from the headers of a new message. Errors are *refusal.Error.
 func (m *Message) Schedule(scale TimeScale) error {
 	m.Due = 0
@@ -52,6 +49,19 @@ func (m *Message) ScheduleTransferred(ticket amqp.Ticket, scale TimeScale) {
 	if at, found, _ := table.Lookup(HeaderDeliveryTime); found {
 		_ = m.schedule(at, amqp.Value{}, scale)
 	}
+}
+
+// UntilDeliveryTime returns the ms from a time of day to the message's delivery time. It is 0 if the message has no valid one.
+func (m *Message) UntilDeliveryTime(now int64) int64 {
+	table, _ := m.Header.Headers()
+	at, found, _ := table.Lookup(HeaderDeliveryTime)
+	if !found {
+		return 0
+	}
+	arriving := *m
+	arriving.Time = now
+	ms, _ := arriving.delayOf(at, amqp.Value{}, nil)
+	return ms
 }
 
 // schedule sets Due from the values of the two headers. A missing one is the zero Value.

@@ -32,7 +32,7 @@ func TestDueTimeFollowsFromTheHeaders(t *testing.T) {
 			t.Fatal(err)
 		}
 		m := message.Message{Header: header, Time: now, Flags: test.flags}
-		if err = m.CheckSchedule(); err != nil {
+		if err = m.Schedule(nil); err != nil {
 			m.Due = refused
 		}
 		if m.Due != test.due {

@@ -315,7 +315,7 @@ func newBroker(cfg Config) *Broker {
 		SegmentSize: cfg.SegmentSize, Logger: cfg.Logger, Now: b.Now, Pause: func(f func(segment.LSN)) { b.log.BetweenAppends(f) }, NewLeader: b.newVHost,
 		InLog: func(r segment.Range) bool { return b.log.HasAny(r) }, MemoryLimit: func() int64 { return b.alarms.MemoryLimit() },
 		DefaultQueueType: cfg.DefaultQueueType, Clustered: cfg.Cluster != nil, Interrupted: func() error { return b.withTermError(nil) },
-		Branches: b.branchLimits, TopicQueues: cfg.TopicQueues, FromTimeOfDay: b.TimeOfDay().toBrokerTime,
+		Branches: b.branchLimits, TopicQueues: cfg.TopicQueues, FromTimeOfDay: b.TimeOfDay().toBrokerTime, DeliveryTimes: b.TimeOfDay(),
 	})
 	b.syncedDispatcher = newSyncedDispatcher(b)
 	b.term = group.NewTerm(group.Config{

@@ -1,14 +1,18 @@
 package broker
 
-import "time"
+import (
+	"time"
+
+	"github.com/millrace-mq/millrace/internal/message"
+	"github.com/millrace-mq/millrace/segment"
+)
 
 // The broker's time never goes back, so it stays ahead after a wrong clock is corrected. Durations do not mind, but a time of day from a
 // client would seem to have come too soon. So the broker adds the difference to it on arrival. A broker whose time is behind converts
 // nothing: it steps forward sooner or later, and a converted time would then be early.
 //
-// Due times that are already in the log stay as they are. The index does not know which of them came from a delay, and the clock that
-// seems corrected may be the wrong one. Setting the broker's time back was rejected too, because searches and retention rely on the order
-// of the times in the log.
+// Due times that are already in the log are checked when they come: see [queue.DeliveryTimes]. Setting the broker's time back was rejected,
+// because searches and retention rely on the order of the times in the log.
 
 const (
 	// leastAhead is the smallest difference that counts. Anything less may come from reading the clocks.
@@ -67,4 +71,21 @@ func (d TimeOfDay) toBrokerTime(ms int64) int64 {
 		return ms // the difference is gone by then
 	}
 	return ms + ahead
+}
+
+// MayBeEarly implements [queue.DeliveryTimes].
+func (d TimeOfDay) MayBeEarly() bool { return d.conversion() > 0 }
+
+// TimeLeft implements [queue.DeliveryTimes].
+func (d TimeOfDay) TimeLeft(lsn segment.LSN, endedAt int64) (ms int64) {
+	view := d.of.NewView()
+	defer view.Release()
+	_ = view.Read(lsn, func(record segment.Record) error { // the delivery reports a record that cannot be read
+		m, err := message.Stored(record)
+		if err == nil && endedAt >= m.Due { // an earlier end is a release
+			ms = m.UntilDeliveryTime(d.Now())
+		}
+		return err
+	})
+	return ms
 }

@@ -73,6 +73,60 @@ func TestDeliveryTimeIsKeptAfterTheClockIsCorrected(t *testing.T) {
 	}
 }
 
+func TestDeliveryTimeFromBeforeTheCorrectionIsNotEarly(t *testing.T) {
+	for name, restarts := range map[string]bool{"while it runs": false, "with restarts": true} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				const ahead, many = 30 * time.Minute, 200
+				m := &coretest.Clocks{}
+				f := coretest.OpenOn(t, m, ahead)
+				c := f.Client()
+				c.Queue(topology.QueueDeclaration{Name: "q", Durable: true, Arguments: amqp.Table{"x-message-ttl": int32(5 * 60_000)}})
+				for range many {
+					c.SendWith("q", "at a time", deliveredIn(ahead+time.Minute))
+				}
+				c.SendWith("q", "after a delay", coretest.DelayedBy(time.Minute))
+				m.Set(0)
+				wantReady := func(after time.Duration, what string, n int) {
+					t.Helper()
+					coretest.Elapse(after)
+					if restarts {
+						f.Client().Durable(what) // the next start continues from the time of the last record
+						f.Restart()
+						coretest.Elapse(time.Second)
+					}
+					coretest.Want(t, what, f.Client().Ready("q"), n)
+				}
+				wantReady(2*time.Minute, "ready after the delay", 1)
+				wantReady(ahead-time.Minute-10*time.Second, "ready just before the time", 0)
+				wantReady(20*time.Second, "ready at the time", many)
+				wantReady(4*time.Minute, "ready before the end of their TTL", many)
+				wantReady(time.Minute, "ready after it", 0)
+			})
+		})
+	}
+}
+
+func TestOperatorReleasesAMessageFromBeforeTheCorrection(t *testing.T) {
+	for name, after := range map[string]time.Duration{"before its stored time": 0, "after it": 2 * time.Minute} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				m := &coretest.Clocks{}
+				f := coretest.OpenOn(t, m, eightHours)
+				c := f.Client()
+				c.SendWith(c.Durable("q"), "m", deliveredIn(eightHours+time.Minute))
+				m.Set(0)
+				coretest.Elapse(after)
+				n, err := c.ReleaseWaiting(f.Context(), "q", broker.WaitingQuery{States: broker.Scheduled})
+				f.Succeeds(err)
+				coretest.Elapse(time.Second)
+				coretest.Want(t, "released", n, 1)
+				coretest.Want(t, "ready", c.Ready("q"), 1)
+			})
+		})
+	}
+}
+
 func TestStopRemovesTheDifferenceAndExpiresNothing(t *testing.T) {
 	t.Parallel()
 	m := &coretest.Clocks{}

@@ -118,6 +118,7 @@ func TestWaitsEndByTheClockAfterACrash(t *testing.T) {
 	c.MustConsume("q", queue.Consumer{Tag: "c"})
 	machine.Slept.Store(int64(90 * time.Minute))
 	coretest.Want(t, "the retry", c.Received(1), "retried+")
+	machine.Set(4 * time.Hour)
 	machine.Slept.Store(int64(4 * time.Hour))
 	coretest.Want(t, "the scheduled ones, which nobody has seen", c.Received(2), "first second")
 }

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/rigs/simtest"
 )
 
@@ -83,6 +84,31 @@ func TestClusterKnowsThatItsTimeIsAheadOfCorrectedClocks(t *testing.T) {
 		}
 		s.StartAll()
 		wantAhead(s, wrong)
+	})
+}
+
+func TestNewLeaderDeliversNoMessageEarlyThatWasScheduledBeforeTheCorrection(t *testing.T) {
+	simtest.Run(t, func(s *simtest.Sim) {
+		const wrong = 20 * time.Second
+		setClocks(s, wrong, wrong, wrong)
+		s.StartAll()
+		s.Leader().Declare()
+		due := time.Now().Add(wrong + 8*time.Second)
+		s.Must(s.Leader().Connect(func(c *simtest.Client) error {
+			return c.PublishWith("kept", "reminder", amqp.Table{"x-opt-delivery-time": due.UnixMilli()}, time.Second)
+		}))
+		setClocks(s, 0, 0, 0)
+		s.Leader().Kill()
+		s.Must(s.Leader().Connect(func(c *simtest.Client) error {
+			if err := c.Subscribe("kept", 1); err != nil {
+				return err
+			}
+			_, err := c.Receive(4 * wrong)
+			return err
+		}))
+		if late := time.Since(due); late < -100*time.Millisecond || late > wrong {
+			s.Fatalf("the message is late by %v, want 0 to %v", late, wrong)
+		}
 	})
 }
 

@@ -22,6 +22,8 @@ type Agenda struct {
 	KeyLimit func() int64
 	// KeepsTransient, if set, reports whether a classic queue keeps the transient message in a record over a restart. It takes no lock.
 	KeepsTransient func(*Declaration, segment.LSN) bool
+	// DeliveryTimes, if set, keeps scheduled messages from being early after a clock was set back.
+	DeliveryTimes DeliveryTimes
 	// DeferAutoAck, if set, is offered the auto-ack of a durable message just before the session's outlet gets the delivery. If it returns
 	// false, the message is removed at once.
 	DeferAutoAck func(*Session, AutoAck) bool

@@ -18,6 +18,8 @@ type Waits struct {
 	q    *Queue
 	used bool     // a message has waited
 	ids  *idIndex // nil unless waiting messages were looked up by id
+
+	released map[segment.LSN]bool // not woken yet: see waits_early.go
 }
 
 func newWaits(q *Queue) Waits { return Waits{q: q} }
@@ -147,8 +149,9 @@ func (ws *Waits) nextTime() (next int64) {
 
 // endDue ends the waits whose time has come, within the turn's budget.
 func (ws *Waits) endDue(now int64) {
+	more := false
 	for l := range ws.q.lanes.each {
-		woken := l.Wake(now)
+		woken := ws.holdEarly(l, l.Wake(now), now)
 		for _, w := range woken {
 			if e := (entry{position: w.Position, lsn: w.LSN, level: l.Level()}); w.Wait.Kind() == segment.WaitScheduled {
 				ws.fallDue(l, e, w.Wait.Until())
@@ -161,8 +164,11 @@ func (ws *Waits) endDue(now int64) {
 			ws.q.stats.changing()
 		}
 		if at, ok := l.NextWake(); ok && at <= now {
-			ws.q.busy = true
+			ws.q.busy, more = true, true
 		}
+	}
+	if !more {
+		ws.released = nil
 	}
 	ws.admitDue()
 	ws.expireIDs(now)
@@ -271,6 +277,7 @@ func (ws *Waits) EndRelease(w Waiter) {
 		return
 	}
 	if _, _, state := ws.q.lanes.lookup(w.LSN); state == index.StateTaken || ws.q.Err() != nil {
+		ws.noteReleased(w.LSN)
 		ws.start(w.released, w.Wait)
 	}
 }

@@ -13,7 +13,7 @@ func (s *State) Reconfigure(cfg Config) {
 	s.staleRules = cfg.Clustered != old.Clustered || cfg.ConsumerTimeout != old.ConsumerTimeout || cfg.EveryReturnFails != old.EveryReturnFails
 	s.cfg, s.Control = cfg, s.Control.With(cfg.access())
 	for _, h := range s.Hosts() {
-		h.Queues.Agenda.Now = cfg.Now
+		h.Queues.Agenda.Now, h.Queues.Agenda.DeliveryTimes = cfg.Now, cfg.DeliveryTimes
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/chans"
+	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
 // State is what a log's records describe: users, virtual hosts, exchanges, queues and their messages. A leader changes it after each append
@@ -88,6 +89,8 @@ type Config struct {
 	Now func() int64
 	// FromTimeOfDay, if set, converts the delivery time of a new message to the scale of Now.
 	FromTimeOfDay func(ms int64) int64
+	// DeliveryTimes is for the queues, and may be nil.
+	DeliveryTimes queue.DeliveryTimes
 	// Pause calls its argument between two appends, with the last record's LSN.
 	Pause func(func(last segment.LSN))
 	// InLog reports whether the log still has any record in a range.

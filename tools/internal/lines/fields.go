@@ -188,5 +188,5 @@ func checkPublishable(m *message.Message) error {
 	}
 	m.Time = time.Now().UnixMilli()
 	_, err = m.RoutedCopies()
-	return cmp.Or(err, m.CheckSchedule())
+	return cmp.Or(err, m.Schedule(nil))
 }

@@ -89,7 +89,12 @@ var ErrTimeout = errors.New("the broker has not answered in time")
 
 // Publish sends a persistent message, and waits for its confirm. After an error the client must not publish again.
 func (c *Client) Publish(queue, body string, timeout time.Duration) error {
-	header, err := amqp.ParseHeader(amqp.AppendHeader(nil, uint64(len(body)), &amqp.Properties{DeliveryMode: amqp.Persistent}))
+	return c.PublishWith(queue, body, nil, timeout)
+}
+
+// PublishWith is [Client.Publish] with headers.
+func (c *Client) PublishWith(queue, body string, headers amqp.Table, timeout time.Duration) error {
+	header, err := amqp.ParseHeader(amqp.AppendHeader(nil, uint64(len(body)), &amqp.Properties{DeliveryMode: amqp.Persistent, Headers: headers}))
 	if err != nil {
 		return err
 	}
