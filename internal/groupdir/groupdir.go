@@ -123,13 +123,16 @@ func List(data string) ([]int, error) {
 func IsMember(data string) bool { return Has(data, MemberFile) }
 
 // Sync makes the entries of folders durable. It accepts a file system that has no sync for folders, such as SMB.
-func Sync(paths ...string) error {
+func Sync(paths ...string) error { return SyncWith((*os.File).Sync, paths...) }
+
+// SyncWith is [Sync] with the caller's function for the sync of an open folder.
+func SyncWith(sync func(*os.File) error, paths ...string) error {
 	for _, path := range paths {
 		dir, err := os.Open(path)
 		if err != nil {
 			return err
 		}
-		if err = dir.Sync(); errors.Is(err, syscall.EINVAL) || errors.Is(err, errors.ErrUnsupported) {
+		if err = sync(dir); errors.Is(err, syscall.EINVAL) || errors.Is(err, errors.ErrUnsupported) {
 			err = nil
 		}
 		if err := errors.Join(err, dir.Close()); err != nil {

@@ -100,7 +100,7 @@ func TestTransferRefusesANodeThatCannotLead(t *testing.T) {
 		down := s.Others(leader)[0]
 		down.Kill()
 		simtest.Pass(time.Second)
-		for _, name := range []string{down.Name, "nobody"} {
+		for _, name := range []string{down.Name, "unknown"} {
 			if err := leader.Node().Transfer(s.Context(), name); !errors.Is(err, cluster.ErrRefused) {
 				t.Errorf("transfer to %s: %v", name, err)
 			}

@@ -167,14 +167,5 @@ func (f folder) syncFolders(paths ...string) error {
 	if f.disk.Datasync == nil {
 		return groupdir.Sync(paths...)
 	}
-	for _, path := range paths {
-		dir, err := os.Open(path)
-		if err == nil {
-			err = errors.Join(f.disk.Datasync(dir), dir.Close())
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return nil
+	return groupdir.SyncWith(f.disk.Datasync, paths...)
 }

@@ -58,6 +58,9 @@ func (m *member) reachLeader(ctx context.Context, group int, local func(*term) b
 
 // admit is like reachLeader, for a client, which must not be served before this node's definitions are applied.
 func (m *member) admit(ctx context.Context, group int, local func(*term) bool, remote func(relay.Leader) bool) bool {
+	if t, _ := m.serving(group); t != nil && chans.Closed(m.defined) && local(t) { // a stop ends ctx, but still waits for jobs
+		return true
+	}
 	select {
 	case <-m.defined:
 		return m.reachLeader(ctx, group, local, remote)
@@ -87,7 +90,7 @@ func (m *member) Serve(at Endpoint, conn net.Conn) {
 // place finds the broker for a new client: a term of this node, whose clients it has then entered, or a link to the leader. It returns
 // neither if the client must be rejected.
 func (m *member) place(at Endpoint, conn net.Conn) (own *term, link *relay.Link) {
-	if t, _ := m.serving(0); t != nil && chans.Closed(m.defined) && t.enter(&t.clients) {
+	if t, _ := m.serving(0); t != nil && chans.Closed(m.defined) && t.enter(&t.clients) { // its front end does the handshakes
 		return t, nil
 	}
 	origin, ok := m.identify(conn)
@@ -206,9 +209,6 @@ func (m *member) placeRelayed(from string, conn net.Conn) (t *term, client relay
 	if err != nil {
 		n.logger.Debug("relayed connection refused", "node", from, "error", err)
 		return nil, client
-	}
-	if t, _ := m.serving(client.Group); t != nil && chans.Closed(m.defined) && t.enter(&t.clients) { // also while a stop waits for acks
-		return t, client
 	}
 	m.admit(ctx, client.Group, enterClients(&t), nil)
 	return t, client

@@ -1,7 +1,6 @@
 package state
 
 import (
-	"cmp"
 	"slices"
 	"weak"
 
@@ -103,7 +102,10 @@ func (v *View) appendTo(batch *segment.Batch, now int64) {
 
 // SnapshotIsLong reports whether TopologySnapshot would take long. The append lock is held.
 func (s *State) SnapshotIsLong() bool {
-	return cmp.Or(s.Snapshot.size, s.EstimateSnapshot()) > longSnapshot
+	if s.Snapshot.size != 0 { // the estimate visits every virtual host
+		return s.Snapshot.size > longSnapshot
+	}
+	return s.EstimateSnapshot() > longSnapshot
 }
 
 // EstimateSnapshot returns roughly how many bytes a new snapshot would take. The topology must not change meanwhile.

@@ -78,11 +78,13 @@ func (s *Store) leaveCarryover(f *followed) bool {
 	if _, err := os.Stat(index.RebuildMarker(s.cfg.indexDir())); !errors.Is(err, fs.ErrNotExist) { // a rebuild is unfinished
 		return false
 	}
-	next := s.Index
+	var next *index.Store
 	if f == nil {
 		next = s.Index.Reopen()
+	} else if s.Index.Sound() {
+		next = s.Index
 	}
-	if next == nil || !next.Sound() {
+	if next == nil {
 		return false
 	}
 	*carrier.Carryover() = Carryover{lock: s.lock, index: next, log: s.Log.CleanClose(), notes: s.Compactor.notes, followed: f}

@@ -12,7 +12,7 @@ import (
 
 // CutPower ends running machines at once, and leaves in their folders what a power cut may leave. It needs [Sim.PowerCuts].
 //
-// The first machine may begin so many more writes and syncs, for at most two seconds. So the cut can fall between any two of them.
+// The first machine may begin the given number of further writes and syncs, for at most two seconds. So the cut can fall between any two of them.
 func (s *Sim) CutPower(operations int, machines ...*Machine) {
 	s.Helper()
 	var err error

@@ -43,7 +43,7 @@ func (m *Machine) Send(bodies ...string) {
 	}
 }
 
-// Churn writes about so many segments of messages that no queue keeps.
+// Churn writes about the given number of segments of messages that no queue keeps.
 func (m *Machine) Churn(segments int) error {
 	return m.Connect(func(c *Client) error { return c.Churn(segments) })
 }
