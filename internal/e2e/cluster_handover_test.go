@@ -17,6 +17,8 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/streamtest"
+	wire "github.com/millrace-mq/millrace/internal/wire/streamwire"
 )
 
 // The default outlasts the wait for acks that every handover has.
@@ -186,7 +188,7 @@ func TestDefaultHandoverFinishesAJobAndServesOtherClientsMeanwhile(t *testing.T)
 
 	leader.Signal(syscall.SIGTERM)
 	brokertest.Eventually(t, "the handover to begin", func() bool { return strings.Contains(leader.Stderr.String(), "handing the leadership over") })
-	time.Sleep(2 * time.Second) // pause: a job that outlasts the wait for acks under way
+	time.Sleep(2 * time.Second) // pause: the job must outlast the wait for acks that every handover has
 	worker.SendConfirmed("", "quick", brokertest.Persistent("a quick job"))
 	check(t, other.Fetch("quick").Ack(false))
 	check(t, job.Ack(false))
@@ -195,6 +197,48 @@ func TestDefaultHandoverFinishesAJobAndServesOtherClientsMeanwhile(t *testing.T)
 	}
 	var rest []any
 	untilAnswered(t, follower, http.MethodPost, "/api/queues/%2F/jobs/get", map[string]any{"count": 1, "ackmode": "ack_requeue_true", "encoding": "auto"}, &rest)
+	if len(rest) > 0 {
+		t.Errorf("the job will be repeated: %v", rest)
+	}
+}
+
+func TestMovingGroupFinishesAJobAndServesStreamClientsMeanwhile(t *testing.T) {
+	t.Parallel()
+	c := brokertest.StartGroups(t, 3, 2, append([]string{"--cluster-handover-wait", "1m", "--cluster-rebalance-after", "0"}, withStreams...)...)
+	first := c.Nodes[0]
+	untilAnswered(t, first, http.MethodPut, "/api/vhosts/work", map[string]int{"group": 1}, nil)
+	untilAnswered(t, first, http.MethodPut, "/api/permissions/work/guest", fullAccess, nil)
+	untilAnswered(t, first, http.MethodPut, "/api/queues/work/events", map[string]any{"arguments": map[string]any{"x-queue-type": "stream"}}, nil)
+	worker := first.As("guest", "guest", "work").Connect(t)
+	worker.ConfirmMode()
+	worker.Declare("jobs", brokertest.QueueSpec{Durable: true})
+	worker.SendConfirmed("", "jobs", brokertest.Persistent("a long job"))
+	job := worker.Fetch("jobs")
+
+	handovers := func() (n int) {
+		for _, node := range c.Nodes {
+			n += strings.Count(node.Stderr.String(), "handing the leadership over")
+		}
+		return n
+	}
+	before, moved := handovers(), make(chan error, 1)
+	go func() {
+		moved <- first.Request(http.MethodPost, "/api/cluster/transfer", map[string]int{"group": 1}, nil)
+	}()
+	brokertest.Eventually(t, "the handover to begin", func() bool { return handovers() > before })
+	time.Sleep(2 * time.Second) // pause: the job must outlast the wait for acks that every handover has
+	for i, n := range c.Nodes {
+		conn := streamtest.Dial(t, n.StreamAddress(t), "work")
+		conn.Must(wire.DeclarePublisher, uint8(0), "", "events")
+		conn.Publish(streamtest.Numbered(i, i+1)...)
+		if got, _ := conn.Read("events", 0, i+1, nil); !slices.Equal(got, streamtest.Bodies(0, i+1)) {
+			t.Errorf("a new client of %s reads %q", n.Name, got)
+		}
+	}
+	check(t, job.Ack(false))
+	check(t, <-moved)
+	var rest []any
+	untilAnswered(t, first, http.MethodPost, "/api/queues/work/jobs/get", map[string]any{"count": 1, "ackmode": "ack_requeue_true", "encoding": "auto"}, &rest)
 	if len(rest) > 0 {
 		t.Errorf("the job will be repeated: %v", rest)
 	}
