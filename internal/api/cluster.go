@@ -97,6 +97,8 @@ type MemberStatus struct {
 	DiskFree uint64 `json:"disk_free"` // bytes
 	// DiskFull says that the node has no room for more of the log.
 	DiskFull bool `json:"disk_full,omitempty"`
+	// Stopping says that the node is about to stop. It still votes while it waits for running jobs.
+	Stopping bool `json:"stopping,omitempty"`
 	// Differs names the settings in which the node differs from the leader.
 	Differs []string `json:"differs,omitempty"`
 }

@@ -16,6 +16,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/dev/streamtest"
 	wire "github.com/millrace-mq/millrace/internal/wire/streamwire"
@@ -168,6 +169,47 @@ func TestFollowersAdmitClientsWhileTheLeaderWaitsForAJob(t *testing.T) {
 	if code := leader.Wait(brokertest.ClusterTimeout); code != 0 {
 		t.Errorf("the leader has exited with %d", code)
 	}
+}
+
+func TestNoNodeMayStopWhileAnotherWaitsForAJob(t *testing.T) {
+	for _, role := range []string{"leader", "follower"} {
+		t.Run(role, func(t *testing.T) {
+			t.Parallel()
+			c := brokertest.StartCluster(t, "--cluster-handover-wait", "1m")
+			stopping := c.Leader(t)
+			if role == "follower" {
+				stopping = c.Follower(t)
+			}
+			worker := stopping.Connect(t)
+			worker.ConfirmMode()
+			worker.Declare("jobs", brokertest.QueueSpec{Durable: true})
+			worker.SendConfirmed("", "jobs", brokertest.Persistent("a long job"))
+			job := worker.Fetch("jobs")
+
+			stopping.Signal(syscall.SIGTERM)
+			for _, n := range c.Others(stopping) {
+				brokertest.Eventually(t, "a status that shows the stop", func() bool {
+					s, err := n.TryStatus()
+					return err == nil && s.MayFail == 0 && !s.MayStop && slices.ContainsFunc(s.Members, func(m api.MemberStatus) bool { return m.Stopping })
+				})
+			}
+			check(t, job.Ack(false))
+			stopping.Wait(brokertest.ClusterTimeout)
+		})
+	}
+}
+
+func TestHandoverReportsThatItsWaitHasRunOut(t *testing.T) {
+	t.Parallel()
+	c := brokertest.StartCluster(t, "--cluster-handover-wait", "1s")
+	leader := c.Leader(t)
+	worker := leader.Connect(t)
+	worker.ConfirmMode()
+	worker.Declare("jobs", brokertest.QueueSpec{Durable: true})
+	worker.SendConfirmed("", "jobs", brokertest.Persistent("an endless job"))
+	worker.Fetch("jobs")
+	c.Transfer(t, nil)
+	brokertest.Eventually(t, "the warning", func() bool { return strings.Contains(leader.Stderr.String(), "the wait for running jobs has run out") })
 }
 
 func TestDefaultHandoverFinishesAJobAndServesOtherClientsMeanwhile(t *testing.T) {

@@ -87,6 +87,8 @@ func memberState(m api.MemberStatus) string {
 		return "unreachable"
 	case !m.Up:
 		return "down"
+	case m.Stopping:
+		return "stopping"
 	case m.Stalled != "":
 		return "cannot commit"
 	case m.RelayFault != "":
@@ -167,7 +169,8 @@ func transferCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "transfer [NODE]", Short: "transfer leadership to another node", Args: command.Args("[NODE]"),
 		Long: "Transfer leadership to NODE, or to a node that the leader picks. All clients are disconnected, but no confirmed message\n" +
-			"or acknowledgement is lost. A leader does this automatically when it receives SIGTERM.\n\n" +
+			"or acknowledgement is lost. It first waits for unacknowledged messages, for up to --cluster-handover-wait.\n" +
+			"A leader does this automatically when it receives SIGTERM.\n\n" +
 			"With several raft groups, only group 0 or that of --group is transferred, and only its clients are disconnected.",
 		Example: "\n  millrace cluster transfer\n  millrace cluster transfer mq-2",
 	}

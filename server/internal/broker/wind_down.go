@@ -71,8 +71,9 @@ func (b *Broker) FinishDeliveries(ctx context.Context) {
 
 // awaitJobs returns when no job is running and none can begin, or when ctx or the term ends.
 func (w *windDown) awaitJobs(ctx context.Context) {
+	var found windDownState
 	for servesQuick := false; ctx.Err() == nil && !w.broker.term.Ended(); chans.Sleep(ctx, windDownInterval) {
-		found := w.review(queue.WindDown{ServesQuick: servesQuick})
+		found = w.review(queue.WindDown{ServesQuick: servesQuick})
 		if !servesQuick && !found.Any {
 			if found.callers {
 				chans.Sleep(ctx, replyTime)
@@ -80,6 +81,10 @@ func (w *windDown) awaitJobs(ctx context.Context) {
 			return
 		}
 		servesQuick = found.Lasting
+	}
+	if found.Lasting && ctx.Err() == context.DeadlineExceeded {
+		w.broker.logger.Warn("the wait for running jobs has run out, so their messages will be redelivered; " +
+			"raise --cluster-handover-wait, or lower the consumers' prefetch")
 	}
 }
 

@@ -19,6 +19,7 @@ import (
 // Node is this process's part of a cluster. It is safe for concurrent use.
 type Node struct {
 	steps, entryWrites atomic.Uint64 // see Status
+	stopping           atomic.Bool   // see AnnounceStop
 
 	// Immutable after Start.
 	cfg    Config
@@ -200,6 +201,16 @@ func (n *Node) Stop() error {
 	n.cancel(errStopped)
 	<-n.done
 	return n.err
+}
+
+// AnnounceStop tells the other members that Stop will follow, so that they neither count on this node nor make it their leader.
+func (n *Node) AnnounceStop() {
+	n.stopping.Store(true)
+	if r := n.replica(); r != nil {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.nextReport = 0
+	}
 }
 
 // Failed is closed when the node has ended by itself. Stop then returns the cause.

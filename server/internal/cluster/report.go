@@ -25,6 +25,7 @@ type report struct {
 	DiskFull bool              `json:"disk_full,omitempty"`
 	LogBytes int64             `json:"log_bytes,omitempty"` // when DiskFree was measured; older versions send none
 	Unfit    bool              `json:"unfit,omitempty"`     // to lead, because it is stopping or damaged
+	Stopping bool              `json:"stopping,omitempty"`
 	Settings map[string]string `json:"settings,omitempty"`
 	// Started is when the replica started, in ms since 1970 by its machine's clock. Older versions send none.
 	Started int64 `json:"started,omitempty"`
@@ -85,7 +86,8 @@ func (r *replica) measure() {
 func (r *replica) ownLocked() report {
 	own := r.own
 	own.Started = r.started.UnixMilli()
-	own.DiskFull, own.Unfit = own.DiskFull || r.stalled, r.leaving || r.damage != nil
+	own.Stopping = r.leaving || r.node.stopping.Load()
+	own.DiskFull, own.Unfit = own.DiskFull || r.stalled, own.Stopping || r.damage != nil
 	if r.cfg.RelayFaults != nil {
 		own.RelayFaults = r.cfg.RelayFaults()
 	}
@@ -279,6 +281,7 @@ func (r *replica) heardLocked() (all []api.MemberStatus) {
 		}
 		s.Version, s.DiskFree, s.DiskFull = told.Version, told.DiskFree, told.DiskFull
 		if s.Up {
+			s.Stopping = told.Stopping
 			s.RelayFault = r.relayFaultLocked(told.RelayFaults)
 		}
 		all = append(all, s)

@@ -75,8 +75,8 @@ func (r *replica) viewLocked() []api.MemberStatus {
 	return members
 }
 
-// spareVoters returns by how many the voters that have caught up, have room and can be reached exceed a majority. It does not count
-// the one with the id without. No voter is spare while the leader cannot commit.
+// spareVoters returns by how many the voters that have caught up, have room, can be reached and are not stopping exceed a majority.
+// It does not count the one with the id without. No voter is spare while the leader cannot commit.
 func spareVoters(members []api.MemberStatus, without string) int {
 	if api.WhyStalled(members) != "" {
 		return -1
@@ -84,7 +84,7 @@ func spareVoters(members []api.MemberStatus, without string) int {
 	voters, good := 0, 0
 	for _, m := range members {
 		if m.Votes() {
-			if voters++; m.CaughtUp && !m.DiskFull && m.Unreachable == "" && m.RelayFault == "" && m.ID != without {
+			if voters++; m.CaughtUp && !m.Stopping && !m.DiskFull && m.Unreachable == "" && m.RelayFault == "" && m.ID != without {
 				good++
 			}
 		}

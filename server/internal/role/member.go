@@ -269,6 +269,7 @@ func (m *member) EndRequests() {}
 
 // close hands leadership over if this node leads, and closes the data folder and all connections.
 func (m *member) close() error {
+	m.groups.AnnounceStop()
 	m.drainRelayed() // first: the confirms of those clients may need this node's replicas
 	m.stop()
 	m.desk.Stop()

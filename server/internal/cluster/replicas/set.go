@@ -203,6 +203,15 @@ func (s *Set) Stop() error {
 	return s.mu.err
 }
 
+// AnnounceStop calls [cluster.Node.AnnounceStop] for each replica.
+func (s *Set) AnnounceStop() {
+	for group := range s.Count() {
+		if n := s.Node(group); n != nil {
+			n.AnnounceStop()
+		}
+	}
+}
+
 // Failed is closed when a replica has ended by itself.
 func (s *Set) Failed() <-chan struct{} { return s.failed }
 
