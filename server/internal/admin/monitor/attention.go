@@ -359,7 +359,7 @@ func (m *Monitor) machine(certificates []Certificate) []Finding {
 	if ahead := m.broker.TimeOfDay().Ahead(); ahead >= reportedAhead {
 		found = append(found, Finding{
 			Kind: TimeAhead,
-			Text: fmt.Sprintf("the broker's time is %s ahead of the clock, which was set back; messages that were scheduled before then can be early",
+			Text: fmt.Sprintf("the broker's time is %s ahead of the clock, which was set back",
 				units.RoundDuration(ahead)),
 			Advice: "check the clocks. If they are right, stop the broker, or all nodes, for that long. " +
 				"A running cluster also catches up by itself, in two to four times as long",
