@@ -27,6 +27,7 @@ const (
 	RemovedUndo                              // it is a dead letter, and an undo has restored its original
 	RemovedDamaged                           // its record cannot be read
 	RemovedWithQueue                         // its queue was deleted; no settle has this cause
+	RemovedErased                            // an operator erased the message
 
 	// RemovalCauses is the number of causes.
 	RemovalCauses
@@ -58,6 +59,7 @@ var removalCauses = [RemovalCauses]struct {
 	RemovedUndo:          {"undo", SettleDrop, false},
 	RemovedDamaged:       {"damaged", SettleDrop, false},
 	RemovedWithQueue:     {"queue_deleted", SettleDrop, false},
+	RemovedErased:        {"erased", SettleErase, true},
 }
 
 // String returns the cause's name in the API, the metrics and the tools.

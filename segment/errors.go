@@ -16,6 +16,10 @@ var (
 	ErrCorrupt = errors.New("corrupt segment")
 	// ErrFormerFooter marks a footer of an older layout, which is not read. That is no damage.
 	ErrFormerFooter = errors.New("footer of an older layout")
+	// ErrGone marks a record that the log has removed.
+	ErrGone = errors.New("record is gone")
+	// ErrErased marks a message that an operator has erased. It matches ErrGone.
+	ErrErased = fmt.Errorf("message was erased: %w", ErrGone)
 	// ErrTooLarge marks a record or batch over MaxRecord or MaxBatch.
 	ErrTooLarge = errors.New("record too large")
 )

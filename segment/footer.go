@@ -240,6 +240,9 @@ func (f *Footer) At(i int) int64 {
 // EntryOffset is where in the file At reads.
 func (f *Footer) EntryOffset(i int) int64 { return int64(f.tables.at + 4*i) }
 
+// Offset returns where the footer begins in its file.
+func (f *Footer) Offset() int64 { return int64(f.tables.at - footerHead) }
+
 // SetCount is the number of route-set records.
 func (f *Footer) SetCount() int { return len(f.sets) / 4 }
 

@@ -58,9 +58,13 @@ const FeatureSelective uint64 = 1 << 7
 // It may be part of the history. A reader that does not know the bit would take the history for shorter than it is.
 const FeatureComplete uint64 = 1 << 8
 
+// FeatureErased is the required feature bit of an old-generation file that was rewritten for an erasure, or made from such a file. It may
+// have erased messages, and its publishes may refer to its route sets. A reader that does not know the bit would take both for damage.
+const FeatureErased uint64 = 1 << 9
+
 // The required feature bits that this build sets in every segment and in every old-generation file. It also understands
-// FeatureContinues and FeatureSelective, in a segment FeatureReplicated, and in an old-generation file FeatureMessagesOnly and
-// FeatureComplete.
+// FeatureContinues and FeatureSelective, in a segment FeatureReplicated, and in an old-generation file FeatureMessagesOnly,
+// FeatureComplete and FeatureErased.
 const (
 	RequiredInSegments = SegmentFeatures | FeatureWholeState | FeatureBridges
 	RequiredInOldFiles = OldFeatures | FeatureWholeState | FeatureBridges

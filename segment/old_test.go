@@ -171,7 +171,7 @@ func TestOldHeaderOfANewerVersionHasItsOwnError(t *testing.T) {
 	page := AppendOldHeader(nil, oldTestHeader)
 	version, feature := bytes.Clone(page), bytes.Clone(page)
 	binary.LittleEndian.PutUint32(version[headerVersion:], OldVersion+1)
-	binary.LittleEndian.PutUint64(feature[headerRequired:], 1<<9)
+	binary.LittleEndian.PutUint64(feature[headerRequired:], 1<<40)
 	for _, c := range []struct {
 		p    []byte
 		want error

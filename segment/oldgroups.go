@@ -98,8 +98,11 @@ func appendGroupKey(dst []byte, r Record) []byte {
 	if r.Kind() != KindPublish {
 		return dst
 	}
-	publish, _ := r.Publish()                         // a malformed publish may go into any group
-	ids, _, _, _, _ := decodeRouteHead(publish.Route) // likewise
+	publish, _ := r.Publish()                               // a malformed publish may go into any group
+	ids, _, set, isSet, _ := decodeRouteHead(publish.Route) // likewise
+	if isSet {
+		dst = appendRouteSetRef(append(dst, 0), set) // no list of queues begins with a zero
+	}
 	return append(append(dst, ids...), priorityOf(publish.Header))
 }
 

@@ -103,10 +103,13 @@ func (w *OldWriter) copyOf(r Record) Record {
 func (w *OldWriter) addToDigest(r Record) {
 	hash := mix(uint64(r.LSN()))
 	w.digest += hash
-	if r.Kind() != KindPublish {
+	if !r.IsRouted() {
 		return
 	}
-	publish, _ := r.Publish() // a malformed publish counts without its queues
+	publish, _ := r.Routed()                  // a malformed publish counts without its queues
+	if w.header.Required&FeatureErased != 0 { // so that no file with the message can stand in for this one
+		w.digest += mix(hash + uint64(checksum(publish.Body)))
+	}
 	w.queues, _ = publish.AppendQueues(w.queues[:0])
 	for _, id := range w.queues {
 		w.digest += mix(hash + uint64(id))
@@ -120,9 +123,9 @@ func mix(x uint64) uint64 {
 	return x ^ x>>31
 }
 
-// AddPublish adds a publish, and replaces its route with the queues that still need it.
+// AddPublish adds a publish, erased or not, and replaces its route with the queues that still need it.
 func (w *OldWriter) AddPublish(r Record, queues []QueueID, timeMs int64) error {
-	publish, err := r.Publish()
+	publish, err := r.Routed()
 	if err != nil {
 		return err
 	}

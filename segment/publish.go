@@ -18,10 +18,24 @@ type Publish struct {
 }
 
 // Publish cuts a publish record into its parts without copying. The route's ids are checked only
-// when they are asked for.
+// when they are asked for. The error is [ErrErased] for an erased message.
 func (r Record) Publish() (Publish, error) {
+	return r.cutPublish(KindPublish)
+}
+
+// IsRouted reports whether the record is a publish, erased or not.
+func (r Record) IsRouted() bool { return r.Kind() == KindPublish || r.Kind() == KindErased }
+
+// Routed is like Publish for a record that [Record.IsRouted]. Of an erased message, only the Route is meaningful.
+func (r Record) Routed() (Publish, error) { return r.cutPublish(KindErased) }
+
+// cutPublish accepts a publish, and one more kind with its layout.
+func (r Record) cutPublish(also Kind) (Publish, error) {
 	p := r.Payload()
-	if r.Kind() != KindPublish {
+	if kind := r.Kind(); kind != KindPublish && kind != also {
+		if kind == KindErased {
+			return Publish{}, ErrErased
+		}
 		return Publish{}, corrupt(recordKind, r.LSN(), "not a publish")
 	}
 	if len(p) < publishFixed {

@@ -26,6 +26,8 @@ const (
 	KindRestore          Kind = 9
 	KindMembers          Kind = 10
 	KindPublishers       Kind = 11
+	KindErasure          Kind = 12
+	KindErased           Kind = 13
 )
 
 // KindCatalogue is the kind of topology snapshots.
@@ -58,6 +60,10 @@ func (k Kind) String() string {
 		return "members"
 	case KindPublishers:
 		return "publishers"
+	case KindErasure:
+		return "erasure"
+	case KindErased:
+		return "erased"
 	}
 	return "unknown"
 }
@@ -117,6 +123,8 @@ const (
 	SettleCancel SettleReason = 12
 	// SettleSeek: an operator has moved the queue past the entries, or has undone a seek that brought them back.
 	SettleSeek SettleReason = 13
+	// SettleErase: an operator has erased the entries' messages. Nothing brings them back.
+	SettleErase SettleReason = 14
 )
 
 // Removes reports whether the entries have left their queue.
@@ -151,6 +159,8 @@ func (r SettleReason) String() string {
 		return "cancel"
 	case SettleSeek:
 		return "seek"
+	case SettleErase:
+		return "erase"
 	}
 	return "unknown"
 }

@@ -132,7 +132,8 @@ func (c *Config) sharedSettings() map[string]string {
 		"max-queues": c.Limits.Queues, "max-exchanges": c.Limits.Exchanges, "max-message-size": c.MaxMessageSize,
 		"heartbeat": c.Heartbeat, "stall-timeout": c.StallTimeout, "consumer-timeout": c.ConsumerTimeout, "quorum-nack-counts": c.NackCounts,
 		"segment-size": c.SegmentSize, "retain-bytes": c.RetainBytes, "retain-time": c.RetainTime, "keep-unroutable": c.KeepUnroutable,
-		"undo-time": c.UndoTime, "cluster-election-timeout": c.Cluster.ElectionTimeout, "cluster-handover-wait": c.Cluster.HandoverWait,
+		"undo-time": c.UndoTime, "max-history-time": c.MaxHistoryTime,
+		"cluster-election-timeout": c.Cluster.ElectionTimeout, "cluster-handover-wait": c.Cluster.HandoverWait,
 		"backup-to": c.Backup.To, "backup-keep": c.Backup.keep(), "backup-key-file": c.Backup.KeyFile != "",
 
 		"ignore-transaction-headers": t.IgnoreHeaders, "transaction-check-after": t.CheckAfter, "transaction-checks": t.Checks,

@@ -106,6 +106,8 @@ type Config struct {
 	RetainTime  time.Duration
 	// UndoTime is how long a purge, discard or deletion can be undone, even after that history has passed it. It needs one of the two.
 	UndoTime time.Duration
+	// MaxHistoryTime bounds how long a message stays on the disk after it has left its queues, whatever the settings above say. 0 is no limit.
+	MaxHistoryTime time.Duration
 	// CheckpointEvery limits what a restart has to replay.
 	CheckpointEvery time.Duration
 	// MaxMessageSize is the largest body accepted, in bytes.
@@ -177,6 +179,9 @@ func (c Config) Validate() error {
 	}
 	if c.RetainBytes < 0 {
 		faults = append(faults, fmt.Errorf("retained bytes %d are negative", c.RetainBytes))
+	}
+	if c.MaxHistoryTime < 0 {
+		faults = append(faults, fmt.Errorf("maximum history time %v is negative", c.MaxHistoryTime))
 	}
 	if c.UndoTime < 0 {
 		faults = append(faults, fmt.Errorf("undo time %v is negative", c.UndoTime))

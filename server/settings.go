@@ -31,7 +31,7 @@ func (c *Config) broker() broker.Config {
 	t := &c.Transactions
 	return broker.Config{
 		Data: c.Data, Sync: c.Sync, Direct: directWrites[c.DirectWrites], SegmentSize: c.SegmentSize, RetainBytes: c.RetainBytes,
-		UndoTime: c.UndoTime, KeepsAudit: true,
+		UndoTime: c.UndoTime, MaxHistoryTime: c.MaxHistoryTime, KeepsAudit: true,
 		RetainTime: c.RetainTime, CheckpointEvery: c.CheckpointEvery, Repair: c.Repair, Logger: c.Logger, Logs: c.Cluster.Groups,
 		ConsumerTimeout: c.ConsumerTimeout, HeavyRate: c.HeavyRate, KeepUnroutable: c.KeepUnroutable, SyncGather: c.SyncGather,
 		EveryReturnFails: c.NackCounts, Alarms: alarm.Config{Memory: c.MemoryLimit, DiskFree: uint64(c.DiskFreeLimit)},

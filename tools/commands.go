@@ -44,7 +44,7 @@ rebuild-index and verify --repair, which need a stopped broker.`,
 		c.AddCommand(acrossGroups(readOnly))
 	}
 	c.AddCommand(acrossGroups(maintain.VerifyCommand(offline)), acrossGroups(maintain.CompactCommand(offline)), acrossGroups(maintain.RebuildCommand(offline)))
-	c.AddCommand(acrossGroups(transfer.ExportCommand()), transfer.ImportCommand(), acrossGroups(transfer.PlanCommand()))
+	c.AddCommand(acrossGroups(transfer.ExportCommand()), transfer.ImportCommand(), acrossGroups(transfer.PlanCommand()), acrossGroups(inspect.ErasableCommand()))
 	for _, child := range c.Commands() {
 		if slices.Contains([]string{"search", "explain", "cat", "stat", "export"}, child.Name()) {
 			logscan.AcceptBackup(child, offline.OpenContinuous)

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 
 	"github.com/millrace-mq/millrace/segment"
 )
@@ -15,6 +16,8 @@ var errFollows = errors.New("append: a follower writes no record of its own")
 type adopter struct {
 	log   *Log
 	batch segment.Batch // scratch
+
+	resuming atomic.Bool // a spare is out of the pool, and not active yet
 }
 
 // Adopt is a follower's append: it writes the next batch of its leader's log, and asks for a sync. Records, their numbers and the batch's
@@ -129,7 +132,7 @@ func (a *adopter) distrustSnapshot(s *segmentFile) error {
 		return err
 	}
 	marked := &segmentFile{
-		path: s.path, base: s.base, epoch: s.epoch, size: s.size, continues: true, mapping: s.mapping, logger: l.logger, file: s.file,
+		path: s.path, base: s.base, epoch: s.epoch, size: s.size, continues: true, mapping: s.mapping, logger: l.logger, file: s.file, reused: true,
 	}
 	marked.places.Store(s.places.Load())
 	marked.end.Store(s.end.Load())

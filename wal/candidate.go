@@ -57,6 +57,7 @@ func (l *Log) readDir() ([]*candidate, error) {
 			l.spares.skipName(n.spare)
 		case droppedFile:
 			l.logger.Info("segment set aside by an earlier recovery", "file", entry.Name())
+		case erasingFile: // see Eraser.Marked
 		case startFile: // a start without room looks for it
 		case unknownFile:
 			if !entry.IsDir() { // copies are staged in folders here

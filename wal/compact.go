@@ -10,11 +10,12 @@ import (
 	"sync"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/erasure"
 	"github.com/millrace-mq/millrace/internal/sys/pace"
 	"github.com/millrace-mq/millrace/segment"
 )
 
-// CompactionFilter reports whether a compaction keeps a record. For a publish, queues are those that the message went to, and live
+// CompactionFilter reports whether a compaction keeps a record. For a publish, erased or not, queues are those that the message went to, and live
 // are those of them that still need it. Both arguments are borrowed until it returns; live may be a part of queues.
 //
 // It is not called for route sets, which nothing refers to afterwards, nor for topology snapshots: only the first file's is kept. In
@@ -50,6 +51,9 @@ type Compaction struct {
 	DryRun bool
 
 	complete bool // see Regroup
+	// verbatim keeps all records of one file as they are, except for the erased messages: see Eraser.Rewrite.
+	verbatim bool
+	erased   *erasure.Set
 }
 
 // Compact replaces adjacent sealed files by one old-generation file, which holds the records that filter keeps. from is the first
@@ -111,6 +115,9 @@ func (l *Log) compact(ctx context.Context, c Compaction) (Compacted, error) {
 		return Compacted{}, fmt.Errorf("%w: record %d", ErrSnapshotInside, snapshot)
 	}
 	r := compaction{Compaction: c, log: l, ctx: ctx, job: c.newJob(l), messagesOnly: to < snapshot && !c.complete}
+	if c.verbatim {
+		r.messagesOnly, r.complete = inputs[0].messagesOnly, inputs[0].complete || inputs[0].old == nil
+	}
 	if c.DryRun {
 		err := r.readAll(inputs)
 		return r.done, err
@@ -211,9 +218,12 @@ func (r *compaction) run(inputs []*segmentFile, path string) (*segmentFile, erro
 	}
 	if r.complete {
 		header.Required |= segment.FeatureComplete
-		if newest.reusedIDs { // its records still mean what they meant to the version that wrote them
-			header.Required &^= segment.FeatureWholeState
-		}
+	}
+	if (r.complete || r.verbatim) && newest.reusedIDs { // its records still mean what they meant to the version that wrote them
+		header.Required &^= segment.FeatureWholeState
+	}
+	if r.verbatim || slices.ContainsFunc(inputs, func(s *segmentFile) bool { return s.rewritten }) {
+		header.Required |= segment.FeatureErased
 	}
 	var err error
 	if r.writer, err = segment.NewOldWriter(header); err != nil {
@@ -269,6 +279,10 @@ func (r *compaction) open(path string, header segment.OldHeader) (*segmentFile, 
 
 // record writes one record if it is to be kept.
 func (r *compaction) record(record segment.Record, timeMs int64) error {
+	if r.verbatim {
+		record, _ = r.erased.Apply(record)
+		return r.add(record, timeMs)
+	}
 	switch record.Kind() {
 	case segment.KindRouteSet:
 		id, err := record.RouteSetID()
@@ -290,7 +304,7 @@ func (r *compaction) record(record segment.Record, timeMs int64) error {
 			return nil
 		}
 		return r.add(record, timeMs)
-	case segment.KindPublish:
+	case segment.KindPublish, segment.KindErased:
 		return r.publish(record, timeMs)
 	}
 	if _, survives := r.Filter(record, nil); !survives {
@@ -309,7 +323,7 @@ func (r *compaction) add(record segment.Record, timeMs int64) error {
 }
 
 func (r *compaction) publish(record segment.Record, timeMs int64) error {
-	publish, err := record.Publish()
+	publish, err := record.Routed()
 	if err != nil {
 		return err
 	}

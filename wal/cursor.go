@@ -199,12 +199,12 @@ func (c *Cursor) LSN() segment.LSN { return c.next - 1 }
 // Use calls fn with the present record. If fn reads a byte that the disk does not deliver, Use returns an error.
 func (c *Cursor) Use(fn func(segment.Record) error) error { return c.view.use(c.record, fn) }
 
-// Queues appends the queues that the present record, a publish, went to; interned sets are resolved.
+// Queues appends the queues that the present record, a publish or an erased one, went to; interned sets are resolved.
 func (c *Cursor) Queues(dst []segment.QueueID) ([]segment.QueueID, error) {
 	if s := c.slot; s != nil && c.record.Kind() == segment.KindPublish {
 		return append(dst, c.sift.chunk.queues[s.queuesFrom:s.queuesTo]...), nil
 	}
-	publish, err := c.record.Publish()
+	publish, err := c.record.Routed()
 	if err != nil {
 		return dst, err
 	}
@@ -234,7 +234,7 @@ func (c *Cursor) Queues(dst []segment.QueueID) ([]segment.QueueID, error) {
 		return dst, err
 	}
 	err = c.view.Read(lsn, func(r segment.Record) (err error) {
-		if publish, err = r.Publish(); err == nil {
+		if publish, err = r.Routed(); err == nil {
 			dst, err = publish.AppendQueues(dst)
 		}
 		return err
@@ -286,7 +286,7 @@ func (c *Cursor) resolve(id uint64) ([]segment.QueueID, error) {
 		return queues, nil
 	}
 	var err error
-	if c.numbers, err = s.setRecords(c.numbers[:0]); err != nil {
+	if c.numbers, err = s.setRecords(c.numbers[:0], c.files); err != nil {
 		return nil, err
 	}
 	for ; c.setsLen < len(c.numbers); c.setsLen++ {
@@ -308,7 +308,7 @@ func (c *Cursor) resolve(id uint64) ([]segment.QueueID, error) {
 }
 
 func (c *Cursor) define(s *segmentFile, lsn segment.LSN) error {
-	record, err := s.record(lsn, &View{files: c.files, log: c.view.log})
+	record, err := (&View{files: c.files, log: c.view.log, current: s}).Record(lsn) // the cursor holds the lease
 	if err != nil {
 		return err
 	}

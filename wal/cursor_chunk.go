@@ -227,7 +227,7 @@ func (w *chunkReader) appendQueues(k *chunk, r segment.Record) bool {
 		return err == nil
 	}
 	id, interned := p.Set()
-	if !interned || k.footer != nil { // no publish of an old-generation file refers to a route set
+	if !interned || k.footer != nil { // in an old-generation file that is rare, and left to the cursor
 		return !interned
 	}
 	w.sets.record = r

@@ -43,6 +43,7 @@ type Dropped struct {
 // sifter is the part of a Cursor that reads the current file ahead, in chunks. It handles no errors: if anything in a chunk is wrong, the
 // cursor reads that chunk record by record, and so reports damage and follows a replaced file as it always does.
 type sifter struct {
+	files   *fileList
 	to      segment.LSN
 	workers []*chunkReader
 	jobs    chan *chunk // nil until the workers' goroutines run
@@ -68,7 +69,7 @@ func (c *Cursor) Sift(to segment.LSN, sieves ...Sieve) {
 	if len(sieves) == 0 || c.files.reader == nil {
 		return
 	}
-	c.sift = &sifter{to: to}
+	c.sift = &sifter{files: c.files, to: to}
 	for _, sieve := range sieves {
 		c.sift.workers = append(c.sift.workers, &chunkReader{sieve: sieve, stopped: &c.sift.stopped, sets: Cursor{files: c.files}})
 	}
@@ -143,6 +144,9 @@ func (f *sifter) readAhead() {
 	for f.planned <= last && len(f.ahead) < depth && f.aheadBytes < maxAheadBytes {
 		k := planChunk(f.file, f.planned, last)
 		f.ahead, f.aheadBytes, f.planned = append(f.ahead, k), f.aheadBytes+k.bytes, k.to+1
+		if len(f.files.erased.Load().Within(segment.Range{From: k.from, To: k.to})) > 0 { // only a view removes erased messages
+			k.sound = false
+		}
 		if !k.sound || !k.file.mapping.Acquire() { // the cursor may give up its own lease meanwhile
 			k.sound = false
 			continue

@@ -167,7 +167,7 @@
 // proceed, renames the file and syncs the directory. Only then does it delete the replaced files. A crash leaves the old
 // files, the new one, or both. If Open finds both, it reads the whole new file and uses it if it is intact, otherwise the
 // old ones. A failed write or sync of the temporary file aborts only that compaction. [Log.Regroup] is a compaction that keeps every
-// record.
+// record, and [Eraser.Rewrite] one that also leaves out erased messages: see erase.go. [Eraser.Scour] clears the unused bytes of reused files.
 //
 // The log assumes that fdatasync works, that renames within a directory stay in order, and that a writeback error is
 // reported to the next descriptor that syncs. A failed write or fdatasync stops the log permanently. It is never retried:

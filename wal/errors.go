@@ -1,6 +1,10 @@
 package wal
 
-import "errors"
+import (
+	"errors"
+
+	"github.com/millrace-mq/millrace/segment"
+)
 
 var (
 	// ErrStopped marks the refusal of a log whose write or fdatasync failed, which is never retried.
@@ -15,7 +19,7 @@ var (
 	// undamaged, and readable later.
 	ErrUnreadable = errors.New("file cannot be read: it was truncated, or its disk failed")
 	// ErrGone marks a record that Retire or Compact has removed.
-	ErrGone = errors.New("record is gone")
+	ErrGone = segment.ErrGone
 	// ErrSnapshotInside marks a refused compaction: the newest topology snapshot lies inside its range, but must begin a file.
 	ErrSnapshotInside = errors.New("the newest topology snapshot is inside the range of files")
 	// ErrKept marks a refused compaction: the cluster still needs the batches. See [Log.KeptFrom].

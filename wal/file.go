@@ -24,6 +24,9 @@ type segmentFile struct {
 	reusedIDs    bool        // see SegmentInfo
 	messagesOnly bool        // it tells nothing of the topology: see segment.FeatureMessagesOnly
 	complete     bool        // an old-generation file with all records of its range: see segment.FeatureComplete
+	rewritten    bool        // see segment.FeatureErased
+	reused       bool        // this process has made the segment from a used file, whose bytes lie behind its last batch; guarded by the log's mu until sealed
+	blankGap     atomic.Bool // see hasStaleBytes
 	snapshotEnd  segment.LSN // where its topology snapshot ends, if this process wrote it; guarded by the log's mu
 	mapping      *segment.Mapping
 	logger       *slog.Logger
@@ -202,7 +205,10 @@ func (s *segmentFile) damaged(lsn segment.LSN, at int64, reason string) error {
 }
 
 // setRecords appends the numbers of the segment's route-set records, in order. The caller holds a lease.
-func (s *segmentFile) setRecords(dst []segment.LSN) ([]segment.LSN, error) {
+func (s *segmentFile) setRecords(dst []segment.LSN, files *fileList) ([]segment.LSN, error) {
+	if s.old != nil {
+		return s.oldSetRecords(dst, &View{files: files, oldView: oldView{inOrder: true}})
+	}
 	p := s.checkedPlaces()
 	if p.footer != nil {
 		for i := range p.footer.SetCount() {

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/millrace-mq/millrace/internal/erasure"
 	"github.com/millrace-mq/millrace/segment"
 )
 
@@ -24,6 +25,7 @@ type fileList struct {
 	segments         atomic.Pointer[[]*segmentFile] // sorted by base, never changed; replaced by the owner, under its lock
 	last             atomic.Uint64                  // last record; moved by the owner
 	retiring         longLock                       // one Retire, release of pages or end of Compact at a time
+	erased           atomic.Pointer[erasure.Set]    // only grows: see erase.go
 	read             readFiles
 	sums             runningTotals
 	usage            unix.Rusage   // see faultedSince

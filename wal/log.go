@@ -60,6 +60,7 @@ type Log struct {
 
 	// The parts.
 	Sharing   Sharing
+	Eraser    Eraser
 	spares    sparePool
 	snapshots snapshots
 	tail      tail
@@ -97,6 +98,7 @@ func Open(cfg Config) (*Log, error) {
 	l.mu.Account = &l.stats.lock
 	l.retiring = make(longLock, 1)
 	l.snapshots.log, l.tail.log, l.direct.log, l.sealer.log, l.pages.log, l.adopter.log = l, l, l, l, l, l
+	l.Eraser = Eraser{log: l, requests: make(chan chan error)}
 	l.spares.init(l)
 	l.syncer.init(l)
 	l.stats.opened = time.Now()

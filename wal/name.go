@@ -18,6 +18,7 @@ const (
 	startPrefix     = "start-reserve-"
 	droppedMark     = ".dropped-"
 	retiredSuffix   = ".retired"
+	erasingPrefix   = "erasing-"
 )
 
 func segmentName(base segment.LSN) string { return fmt.Sprintf("%020d%s", uint64(base), segmentSuffix) }
@@ -28,6 +29,9 @@ func oldName(first, last segment.LSN) string {
 }
 
 func spareName(n uint64) string { return fmt.Sprintf("%s%d%s", sparePrefix, n, segmentSuffix) }
+
+// erasingName is the name of the empty file that marks an unfinished erasure.
+func erasingName(record segment.LSN) string { return fmt.Sprint(erasingPrefix, uint64(record)) }
 
 // startName is the name of a file that is kept for a start on a full disk.
 func startName(i int) string { return fmt.Sprint(startPrefix, i) }
@@ -46,7 +50,7 @@ func droppedName(name string, epoch uint64) string {
 // name is what the name of a file in the log's directory says.
 type name struct {
 	kind  fileKind
-	base  segment.LSN // of a segment or an old-generation file
+	base  segment.LSN // of a segment or an old-generation file, or the record of an erasure
 	last  segment.LSN // of an old-generation file, or of files that are being removed
 	spare uint64      // number of a spare
 }
@@ -70,6 +74,9 @@ func parseName(file string) name {
 	}
 	if strings.HasPrefix(file, startPrefix) {
 		return name{kind: startFile}
+	}
+	if n, err := strconv.ParseUint(strings.TrimPrefix(file, erasingPrefix), 10, 64); err == nil && file == erasingName(segment.LSN(n)) {
+		return name{kind: erasingFile, base: segment.LSN(n)}
 	}
 	stem, isSegment := strings.CutSuffix(file, segmentSuffix)
 	digits, isSpare := strings.CutPrefix(stem, sparePrefix)
@@ -108,6 +115,7 @@ const (
 	droppedFile
 	retiredFile
 	startFile
+	erasingFile
 )
 
 func (l *Log) file(name string) string { return filepath.Join(l.cfg.Dir, name) }

@@ -72,6 +72,28 @@ func (s *segmentFile) oldRecordIn(t *oldTables, lsn segment.LSN, v *View) (recor
 	return record, nil
 }
 
+// oldSetRecords is setRecords for an old-generation file, whose footer does not list them.
+func (s *segmentFile) oldSetRecords(dst []segment.LSN, v *View) ([]segment.LSN, error) {
+	if sets := s.sets.Load(); sets == nil {
+		found, footer := []uint32{}, &s.oldTables().footer
+		for at := range footer.All() {
+			if footer.OnlyPublishes(at.Block) {
+				continue
+			}
+			if record, err := v.recordInBlock(s, footer, at); errors.Is(err, ErrUnreadable) {
+				return dst, err
+			} else if err == nil && record.Kind() == segment.KindRouteSet {
+				found = append(found, uint32(at.LSN-s.base))
+			}
+		}
+		s.sets.Store(&found)
+	}
+	for _, n := range *s.sets.Load() {
+		dst = append(dst, s.base+segment.LSN(n))
+	}
+	return dst, nil
+}
+
 // seek returns the number of the first record from lsn on that the file has, or last+1 if there is none. If records before that
 // one may be on unreadable pages, it returns the first of those.
 func (s *segmentFile) seek(lsn segment.LSN) segment.LSN {

@@ -33,6 +33,7 @@ type Reader struct {
 		tail   *readFile            // the newest file, which may grow; nil = none does
 		listed time.Time            // modification time of the directory when it was listed; zero = list it again
 		faults []Fault              // of the last listing
+		hidden []segment.LSN        // the erasures that are applied
 		// Mappings to close once the list has changed.
 		dropped []*segment.Mapping
 	}
@@ -131,7 +132,14 @@ func (r *Reader) refreshLocked() error {
 		r.extendLocked()
 		return nil
 	}
-	if err := r.listLocked(); err != nil {
+	marked, err := markedErasures(r.dir) // first, because a mark goes only after the files are replaced
+	if err == nil {
+		err = r.listLocked()
+	}
+	if err == nil {
+		err = r.hideLocked(marked)
+	}
+	if err != nil {
 		return fmt.Errorf("read log: %w", err)
 	}
 	r.mu.listed = time.Time{}

@@ -318,6 +318,7 @@ func (f *fileList) fileOf(c *candidate, mapping *segment.Mapping, size int64) *s
 		path: c.path, base: c.base, epoch: c.header.Epoch, size: size, mapping: mapping, logger: f.logger,
 		continues: features&segment.FeatureContinues != 0, messagesOnly: features&segment.FeatureMessagesOnly != 0,
 		reusedIDs: features&segment.FeatureWholeState == 0, complete: features&segment.FeatureComplete != 0,
+		rewritten: features&segment.FeatureErased != 0,
 	}
 }
 

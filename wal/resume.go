@@ -26,6 +26,8 @@ func (a *adopter) resume(size int64) error {
 		return asFull(err)
 	}
 	defer sealed.mapping.Release()
+	a.resuming.Store(true)
+	defer a.resuming.Store(false)
 	l.mu.Lock()
 	l.mu.epoch = newEpoch(l.mu.epoch>>32 + 1)
 	epoch := l.mu.epoch
@@ -36,7 +38,7 @@ func (a *adopter) resume(size int64) error {
 	}
 	s := &segmentFile{
 		path: sealed.path, base: sealed.base, epoch: epoch, size: ready.size, continues: sealed.continues,
-		mapping: ready.mapping, logger: l.logger, file: ready.file,
+		mapping: ready.mapping, logger: l.logger, file: ready.file, reused: ready.used,
 	}
 	s.places.Store(&places{offsets: segment.NewOffsets(ready.size)})
 	s.last.Store(sealed.last.Load())

@@ -94,7 +94,7 @@ func (l *Log) activateLocked(ready *spare, continues bool) error {
 	})
 	s := &segmentFile{
 		path: l.file(segmentName(base)), base: base, epoch: l.mu.epoch, size: ready.size,
-		continues: continues, mapping: ready.mapping, logger: l.logger, file: ready.file,
+		continues: continues, mapping: ready.mapping, logger: l.logger, file: ready.file, reused: ready.used,
 	}
 	s.places.Store(&places{offsets: segment.NewOffsets(ready.size)})
 	s.end.Store(segment.HeaderSize)

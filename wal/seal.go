@@ -91,6 +91,9 @@ func (se *sealer) sealNext() bool {
 // seal writes the footer of a full segment to the end of its file, where appends left room for it. The syncer is done with the
 // file, so if this sync fails the preallocator is the one to see it.
 func (se *sealer) seal(s *segmentFile) error {
+	if err := se.zeroGap(s, s.footerAt()); err != nil {
+		return err
+	}
 	return se.writeFooter(s, s.mapping.Bytes(), s.footerAt(), false)
 }
 

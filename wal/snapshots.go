@@ -41,6 +41,9 @@ func (sn *snapshots) sizeLocked() int64                        { return sn.lastB
 func (sn *snapshots) makeDueLocked()                           { sn.lastAt = sn.log.Written() - snapshotShare*sn.lastBytes }
 func (sn *snapshots) isPrewrittenLocked(b *segment.Batch) bool { return b == sn.prewritten }
 
+// hasPrewrittenLocked reports whether a part of a snapshot waits behind the last batch of the active segment.
+func (sn *snapshots) hasPrewrittenLocked() bool { return sn.prewritten != nil }
+
 // postpone applies SnapshotAhead.Postponed at a start. It does nothing if the log ends with a snapshot. A crash may have cut that short, and
 // only another snapshot keeps its stale horizons from taking effect.
 func (sn *snapshots) postpone() {

@@ -21,6 +21,12 @@ type Source interface {
 	Before(t time.Time) (segment.LSN, error)
 }
 
+// ErasingSource is a [Source] whose files still have messages that were erased later. A Reader hides those.
+type ErasingSource interface {
+	Source
+	Erased() []segment.Erased
+}
+
 // maxFetchedFiles limits the mappings of a Reader whose files are small.
 const maxFetchedFiles = 256
 
@@ -43,6 +49,9 @@ func OpenSource(source Source, keepBytes int64) (*Reader, error) {
 		return nil, err
 	}
 	r.fetched = &sourceFiles{source: source, reader: r, keepBytes: keepBytes}
+	if s, ok := source.(ErasingSource); ok {
+		hide(&r.fileList, s.Erased())
+	}
 	var list []*segmentFile
 	for _, info := range source.Ranges() {
 		list = append(list, placeholder(info))

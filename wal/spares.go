@@ -27,6 +27,7 @@ type sparePool struct {
 	log *Log // immutable
 
 	keepFree    atomic.Uint64 // Config.KeepFree, which may change
+	deleting    atomic.Int64  // files that have left surplus, and may still exist
 	throttledAt atomic.Int64  // when Tight was last called, in ms
 
 	// Guarded by the log's mu.
@@ -119,6 +120,8 @@ func (sp *sparePool) deleteSurplus() (err error) {
 	sp.log.mu.Lock()
 	paths := sp.surplus
 	sp.surplus = nil
+	sp.deleting.Add(int64(len(paths)))
+	defer sp.deleting.Add(-int64(len(paths)))
 	sp.log.mu.Unlock()
 	job := sp.log.Sharing.device.NewJob()
 	job.KeepsUp, job.Hurry = true, func() bool {
@@ -159,6 +162,7 @@ type spare struct {
 	mapping *segment.Mapping
 
 	unwrittenFrom int64 // see firstUnwritten
+	used          bool  // it may have records from an earlier use
 }
 
 // discard deletes an unneeded spare. If that fails, the next start finds the file.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"slices"
 	"syscall"
 	"time"
 
@@ -33,6 +34,11 @@ const (
 // becomes a spare.
 func (l *Log) preallocate() {
 	for {
+		select {
+		case done := <-l.Eraser.requests:
+			done <- l.spares.dropUsed()
+		default:
+		}
 		made := l.spares.add(readyReserve) || l.spares.addStartReserve() || l.spares.add(readyReserve+1)
 		sealed := l.sealer.sealNext()
 		prepared := l.snapshots.prepareSegment() // though appends may use up spares as fast as they are made
@@ -43,6 +49,8 @@ func (l *Log) preallocate() {
 			return
 		}
 		select {
+		case done := <-l.Eraser.requests:
+			done <- l.spares.dropUsed()
 		case <-l.sealer.retry():
 		case <-l.wakePreallocator:
 		case <-l.backgroundCtx.Done():
@@ -178,7 +186,7 @@ func (sp *sparePool) create(size int64, recycled string, number uint64) (*spare,
 	if err != nil {
 		return discard(err)
 	}
-	return &spare{path: path, size: size, file: file, mapping: mapping, unwrittenFrom: firstUnwritten(file, size)}, nil
+	return &spare{path: path, size: size, file: file, mapping: mapping, unwrittenFrom: firstUnwritten(file, size), used: recycled != ""}, nil
 }
 
 // oweReserve is called when a recycled file is deleted. If it was to become the reserve, the next spare may take its blocks.
@@ -236,4 +244,38 @@ func (sp *sparePool) wipe(file *os.File) error {
 		return err
 	}
 	return sp.log.disk.sync(file)
+}
+
+// dropUsed deletes all spares that have been segments, for the preallocator to make new ones. Those may take the freed blocks even on a
+// full disk, as far as they are the reserve.
+func (sp *sparePool) dropUsed() (err error) {
+	l := sp.log
+	l.mu.Lock()
+	l.snapshots.dropPreparedLocked()
+	var used []*spare
+	sp.ready = slices.DeleteFunc(sp.ready, func(s *spare) bool {
+		if s.used {
+			used = append(used, s)
+		}
+		return s.used
+	})
+	paths := slices.Concat(sp.recycled, sp.surplus)
+	if sp.recycled, sp.surplus = nil, nil; len(used)+len(paths) > 0 {
+		sp.reserveOwed, sp.err = len(sp.ready) < readyReserve, nil
+	}
+	if l.adopter.resuming.Load() || sp.deleting.Load() > 0 {
+		err = ErrBusy
+	}
+	l.mu.Unlock()
+	for _, s := range used {
+		s.mapping.Release()
+		s.file.Close()
+		paths = append(paths, s.path)
+	}
+	for _, path := range paths {
+		if failed := os.Remove(path); !errors.Is(failed, os.ErrNotExist) {
+			err = errors.Join(err, failed)
+		}
+	}
+	return err
 }

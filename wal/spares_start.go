@@ -152,7 +152,7 @@ func (sp *sparePool) takeStartFile(path string, size, least int64) *spare {
 		if err == nil {
 			var mapping *segment.Mapping
 			if mapping, err = segment.Map(file, info.Size()); err == nil {
-				return &spare{path: path, size: info.Size(), file: file, mapping: mapping}
+				return &spare{path: path, size: info.Size(), file: file, mapping: mapping, used: true}
 			}
 		}
 		sp.log.logger.Warn("could not reserve disk space for the next start", "file", path, "error", errors.Join(err, file.Close()))

@@ -220,8 +220,11 @@ func (v *verifier) records(c *candidate, scan *segment.Scan) (lost int) {
 // checkRecord decodes a record of any kind. sets holds the route sets defined so far.
 func checkRecord(r segment.Record, sets map[uint64]bool, queues []segment.QueueID) ([]segment.QueueID, error) {
 	switch r.Kind() {
-	case segment.KindPublish:
-		p, err := r.Publish()
+	case segment.KindPublish, segment.KindErased:
+		p, err := r.Routed()
+		if r.Kind() == segment.KindErased {
+			_, _, err = r.ErasedSizes()
+		}
 		if err != nil {
 			return queues, err
 		}
@@ -240,6 +243,9 @@ func checkRecord(r segment.Record, sets map[uint64]bool, queues []segment.QueueI
 		return queues, err
 	case segment.KindPublishers:
 		_, err := r.Publishers()
+		return queues, err
+	case segment.KindErasure:
+		_, err := r.Erasure()
 		return queues, err
 	case segment.KindRouteSet:
 		id, err := r.RouteSetID()

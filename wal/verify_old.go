@@ -26,7 +26,9 @@ func (v *verifier) old(c *candidate) {
 			lost++
 		default:
 			queues, err = checkRecord(r, sets, queues[:0])
-			clear(sets) // no publish of such a file may refer to one
+			if c.header.Required&segment.FeatureErased == 0 {
+				clear(sets) // no publish of such a file may refer to one
+			}
 		}
 		if err != nil {
 			v.fault(c.path, footer.Block(at.Block).Offset, at.LSN, err.Error())

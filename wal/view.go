@@ -12,11 +12,12 @@ import (
 // View is one goroutine's access to records. It holds a lease on every segment that it gave a record
 // of, until Release; records are borrowed until then.
 type View struct {
-	files   *fileList
-	log     *Log         // whose records just appended are not checked; nil = another process writes
-	current *segmentFile // of the record given last; holds a lease
-	held    []*segmentFile
-	pinned  int // the first files of held; see Pin
+	files     *fileList
+	log       *Log         // whose records just appended are not checked; nil = another process writes
+	current   *segmentFile // of the record given last; holds a lease
+	held      []*segmentFile
+	pinned    int  // the first files of held; see Pin
+	sawErased bool // a record in a file still had an erased message
 
 	prefetcher
 	preloader
@@ -32,16 +33,21 @@ type View struct {
 func (l *Log) NewView() *View { return &View{files: &l.fileList, log: l} }
 
 // Record returns a record. Errors match ErrGone (removed by Retire or Compact), ErrNotWritten, or
-// segment.ErrCorrupt.
-func (v *View) Record(lsn segment.LSN) (segment.Record, error) {
+// segment.ErrCorrupt. The record lacks its erased messages, even if the file still has them.
+func (v *View) Record(lsn segment.LSN) (record segment.Record, err error) {
 	s, err := v.at(lsn)
 	if err != nil {
 		return nil, err
 	}
 	if s.old != nil {
-		return v.oldRecord(s, lsn)
+		record, err = v.oldRecord(s, lsn)
+	} else {
+		record, err = s.record(lsn, v)
 	}
-	return s.record(lsn, v)
+	if erased := v.files.erased.Load(); erased != nil && err == nil {
+		return v.withoutErased(erased, record), nil
+	}
+	return record, err
 }
 
 // at returns the file of lsn, on which the view then holds a lease.

@@ -25,7 +25,7 @@ var commandUses = map[use][]string{
 		"bridge add shovel: new --from-queue q --to-queue sink", "bridge add upstream: new amqp://upstream.invalid",
 		"bridge add mqtt: new mqtt://far.invalid t", "bridge delete: b", "bridge restart: b", "bridge resume",
 		"cluster remove: n", "cluster transfer", "connection close: --user guest", "definitions import: $DEFINITIONS",
-		"exchange declare: x", "exchange delete: x", "limits clear: max-queues --vhost old", "limits set: max-queues 1 --vhost old",
+		"erase: body --yes", "exchange declare: x", "exchange delete: x", "limits clear: max-queues --vhost old", "limits set: max-queues 1 --vhost old",
 		"mqtt delete-retained: t", "mqtt delete-session: s", "permission clear: guest", "permission set: guest",
 		"offset set: q n 0", "offset delete: q n", "offset forget-publishers: q --keep 0",
 		"policy delete: p", "policy set: p ^q max-length=1",
@@ -55,7 +55,7 @@ var commandUses = map[use][]string{
 		"rabbitmqctl trace_off", "rabbitmqctl trace_on",
 	},
 	previews: {
-		"mqtt delete-session: s --dry-run", "queue delete: --match q", "queue seek: q --to 1m", "rescue", "undo: --queue q",
+		"erase: body", "mqtt delete-session: s --dry-run", "queue delete: --match q", "queue seek: q --to 1m", "rescue", "undo: --queue q",
 		"rabbitmqctl restart_vhost", "rabbitmqctl shutdown", "rabbitmqctl stop", "rabbitmq-plugins enable: rabbitmq_management",
 	},
 	queries: {
@@ -97,7 +97,7 @@ var commandUses = map[use][]string{
 	},
 	replays:       {"replay: --queue q --to-queue sink --flat-out"},
 	backsUp:       {"backup: -"},
-	readsFolder:   {"log bindings", "log ls: --quick", "log plan: --queue q", "log queue: q", "log verify"},
+	readsFolder:   {"log bindings", "log erasable: body", "log ls: --quick", "log plan: --queue q", "log queue: q", "log verify"},
 	changesFolder: {"cluster recover", "log compact", "log rebuild-index", "log verify: --repair", "restore: -"},
 	noBroker: {
 		"bench list", "cluster secret", "completion: bash", "context add: x nonsense", "context delete: x", "context ls", "context use: x",

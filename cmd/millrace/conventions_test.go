@@ -31,7 +31,7 @@ func eachCommand(c *cobra.Command, visit func(name string, c *cobra.Command)) {
 func TestCommandsAgreeOnFlags(t *testing.T) {
 	exceptions := map[string][]string{
 		"--json":    {"top", "definitions export", "mqtt get-retained"}, // a screen, JSON anyway, and a raw payload
-		"-n":        {"log ls"},                                         // its totals cover all files
+		"-n":        {"log ls", "erase"},                                // totals of all files, and a count that confirms
 		"--dry-run": {"context delete"},                                 // changes no broker
 	}
 	eachCommand(commandTree(t), func(name string, c *cobra.Command) {

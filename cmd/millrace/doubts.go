@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"strconv"
+	"time"
 
 	"github.com/spf13/pflag"
 
@@ -25,6 +26,7 @@ var plausibleValues = map[string]plausible{
 	"retain-bytes":     {least: "16KiB"},
 	"undo-time":        {least: "1s"},
 	"retain-time":      {least: "1s"},
+	"max-history-time": {least: "1s"},
 	"checkpoint-every": {least: "10ms", zeroIsDefault: true},
 	"max-message-size": {least: "1KiB", zeroIsDefault: true},
 	"backup-keep":      {least: "15m"},
@@ -103,6 +105,27 @@ func (c configuration) doubts() (notes []string) {
 			notes = append(notes, subject+" "+how)
 		}
 	})
+	return append(notes, overruled(c.flags)...)
+}
+
+// overruled returns a warning for each setting that asks for more history than --max-history-time allows.
+func overruled(flags *pflag.FlagSet) (notes []string) {
+	duration := func(name string) time.Duration {
+		d, _ := units.ParseDuration(flags.Lookup(name).Value.String()) // it has been parsed before
+		return d
+	}
+	bound := duration("max-history-time")
+	if bound == 0 {
+		return nil
+	}
+	for _, name := range []string{"retain-time", "undo-time"} {
+		if d := duration(name); d > bound {
+			notes = append(notes, fmt.Sprintf("--max-history-time %s overrules --%s %s", units.RoundDuration(bound), name, units.RoundDuration(d)))
+		}
+	}
+	if keep := duration("backup-keep"); keep > bound && flags.Lookup("backup-to").Value.String() != "" {
+		notes = append(notes, fmt.Sprintf("--max-history-time does not apply to the continuous backup, which keeps messages for --backup-keep %s", units.RoundDuration(keep)))
+	}
 	return notes
 }
 

@@ -25,6 +25,7 @@ var manual = []struct{ page, transcripts string }{
 	{"docs/reference/amqp-1-0.md", "amqp1.txtar"},
 	{"docs/reference/limits.md", "limits.txtar"},
 	{"docs/reference/events.md", "events.txtar"},
+	{"docs/reference/erase.md", "erase.txtar"},
 	{"docs/reference/log-tools.md", "[lmr]*.txtar"},
 }
 

@@ -157,6 +157,8 @@ func (f *serveFlags) storage(flags *pflag.FlagSet) {
 	flags.DurationVar(&f.cfg.RetainTime, "retain-time", 0, "keep history for at least this long, if disk space allows")
 	flags.DurationVar(&f.cfg.UndoTime, "undo-time", 24*time.Hour,
 		"keep purged, discarded and deleted messages for this long, if disk space allows; 0 keeps them only as long as the history")
+	flags.DurationVar(&f.cfg.MaxHistoryTime, "max-history-time", 0,
+		"remove a message from the disk this long after it has left its queues, whatever other settings keep; 0 is no limit")
 	flags.BoolVar(&f.cfg.KeepUnroutable, "keep-unroutable", true, "keep unroutable messages for 'millrace rescue', in up to a quarter of the history")
 	flags.DurationVar(&f.cfg.CheckpointEvery, "checkpoint-every", 5*time.Second,
 		"maximum time between checkpoints; a restart replays the log from the last one")

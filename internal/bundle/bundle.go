@@ -12,7 +12,8 @@ import (
 )
 
 const (
-	format = 1
+	format       = 1
+	formatErased = 2 // some entries stand for erased messages
 	// MaxBytes is the size at which entries are split into bundles. Only a single entry makes a larger one.
 	MaxBytes    = 64 << 10
 	maxMessages = math.MaxUint16
@@ -30,6 +31,7 @@ type Bundle struct {
 	LastID    uint64
 	Body      []byte
 
+	format  uint64
 	choices []byte // for each entry the number of its filter value, from 1; empty if no entry has one
 	values  []byte // the distinct filter values, each with its length
 }
@@ -41,14 +43,13 @@ func Of(r segment.Record) (Bundle, error) {
 		return Bundle{}, err
 	}
 	d := uvarint.Reader{Rest: p.Bundle()}
-	known := d.Number(math.MaxUint8) == format
 	b := Bundle{
-		Messages: int(d.Number(maxMessages)), Entries: int(d.Number(maxMessages)), User: d.Bytes(), Reference: d.Bytes(),
+		format: d.Number(formatErased), Messages: int(d.Number(maxMessages)), Entries: int(d.Number(maxMessages)), User: d.Bytes(), Reference: d.Bytes(),
 		LastID: d.Number(math.MaxUint64), choices: d.Bytes(), Body: p.Body,
 	}
 	b.values = d.Rest
 	b.Stream, b.First = p.StreamOffsets().First()
-	if d.Failed() || !known || b.Entries == 0 || b.Messages < b.Entries || len(b.choices) != 0 && len(b.choices) != b.Entries {
+	if d.Failed() || b.format < format || b.Entries == 0 || b.Messages < b.Entries || len(b.choices) != 0 && len(b.choices) != b.Entries {
 		return Bundle{}, fmt.Errorf("record %d: bad description of a bundle: %w", r.LSN(), segment.ErrCorrupt)
 	}
 	return b, nil
@@ -95,7 +96,7 @@ func (b *Bundle) UnfilteredMayContain(text []byte) bool {
 		if entry, rest = CutEntry(rest); entry == nil {
 			return true
 		}
-		unfiltered := len(b.choices) == 0 || b.choices[i] == 0
+		unfiltered := (len(b.choices) == 0 || b.choices[i] == 0) && !IsErased(entry)
 		if unfiltered && (IsSubEntry(entry) && codecOf(entry) != codecNone || bytes.Contains(entry, text)) {
 			return true
 		}
@@ -122,11 +123,23 @@ func (b *Builder) Describe(user, reference string, entries []Entry) (n, size int
 		if n > 0 && (size+len(e.Data) > MaxBytes || b.Messages+count > maxMessages || len(b.values) == maxValues) {
 			break
 		}
-		size, b.Messages = size+len(e.Data), b.Messages+count
-		if len(e.Filter) > 0 {
-			b.choices = append(append(b.choices, make([]byte, n-len(b.choices))...), b.choose(e.Filter))
-		}
+		size += len(e.Data)
+		b.add(n, e, count)
 	}
+	b.finish(format, user, reference, entries[:n])
+	return n, size
+}
+
+// add counts the i-th entry of a bundle, which has some messages.
+func (b *Builder) add(i int, e *Entry, messages int) {
+	if b.Messages += messages; len(e.Filter) > 0 {
+		b.choices = append(append(b.choices, make([]byte, i-len(b.choices))...), b.choose(e.Filter))
+	}
+}
+
+// finish sets the Description of the entries that were added.
+func (b *Builder) finish(format byte, user, reference string, entries []Entry) {
+	n := len(entries)
 	if len(b.choices) > 0 {
 		b.choices = append(b.choices, make([]byte, n-len(b.choices))...)
 	}
@@ -138,7 +151,6 @@ func (b *Builder) Describe(user, reference string, entries []Entry) (n, size int
 	}
 	clear(b.values)
 	b.Description = d
-	return n, size
 }
 
 // choose returns the number of a filter value, which it adds if necessary.

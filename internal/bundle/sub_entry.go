@@ -27,6 +27,8 @@ const (
 	codecSnappy
 	codecLZ4
 	codecZstd
+
+	codecErased = 7 // no client may send it: see erase.go
 )
 
 func codecOf(entry []byte) byte { return entry[0] >> 4 & 7 }
@@ -63,13 +65,15 @@ func Check(entry []byte, maxMessage int) error {
 	})
 }
 
-// Unpack returns the messages of an entry, each with its head. They are in the entry itself, or else in buffer.
+// Unpack returns the messages of an entry, each with its head. They are in the entry itself, or else in buffer. An erased entry has none.
 func Unpack(entry []byte, buffer *bytes.Buffer) ([]byte, error) {
 	switch {
 	case !IsSubEntry(entry):
 		return entry, nil
 	case codecOf(entry) == codecNone:
 		return entry[subEntryHead:], nil
+	case codecOf(entry) == codecErased:
+		return nil, nil
 	}
 	buffer.Reset()
 	err := decode(entry, func(r *bufio.Reader) error {

@@ -34,11 +34,13 @@ const (
 	QueueHistory Owner = "history-time"
 	// Audit is the audit trail.
 	Audit Owner = "audit"
+	// Erasure is the record of an erasure that is not finished.
+	Erasure Owner = "erasure"
 )
 
 // KeepsWholeFiles reports whether the owner needs every record of the files that it claims.
 func (o Owner) KeepsWholeFiles() bool {
-	return o != Queue && o != Undo && o != QueueHistory && o != Audit
+	return o != Queue && o != Undo && o != QueueHistory && o != Audit && o != Erasure
 }
 
 // End is above all records.

@@ -157,3 +157,19 @@ func TestGuideSendsAFile(t *testing.T) {
 	m.run(next(), "received report.txt")
 	m.run(next(), "")
 }
+
+func TestGuideErasesAMessage(t *testing.T) {
+	t.Parallel()
+	m, next := newReaderMachine(t), guideExamples(t, "erase.md")
+	const filesWithKey = "echo files: $(grep -rlaF sk_live_51Hx millrace-data | wc -l)"
+	m.serve("millrace serve")
+	m.run(publishOrder+"; millrace queue publish orders 'key sk_live_51Hx'", "")
+	m.run(next(), "1 message to erase")
+	m.run(filesWithKey, "files: 1")
+	m.run(next(), "Erased 1 message. No node has their bytes.")
+	m.run(filesWithKey, "files: 0")
+	m.run(next(), "No node has the bytes")
+	m.stop()
+	m.serve(next())
+	m.run(browseOrders, "order-4711")
+}

@@ -36,7 +36,7 @@ func (b *Builder) describe(r segment.Record) bool {
 		b.add(Start)
 	case segment.KindPublishers:
 		b.add(Publishers(r.VHost()))
-	case segment.KindRouteSet, segment.KindConsumer, segment.KindMembers: // a reader fetches those that it needs by their numbers
+	case segment.KindRouteSet, segment.KindConsumer, segment.KindMembers, segment.KindErasure, segment.KindErased: // a reader fetches those that it needs by their numbers
 	default:
 		return false
 	}

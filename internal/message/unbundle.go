@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/millrace-mq/millrace/internal/bundle"
+	"github.com/millrace-mq/millrace/internal/erasure"
 	wire "github.com/millrace-mq/millrace/internal/wire/amqp1"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -16,6 +17,7 @@ import (
 type Unbundler struct {
 	record segment.Record // a copy, which stays valid and verified between calls
 	bundle bundle.Bundle
+	hidden *erasure.Set // see Recheck
 
 	// The position. Reading the messages in order takes constant time for each.
 	next    uint64 // the offset of the first message in current, or else in rest
@@ -42,6 +44,13 @@ func (u *Unbundler) rewind() {
 	u.next, u.entries, u.rest, u.current = u.bundle.First, 0, u.bundle.Body, nil
 }
 
+// Recheck forgets the current bundle if the log has hidden further messages since the last call. Call it before Has and before the read.
+func (u *Unbundler) Recheck(hidden *erasure.Set) {
+	if u.hidden != hidden {
+		u.hidden, u.bundle = hidden, bundle.Bundle{}
+	}
+}
+
 // Has reports whether a record is the current bundle.
 func (u *Unbundler) Has(lsn segment.LSN) bool { return u.bundle.Messages > 0 && u.record.LSN() == lsn }
 
@@ -53,7 +62,7 @@ func (u *Unbundler) Offsets() (first, end uint64) {
 // Memory estimates the bytes that u keeps.
 func (u *Unbundler) Memory() int { return cap(u.record) + u.unpacked.Cap() + u.batch.Cap() }
 
-// Each calls visit for each message in a bundle, or once with any other record, until visit returns false.
+// Each calls visit for each message in a bundle that is not erased, or once with any other record, until visit returns false.
 func (u *Unbundler) Each(r segment.Record, visit func(segment.Record) bool) error {
 	if !r.IsBundle() {
 		visit(r)
@@ -61,17 +70,22 @@ func (u *Unbundler) Each(r segment.Record, visit func(segment.Record) bool) erro
 	}
 	err := u.Load(r)
 	for offset, end := u.Offsets(); offset < end; offset++ {
-		if r, err = u.At(offset); err != nil || !visit(r) {
+		if r, err = u.At(offset); errors.Is(err, segment.ErrErased) {
+			err = nil
+		} else if err != nil || !visit(r) {
 			break
 		}
 	}
 	return err
 }
 
-// At returns the current bundle's message with an offset. The record is valid until the next call. Errors match [segment.ErrCorrupt].
+// At returns the current bundle's message with an offset. The record is valid until the next call. Errors match
+// [segment.ErrErased] or [segment.ErrCorrupt].
 func (u *Unbundler) At(offset uint64) (segment.Record, error) {
 	encoded, err := u.seek(offset)
-	if err != nil {
+	if errors.Is(err, segment.ErrErased) {
+		return nil, err
+	} else if err != nil {
 		u.rewind()
 		return nil, fmt.Errorf("record %d, offset %d: %w: %w", u.record.LSN(), offset, segment.ErrCorrupt, err)
 	}
@@ -128,12 +142,16 @@ func (u *Unbundler) seek(offset uint64) (entry []byte, err error) {
 			}
 			continue
 		}
+		before := u.rest
 		if entry, u.rest = bundle.CutEntry(u.rest); entry == nil {
 			break
 		}
 		u.entries++
 		if end := u.next + uint64(bundle.Count(entry)); end <= offset {
 			u.next = end
+		} else if bundle.IsErased(entry) {
+			u.rest, u.entries = before, u.entries-1 // it may stand for the next offset too
+			return nil, segment.ErrErased
 		} else if u.current, err = bundle.Unpack(entry, &u.unpacked); err != nil {
 			return nil, err
 		}

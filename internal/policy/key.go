@@ -75,6 +75,13 @@ var keys = withArguments(map[string]key{
 	"ha-promote-on-shutdown": {everywhere, ignored, operatorKey("")},
 })
 
+// HistoryTimeIn returns the history-time of a policy's definition, or 0 if it has no valid one.
+func HistoryTimeIn(definition amqp.Table) time.Duration {
+	var s Settings
+	historyTime(&s, definition[KeyHistoryTime])
+	return s.HistoryTime.Value
+}
+
 // historyTime accepts milliseconds, or an age as max-age has it. Days may also be written as in the commands' flags.
 func historyTime(s *Settings, value any) string {
 	if written, ok := value.(string); ok {

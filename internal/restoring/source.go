@@ -76,4 +76,6 @@ type Group struct {
 	// It does not tell whether the group was idle or records are lost.
 	EndsEarly bool            `json:"ends_early"`
 	Digest    json.RawMessage `json:"digest,omitempty"` // as from GET /api/digest; a dry run has none
+	// Erased counts the messages that are left out because they were erased later. The digest still has them.
+	Erased int `json:"erased,omitzero"`
 }

@@ -77,6 +77,15 @@ type HeldMessage struct {
 	Keys, Header, Body   []byte
 }
 
+// Erased reports whether an erasure has zeroed the message: see [BranchRecord.BeforeMessage].
+func (m *HeldMessage) Erased() bool { return len(m.Header) == 0 }
+
+// BeforeMessage returns how many bytes of a held record precede its message. With zeros after them, the record still counts for its
+// branch, but has no queues, keys or header.
+func (r *BranchRecord) BeforeMessage() int {
+	return len(uvarint.AppendBytes(uvarint.Append(uvarint.AppendBytes([]byte{byte(r.Kind)}, r.ID.key), r.Messages), r.CheckQueue))
+}
+
 // HeldFilter is an exchange on a held message's way that drops duplicates.
 type HeldFilter struct {
 	Scope  uint64   // the ID of the queue that stands for the exchange
@@ -198,7 +207,10 @@ func (m *HeldMessage) decode(d *branchDecoder) {
 		m.Filters = append(m.Filters, HeldFilter{d.Number(math.MaxInt64), d.Number(1) != 0, d.list(nil)})
 	}
 	m.Keys, m.Header = d.Bytes(), d.Bytes()
-	m.Body, d.Rest = d.Rest, nil
+	if m.Body, d.Rest = d.Rest, nil; m.Erased() && len(m.Keys) == 0 {
+		m.Body = nil
+		return
+	}
 	names := m.Keys
 	for range 2 { // the exchange and the routing key
 		if len(names) == 0 || int(names[0]) >= len(names) {

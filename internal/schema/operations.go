@@ -66,6 +66,7 @@ const (
 
 	RaiseFloor    = "history.floor"  // the record from which on the log is kept whole
 	KeepTransient = "transient.keep" // see [Keeping]
+	FinishErasure = "erasure.finish" // no member has the messages of the erasure in the field "record" any more
 
 	// NoteUsed names the highest virtual host id ever used, says whether there has been a user, and names the record to which the log last
 	// went back. Only such a rewind logs it outside topology snapshots.
@@ -90,6 +91,7 @@ const (
 	Taken           Removal = "queue.get"
 	Rejected        Removal = "queue.reject"
 	Limited         Removal = "queue.limit"         // by a policy; it precedes the removals, estimates their count, and lists all of the queue's messages
+	Erased          Removal = "erase"               // it follows the erasure's record, and has no name
 	DeletedSessions Removal = "mqtt.delete-session" // it counts sessions, not their messages
 	DeletedRetained Removal = "mqtt.delete-retained"
 	// These two follow an operator's decision, whose own record is a publish that compaction drops.
@@ -150,6 +152,7 @@ var Operations = map[string]Operation{
 
 	RaiseFloor:    {Log, true},
 	KeepTransient: {Log, true},
+	FinishErasure: {Log, false},
 }
 
 // Superseded reports whether an operation failed only because its exchange or queue is gone or has been declared differently. A replay

@@ -35,7 +35,7 @@ type Held struct {
 	// Horizon is the highest LSN that may have been delivered.
 	Horizon segment.LSN
 
-	left       [segment.SettleSeek + 1]uint64
+	left       [segment.SettleErase + 1]uint64
 	lsns       roaring64.Bitmap
 	bundles    []heldBundle // ascending
 	sizes      *sizes
@@ -65,6 +65,13 @@ func (c *Contents) Apply(r segment.Record, queues []segment.QueueID, t *Topology
 	switch r.Kind() {
 	case segment.KindPublish:
 		return c.publish(r, queues)
+	case segment.KindErased: // its entries count until they are settled, or for as long as a stream has them
+		for _, id := range queues {
+			if h := c.held(id); r.LSN() > h.until {
+				h.Published++
+				h.lsns.Add(uint64(r.LSN()))
+			}
+		}
 	case segment.KindSettle:
 		s, err := r.Settle()
 		if err != nil {

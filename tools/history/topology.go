@@ -160,7 +160,7 @@ func (t *Topology) change(f *schema.Fields, lsn segment.LSN) error {
 		if lsn == 0 {
 			t.restored = max(t.restored, segment.LSN(f.Int("record")))
 		}
-	case schema.NoteUsed:
+	case schema.NoteUsed, schema.FinishErasure:
 	case schema.RaiseFloor:
 		return t.applyFloor(f, lsn)
 	case schema.KeepTransient:

@@ -19,7 +19,7 @@ func Commands() []*cobra.Command { return CommandsWith(nil) }
 // CommandsWith is [Commands] for a program that has the broker, and can therefore check converted files.
 func CommandsWith(check FileCheck) []*cobra.Command {
 	all := []*cobra.Command{
-		statusCommand(), topCommand(), attentionCommand(), healthCommand(), undoCommand(), rescueCommand(),
+		statusCommand(), topCommand(), attentionCommand(), healthCommand(), undoCommand(), rescueCommand(), eraseCommand(),
 		noun("queue", "manage queues and their messages", queueCommands()...),
 		noun("exchange", "list, declare and delete exchanges", exchangeCommands()...),
 		noun("binding", "list, add and delete bindings", bindingCommands()...),

@@ -88,6 +88,11 @@ func (r *Renderer) human(e *Entry) {
 		if all, err = e.Record.Publishers(); err == nil {
 			r.printf("  %s\n", units.Count(len(all), "connection"))
 		}
+	case segment.KindErasure:
+		var listed []segment.Erased
+		if listed, err = e.Record.Erasure(); err == nil {
+			r.printf("  of %s\n", units.Count(len(listed), "record"))
+		}
 	case segment.KindRouteSet:
 		err = r.humanSet(e)
 	default:

@@ -253,6 +253,17 @@ func (r *Renderer) fields(o *object, e *Entry) error {
 		o.buffer = appendValue(o.buffer, entries)
 	case segment.KindPublishers:
 		return o.publishers(record)
+	case segment.KindErasure:
+		listed, err := record.Erasure()
+		if err != nil {
+			return err
+		}
+		records := make([]any, len(listed))
+		for i, e := range listed {
+			records[i] = int64(e.LSN)
+		}
+		o.key("records")
+		o.buffer = appendValue(o.buffer, records)
 	case segment.KindRouteSet:
 		id, err := record.RouteSetID()
 		if err != nil {

@@ -62,10 +62,14 @@ var movedTypes = map[string]string{
 // movedRig matches the removal of the root package or a test rig, which are now in internal/dev. These were commands, or exported no name.
 var movedRig = regexp.MustCompile(`package \S+/millrace(/tools/(chaos|crash|clients)\S*)?: removed`)
 
-// withoutMovedTypes removes the findings that report nothing but a move in movedTypes or movedRig.
+// changedCount matches a new value of the constant that counts the removal causes. Programs size their arrays by it, so it must grow with
+// them. A cause that is removed or renumbered is a finding of its own.
+var changedCount = regexp.MustCompile(`\./segment\.RemovalCauses: value changed`)
+
+// withoutMovedTypes removes the findings that report nothing but a move in movedTypes or movedRig, or changedCount.
 func withoutMovedTypes(found string) (rest string) {
 	for line := range strings.Lines(found) {
-		if movedRig.MatchString(line) {
+		if movedRig.MatchString(line) || changedCount.MatchString(line) {
 			continue
 		}
 		_, change, _ := strings.Cut(strings.ReplaceAll(strings.TrimSpace(line), module+"/", ""), ": changed from ")

@@ -44,6 +44,8 @@ var finders = []finder{
 	{run: "queue groups orders --json", filters: queueFilters, count: "matched"},
 	{run: "queue retry orders --to chosen --yes", filters: queueFilters, then: listChosen},
 	{run: "queue discard orders --yes --json", filters: queueFilters, count: "done"},
+	{run: "erase --json", filters: append([]string{""}, logFilters...), count: "messages"},
+	{run: `POST /api/erase {"select":{"vhost":"$vhost",$flags}}`, filters: logFilters, count: "messages"},
 	{run: "GET /api/search?vhost=$vhost&limit=100&$query", filters: []string{"selector", "text"}},
 	{run: "GET /api/log/cat?vhost=$vhost&$query", filters: logFilters},
 	{run: `POST /api/replay/$vhost {"to_queue":"chosen","select":{$flags}}`, filters: logFilters, then: listChosen},
@@ -149,7 +151,7 @@ func (f finder) name() string {
 		route := regexp.MustCompile(`^\w+ [^? ]+`).FindString(f.run)
 		return strings.NewReplacer("$vhost", "*", "orders", "*", "/cat", "/*").Replace(route)
 	}
-	return regexp.MustCompile(`^(replay|\w+ \w+)`).FindString(f.run)
+	return regexp.MustCompile(`^(replay|erase|\w+ \w+)`).FindString(f.run)
 }
 
 // wantFound is the promise: a filter chooses each message whose text passes it and no other, and counts those that it could not read.

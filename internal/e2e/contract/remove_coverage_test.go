@@ -25,10 +25,11 @@ var notRemoving = map[string][]string{
 		"/queues/*/*/messages/download", "/queues/*/*/messages/groups", "/queues/*/*/messages/list", "/queues/*/*/messages/undo",
 		"/policies/*/*/dry-run", "/operator-policies/*/*/dry-run",
 	},
-	"it puts the messages elsewhere":                 {"move", "queue move", "queue retry", "/queues/*/*/move", "/queues/*/*/messages/retry"},
-	"it acts as a consumer or publisher":             {"queue get", "transaction", "/queues/*/*/get", "/transactions"},
-	"it changes a stopped broker's files":            {"log compact", "log verify", "restore"},
-	"it deletes queues as the row \"deletion\" does": {"DELETE /stream/super-streams/*/*"},
+	"it has no undo, and the table \"erase\" of its own": {"erase", "/erase"},
+	"it puts the messages elsewhere":                     {"move", "queue move", "queue retry", "/queues/*/*/move", "/queues/*/*/messages/retry"},
+	"it acts as a consumer or publisher":                 {"queue get", "transaction", "/queues/*/*/get", "/transactions"},
+	"it changes a stopped broker's files":                {"log compact", "log verify", "restore"},
+	"it deletes queues as the row \"deletion\" does":     {"DELETE /stream/super-streams/*/*"},
 }
 
 // isExempt reports whether notRemoving covers a command, or a route with its method.

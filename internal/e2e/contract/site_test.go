@@ -27,18 +27,31 @@ type site struct {
 	api    string             // its URL, with a login
 	shards int                // of each virtual host; 0 on a node
 	hosts  atomic.Int32       // made so far
+
+	folders []string // of all nodes
 }
 
 func startNode(t *testing.T, flags ...string) *site {
 	s := brokertest.StartSite(t, nil, append(flags, "--stream", "127.0.0.1:0")...)
-	return &site{broker: s.Millrace, api: "http://guest:guest@" + s.HTTP}
+	return &site{broker: s.Millrace, api: "http://guest:guest@" + s.HTTP, folders: []string{s.Millrace.Dir}}
 }
 
 func startCluster(t *testing.T, flags ...string) *site {
 	const shards = 2
 	// The long timeout keeps a busy machine from moving the leaders.
-	n := brokertest.StartGroups(t, 3, shards+1, append(flags, "--stream", "127.0.0.1:0", "--cluster-election-timeout", "3s")...).Nodes[0]
-	return &site{broker: n.Broker, api: "http://guest:guest@" + n.HTTP, shards: shards}
+	cluster := brokertest.StartGroups(t, 3, shards+1, append(flags, "--stream", "127.0.0.1:0", "--cluster-election-timeout", "3s")...)
+	s := siteAt(cluster, cluster.Nodes[0])
+	s.shards = shards
+	return s
+}
+
+// siteAt returns a cluster as the clients of one node see it.
+func siteAt(cluster *brokertest.Cluster, n *brokertest.Node) *site {
+	s := &site{broker: n.Broker, api: "http://guest:guest@" + n.HTTP}
+	for _, n := range cluster.Nodes {
+		s.folders = append(s.folders, n.Dir)
+	}
+	return s
 }
 
 // onEverySite runs a table on a node, and then on a cluster.

@@ -52,7 +52,7 @@ func needs(method, path string) string {
 		return "administrator"
 	case path == "/api/digest", path == "/api/disk", path == "/api/backup", strings.HasSuffix(path, "/seek"), strings.HasPrefix(path, "/api/cluster/"), strings.HasPrefix(path, "/api/transactions/") && !reads:
 		return "administrator"
-	case path == "/api/bridges/resume":
+	case path == "/api/bridges/resume", path == "/api/erase", path == "/api/erasures":
 		return "administrator"
 	case strings.HasPrefix(path, "/api/bridges"), strings.HasSuffix(path, "/restart"):
 		return "monitoring or policymaker"

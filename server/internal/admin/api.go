@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"net"
 	"net/http"
@@ -67,8 +68,14 @@ type Config struct {
 	Backup  Backup          // nil disables its route
 	// CheckBackup briefly compares the continuous backup with its target. It is nil if there is none.
 	CheckBackup func(context.Context)
-	Version     string
-	Logger      *slog.Logger
+	// ErasedExpires returns when the continuous backup loses the messages of an erasure that ends at a time. It is nil if there is none.
+	ErasedExpires func(time.Time) time.Time
+	// MaxHistoryTime is that of broker.Config, for warnings.
+	MaxHistoryTime time.Duration
+	// LogToolAt is LogTool on another node of the cluster, for the command erasable. It is nil on a single node.
+	LogToolAt func(ctx context.Context, node string, out io.Writer, args ...string) error
+	Version   string
+	Logger    *slog.Logger
 }
 
 // Listener is a port that is open.

@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"strings"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/backupstream"
 )
 
@@ -71,6 +72,8 @@ func endpoints() []endpoint {
 		{post, backupstream.Path, administrator, ofNode, "Stream a backup of all groups to 'millrace backup'", sendBackup},
 		{post, "/api/replay/{vhost}", administrator, ofHost, "Replay messages from the log: queue and at, or select; to_queue, or to_exchange and routing_key, or to_origin; missing, rate, dry_run", replayMessages},
 		{post, "/api/undo/{vhost}", administrator, ofHost, "Undo a purge, a deletion or another loss: record, exchange, or queue and kind; up_to, include_finished, force, dry_run", undo},
+		{post, api.ErasePath, administrator, scope{atLog, mergeErase}, "Erase messages and their copies from all nodes, for good: text, select, count; dry_run, which is the default; group", erase},
+		{get, api.ErasuresPath, administrator, scope{atLog, mergeErasures}, "List the unfinished erasures, with what still has their bytes: group", listErasures},
 		{post, "/api/rescue/{vhost}", administrator, ofHost, "Route unroutable messages again with the current bindings: exchange, routing_key, from, force, dry_run", rescue},
 		{get, "/api/extensions", management, ofAny, "List the scripts by which tools recognize the shovel and federation plugins", extensions},
 		{get, "/api/auth", public, ofAny, "Show the login method", authentication},

@@ -182,6 +182,11 @@ func (f *fetch) take(c *connection) error {
 			out.Trace(&d, record)
 			return f.writeMessage(record, &d, object{"redelivered": d.Redelivered, "message_count": d.Remaining})
 		})
+		if errors.Is(err, segment.ErrErased) {
+			broker.SkipErased(c.Connection, &d)
+			out.Finish()
+			continue
+		}
 		out.Count(&d)
 		if err != nil {
 			err = f.r.readError(d.LSN, err)

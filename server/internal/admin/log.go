@@ -72,6 +72,11 @@ func (a *API) runLogTool(ctx context.Context, out io.Writer, q api.LogQuery) err
 }
 
 func (a *API) runLogToolNow(ctx context.Context, out io.Writer, q api.LogQuery) error {
+	return a.LogTool(ctx, out, a.logToolArgs(q)...)
+}
+
+// logToolArgs prepares the log for a command, and returns its arguments.
+func (a *API) logToolArgs(q api.LogQuery) []string {
 	if q.Command == "explain" || q.Flags.Has("publisher") {
 		a.Broker.LogPublishers()
 	}
@@ -84,7 +89,7 @@ func (a *API) runLogToolNow(ctx context.Context, out io.Writer, q api.LogQuery) 
 	if a.hasGroups() {
 		args = slices.Insert(args, 1, "--group="+strconv.Itoa(a.Group))
 	}
-	return a.LogTool(ctx, out, args...)
+	return args
 }
 
 // write implements list. An error after the first line is reported in a final line.

@@ -82,6 +82,9 @@ func (r *request) setPolicyOf(b *body, name string, operator bool) error {
 	if err != nil {
 		return err
 	}
+	if bound := r.api.MaxHistoryTime; bound > 0 && policy.HistoryTimeIn(p.Definition) > bound {
+		r.warnings = append(r.warnings, fmt.Sprintf("the broker's --max-history-time %s overrules this history-time", units.RoundDuration(bound)))
+	}
 	return c.SetPolicy(p)
 }
 

@@ -243,18 +243,27 @@ func (s *queueScan) appendMatches(found []match, lsns []segment.LSN) (_ []match,
 
 // appendMatchesIn applies the filter to the messages of one record. cost is about the bytes that this has handled.
 func (s *queueScan) appendMatchesIn(found []match, lsn segment.LSN, now int64) (_ []match, cost int, err error) {
-	place := 0
 	err = s.view.Read(lsn, func(record segment.Record) error {
+		if record.Kind() == segment.KindErased {
+			return nil
+		}
 		return s.bundles.Each(record, func(one segment.Record) bool {
 			key, ok, work := s.match(one, now)
+			place := 0
+			if record.IsBundle() { // erased messages leave gaps
+				p, _ := one.Publish() // the unbundler has built it
+				_, offset := p.StreamOffsets().First()
+				first, _ := s.bundles.Offsets()
+				place = int(offset - first)
+			}
 			if ok && s.hasOffset(record, place) {
 				found = append(found, match{key, lsn, place, one.Time()})
 			}
-			cost, place = cost+len(one)+work, place+1
+			cost, s.line.Scanned = cost+len(one)+work, s.line.Scanned+1
 			return work == 0 || s.ctx.Err() == nil // a bundle may take long to decode
 		})
 	})
-	if s.line.Scanned += place; err != nil && !errors.Is(err, wal.ErrGone) {
+	if err != nil && !errors.Is(err, wal.ErrGone) {
 		return nil, 0, s.r.readError(lsn, err)
 	}
 	return found, cost, nil

@@ -46,6 +46,8 @@ type Config struct {
 	// RetainBytes and RetainTime keep recent history, including consumed messages, if disk space allows. 0 keeps none.
 	RetainBytes int64
 	RetainTime  time.Duration
+	// MaxHistoryTime bounds how long a message stays on the disk after it has left its queues. 0 is no limit.
+	MaxHistoryTime time.Duration
 	// UndoTime keeps purged, discarded and deleted messages beyond that history, unless there is none. KeepsAudit keeps the audit trail.
 	UndoTime   time.Duration
 	KeepsAudit bool
@@ -209,6 +211,7 @@ type Broker struct {
 	events           *events.Publisher
 	clock            *clock
 	syncedDispatcher *syncedDispatcher
+	Eraser           *Eraser
 	streamReader     *streamReader
 	retention        *retentionWorker
 	stop             chan struct{} // closed by Stop
@@ -260,10 +263,11 @@ func Open(cfg Config) (*Broker, error) {
 	for _, run := range []func(stop <-chan struct{}){
 		b.journal.run, b.store.Checkpoints.Run, b.store.Compactor.Run, b.runLetters, b.events.Run,
 		b.store.TTLUpdater.Run, b.store.Scrubber.Run, b.store.Filters.Run, b.store.Timeline.Run, b.clock.run, b.syncedDispatcher.run, b.streamReader.run,
-		b.retention.run,
+		b.retention.run, b.store.Erasures.Run, b.Eraser.run,
 	} {
 		b.workers.Go(func() { run(b.stop) })
 	}
+	b.Eraser.resume()
 	b.alarms.Check() // alarms must apply to the first client
 	if cfg.Cluster != nil {
 		chans.Signal(b.clusterNews) // the other nodes may have been full before the term began, or the level has risen since
@@ -317,7 +321,7 @@ func newBroker(cfg Config) *Broker {
 		DefaultQueueType: cfg.DefaultQueueType, Clustered: cfg.Cluster != nil, Interrupted: func() error { return b.withTermError(nil) },
 		Branches: b.branchLimits, TopicQueues: cfg.TopicQueues, FromTimeOfDay: b.TimeOfDay().toBrokerTime, DeliveryTimes: b.TimeOfDay(),
 	})
-	b.syncedDispatcher = newSyncedDispatcher(b)
+	b.syncedDispatcher, b.Eraser = newSyncedDispatcher(b), newEraser(b)
 	b.term = group.NewTerm(group.Config{
 		Sync: cfg.Sync, Cluster: cfg.Cluster, Replicate: cfg.Replicate, OnSafe: b.safeMoved, OnLease: b.clusterChanged,
 	})
@@ -341,7 +345,7 @@ func newBroker(cfg Config) *Broker {
 	b.journal = newJournalWriter(b)
 	b.store = store.New(b.state, store.Config{
 		Data: cfg.Data, SegmentSize: cfg.SegmentSize, RetainBytes: cfg.RetainBytes, RetainTime: cfg.RetainTime,
-		UndoTime: cfg.UndoTime, KeepsAudit: cfg.KeepsAudit,
+		UndoTime: cfg.UndoTime, MaxHistoryTime: cfg.MaxHistoryTime, KeepsAudit: cfg.KeepsAudit,
 		CheckpointEvery: cfg.CheckpointEvery, CheckpointBytes: cfg.CheckpointBytes, Free: cfg.Alarms.Sources.Free, DiskFree: b.alarms.DiskFree,
 		DecidesFloor: !cfg.keepsFloor, Repair: cfg.Repair, Offline: cfg.offline, MoveIndexTo: cfg.indexAside, IndexFS: cfg.IndexFS, LogOpened: b.logOpened,
 		Term: b.term, Journal: b.journal, Logger: cfg.Logger, Now: b.Now, Stop: b.stop, Failed: b.Err, Deleting: b.registry.Deleting(),

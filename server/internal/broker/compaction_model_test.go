@@ -132,6 +132,19 @@ func (m *compactionModel) purge() {
 	})
 }
 
+// erase erases a message of a queue, which may be in other queues too, or with a consumer.
+func (m *compactionModel) erase() {
+	bodies := m.holds[m.pick()]
+	if len(bodies) == 0 {
+		return
+	}
+	body := bodies[m.IntN(len(bodies))]
+	eraseBody(m.Fixture, body)
+	for name := range m.holds {
+		m.holds[name] = slices.DeleteFunc(slices.Clone(m.holds[name]), func(b string) bool { return b == body })
+	}
+}
+
 func (m *compactionModel) redeclare() {
 	name := m.pick()
 	m.c.DiscardQueue(name)
@@ -199,6 +212,7 @@ func TestRelocationAgreesWithAModel(t *testing.T) {
 				{"take", 30, m.take},
 				{"settle", 30, m.settle},
 				{"purge", 2, m.purge},
+				{"erase", 2, m.erase},
 				{"redeclare", 1, m.redeclare},
 				{"checkpoint", 4, m.Checkpoint},
 				{"pass", 8, m.Fixture.Pass},

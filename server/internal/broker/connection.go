@@ -236,6 +236,15 @@ func (c *Connection) endRationsLocked() {
 	c.rationed = c.rationed[:0]
 }
 
+// SkipErased ends a delivery whose message has been erased since it left its queue.
+func SkipErased(c *Connection, d *queue.Delivery) {
+	c.vhost.LockQueues()
+	defer c.vhost.UnlockAndDispatch()
+	if !d.StillQueued { // otherwise it leaves as if it had been sent
+		d.Session.SettleErased(d.Tag)
+	}
+}
+
 // Unreadable handles a delivery that could not be read from the log. A damaged message is removed from its queue,
 // because it would fail for every consumer. After a disk error the message stays and is retried later, unless it was a
 // no-ack delivery and has already left its queue; then kept is false. A record that [Broker.AwaitsRepair] does not

@@ -77,7 +77,7 @@
 //
 // # Goroutines
 //
-// Each connection's reader and writer call into the broker. The broker runs eleven goroutines, and Close waits for them:
+// Each connection's reader and writer call into the broker. The broker runs these goroutines, and Close waits for them:
 //
 //   - the journal writer, which logs settlements and delivery horizons;
 //   - the checkpointer and the compactor of package store, the dead-letter worker, the event publisher, and the clock;
@@ -85,6 +85,8 @@
 //   - the synced dispatcher, which delivers messages that waited for a sync;
 //   - the stream reader, which reads from the log what streams need to know about their messages;
 //   - the retention worker, which removes the oldest messages of streams;
+//   - the scrubber and the filter builder of package store;
+//   - two for erasures: the [Eraser] empties the queues and logs the end, and that of package store rewrites this node's files;
 //   - the TTL updater, which reads arrival times from the log when a queue's TTL changes, since queues store only deadlines;
 //   - the alarm watcher, which also retries work that a full disk postponed.
 //

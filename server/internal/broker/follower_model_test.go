@@ -13,6 +13,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/dev/testsize"
 	"github.com/millrace-mq/millrace/internal/policy"
 	"github.com/millrace-mq/millrace/internal/schema"
+	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
@@ -125,6 +126,20 @@ func (m *mixedLoad) lose() {
 	}
 }
 
+// erase erases one of the last records, if that is a message.
+func (m *mixedLoad) erase() {
+	view := m.Broker.NewView()
+	var listed []segment.Erased
+	for last := int64(m.Broker.Log().Last()); listed == nil && m.IntN(10) > 0; view.Release() {
+		if r, err := view.Record(segment.LSN(max(last-m.Int64N(60), 1))); err == nil && r.Kind() == segment.KindPublish {
+			listed = []segment.Erased{{LSN: r.LSN(), Time: r.Time()}}
+		}
+	}
+	if listed != nil {
+		_, _ = m.Broker.Eraser.Erase(m.Context(), listed, listed[0].LSN, access.Author{})
+	}
+}
+
 func (m *mixedLoad) operate() {
 	switch m.IntN(5) {
 	case 0:
@@ -196,7 +211,7 @@ func (m *mixedLoad) run() {
 	m.connect()
 	steps := slices.Concat(
 		slices.Repeat([]func(){m.publish, m.publish, m.consume, m.declare}, 2),
-		[]func(){m.bind, m.readStream, m.lose, m.lose, m.operate, m.changeAccess, m.keepState, m.tidy},
+		[]func(){m.bind, m.readStream, m.lose, m.lose, m.erase, m.operate, m.changeAccess, m.keepState, m.tidy},
 	)
 	for i := 1; i <= 400; i++ {
 		m.replica.catchUp()

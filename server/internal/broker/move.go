@@ -377,7 +377,9 @@ func (m *mover) read(view *wal.View, lsn segment.LSN, place int) (p message.Mess
 		return p, false, nil
 	}
 	if err == nil {
-		if p, err = message.Stored(m.record); m.bundle.Has(lsn) {
+		if p, err = message.Stored(m.record); errors.Is(err, segment.ErrErased) {
+			return p, false, nil
+		} else if m.bundle.Has(lsn) {
 			p.Link = segment.Link{} // it would make the message a copy of the whole bundle
 		}
 	} else if m.session.connection.vhost.broker.historyAwaitsRepair(lsn) {

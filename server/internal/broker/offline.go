@@ -11,7 +11,9 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/millrace-mq/millrace/internal/erasure"
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/state"
 	"github.com/millrace-mq/millrace/server/internal/store"
 	"github.com/millrace-mq/millrace/wal"
 )
@@ -35,7 +37,9 @@ func Compact(ctx context.Context, cfg Config) (done Compacted, err error) {
 	if err != nil {
 		return done, err
 	}
-	err = b.compact(ctx)
+	if err = b.compact(ctx); ctx.Err() == nil {
+		err = errors.Join(err, store.Scour(ctx, b.store))
+	}
 	stats := b.CompactionStats()
 	done.Records, done.Survivors = stats.Records, stats.Survivors
 	if err = cmp.Or(err, b.Close()); err != nil {
@@ -126,6 +130,26 @@ func Amend(cfg Config, amend func(*Broker) error) (err error) {
 		return err
 	}
 	return b.AwaitAllSafe()
+}
+
+// EraseRestored erases those of some messages that a restored data folder has, and rewrites their files. The next start removes them from
+// their queues. It returns how many there were, and uses only what [Amend] does.
+func EraseRestored(ctx context.Context, cfg Config, erased *erasure.Set) (messages int, err error) {
+	err = Amend(cfg, func(b *Broker) error {
+		search := copySearch{broker: b, found: (*erasure.Set)(nil).With(b.log.Eraser.Stored(erased))}
+		counts, err := search.count()
+		if err != nil {
+			return err
+		}
+		for _, n := range counts {
+			messages += n
+		}
+		if _, err := b.state.CommitErasure(b.term, &state.Erasure{Listed: search.found.All(), Counts: counts}); err != nil {
+			return err
+		}
+		return b.store.Erasures.RewriteNow(ctx)
+	})
+	return messages, err
 }
 
 // openOffline opens a broker that has no clients and writes checkpoints only on request.

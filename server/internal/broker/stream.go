@@ -256,6 +256,7 @@ func (r *streamReader) wants(i int, t *turn) bool {
 
 // readMessage calls read with a record. If that is a bundle, it passes the message at an offset instead.
 func readMessage(view *wal.View, u *message.Unbundler, lsn segment.LSN, offset uint64, read func(segment.Record) error) error {
+	u.Recheck(view.Hidden())
 	if !u.Has(lsn) {
 		if err := view.Read(lsn, func(record segment.Record) error {
 			if record.IsBundle() {

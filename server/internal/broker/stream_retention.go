@@ -2,11 +2,15 @@ package broker
 
 import (
 	"errors"
+	"slices"
+	"time"
 
+	"github.com/millrace-mq/millrace/internal/pins"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/chans"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
+	"github.com/millrace-mq/millrace/server/internal/store"
 	"github.com/millrace-mq/millrace/wal"
 )
 
@@ -33,11 +37,55 @@ func (r *retentionWorker) wake() { chans.Signal(r.kick) }
 func (r *retentionWorker) run(stop <-chan struct{}) {
 	r.view = r.broker.log.NewView()
 	r.convertOldStreams()
-	for chans.Woken(r.kick, stop) {
+	var round <-chan time.Time // nil unless the history is bounded
+	if bound := r.broker.cfg.MaxHistoryTime; bound > 0 {
+		ticker := time.NewTicker(store.BoundRound(bound))
+		defer ticker.Stop()
+		round = ticker.C
+		r.warnOfOverruled(bound)
+	}
+	for {
+		select {
+		case <-stop:
+			return
+		case <-round:
+			r.shedOverdue()
+		case <-r.kick:
+		}
 		for more := true; more && !chans.Closed(stop); {
 			more = false
 			for vh := range r.broker.hosts {
 				more = r.shed(vh) || more
+			}
+		}
+	}
+}
+
+func (r *retentionWorker) warnOfOverruled(bound time.Duration) {
+	overruled := slices.DeleteFunc(r.broker.state.HistoryTimes(), func(q pins.Queue) bool { return q.Keep <= bound.Milliseconds() })
+	if len(overruled) > 0 {
+		r.broker.logger.Warn("--max-history-time overrules the history-time of some queues", "queues", len(overruled), "example", overruled[0].Name)
+	}
+}
+
+// shedOverdue removes the messages that have exceeded their stream's maximum age by the bound on the history. Retention alone would keep
+// them for as long as they share a segment with younger ones, or are in the last.
+func (r *retentionWorker) shedOverdue() {
+	b := r.broker
+	for vh := range b.hosts {
+		ages := make(map[*queue.Queue]int64)
+		for q := range vh.QueuesInTurn {
+			if q.Stream && q.Rules().MaxAge > 0 {
+				ages[q] = q.Rules().MaxAge
+			}
+		}
+		for q, age := range ages {
+			before, err := b.log.FindExactly(time.UnixMilli(b.Now() - age - b.cfg.MaxHistoryTime.Milliseconds()))
+			vh.LockQueues()
+			shed, ok := q.AsStream().OlderThan(before)
+			vh.UnlockQuiet()
+			if ok && err == nil && !b.handover.begun.Load() {
+				_ = vh.ShedStream(b.term, q, &shed) // the next round tries again
 			}
 		}
 	}

@@ -1,6 +1,9 @@
 package broker
 
-import "github.com/millrace-mq/millrace/server/internal/store"
+import (
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/store"
+)
 
 // Uploader copies the log to a continuous backup. The history floor waits for it from the moment the store opens.
 type Uploader interface {
@@ -8,6 +11,8 @@ type Uploader interface {
 	Start(*store.Store)
 	// Notice is called after each sync and each check for alarms, also before Start. It must not block.
 	Notice()
+	// HasErasure reports whether every later read of the backup leaves out the messages of an erasure. It must not block.
+	HasErasure(record segment.LSN) bool
 	// Stop is called after the term has ended, even without Start. The store is closed when it returns.
 	Stop()
 }

@@ -45,3 +45,16 @@ func Woken(wake, stop <-chan struct{}) bool {
 		return false
 	}
 }
+
+// Until returns a context that also ends when stop is closed.
+func Until(parent context.Context, stop <-chan struct{}) (ctx context.Context, cancel context.CancelFunc) {
+	ctx, cancel = context.WithCancel(parent)
+	go func() {
+		select {
+		case <-stop:
+			cancel()
+		case <-ctx.Done():
+		}
+	}()
+	return ctx, cancel
+}

@@ -6,6 +6,7 @@ import (
 	"os"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/wal"
 )
@@ -13,7 +14,7 @@ import (
 // The batches that a new leader replaces were never confirmed, unless another node has lost what it had synced. This node cannot tell,
 // so it keeps the bytes of its latest cuts. Confirmed batches would be at the start of a cut.
 const (
-	cutDir      = "cut"
+	cutDir      = groupdir.Cut
 	maxCuts     = 8
 	maxCutBytes = 8 << 20 // of each
 )

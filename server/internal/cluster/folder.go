@@ -23,7 +23,7 @@ const (
 	indexDir      = "index"
 	incomingLog   = "log/incoming"
 	incomingIndex = "index.incoming"
-	damagedDir    = "damaged"
+	damagedDir    = groupdir.Damaged
 	inventoryName = "inventory"
 	headsName     = "heads"
 )

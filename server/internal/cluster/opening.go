@@ -177,7 +177,7 @@ func (o *opening) needed() segment.LSN {
 	oldest, absent, free := o.followerPositions()
 	givenUp := segment.LSN(0)
 	for _, synced := range absent {
-		if worthKeeping(o.log, synced, store.WorkingSpace(free, o.replica.cfg.DiskFree())) {
+		if uint64(synced) >= o.rewritesBelow.Load() && worthKeeping(o.log, synced, store.WorkingSpace(free, o.replica.cfg.DiskFree())) {
 			oldest = min(oldest, synced)
 		} else {
 			givenUp = max(givenUp, synced)
@@ -254,11 +254,13 @@ func (o *opening) close(how closing) error {
 
 // leadership is the part of an opening that only a leader has.
 type leadership struct {
-	leasedUntil atomic.Int64 // since the replica's start
-	disks       atomic.Pointer[group.Disks]
-	full        atomic.Bool
-	uploadsFrom atomic.Uint64 // see UploadsFrom
-	givenUp     atomic.Uint64 // no segments are kept for an absent follower whose log ends here or earlier
+	leasedUntil   atomic.Int64 // since the replica's start
+	disks         atomic.Pointer[group.Disks]
+	full          atomic.Bool
+	uploadsFrom   atomic.Uint64 // see UploadsFrom
+	givenUp       atomic.Uint64 // no segments are kept for an absent follower whose log ends here or earlier
+	rewritesBelow atomic.Uint64 // see GiveUpBelow
+	erasing       atomic.Pointer[group.Erasing]
 
 	wakeManager chan struct{}
 	changing    chan struct{} // capacity 1; held from deciding on a change of the membership until it is applied

@@ -36,8 +36,9 @@ type report struct {
 	// RelayFaults is the sender's [Config.RelayFaults].
 	RelayFaults map[string]string `json:"relay_faults,omitempty"`
 	// Busy says that the sender is receiving or storing entries.
-	Busy    bool    `json:"busy,omitempty"`
-	Penalty penalty `json:"penalty,omitempty"`
+	Busy    bool          `json:"busy,omitempty"`
+	Penalty penalty       `json:"penalty,omitempty"`
+	Erasing group.Erasing `json:"erasing,omitzero"`
 	// Members is the leader's view. The others send none.
 	Members []api.MemberStatus `json:"members,omitempty"`
 	// SendsFrom is the first record that the leader's followers or its continuous backup still need. The others send none.
@@ -85,7 +86,7 @@ func (r *replica) measure() {
 // ownLocked returns this node's report, without the members.
 func (r *replica) ownLocked() report {
 	own := r.own
-	own.Started = r.started.UnixMilli()
+	own.Started, own.Erasing = r.started.UnixMilli(), r.erasingLocked()
 	own.Stopping = r.leaving || r.node.stopping.Load()
 	own.DiskFull, own.Unfit = own.DiskFull || r.stalled, own.Stopping || r.damage != nil
 	if r.cfg.RelayFaults != nil {

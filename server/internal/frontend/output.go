@@ -142,6 +142,10 @@ func (o *Output) Trace(d *queue.Delivery, record segment.Record) {
 // disk failed to read stays in its queue, and so does one of which other nodes have sound copies.
 func (o *Output) Undeliverable(d *queue.Delivery, err error) {
 	c := o.conn
+	if errors.Is(err, segment.ErrErased) {
+		broker.SkipErased(c.Client, d)
+		return
+	}
 	_, hasOffset := d.Offset()
 	retired := hasOffset && errors.Is(err, wal.ErrGone)
 	stays := !retired && c.Config.Broker.AwaitsRepair(d.LSN) || errors.Is(err, wal.ErrUnreadable)

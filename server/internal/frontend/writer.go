@@ -245,8 +245,11 @@ func (w *Writer) delivery(d *queue.Delivery) error {
 	if w.out.failed || w.conn.Client.Outlet.LeftToNextLeader(d) || d.Returns != 0 && isRewound(d) {
 		return nil
 	}
-	if w.bundle != nil && w.bundle.Has(d.LSN) {
-		return w.deliverFromBundle(d, nil)
+	if w.bundle != nil {
+		w.bundle.Recheck(w.out.View.Hidden())
+		if w.bundle.Has(d.LSN) {
+			return w.deliverFromBundle(d, nil)
+		}
 	}
 	if view, soon := w.out.View, w.next+hintAhead; view.WantsPrefetch() {
 		w.out.Prefetch(d, len(w.taken.items), w.upcoming)

@@ -62,6 +62,26 @@ const LevelLimits = 9
 // LevelHostUndo is the feature level from which on a deleted virtual host can be brought back.
 const LevelHostUndo = 9
 
+// LevelErasure is the feature level from which on messages can be erased, and the age of the history can be bounded.
+const LevelErasure = 10
+
+// Erasing is how far a node has got with the erasures of a group.
+type Erasing struct {
+	// CleanTo is a record. The node has no bytes of the erasures up to it.
+	CleanTo segment.LSN `json:"clean_to,omitempty"`
+	// Holds says what still has the bytes of later ones. It is empty if the node knows of none.
+	Holds string `json:"holds,omitempty"`
+	// NeedsRecord says that the node cannot go on until the leader appends a record, of any kind.
+	NeedsRecord bool `json:"needs_record,omitempty"`
+}
+
+// MemberErasing is the last report of another member.
+type MemberErasing struct {
+	Erasing
+	Node string
+	Up   bool
+}
+
 // Disks describes the disks of a leader's other voters.
 type Disks struct {
 	Up   []Disk // immutable
@@ -99,6 +119,14 @@ type Cluster interface {
 	// LeaderSendsFrom returns the first record that the leader has last reported as needed by that backup or by a follower, or 0. A follower
 	// keeps the batches from there on, because it may be the next leader. The caller holds no lock.
 	LeaderSendsFrom() segment.LSN
+	// GiveUpBelow tells a leader to keep no batches before a record for an absent follower, because their files must be rewritten. It takes
+	// no lock.
+	GiveUpBelow(segment.LSN)
+
+	// ReportErasing passes this node's progress to the other members. It takes no lock.
+	ReportErasing(Erasing)
+	// OthersErasing returns the progress of all other members, learners included. The caller holds no lock.
+	OthersErasing() []MemberErasing
 
 	// Damaged reports that this node's copy of a record is damaged. The node then hands over and is repaired from the others. The caller
 	// must not log the record's removal, which would delete the sound copies too. Damaged returns false if the cluster has no other

@@ -15,6 +15,7 @@
 //
 //	LINE/line/KEY-ID            a [Line] as JSON, once for each key that has sealed the line
 //	LINE/children/MILLIS-ID     empty: line ID descends from this one, and began at this Unix time
+//	LINE/erased/GROUP/RECORD    the payload of an erasure record: see [Catalog.Erased]
 //	LINE/GROUP/log/FIRST        a chunk; two leaders that continue at the same record collide on its name
 //	LINE/GROUP/gaps/FIRST       empty: the records before FIRST may be missing
 //	LINE/GROUP/files/LAST-HASH  a part of a file, first uploaded for the base that ends with record LAST

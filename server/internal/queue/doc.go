@@ -37,6 +37,7 @@
 //	room.go           what consumers take before a limit or a deadline applies
 //	grace.go          expiry and limits while a consumer waits for the broker
 //	wind_down.go      deliveries before a planned disconnect
+//	erase.go          erased messages that are still in flight
 //	retime.go         deadlines after a change of TTL
 //	journal.go        settlements that are not logged yet
 //	horizon*.go       the redelivered flag after a crash: Queue.Horizon

@@ -121,6 +121,7 @@ type Queue struct {
 	excused   []segment.LSN        // messages that were already excused one failed delivery
 	doubtedTo segment.LSN          // the newest message that may have gone out before a restart, or to a lost or timed-out consumer
 	ackedLate map[segment.LSN]bool // messages acked after a timeout; removed if their next consumer times out too
+	erased    erased
 
 	// Publishers and topology snapshots read these without the state lock.
 	holder        atomic.Pointer[Holder]
@@ -387,6 +388,9 @@ func (q *Queue) wake() {
 
 // makeReady returns an entry that is in flight, waits or is due to its place. seen sets its redelivered flag.
 func (q *Queue) makeReady(e entry, seen bool) {
+	if q.erased != nil && dropIfErased(q, e) {
+		return
+	}
 	lane := q.lanes.of(e.level)
 	q.waits.retractDue(lane)
 	if seen {

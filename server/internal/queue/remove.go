@@ -20,7 +20,7 @@ func removalOf(cause segment.RemovalCause) Settlement {
 // loses reports whether a settlement removes messages that no consumer has processed. The log has it even for transient messages.
 func (s Settlement) loses() bool {
 	switch s.Reason {
-	case segment.SettleAck, segment.SettleNoAck, segment.SettlePurge: // a purge lists its messages itself
+	case segment.SettleAck, segment.SettleNoAck, segment.SettleErase, segment.SettlePurge: // a purge lists its messages itself
 		return false
 	}
 	return s.Reason.Removes() && s != removalOf(segment.RemovedOther)
@@ -121,6 +121,9 @@ func (q *Queue) removed(e entry) {
 	if q.ackedLate != nil {
 		q.forgetLateAck(e.lsn)
 	}
+	if q.erased != nil {
+		forgetErased(q, e.lsn)
+	}
 	if q.annotated.inUse() {
 		q.annotated.forget(q.agenda, e.lsn)
 	}
@@ -139,6 +142,9 @@ func (q *Queue) removedRange(from, to segment.LSN) {
 	}
 	if q.ackedLate != nil {
 		eachRemoved(q, q.ackedLate, from, to, q.forgetLateAck)
+	}
+	if q.erased != nil {
+		eachRemoved(q, q.erased, from, to, func(lsn segment.LSN) { forgetErased(q, lsn) })
 	}
 	if q.annotated.inUse() {
 		q.annotated.forgetRange(q, from, to)

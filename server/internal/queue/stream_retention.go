@@ -57,6 +57,18 @@ func (s *Stream) OldestSegment() (shed Shed, ok bool) {
 	if err != nil || !ok {
 		return shed, false
 	}
+	return s.shedUpTo(shed, to)
+}
+
+// OlderThan returns all messages before a record, if there are any, even those of the last segment.
+func (s *Stream) OlderThan(lsn segment.LSN) (_ Shed, ok bool) {
+	if head, found := s.entries.Head(); s.q.deleted || !found || head >= lsn {
+		return Shed{}, false
+	}
+	return s.shedUpTo(Shed{}, min(lsn-1, s.entries.Last()))
+}
+
+func (s *Stream) shedUpTo(shed Shed, to segment.LSN) (_ Shed, ok bool) {
 	state := s.State()
 	head, _ := s.entries.Head() // at or before state.After if the record of an earlier removal was lost
 	after := max(to, state.After)

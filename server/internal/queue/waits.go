@@ -118,6 +118,9 @@ func (q *Queue) allowsScheduling() bool { return q.stream == nil && q.rules.Hold
 
 // start begins the wait of an entry in flight. If the index cannot be read, the entry is ready as soon as it can.
 func (ws *Waits) start(e entry, w segment.Wait) {
+	if dropIfErased(ws.q, e) {
+		return
+	}
 	l := ws.q.lanes.of(e.level)
 	if _, ok := l.Entry(e.position); !ok {
 		ws.q.putBack(e, true)

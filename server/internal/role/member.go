@@ -118,6 +118,7 @@ func (m *member) open(cfg *Settings) error {
 	m.nodeRequests.HandleFunc("POST "+backupPath+"{group}", m.serveBackup)
 	m.nodeRequests.HandleFunc("POST "+confirmedPath, m.serveConfirmed)
 	m.nodeRequests.HandleFunc("POST "+processPath, m.serveProcess)
+	m.nodeRequests.HandleFunc("POST "+erasablePath, m.serveErasable)
 	m.nodeRequests.HandleFunc("POST "+linesPath, m.serveLines)
 	m.nodeRequests.HandleFunc("POST "+viewPath, m.serveView)
 	m.desk = m.newDesk(cfg)

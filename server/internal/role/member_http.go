@@ -49,7 +49,7 @@ func (m *member) users() *access.Control {
 // extendAPI implements clusterHooks.
 func (m *member) extendAPI(group int, api *admin.Config, pages *metrics.Config) {
 	api.Cluster, api.Groups, api.Group, api.SessionKeys = groupAPI{m.groups, group}, m.leaders, group, m.sessionKeys
-	api.ProcessOf = m.processOf
+	api.ProcessOf, api.LogToolAt = m.processOf, m.erasableAt
 	pages.Cluster, pages.Groups, pages.Group = m.groups, m.groups.Count, group
 	pages.WithOthers = func(w http.ResponseWriter, r *http.Request, write func([]*metrics.Handler)) {
 		m.withOtherTerms(group, w, r, write)

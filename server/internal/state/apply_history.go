@@ -18,6 +18,7 @@ type history struct {
 	History
 	unstored       bool                        // it has changed since the last TakeView
 	purging        map[*segment.Range]struct{} // see BeginPurge
+	onErasure      func([]segment.Erased)      // see WatchErasures
 	oldestRestored segment.LSN                 // see TakeOldestRestored
 }
 
@@ -147,13 +148,13 @@ func (s *State) applyFloor(t amqp.Table, lsn segment.LSN) (err error) {
 // holdRemoval holds the messages that the purge or deletion in record lsn removed.
 func (h *Host) holdRemoval(c *Change, lsn segment.LSN) {
 	if span, ok := removedSpan(c.Removal); ok {
-		h.of.changeHistory(func(kept *History) { kept.hold(Hold{Range: span, By: lsn}) })
+		h.of.changeHistory(func(kept *History) { kept.holdRemoved(span, lsn) })
 	}
 }
 
-// loses reports whether messages that leave a queue for a reason may be wanted back: they were not consumed, requeued or replaced.
+// loses reports whether messages that leave a queue for a reason may be wanted back: they were not consumed, requeued, replaced or erased.
 func loses(reason segment.SettleReason) bool {
-	return reason.Removes() && reason != segment.SettleAck && reason != segment.SettleNoAck && reason != segment.SettleReplace
+	return reason.Removes() && reason != segment.SettleAck && reason != segment.SettleNoAck && reason != segment.SettleReplace && reason != segment.SettleErase
 }
 
 // holdSettled holds the messages that the settle record lsn removed from q, which is nil if it has been deleted. Streams and holding
@@ -168,11 +169,11 @@ func (s *State) holdSettled(q *queue.Queue, settled *segment.Settle, lsn segment
 			if settled.Reason == segment.SettleSeek { // a seek may list millions of ranges, in ascending order
 				whole = segment.Range{From: cmp.Or(whole.From, span.From), To: span.To}
 			} else {
-				kept.hold(Hold{Range: span, By: lsn})
+				kept.holdRemoved(span, lsn)
 			}
 		}
 		if whole.From != 0 && whole.From <= whole.To {
-			kept.hold(Hold{Range: whole, By: lsn})
+			kept.holdRemoved(whole, lsn)
 		}
 	})
 }

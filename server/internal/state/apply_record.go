@@ -33,6 +33,8 @@ func (r *Replayer) Apply(record segment.Record, queues []segment.QueueID) error 
 		return nil
 	case segment.KindStart:
 		return r.applyStart(record.LSN())
+	case segment.KindErasure:
+		return r.applyErasure(record)
 	}
 	if r.following {
 		return r.applyBeside(record, queues)
@@ -45,6 +47,8 @@ func (r *Replayer) applyToQueues(record segment.Record, queues []segment.QueueID
 	switch record.Kind() {
 	case segment.KindPublish:
 		return r.applyPublish(record, queues)
+	case segment.KindErased:
+		return r.applyErased(record, queues)
 	case segment.KindSettle:
 		return r.applySettle(record)
 	case segment.KindRestore:
@@ -80,6 +84,9 @@ func (r *Replayer) applyEntry(payload []byte, lsn segment.LSN, at int64) error {
 	}
 	if op == schema.KeepTransient {
 		return r.state.applyKeeping(t, lsn)
+	}
+	if op == schema.FinishErasure {
+		return applyFinish(r.state, t)
 	}
 	if op == schema.RaiseFloor {
 		return r.state.applyFloor(t, lsn)
@@ -178,21 +185,26 @@ func (r *Replayer) applyPublish(record segment.Record, queues []segment.QueueID)
 			if q.Rules().Holds == queue.ForLater {
 				m.Delay = message.DelayOf(&stored.Header)
 			}
-			if takes, header := r.takes(q, m.LSN, m.Transient), q.KeyHeader(); takes && header != "" {
-				q.PushKeyed(m, KeyOf(record, header))
-			} else if takes {
-				q.Push(m)
-			} else if q.Durable {
-				// The entry leaves a gap, as on the leader after a start. Otherwise the entries around it would be neighbours, and the
-				// record of their purge or rejection would include it.
-				q.Push(m)
-				q.Settled(m.LSN, m.LSN)
-			}
+			r.push(q, m, record)
 		} else if !id.IsFormer() {
 			r.noteMissing(id, record)
 		}
 	}
 	return nil
+}
+
+// push adds a replayed message to a queue that is not a stream.
+func (r *Replayer) push(q *queue.Queue, m queue.Message, record segment.Record) {
+	if takes, header := r.takes(q, m.LSN, m.Transient), q.KeyHeader(); takes && header != "" {
+		q.PushKeyed(m, KeyOf(record, header))
+	} else if takes {
+		q.Push(m)
+	} else if q.Durable {
+		// The entry leaves a gap, as on the leader after a start. Otherwise the entries around it would be neighbours, and the
+		// record of their purge or rejection would include it.
+		q.Push(m)
+		q.Settled(m.LSN, m.LSN)
+	}
 }
 
 // noteMissing notes a message whose queue does not exist.

@@ -203,6 +203,9 @@ func (s *branchSteps) unwrap(record segment.Record) error {
 		return err
 	}
 	held := &s.record.HeldMessage
+	if held.Erased() {
+		return nil
+	}
 	header, err := amqp.ParseHeader(held.Header)
 	s.pieces = append(s.pieces[:0], held.Body)
 	s.copy = message.Message{
@@ -222,6 +225,9 @@ func (b *Batch) publishHeld(h *Host, d *Decision, store Store) {
 		m, p := &s.messages[i], &s.copy
 		if i > 0 {
 			_ = s.unwrap(s.read[s.messages[i-1].end:m.end]) // readHeld has tried it
+		}
+		if s.record.Erased() {
+			continue
 		}
 		if d.KeepsID {
 			_, id := d.ID.Message()

@@ -2,6 +2,7 @@ package state
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -172,7 +173,10 @@ func (ck *ClientKeys) Recover(read func(segment.LSN, func(segment.Record) error)
 			key, _, forgotten, err := StateValue(r)
 			c.key, c.forgotten = string(key), forgotten
 			return err
-		}); err != nil {
+		}); errors.Is(err, segment.ErrErased) {
+			ck.queue.Discard(lsn)
+			continue
+		} else if err != nil {
 			if err := unread(lsn, err); err != nil {
 				return fmt.Errorf("client state of virtual host %q: %w", ck.host.Name, err)
 			}
@@ -222,3 +226,24 @@ func (ck *ClientKeys) setQueue(q *queue.Queue) {
 func (ck *ClientKeys) holder() *queue.Queue { return ck.route.Load().Queues[0] }
 
 func (ck *ClientKeys) close() { ck.queue, ck.byKey, ck.peak = nil, nil, 0 }
+
+// dropRecords removes the keys whose messages are among some ascending records.
+func (ck *ClientKeys) dropRecords(records []segment.LSN) {
+	ck.host.LockQueues()
+	defer ck.host.UnlockAndDispatch()
+	if ck.queue == nil {
+		return
+	}
+	if records = queuedAmong(ck.queue, records); len(records) == 0 {
+		return
+	}
+	var keys []string
+	for key, lsn := range ck.byKey {
+		if _, listed := slices.BinarySearch(records, lsn); listed {
+			keys = append(keys, key)
+		}
+	}
+	for _, key := range keys {
+		ck.set(key, 0)
+	}
+}

@@ -23,6 +23,17 @@ type History struct {
 	Holds []Hold
 	// Pins keep single records for longer. They do not keep a file from being compacted, so the methods of History ignore them.
 	Pins pins.Set
+	// Bound overrules the other fields.
+	Bound Bound
+	// Erasures has the records of the erasures that some member has yet to finish, in ascending order. The slice is immutable.
+	Erasures []segment.LSN
+}
+
+// Bound limits the age of the history. The zero value is no limit.
+type Bound struct {
+	MaxAge int64 // ms
+	// Expired is the first record of the oldest file within that age. Earlier files may keep only queued and pinned messages.
+	Expired segment.LSN
 }
 
 // Hold is a range of the log that is kept until the floor has passed a record.
@@ -36,6 +47,7 @@ type Floor struct {
 	Record   segment.LSN     // the new floor
 	Released []segment.Range // holds end here early; ascending and disjoint
 	Pins     *pins.Change    // or nil
+	Bound    *Bound          // or nil, if it stays
 	// AsOf, unless 0, makes the decision void if a later record holds any of Released. It is not logged.
 	AsOf segment.LSN
 }
@@ -69,11 +81,29 @@ func (h *History) Raise(f Floor) {
 	if f.Pins != nil {
 		h.Pins.Apply(f.Pins)
 	}
+	if f.Bound != nil {
+		if h.Bound = *f.Bound; h.Bound.Expired > 1 {
+			h.cut(segment.Range{From: 1, To: h.Bound.Expired - 1})
+		}
+	}
 	h.Pins.Expire(h.Floor, f.Released)
 }
 
 func (h *History) clone() History {
-	return History{Floor: h.Floor, Holds: slices.Clone(h.Holds), Pins: h.Pins}
+	c := *h
+	c.Holds = slices.Clone(h.Holds)
+	return c
+}
+
+func (h *History) isZero() bool {
+	return h.Floor == 0 && len(h.Holds) == 0 && h.Pins.IsZero() && h.Bound == Bound{} && len(h.Erasures) == 0
+}
+
+// holdRemoved holds removed messages, except in expired files. Removals that go on could otherwise keep those for ever.
+func (h *History) holdRemoved(span segment.Range, by segment.LSN) {
+	if span.From = max(span.From, h.Bound.Expired); span.From <= span.To {
+		h.hold(Hold{Range: span, By: by})
+	}
 }
 
 // cut removes a range from the holds, and returns the index at which a hold of that range belongs.
@@ -126,6 +156,9 @@ func (f *Floor) appendTo(dst []byte) []byte {
 	for _, r := range f.Released {
 		released = appendRange(released, r)
 	}
+	if f.Bound != nil {
+		dst = amqp.AppendInt64Field(amqp.AppendInt64Field(dst, "expired", int64(f.Bound.Expired)), "max_age", f.Bound.MaxAge)
+	}
 	dst = amqp.AppendTextField(dst, "op", schema.RaiseFloor)
 	if f.Pins != nil {
 		dst = amqp.AppendTextField(dst, pins.Field, f.Pins.Encode())
@@ -143,8 +176,18 @@ func (h *History) appendTo(dst []byte) []byte {
 	for _, hold := range h.Holds {
 		holds = binary.AppendUvarint(appendRange(holds, hold.Range), uint64(hold.By))
 	}
+	if len(h.Erasures) > 0 {
+		var records []byte
+		for _, record := range h.Erasures {
+			records = appendRange(records, segment.Range{From: record, To: record})
+		}
+		dst = amqp.AppendTextField(dst, "erasures", string(records))
+	}
 	dst = amqp.AppendTextField(dst, "holds", string(holds))
 	floor := Floor{Record: h.Floor}
+	if h.Bound != (Bound{}) {
+		floor.Bound = &h.Bound
+	}
 	if !h.Pins.IsZero() {
 		floor.Pins = &pins.Change{Set: h.Pins}
 	}
@@ -161,10 +204,14 @@ func (h *History) apply(t amqp.Table) error {
 	floor, whole := Floor{Record: segment.LSN(f.Int("record"))}, f.Has("holds")
 	holds, holdsSound := decodeHolds(schema.Optional[string](f, "holds"), true)
 	released, releasedSound := decodeHolds(schema.Optional[string](f, "released"), false)
+	erasures, erasuresSound := decodeHolds(schema.Optional[string](f, "erasures"), false)
+	if f.Has("max_age") {
+		floor.Bound = &Bound{MaxAge: max(f.Int("max_age"), 0), Expired: segment.LSN(max(f.Int("expired"), 0))}
+	}
 	if encoded := schema.Optional[string](f, pins.Field); f.Err == nil {
 		floor.Pins, f.Err = pins.Decode(encoded)
 	}
-	if f.Err == nil && (!holdsSound || !releasedSound || floor.Record > math.MaxInt64) {
+	if f.Err == nil && (!holdsSound || !releasedSound || !erasuresSound || floor.Record > math.MaxInt64) {
 		f.Err = segment.ErrCorrupt
 	}
 	if f.Err != nil {
@@ -172,6 +219,9 @@ func (h *History) apply(t amqp.Table) error {
 	}
 	if whole {
 		*h = History{Holds: holds}
+		for _, e := range erasures {
+			h.Erasures = append(h.Erasures, e.From)
+		}
 	}
 	for _, r := range released {
 		floor.Released = append(floor.Released, r.Range)

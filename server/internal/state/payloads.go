@@ -76,7 +76,7 @@ func (v *View) Payloads(yield func(payload []byte)) {
 			put(&Change{Op: schema.Bind, VHost: h.ID, Binding: b})
 		}
 	}
-	if v.history.Floor > 0 || len(v.history.Holds) > 0 || !v.history.Pins.IsZero() {
+	if !v.history.isZero() {
 		chunk = appendEntry(chunk, v.history.appendTo)
 	}
 	if len(chunk) > 0 {

@@ -126,7 +126,7 @@ func (r *Replayer) run(cursor Cursor, errPrefix string, filter Filter) (records 
 				return err
 			}
 		}
-		if record.Kind() != segment.KindPublish {
+		if !record.IsRouted() {
 			return r.Apply(record, nil)
 		}
 		if queues, err = cursor.Queues(queues[:0]); errors.Is(err, segment.ErrCorrupt) {

@@ -14,6 +14,7 @@ import (
 	"github.com/millrace-mq/millrace/index"
 	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/chans"
 	"github.com/millrace-mq/millrace/wal"
 )
 
@@ -59,7 +60,7 @@ func (e notStarted) Is(target error) bool { return target == ErrNoBackup }
 // index is copied next. Its last checkpoint covers only synced records, so the later copy of the log has them all. A start replays newer
 // records, as after a crash.
 func (s *Store) Backup(ctx context.Context, to string) (Backup, error) {
-	ctx, cancel := contextUntil(ctx, s.cfg.Stop)
+	ctx, cancel := chans.Until(ctx, s.cfg.Stop)
 	defer cancel()
 	select {
 	case s.backup <- struct{}{}:

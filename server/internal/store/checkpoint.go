@@ -91,7 +91,7 @@ const writeNowTimeout = 30 * time.Second
 
 // WriteNow has Run write a checkpoint, even if the log has not grown: transient messages leave their queues without a record.
 func (c *Checkpointer) WriteNow() error {
-	ctx, cancel := contextUntil(context.Background(), c.store.cfg.Stop)
+	ctx, cancel := chans.Until(context.Background(), c.store.cfg.Stop)
 	defer cancel()
 	timeout := time.AfterFunc(writeNowTimeout, cancel)
 	defer timeout.Stop()

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/millrace-mq/millrace/internal/claims"
+	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
@@ -15,6 +16,9 @@ func promisedClaims(s *Store, kept *state.History) []claims.Claim {
 	all := []claims.Claim{claims.From(claims.History, kept.Floor)}
 	for _, hold := range kept.Holds {
 		all = append(all, claims.Claim{Owner: claims.Removal, Range: hold.Range})
+	}
+	for _, record := range s.Erasures.unfinished(kept) {
+		all = append(all, claims.Claim{Owner: claims.Erasure, Range: segment.Range{From: record, To: record}})
 	}
 	stuck := isStuck(s)
 	if stuck && s.cfg.Term.Cluster() == nil && !s.Follows() {

@@ -54,6 +54,7 @@ type Compactor struct {
 	cold    coldState
 
 	regrouping regroupState
+	bound      boundState
 
 	mu struct {
 		sync.Mutex
@@ -94,15 +95,17 @@ func (r *Compactor) CheckPressure() {
 
 // Run makes passes until stop is closed.
 func (r *Compactor) Run(stop <-chan struct{}) {
-	ctx, cancel := contextUntil(context.Background(), stop)
+	ctx, cancel := chans.Until(context.Background(), stop)
 	defer cancel()
 	select {
 	case <-r.full: // a start begins a segment without filling one
 	default:
 	}
 	pause := time.Duration(0)
-	var due <-chan time.Time                                        // nil while only new records can call for a pass
-	if s := r.store; s.Follows() && s.Log.TotalsFrom(0).Files > 1 { // a follower's start causes no checkpoint
+	var due <-chan time.Time // nil while only new records can call for a pass
+	if s := r.store; s.cfg.MaxHistoryTime > 0 || s.History().Bound.MaxAge > 0 {
+		due = time.After(leastRound)
+	} else if s.Follows() && s.Log.TotalsFrom(0).Files > 1 { // a follower's start causes no checkpoint
 		due = time.After(restTime)
 	}
 	for {
@@ -156,19 +159,6 @@ func (r *Compactor) pauseAfter(err error, pause time.Duration) time.Duration {
 // fullSegmentDelay lets one pass handle several full segments. Small ones can fill many times a second.
 const fullSegmentDelay = 100 * time.Millisecond
 
-// contextUntil returns a context that also ends when stop is closed.
-func contextUntil(parent context.Context, stop <-chan struct{}) (ctx context.Context, cancel context.CancelFunc) {
-	ctx, cancel = context.WithCancel(parent)
-	go func() {
-		select {
-		case <-stop:
-			cancel()
-		case <-ctx.Done():
-		}
-	}()
-	return ctx, cancel
-}
-
 // CompactionStats returns the statistics so far.
 func (s *Store) CompactionStats() CompactionStats {
 	s.Compactor.mu.Lock()
@@ -186,6 +176,10 @@ func (r *Compactor) compactAndCompress(ctx context.Context) (wait, rest time.Dur
 	wait, err = p.compactDead(ctx)
 	if r.store.cfg.Offline || r.store.cfg.Failed() != nil || ctx.Err() != nil {
 		return never, 0, err
+	}
+	next, replaced := r.keepBound(ctx, p.kept.Bound)
+	if wait = min(wait, next); replaced { // the pass's files are outdated
+		return 0, 0, err
 	}
 	r.cold.noteFloor(p.kept.Floor)
 	if !p.yielded && (p.replaced == 0 || !p.pressure.urgent()) { // dead files free space faster

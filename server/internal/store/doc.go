@@ -8,6 +8,7 @@
 //	go s.TTLUpdater.Run(stop)
 //	go s.Scrubber.Run(stop)
 //	go s.Filters.Run(stop)
+//	go s.Erasures.Run(stop)
 //
 // Those are its goroutines. The comments on [Checkpointer] and [Compactor] explain why a crash in either loses nothing.
 //
@@ -28,6 +29,8 @@
 // A record stays while a claim covers it: see package claims, and claimsOn for the list. [Checkpointer.Write] retires the unclaimed files at
 // the start of the log. The [Compactor] replaces others once that frees enough: see filePicker and pressure. [NewDiskUse] lists each
 // file's claims. When room is short, the history and the pins yield: see yield.go.
+//
+// [Erasures] removes the bytes of erased messages: see scour.go. history_bound.go removes all history beyond an age.
 //
 // # Design notes
 //

@@ -44,7 +44,7 @@ func (b *FilterBuilder) Run(stop <-chan struct{}) {
 	if b.store.cfg.Offline || b.store.cfg.Temporary {
 		return
 	}
-	ctx, cancel := contextUntil(context.Background(), stop)
+	ctx, cancel := chans.Until(context.Background(), stop)
 	defer cancel()
 	for {
 		waiting := b.pass(ctx)

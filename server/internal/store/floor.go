@@ -103,9 +103,12 @@ func (s *Store) decideFloor(d demand) (f state.Floor, due bool) {
 	if len(files) == 0 {
 		return f, false
 	}
+	if bound := decideBound(s, &kept); bound != kept.Bound {
+		f.Bound, floor = &bound, max(floor, bound.Expired)
+	}
 	f.Record = floor
 	f.Pins, due = pinned.decide(kept.Floor, floor)
-	due = due || f.Record > max(kept.Floor, files[0].first)
+	due = due || f.Bound != nil || f.Record > max(kept.Floor, files[0].first)
 	kept.Raise(f)
 	markKept(files, &kept)
 	// As long as whole files fit, it does not matter how much of them is live.

@@ -46,6 +46,9 @@ func (d *pinDecision) decide(oldFloor, floor segment.LSN) (c *pins.Change, due b
 	if s.cfg.RetainBytes > 0 || s.cfg.RetainTime > 0 {
 		p.undoTime = s.cfg.UndoTime.Milliseconds()
 	}
+	if p.longest = s.cfg.MaxHistoryTime.Milliseconds(); p.longest > 0 {
+		p.undoTime = min(p.undoTime, p.longest)
+	}
 	p.connect(s)
 	if c = p.pick(&d.before); c == nil {
 		return nil, false
@@ -55,7 +58,7 @@ func (d *pinDecision) decide(oldFloor, floor segment.LSN) (c *pins.Change, due b
 	after.Expire(floor, nil)
 	frees := len(c.Cuts) > 0 || len(after.Losses) < len(d.before.Losses) || totalOf(reachOf(&after, d.accounts).appendKept(nil, d.costs)) < totalOf(d.costs)
 	sameQueues := slices.EqualFunc(after.Queues, d.before.Queues, func(a, b pins.Queue) bool { return a.ID == b.ID && a.Keep == b.Keep && a.Deleted == b.Deleted })
-	return c, frees || !sameQueues || s.cfg.Offline && oldFloor > 0
+	return c, frees || !sameQueues || p.longest > 0 || s.cfg.Offline && oldFloor > 0
 }
 
 // connect sets the picker's functions.

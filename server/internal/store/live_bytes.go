@@ -44,6 +44,11 @@ type fileNotes struct {
 
 	pinned []pinShare // the records that only pins keep, as of the last compaction or weighing
 
+	// For the bound on the history: see compactExpired.
+	expired bool  // the file was compacted for its age
+	exact   bool  // it then had only queued messages
+	entries int64 // of those, in all queues
+
 	compressed int64 // the estimated size of a segment after compression, or 0
 
 	// For regrouping: see scatteredPicker.

@@ -38,6 +38,8 @@ type liveRecords struct {
 	unnamed  []segment.QueueID               // those queues that may have restored entries in the range
 	inLog    func(segment.Range) bool
 
+	erasures []segment.LSN // the unfinished ones
+
 	// Marks are looked up in the queues as their records are read, which is later than asOf. If one is dropped, the record that replaces
 	// it must be synced first.
 	hosts        []*state.Host
@@ -93,7 +95,7 @@ func (s *Store) FindLive(from, to segment.LSN) (*liveRecords, error) {
 // gather fills a set that has only its range. Without a map of queues it takes less memory, and cannot filter.
 func (set *liveRecords) gather(s *Store) error {
 	set.restored, set.inLog = make(map[segment.QueueID]segment.LSN), s.Log.HasAny
-	set.asOf = s.Applied()
+	set.asOf, set.erasures = s.Applied(), s.Erasures.unfinished(new(s.History()))
 	set.hosts = s.Hosts()
 	for _, h := range set.hosts {
 		if err := set.gatherQueues(h); err != nil {
@@ -164,7 +166,7 @@ func (set *liveRecords) gatherQueues(h *state.Host) error {
 // the next call.
 func (set *liveRecords) filter(r segment.Record, queues []segment.QueueID) ([]segment.QueueID, bool) {
 	switch r.Kind() {
-	case segment.KindPublish:
+	case segment.KindPublish, segment.KindErased:
 		set.live = set.live[:0]
 		for _, id := range queues {
 			if set.holds(id, r.LSN()) {
@@ -195,6 +197,8 @@ func (set *liveRecords) filter(r segment.Record, queues []segment.QueueID) ([]se
 	case segment.KindPublishers:
 		// Only the history has them.
 		return nil, false
+	case segment.KindErasure:
+		return nil, slices.Contains(set.erasures, r.LSN())
 	case segment.KindMembers:
 		// The file member has every committed change.
 		return nil, false

@@ -26,6 +26,7 @@ const (
 type pinPicker struct {
 	now                 int64 // in ms, like the other times
 	auditTime, undoTime int64 // 0 pins nothing
+	longest             int64 // limits the history of queues, unless it is 0
 	wanted              []pins.Queue
 	erases              bool // give up the history of the wanted queues as far as the floor
 
@@ -90,6 +91,11 @@ func (p *pinPicker) age(e pins.Edge, keep int64) pins.Edge {
 	return e
 }
 
+// ageHistory is age for a queue's history-time.
+func (p *pinPicker) ageHistory(e pins.Edge, keep int64) pins.Edge {
+	return p.age(e, min(keep, cmp.Or(p.longest, keep)))
+}
+
 // pickQueues returns the pins of all queues that have or need one. A deleted queue keeps its pin, since an undo may bring it back. A queue
 // that has lost its history-time or its virtual host keeps its pin for the undo time: either may have been an accident.
 func (p *pinPicker) pickQueues(set *pins.Set) []pins.Queue {
@@ -97,7 +103,7 @@ func (p *pinPicker) pickQueues(set *pins.Set) []pins.Queue {
 	for i := range queues {
 		q := &queues[i]
 		before, _ := set.Queue(q.ID)
-		q.From, isWanted[q.ID] = p.age(before.From, q.Keep), true
+		q.From, isWanted[q.ID] = p.ageHistory(before.From, q.Keep), true
 		if q.Began = cmp.Or(before.Began, q.From); q.Began.Record < segment.LSN(q.ID) {
 			q.Began = pins.Edge{Record: segment.LSN(q.ID), Time: p.timeOf(segment.LSN(q.ID))}
 		}
@@ -109,7 +115,7 @@ func (p *pinPicker) pickQueues(set *pins.Set) []pins.Queue {
 		if isWanted[q.ID] {
 			continue
 		}
-		q.From, q.Deleted = p.age(q.From, q.Keep), cmp.Or(q.Deleted, pins.Edge{Record: p.last, Time: p.now})
+		q.From, q.Deleted = p.ageHistory(q.From, q.Keep), cmp.Or(q.Deleted, pins.Edge{Record: p.last, Time: p.now})
 		withdrawn := (!p.hasHost(q.VHost) || p.hasQueue(q.VHost, q.ID)) && p.now-q.Deleted.Time >= p.undoTime
 		// Older ids come first, so a neighbour's short-lived queues are the ones to exceed the limit.
 		if p.erases || q.From.Record > q.Deleted.Record || withdrawn || len(queues) >= len(p.wanted)+maxDeletedPins {

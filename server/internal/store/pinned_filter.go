@@ -15,7 +15,7 @@ import (
 // former queues to p.route.
 func (p *pinnedRecords) ownerOf(r segment.Record, queues []segment.QueueID) (owner pinOwner, pinned bool) {
 	switch lsn := r.LSN(); r.Kind() {
-	case segment.KindPublish:
+	case segment.KindPublish, segment.KindErased: // the latter tells an undo that nothing is missing
 		if owner, pinned = p.ownerOfMessage(r, queues); !pinned {
 			break
 		}
@@ -90,7 +90,7 @@ func (q *pinnedQueue) keeps(lsn segment.LSN) (pinOwner, bool) {
 }
 
 func originalOf(r segment.Record) segment.LSN {
-	p, _ := r.Publish() // a malformed one has no link
+	p, _ := r.Routed() // a malformed one has no link
 	link, _ := p.Link()
 	return link.Original
 }

@@ -91,7 +91,7 @@ func (p *pass) isAllLive(group []logFile, live *liveRecords, c *wal.Compaction) 
 	var queues []segment.QueueID
 	keeps := true
 	check := func(record segment.Record) (err error) {
-		if queues = queues[:0]; record.Kind() == segment.KindPublish {
+		if queues = queues[:0]; record.IsRouted() {
 			queues, err = cursor.Queues(queues)
 		}
 		if record.Kind() == segment.KindTopology && group[0].messages {

@@ -39,6 +39,7 @@ type Store struct {
 	TTLUpdater  *TTLUpdater
 	Scrubber    *Scrubber
 	Filters     *FilterBuilder
+	Erasures    *Erasures
 	Timeline    *timeline.Recorder
 
 	followed      *followed     // from the Carryover, until the recovery
@@ -70,6 +71,7 @@ type Config struct {
 	RetainBytes     int64
 	RetainTime      time.Duration
 	UndoTime        time.Duration // for which losses are pinned, unless both of the above are 0
+	MaxHistoryTime  time.Duration // overrules the three above, and history-time; 0 is no limit
 	KeepsAudit      bool          // pin the audit trail
 	CheckpointEvery time.Duration
 	CheckpointBytes int64
@@ -124,6 +126,7 @@ func New(st *state.State, cfg Config) *Store {
 	s.Checkpoints, s.Compactor, s.TTLUpdater = newCheckpointer(s), newCompactor(s), newTTLUpdater(s)
 	s.Scrubber = &Scrubber{store: s, grown: make(chan struct{}, 1), damaged: make(map[string]bool)}
 	s.Filters = &FilterBuilder{store: s, changed: make(chan struct{}, 1)}
+	s.Erasures = newErasures(s)
 	s.Timeline = timeline.New(timelineConfig(s))
 	return s
 }
@@ -145,7 +148,7 @@ func (s *Store) Open() (err error) {
 		}
 		steps = append(steps, s.moveIndex, s.discardDamagedIndex, s.openIndex)
 	}
-	for _, step := range append(steps, s.openLog, s.recover) {
+	for _, step := range append(steps, s.openLog, s.recover, s.Erasures.open) {
 		if err := step(); err != nil {
 			s.Close()
 			return err
@@ -183,6 +186,7 @@ func (s *Store) openLog() (err error) {
 	if lost := s.Recovery.Log.Lost(); lost > 0 && s.needsEveryRecord() {
 		return errDamaged(cfg.Dir, int(lost))
 	}
+	s.WatchErasures(s.Erasures.changed)
 	s.cfg.LogOpened(s.Log)
 	if cfg.Member != nil && !cfg.Follows || cfg.After != nil {
 		return nil // the node has synced the folders when it first opened them, as a follower

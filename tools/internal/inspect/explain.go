@@ -243,6 +243,9 @@ func (x *explainer) explainOne(ref messageRef) (*explanation, error) {
 			if isBookkeeping(reader) {
 				return nil, errNoMessage(lsn, history.InternalKind)
 			}
+			if r.Kind() == segment.KindErased {
+				return nil, fmt.Errorf("the message in record %d has been erased", lsn)
+			}
 			if r.Kind() != segment.KindPublish {
 				return nil, errNoMessage(lsn, history.KindOf(r))
 			}

@@ -2,6 +2,7 @@ package logscan
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 
 	"github.com/millrace-mq/millrace/internal/message"
@@ -36,9 +37,18 @@ func (r *Reader) NextMessage() bool {
 		record, err := u.At(end - uint64(u.following))
 		if u.current, u.following = record, u.following-1; err == nil {
 			return true
+		} else if !errors.Is(err, segment.ErrErased) {
+			r.Fault(err)
 		}
-		r.Fault(err)
 	}
+}
+
+// Bundle returns the record of which the current message is a part, or nil if it has one of its own.
+func (r *Reader) Bundle() segment.Record {
+	if r.bundle.current == nil {
+		return nil
+	}
+	return r.cursor.Record()
 }
 
 // Following returns how many messages follow the current one in its bundle.

@@ -142,7 +142,7 @@ func (r *Reader) keepLive(contents *history.Contents, span history.Span) {
 	defer cursor.Close()
 	var queues []segment.QueueID
 	for cursor.Next() && cursor.LSN() <= span.Last {
-		if cursor.Record().Kind() != segment.KindPublish {
+		if !cursor.Record().IsRouted() {
 			continue
 		}
 		if queues, _ = cursor.Queues(queues[:0]); len(queues) > 0 { // the first read has reported faults

@@ -160,7 +160,7 @@ func (r *Reader) Next() bool {
 		r.Fault(err)
 	}
 	r.Queues, r.Restored = r.Queues[:0], r.Restored[:0]
-	if record.Kind() == segment.KindPublish {
+	if record.IsRouted() {
 		r.Restored = r.Restores.appendQueues(r.Restored, record.LSN())
 		queues, err := r.cursor.Queues(r.Queues)
 		if r.Queues = queues; err != nil {

@@ -173,7 +173,7 @@ func (v *indexView) apply(r segment.Record, queues []segment.QueueID, t *history
 		return
 	}
 	switch r.Kind() {
-	case segment.KindPublish:
+	case segment.KindPublish, segment.KindErased:
 		for _, id := range queues {
 			if q := v.queue(id); r.LSN() > q.last {
 				q.lsns.Add(uint64(r.LSN()))

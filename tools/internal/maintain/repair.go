@@ -70,7 +70,7 @@ func (v *verification) repair() error {
 			return err
 		}
 	}
-	aside := filepath.Join(v.data, "quarantine-"+time.Now().UTC().Format("20060102T150405.000"))
+	aside := filepath.Join(v.data, groupdir.QuarantinePrefix+time.Now().UTC().Format("20060102T150405.000"))
 	// The faults have been printed, so the log's own warnings are discarded.
 	if err := wal.Repair(v.command.Context(), logscan.LogDir(v.data), aside, slog.New(slog.DiscardHandler), func(m wal.Repaired) error {
 		if m.Lost != 0 && m.To > mark {

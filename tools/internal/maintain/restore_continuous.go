@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace-mq/millrace/internal/restoring"
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/internal/display"
 	"github.com/millrace-mq/millrace/tools/internal/logscan"
@@ -176,13 +177,27 @@ func (o *restoreOptions) printResult(data string, result restoring.Result) error
 		}
 		fmt.Fprintf(&text, "%s: %s%s up to record %d of %s, %d bytes\n", data, label, verb, g.Last, display.Time(g.Time), g.Bytes)
 	}
-	if note := earlyEnds(result.Groups); note != "" {
-		display.Warn(o.command, "%s", note)
+	for _, note := range []string{earlyEnds(result.Groups), erasedNote(result.Groups)} {
+		if note != "" {
+			display.Warn(o.command, "%s", note)
+		}
 	}
 	if *o.asJSON {
 		return display.JSON(o.command.OutOrStdout(), result)
 	}
 	return display.Print(o.command.OutOrStdout(), text.String())
+}
+
+// erasedNote returns one sentence about the messages that a restore has left out, or "".
+func erasedNote(groups []restoring.Group) string {
+	erased := 0
+	for _, g := range groups {
+		erased += g.Erased
+	}
+	if erased == 0 {
+		return ""
+	}
+	return "left out because of an erasure: " + units.Count(erased, "message")
 }
 
 // earlyEnds returns one sentence about the groups that end early, or "".

@@ -49,8 +49,8 @@ func FlagValues(c *cobra.Command, name string) []string {
 	return []string{c.Flag(name).Value.String()}
 }
 
-// query returns the call's parameters. Times become absolute, because the broker may be in another time zone.
-func (call Call) query(group int, caller api.LogCaller) (url.Values, error) {
+// Parameters returns the call's flags. Times become absolute, because the broker may be in another time zone.
+func (call Call) Parameters() (url.Values, error) {
 	query := maps.Clone(call.Flags)
 	for _, flag := range []string{"since", "from", "at"} {
 		if text := query.Get(flag); text != "" {
@@ -73,6 +73,14 @@ func (call Call) query(group int, caller api.LogCaller) (url.Values, error) {
 	if as != "" { // an older broker refuses these
 		query.Set(api.DecodeAsFlag, as)
 		query.Set(api.SchemaDataFlag, schemas)
+	}
+	return query, nil
+}
+
+func (call Call) query(group int, caller api.LogCaller) (url.Values, error) {
+	query, err := call.Parameters()
+	if err != nil {
+		return nil, err
 	}
 	described, err := json.Marshal(caller)
 	query.Set("caller", string(described))

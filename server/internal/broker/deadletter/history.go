@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"github.com/millrace-mq/millrace/router"
+	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/broker/intake"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
@@ -32,7 +33,9 @@ func (w *Worker) TellHistory(h *state.Host, b *router.Binding) error {
 	for i, lsn := range remembered {
 		view.Preload(remembered[i:])
 		p, err := storedMessage(view, lsn, &memory)
-		if err != nil {
+		if errors.Is(err, segment.ErrErased) {
+			continue
+		} else if err != nil {
 			if !errors.Is(err, wal.ErrGone) { // newer messages may have replaced it
 				w.cfg.AwaitsRepair(lsn)
 			}

@@ -244,6 +244,12 @@ func (w *Worker) stage(h *state.Host, d *queue.Death, now time.Time) {
 			err = w.makeLetter(d, &rules, now)
 		}
 	}
+	if errors.Is(err, segment.ErrErased) {
+		h.LockQueues()
+		defer h.UnlockAndDispatch()
+		d.Erased()
+		return
+	}
 	if err != nil && w.cfg.AwaitsRepair(d.LSN) || errors.Is(err, wal.ErrUnreadable) { // it may be readable later
 		if w.unread++; w.unread == 1 {
 			w.cfg.Logger.Error("dead letter cannot be read from the disk; it will be retried", "lsn", d.LSN, "error", err)

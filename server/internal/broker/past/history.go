@@ -128,7 +128,7 @@ func (h History) walk(from, to segment.LSN, visit func(r segment.Record, queues 
 		if r.VHost() != h.Host.ID && r.Kind() != segment.KindTopologySnapshot {
 			return nil
 		}
-		if queues = queues[:0]; r.Kind() == segment.KindPublish {
+		if queues = queues[:0]; r.IsRouted() {
 			if queues, err = cursor.Queues(queues); err != nil {
 				return err
 			}
@@ -159,8 +159,22 @@ func (h History) walk(from, to segment.LSN, visit func(r segment.Record, queues 
 
 // messages is walk for publishes.
 func (h History) messages(from, to segment.LSN, visit func(*published) error) error {
+	return messagesOrErased(h, from, to, func(p *published) error {
+		if p.erased {
+			return nil
+		}
+		return visit(p)
+	})
+}
+
+// messagesOrErased also visits erased messages, so that an undo need not report them as missing.
+func messagesOrErased(h History, from, to segment.LSN, visit func(*published) error) error {
 	var p published
 	return h.walk(from, to, func(r segment.Record, queues []segment.QueueID) error {
+		if r.Kind() == segment.KindErased {
+			p = published{Restored: segment.Restored{LSN: r.LSN()}, queues: queues, erased: true}
+			return visit(&p)
+		}
 		if r.Kind() != segment.KindPublish {
 			return nil
 		}
@@ -186,6 +200,7 @@ type published struct {
 	queues     []segment.QueueID
 	unroutable bool
 	overhead   uint32
+	erased     bool // then it has only its record number and its queues
 }
 
 func (p *published) addTo(found *state.Messages) error {

@@ -48,6 +48,9 @@ func (found *Lost) Of() *Loss { return found.of }
 
 // add adds a lost message unless it has come back.
 func (found *Lost) add(p *published, repeats *repeats) error {
+	if p.erased {
+		return nil
+	}
 	if repeats.has(p) {
 		found.Repeats++
 		return nil

@@ -63,7 +63,7 @@ func lostInRemovals(h History, losses []*Loss, strict bool) ([]*removalSearch, e
 	for i, s := range searches {
 		s.repeats, s.restorable = repeats[i], h.restorable(s.of, s.Into)
 	}
-	if err = h.messages(first, losses[len(losses)-1].Records.To, dispatcher(searches)); err == nil {
+	if err = messagesOrErased(h, first, losses[len(losses)-1].Records.To, dispatcher(searches)); err == nil {
 		err = addStranded(h, searches)
 	}
 	for _, s := range searches {

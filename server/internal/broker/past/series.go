@@ -137,7 +137,7 @@ func (h History) lostInSeries(l *Loss) (*Lost, error) {
 	}
 	letters.repeats = repeats[0]
 	restorable, delivered := h.restorable(l, found.Into), h.delivered(l, found.Into)
-	err = h.messages(first, l.Records.To, func(p *published) error {
+	err = messagesOrErased(h, first, l.Records.To, func(p *published) error {
 		if !spanned.Contains(uint64(p.LSN)) || p.LSN > l.restored && !slices.Contains(p.queues, l.Queue.ID) {
 			return nil
 		}

@@ -54,8 +54,8 @@ func (h *Host) announce(queues ...*queue.Queue) (end func(), err error) {
 // pauseTimeout limits the wait for a transfer. On a full disk, that transfer may wait for a checkpoint, which waits for the restore.
 const pauseTimeout = 30 * time.Second
 
-// pauseTransfers waits for the batches of moves and dead letters that are under way, and holds back further ones. resume is idempotent.
-func (h *Host) pauseTransfers() (resume func(), err error) {
+// PauseTransfers waits for the batches of moves and dead letters that are under way, and holds back further ones. resume is idempotent.
+func (h *Host) PauseTransfers() (resume func(), err error) {
 	paused, resumed := make(chan struct{}), make(chan struct{})
 	resume = sync.OnceFunc(func() { close(resumed) })
 	go func() {

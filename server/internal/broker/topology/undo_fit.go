@@ -78,7 +78,7 @@ func (h *Host) chooseMessages(u *Undone, dryRun bool) (resume func(), err error)
 	resume, hold := func() {}, func(*queue.Queue) {}
 	if u.HasLetters() && !dryRun {
 		past.LoadCopies(h.history(), u.Lost)
-		resumeTransfers, err := h.pauseTransfers()
+		resumeTransfers, err := h.PauseTransfers()
 		if err != nil {
 			return resume, err
 		}

@@ -120,7 +120,9 @@ func Open(cfg Config) (*Follower, error) {
 	}
 	last := f.store.Log.Last()
 	f.taking.replayer, f.taking.cursor = f.store.Follow(last), f.store.Log.Cursor(last+1)
-	for _, run := range []func(stop <-chan struct{}){f.store.Checkpoints.Run, f.store.Compactor.Run, f.store.TTLUpdater.Run, f.store.Scrubber.Run} {
+	for _, run := range []func(stop <-chan struct{}){
+		f.store.Checkpoints.Run, f.store.Compactor.Run, f.store.TTLUpdater.Run, f.store.Scrubber.Run, f.store.Erasures.Run,
+	} {
 		f.workers.Go(func() { run(f.stop) })
 	}
 	if !cfg.SkipsFilters {

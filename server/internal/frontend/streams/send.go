@@ -33,14 +33,18 @@ func (c *conn) AppendHeartbeat(dst []byte) []byte { return wire.Append(dst, wire
 // state only after its last read.
 func (c *conn) AppendDelivery(out *frontend.Output, d *queue.Delivery, record segment.Record) error {
 	s, u := &c.sending, d.Consumer.Link.(*feed)
-	pieces, entries, messages, err := s.entriesOf(record, u.nested)
+	pieces, entries, messages, gaps, err := s.entriesOf(record, u.nested)
 	if err != nil {
 		return err
 	}
 	size, time := len(pieces[0])+len(pieces[1])+len(pieces[2]), record.Time()
-	if size > u.room && entries > 1 {
+	if size > u.room && entries > 1 || gaps {
+		sent, err := u.appendParts(out, d, time, pieces[bodyPiece])
+		if !sent && err == nil {
+			return segment.ErrErased
+		}
 		s.tag, s.chunk = d.Tag, wire.Chunk{}
-		return u.appendParts(out, d, time, pieces[bodyPiece])
+		return err
 	}
 	offset, _ := d.Offset()
 	chunk, frame, head, writes := s.chunk, s.frame, s.head, c.Facts().Writes.Load()
@@ -87,10 +91,10 @@ func (c *conn) AppendDelivery(out *frontend.Output, d *queue.Delivery, record se
 	return nil
 }
 
-// appendParts sends a bundle that exceeds the agreed frame size as several chunks, while the credit lasts. It leaves out the entries before
-// the subscription's next offset. An entry that is too large by itself gets a chunk of its own: the protocol cannot split it, and clients
-// take such frames, because RabbitMQ sends them.
-func (f *feed) appendParts(out *frontend.Output, d *queue.Delivery, time int64, rest []byte) error {
+// appendParts sends a bundle that exceeds the agreed frame size, or has erased messages, as several chunks, while the credit lasts. It leaves
+// out the entries before the subscription's next offset. An entry that is too large by itself gets a chunk of its own: the protocol cannot
+// split it, and clients take such frames, because RabbitMQ sends them. sent is false if nothing was left to send.
+func (f *feed) appendParts(out *frontend.Output, d *queue.Delivery, time int64, rest []byte) (sent bool, _ error) {
 	offset, _ := d.Offset()
 	dst, from, credit := out.Buf, f.next.Load(), f.unspent.Load()
 	var chunks, messages int64
@@ -99,16 +103,19 @@ func (f *feed) appendParts(out *frontend.Output, d *queue.Delivery, time int64, 
 		for len(rest) > 0 {
 			entry, after := bundle.CutEntry(rest)
 			if entry == nil {
-				return fmt.Errorf("record %d: bad entry in a bundle: %w", d.LSN, segment.ErrCorrupt)
+				return false, fmt.Errorf("record %d: bad entry in a bundle: %w", d.LSN, segment.ErrCorrupt)
 			}
-			if chunk.Entries > 0 && chunk.Size+len(entry) > f.room {
+			if chunk.Entries > 0 && (chunk.Size+len(entry) > f.room || bundle.IsErased(entry)) {
 				break
 			}
-			if rest, offset = after, offset+uint64(bundle.Count(entry)); offset <= from {
+			if rest, offset = after, offset+uint64(bundle.Count(entry)); offset <= from || bundle.IsErased(entry) {
 				chunk.First, body = offset, rest
 			} else {
 				chunk.Entries, chunk.Size = chunk.Entries+1, chunk.Size+len(entry)
 			}
+		}
+		if chunk.Entries == 0 {
+			break
 		}
 		chunk.Messages, chunk.CRC = int(offset-chunk.First), crc32.ChecksumIEEE(body[:chunk.Size])
 		frame := len(dst)
@@ -125,7 +132,7 @@ func (f *feed) appendParts(out *frontend.Output, d *queue.Delivery, time int64, 
 	if len(rest) > 0 {
 		f.rewind(*d)
 	}
-	return nil
+	return chunks > 0 || len(rest) > 0, nil
 }
 
 // deliverHead is the most that a Deliver frame has before its entries.
@@ -144,15 +151,15 @@ func (u *subscription) beginDeliver(dst []byte, offset uint64) []byte {
 // bodyPiece is the piece of a record's entries that stays valid until the next write.
 const bodyPiece = 1
 
-// entriesOf returns the entries for a record, in pieces.
-func (s *sending) entriesOf(record segment.Record, nested bool) (pieces [3][]byte, entries, messages int, err error) {
+// entriesOf returns the entries for a record, in pieces. gaps says that some of them stand for erased messages.
+func (s *sending) entriesOf(record segment.Record, nested bool) (pieces [3][]byte, entries, messages int, gaps bool, err error) {
 	if record.IsBundle() {
 		b, err := bundle.Of(record)
-		return [3][]byte{bodyPiece: b.Body}, b.Entries, b.Messages, err
+		return [3][]byte{bodyPiece: b.Body}, b.Entries, b.Messages, b.HasErased(), err
 	}
 	p, err := record.Publish()
 	if err != nil {
-		return pieces, 0, 0, err
+		return pieces, 0, 0, false, err
 	}
 	head := append(s.converted[:0], make([]byte, bundle.MessageHead)...)
 	delivered := message.Delivered{First: true, Time: record.Time(), OmitNested: !nested}
@@ -161,7 +168,7 @@ func (s *sending) entriesOf(record segment.Record, nested bool) (pieces [3][]byt
 		s.converted = head
 	}
 	binary.BigEndian.PutUint32(head, uint32(len(head)-bundle.MessageHead+len(body)+len(tail)))
-	return [3][]byte{head, body, tail}, 1, 1, err
+	return [3][]byte{head, body, tail}, 1, 1, false, err
 }
 
 // AppendUndelivered implements [frontend.Encoder]. The client sees a gap in the offsets. If the record would have begun a chunk, its

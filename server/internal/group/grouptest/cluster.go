@@ -89,7 +89,7 @@ func (c *Cluster) Level() int {
 	if c.Outdated && !c.upgraded.Load() {
 		return 1
 	}
-	return group.LevelRegrouping
+	return group.LevelErasure
 }
 
 // UploadsFrom implements group.Cluster.
@@ -169,3 +169,12 @@ func (c *Cluster) HandOvers() []string {
 	defer c.asked.Unlock()
 	return slices.Clone(c.asked.handOvers)
 }
+
+// GiveUpBelow implements group.Cluster.
+func (*Cluster) GiveUpBelow(segment.LSN) {}
+
+// ReportErasing implements group.Cluster.
+func (*Cluster) ReportErasing(group.Erasing) {}
+
+// OthersErasing implements group.Cluster.
+func (*Cluster) OthersErasing() []group.MemberErasing { return nil }

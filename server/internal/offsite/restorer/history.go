@@ -123,6 +123,9 @@ func (h *history) Log(ctx context.Context, group int, wanted restoring.Extent) (
 	if err != nil {
 		return nil, err
 	}
+	if l.erased, err = h.source.catalog.Erased(ctx, group); err != nil {
+		return nil, err
+	}
 	if err := l.endAfter(wanted); err != nil {
 		return nil, err
 	}

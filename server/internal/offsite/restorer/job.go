@@ -14,6 +14,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/restoring"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/cluster/follower"
 	"github.com/millrace-mq/millrace/server/internal/offsite"
 	"github.com/millrace-mq/millrace/wal"
@@ -59,7 +60,37 @@ func (j *job) run(ctx context.Context) (err error) {
 		j.skipsDamage = true
 		_, err = j.runFrom(ctx, *lastResort)
 	}
-	return err
+	if err != nil || j.dir == "" {
+		return err
+	}
+	return j.leaveOutErased(ctx)
+}
+
+// leaveOutErased erases again what the restored log has of the messages that were erased, before or after its end.
+func (j *job) leaveOutErased(ctx context.Context) error {
+	erased, err := j.source.catalog.Erased(ctx, j.group.number)
+	if erased == nil {
+		return err
+	}
+	log, err := wal.OpenReader(filepath.Join(j.dir, "log"))
+	if err != nil {
+		return err
+	}
+	stored := log.Stored(erased)
+	if err := log.Close(); err != nil || len(stored) == 0 {
+		return err
+	}
+	messages, err := broker.EraseRestored(ctx, broker.Config{Data: j.dir, SegmentSize: 1 << 20, Repair: j.skipsDamage}, erased)
+	if err = cmp.Or(err, j.tidy()); err != nil {
+		return fmt.Errorf("leave out erased messages: %w", err)
+	}
+	j.done.Erased = messages
+	return nil
+}
+
+// tidy removes the files that only a running broker needs.
+func (j *job) tidy() error {
+	return cmp.Or(os.Remove(filepath.Join(j.dir, "LOCK")), wal.RemoveSpares(filepath.Join(j.dir, "log")))
 }
 
 // runFrom replaces any earlier attempt. It reports whether an error lies in the base.
@@ -101,7 +132,7 @@ func (j *job) download(ctx context.Context, base offsite.Base) error {
 func (j *job) follow(ctx context.Context) (err error) {
 	defer func() {
 		if j.follower != nil {
-			err = cmp.Or(err, j.follower.Close(), os.Remove(filepath.Join(j.dir, "LOCK")), wal.RemoveSpares(filepath.Join(j.dir, "log")))
+			err = cmp.Or(err, j.follower.Close(), j.tidy())
 		}
 	}()
 	if err := j.feed(ctx, j.take); err != nil {

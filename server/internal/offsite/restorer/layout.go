@@ -10,6 +10,7 @@ import (
 	"sort"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/erasure"
 	"github.com/millrace-mq/millrace/internal/restoring"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/offsite"
@@ -45,7 +46,11 @@ type layout struct {
 	pieces  []piece               // consecutive
 	tails   map[segment.LSN]piece // the newest segment of each base, by its last record; the chunks may continue it
 	end     time.Time             // no record is later
+	erased  *erasure.Set
 }
+
+// Erased implements [wal.ErasingSource].
+func (l *layout) Erased() []segment.Erased { return l.erased.All() }
 
 // baseLog is the log of a base. If the base's list is unreadable, it has one piece with that fault.
 type baseLog struct {

@@ -26,8 +26,8 @@ const (
 
 var errNoRoom = errors.New("the upload was given up to free disk space")
 
-// sendBases uploads a base whenever one is due, and then cleans. It checks after each chunk, so an idle log gets none.
-// It also cleans at first, because objects may have expired since the last base, or that cleaning was interrupted.
+// sendBases uploads a base whenever one is due, and then cleans. A log that has not grown gets none. It also cleans at first, and
+// daily while the log is idle, because objects may have expired since the last base, or that cleaning was interrupted.
 func (w *lineWriter) sendBases(ctx context.Context) {
 	if at := w.progress.get(); at.restorable() && time.Since(at.base.Created) < baseInterval { // otherwise a base comes first
 		w.clean(ctx)
@@ -36,6 +36,9 @@ func (w *lineWriter) sendBases(ctx context.Context) {
 		if at := w.progress.get(); at.restorable() && (at.uploaded <= at.base.Last || time.Since(at.base.Created) < baseInterval) {
 			select {
 			case <-w.moved:
+				continue
+			case <-time.After(baseInterval):
+				w.clean(ctx)
 				continue
 			case <-w.finishing:
 			case <-ctx.Done():

@@ -13,6 +13,6 @@
 // and compares them with a listing every 10 s, and before an operator is told that the backup is up to date. After any difference it opens
 // the line again, as a new leader does, and so uploads what is missing or a new base.
 //
-// One goroutine compresses chunks, up to two upload them, two upload and watch a base, and one checks the bucket and writes marks. While
-// the log is idle, only the last has a timer.
+// One goroutine compresses chunks, up to two upload them, two upload and watch a base, one notes erasures, and one checks the bucket and
+// writes marks. While the log is idle, only the last wakes more than once a day.
 package shipper

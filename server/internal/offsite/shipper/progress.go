@@ -18,13 +18,14 @@ const (
 	logTask task = iota
 	baseTask
 	checkTask
+	erasureTask
 	tasks
 )
 
 // The pauses between the attempts at a task.
 const firstPause = 500 * time.Millisecond
 
-var longestPause = [tasks]time.Duration{logTask: 10 * time.Second, baseTask: time.Minute}
+var longestPause = [tasks]time.Duration{logTask: 10 * time.Second, baseTask: time.Minute, erasureTask: 10 * time.Second}
 
 // position is what the bucket is known to have.
 type position struct {
@@ -34,6 +35,7 @@ type position struct {
 	gapEnd               segment.LSN       // the last record that the chain does not cover; 0 if there is none
 	base                 offsite.Inventory // the newest
 	chain                offsite.Chain     // leads from the base, or from gapEnd, to uploaded; its elements never change
+	erasedTo             segment.LSN       // the unfinished erasures up to this record have their notes
 
 	checked time.Time // when the bucket last matched the fields above; zero while the line is not open
 	slow    bool      // a caller of Check has given up waiting

@@ -64,6 +64,7 @@ type Shipper struct {
 	progress progress
 	wakeIf   atomic.Pointer[func() bool] // what the chunk goroutine waits for; nil while it is busy
 	wake     chan struct{}               // capacity 1
+	erased   chan struct{}               // capacity 1; an erasure waits for its note
 	asks     chan chan struct{}          // requests for a check; the checking goroutine closes each when it has finished
 	copying  sync.Mutex                  // held during Store.Backup, which must not outlast Stop
 }
@@ -71,7 +72,7 @@ type Shipper struct {
 // NewShipper returns a shipper that does nothing before Start.
 func (t *Target) NewShipper(cfg Config) *Shipper {
 	s := &Shipper{cfg: cfg, target: t, finishing: make(chan struct{}), done: make(chan struct{}), wake: make(chan struct{}, 1)}
-	s.asks = make(chan chan struct{})
+	s.asks, s.erased = make(chan chan struct{}), make(chan struct{}, 1)
 	s.progress.logger = cfg.Logger.With("to", t.bucket.String())
 	s.progress.reset("")
 	return s
@@ -163,6 +164,9 @@ func (s *Shipper) writeLine(ctx context.Context) error {
 	defer w.cancel(nil)
 	others.Go(func() { w.sendBases(ctx) })
 	others.Go(func() { checker.run(ctx) })
+	untilTail, stopNotes := chans.Until(ctx, s.finishing)
+	defer stopNotes()
+	others.Go(func() { w.sendErasures(untilTail) })
 	err := w.sendLog(ctx)
 	if err != nil || !chans.Closed(s.finishing) || s.progress.get().restorable() { // otherwise the tail is useless without the pending base
 		w.cancel(nil)

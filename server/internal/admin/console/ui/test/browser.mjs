@@ -6,6 +6,7 @@ import accessibility from './steps/accessibility.mjs';
 import admin from './steps/admin.mjs';
 import amqp1 from './steps/amqp1.mjs';
 import bridges from './steps/bridges.mjs';
+import erase from './steps/erase.mjs';
 import forms from './steps/forms.mjs';
 import history, { beginGrowth, continueGrowth } from './steps/history.mjs';
 import layout from './steps/layout.mjs';
@@ -50,6 +51,7 @@ try {
   await logout(test);
   await search(test, program);
   await timeline(test, program);
+  await erase(test, program);
 } finally {
   await test.close();
 }

@@ -3,6 +3,7 @@ import { reason, request } from '../api';
 import { decodeFlag, selectDecoded, type Undecoded, withDecoding } from '../decoding';
 import { count, counted } from '../format';
 import { type LogRecord, linesOf, messageOf, timeOf } from '../log';
+import { EraseButton } from '../parts/erase';
 import { type Gap, GapWarning, UndecodedWarning } from '../parts/gap';
 import { Journey } from '../parts/journey';
 import { Content } from '../parts/messages';
@@ -112,16 +113,21 @@ function useSearch(query: string) {
       }
       if (now.status === 'running') setState({ ...now, status: 'failed', fault: 'The search was interrupted.' });
     } catch (failed) {
+      if (running.current !== mine) return; // it was restarted
       if (mine.signal.aborted) setState({ ...now, status: now.status === 'running' ? 'stopped' : now.status });
       else setState({ ...now, status: now.status === 'running' ? 'failed' : now.status, fault: reason(failed) });
     }
   };
   const stop = () => running.current?.abort();
+  const restart = () => {
+    stop();
+    run({ status: 'running', results: [] });
+  };
   useEffect(() => {
     run(state);
     return stop;
   }, []);
-  return { ...state, stop, resume: () => run(state) };
+  return { ...state, stop, resume: () => run(state), restart };
 }
 
 function summary({ status, results, percent, searched, resumed, fault }: State): string {
@@ -159,6 +165,7 @@ export function Results({ asked, chosen }: { asked: Record<string, string>; chos
                 Replay…
               </button>
             )}
+            {results.length > 0 && <EraseButton asked={asked} onErased={search.restart} />}
             {status !== 'complete' && (
               <button type="button" class="btn small" onClick={status === 'running' ? search.stop : search.resume}>
                 {{ running: 'Stop', stopped: 'Continue', limited: 'Show older', failed: 'Retry' }[status]}
@@ -175,7 +182,7 @@ export function Results({ asked, chosen }: { asked: Record<string, string>; chos
         )}
         {results.length > 0 && <ResultRows of={results} chosen={shown ? idOf(shown) : ''} />}
       </Panel>
-      {shown && <Details of={shown} />}
+      {shown && <Details of={shown} asked={asked} onErased={search.restart} />}
       {replaying && (
         <ReplayDialog
           vhost={vhost}
@@ -247,16 +254,23 @@ function ResultRows({ of, chosen }: { of: Result[]; chosen: string }) {
 }
 
 /** Details shows a message, and what happened to it. */
-function Details({ of }: { of: Result }) {
+function Details({ of, asked, onErased }: { of: Result; asked: Record<string, string>; onErased: () => void }) {
   const scope = useScope();
   const log: Record<string, string> = scope.groups > 1 ? { vhost: of.vhost ?? '', group: `${of.group ?? ''}` } : {};
   const inLog = (record: number) => searchFor({ ...log, q: `#${record}` });
+  // A stream's record may have several messages, so the search's own terms still apply.
+  const inRecord = { ...asked, since: '', from: `${of.lsn}`, to: `${of.lsn}`, group: `${of.group ?? asked.group ?? ''}` };
   return (
     <Panel
       title="Message"
       detailOf={idOf(of)}
       note={
-        mayReadLog(scope) && <a href={inLog(of.lsn) + (of.offset === undefined ? '' : `&offset=${of.offset}`)}>Open in the log</a>
+        mayReadLog(scope) && (
+          <span class="chips">
+            <a href={inLog(of.lsn) + (of.offset === undefined ? '' : `&offset=${of.offset}`)}>Open in the log</a>
+            <EraseButton asked={inRecord} onErased={onErased} />
+          </span>
+        )
       }
     >
       <p class="hint">

@@ -64,6 +64,7 @@ const happenings: Record<string, [text: string, mood: string]> = {
   expire: ['expired', 'bad'],
   purge: ['purged', 'bad'],
   seek: ['removed', 'bad'],
+  erase: ['erased', 'bad'],
   restored: ['restored to the queue', ''],
   drop: ['dropped (queue full, or dead letter unroutable)', 'bad'],
   scheduled: ['scheduled', ''],

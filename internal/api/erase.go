@@ -1,0 +1,111 @@
+package api
+
+import (
+	"cmp"
+	"slices"
+	"time"
+)
+
+// The routes of erasures.
+const (
+	ErasePath    = "/api/erase"
+	ErasuresPath = "/api/erasures"
+)
+
+const (
+	// EraseWithoutCount is the most messages that a request may erase without stating their number.
+	EraseWithoutCount = 10_000
+	// MaxErased is the most messages that one request erases in a group.
+	MaxErased = 1_000_000
+	// ErasedShown is how many records an answer describes.
+	ErasedShown = 20
+)
+
+// EraseFilters are the flags that select messages to erase.
+var EraseFilters = slices.Concat([]string{"message-id", "partial", "publisher"}, slices.DeleteFunc(slices.Clone(LogFilters), func(f string) bool { return f == "kind" }))
+
+// Erasable describes the messages that a selection erases.
+type Erasable struct {
+	Messages int `json:"messages"` // includes the next three
+	// Copies are dead letters, moved copies and originals of selected messages, and notes of their duplicates.
+	Copies int `json:"copies"`
+	// Batched are not selected, but are in a client's compressed batch with a message that is.
+	Batched int `json:"batched"`
+	// Elsewhere are left only in the log files of other nodes than the leader.
+	Elsewhere int `json:"elsewhere"`
+
+	Shown  []ErasedRecord `json:"shown"`  // the oldest
+	Places []ErasedPlace  `json:"places"` // the queues to which they were routed; the fullest ones
+
+	// Doubts says why there may be further messages that match.
+	Doubts []string `json:"doubts"`
+}
+
+// Add adds the messages of another group.
+func (e *Erasable) Add(other *Erasable) {
+	e.Messages, e.Copies, e.Batched, e.Elsewhere = e.Messages+other.Messages, e.Copies+other.Copies, e.Batched+other.Batched, e.Elsewhere+other.Elsewhere
+	e.Shown, e.Places, e.Doubts = append(e.Shown, other.Shown...), append(e.Places, other.Places...), append(e.Doubts, other.Doubts...)
+	e.Shown = e.Shown[:min(len(e.Shown), ErasedShown)]
+	e.TrimPlaces()
+}
+
+// TrimPlaces sorts the places, and keeps the fullest ones.
+func (e *Erasable) TrimPlaces() {
+	slices.SortFunc(e.Places, func(a, b ErasedPlace) int {
+		return cmp.Or(cmp.Compare(b.Messages, a.Messages), cmp.Compare(a.VHost, b.VHost), cmp.Compare(a.Queue, b.Queue))
+	})
+	e.Places = e.Places[:min(len(e.Places), ErasedShown)]
+}
+
+// ErasedRecord describes a record with messages to erase.
+type ErasedRecord struct {
+	Group     int      `json:"group"`
+	LSN       uint64   `json:"lsn"`
+	Time      string   `json:"time"`
+	VHost     string   `json:"vhost"`
+	Queues    []string `json:"queues"`
+	MessageID string   `json:"message_id,omitzero"`
+	Offsets   []uint64 `json:"offsets,omitzero"` // of the messages of a bundle; the first ones
+	Messages  int      `json:"messages"`
+	// Why is empty for a selected message. Otherwise it is a phrase such as "copy of 12".
+	Why string `json:"why,omitzero"`
+}
+
+// ErasedPlace counts the messages to erase that were routed to a queue. Queue is empty for those that reached none.
+type ErasedPlace struct {
+	VHost    string `json:"vhost"`
+	Queue    string `json:"queue"`
+	Messages int    `json:"messages"`
+}
+
+// EraseSearch is the output of the command erasable.
+type EraseSearch struct {
+	Erasable
+	Listed []byte `json:"listed"` // the payload of an erasure record
+	Last   uint64 `json:"last"`   // the last record that was searched
+}
+
+// Erase is the answer of [ErasePath].
+type Erase struct {
+	Erasable
+	DryRun   bool      `json:"dry_run"`
+	Erasures []Erasure `json:"erasures"` // one for each group; none in a dry run
+	// BackupExpires is when a continuous backup has deleted the last object with the messages, if the erasure ends now.
+	BackupExpires time.Time `json:"backup_expires,omitzero"`
+}
+
+// Erasure is an erasure in one group. [ErasuresPath] lists those that are not finished.
+type Erasure struct {
+	Group  int    `json:"group"`
+	Record uint64 `json:"record"`
+	// Holders is empty once no node has the bytes.
+	Holders []Holder `json:"holders,omitzero"`
+	// InFlight counts the deliveries that consumers have yet to settle. Those messages do not return to their queues.
+	InFlight int `json:"in_flight,omitzero"`
+}
+
+// Holder says what may still have erased bytes on a node.
+type Holder struct {
+	Node string `json:"node"`
+	What string `json:"what"`
+}

@@ -1,0 +1,95 @@
+package erasure
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+	"sort"
+
+	"github.com/millrace-mq/millrace/internal/bundle"
+	"github.com/millrace-mq/millrace/segment"
+)
+
+// Set is the union of some erasures. It is immutable, and nil is empty.
+type Set struct {
+	all []segment.Erased // ascending
+}
+
+// With returns the set with more messages, which may be in any order.
+func (s *Set) With(more []segment.Erased) *Set {
+	all := slices.Concat(s.All(), more)
+	if len(all) == 0 {
+		return nil
+	}
+	slices.SortStableFunc(all, func(a, b segment.Erased) int { return cmp.Or(cmp.Compare(a.LSN, b.LSN), cmp.Compare(a.Time, b.Time)) })
+	merged := all[:0]
+	for _, e := range all {
+		if n := len(merged); n > 0 && merged[n-1].LSN == e.LSN && merged[n-1].Time == e.Time {
+			e.Offsets, merged = slices.Concat(merged[n-1].Offsets, e.Offsets), merged[:n-1]
+		}
+		e.Offsets = slices.Compact(slices.Sorted(slices.Values(e.Offsets)))
+		merged = append(merged, e)
+	}
+	return &Set{merged}
+}
+
+// All returns the set in ascending order. The caller must not change it.
+func (s *Set) All() []segment.Erased {
+	if s == nil {
+		return nil
+	}
+	return s.all
+}
+
+// Messages returns the size of the set.
+func (s *Set) Messages() (n int) {
+	for _, e := range s.All() {
+		n += max(len(e.Offsets), 1)
+	}
+	return n
+}
+
+// Within returns the part of the set in a range of records.
+func (s *Set) Within(r segment.Range) []segment.Erased {
+	all := s.All()
+	all = all[sort.Search(len(all), func(i int) bool { return all[i].LSN >= r.From }):]
+	return all[:sort.Search(len(all), func(i int) bool { return all[i].LSN > r.To })]
+}
+
+// Find returns what is erased of the records with a number. Only the sets of several histories have more than one.
+func (s *Set) Find(lsn segment.LSN) []segment.Erased {
+	if s == nil || lsn > s.all[len(s.all)-1].LSN { // as all new messages are
+		return nil
+	}
+	return s.Within(segment.Range{From: lsn, To: lsn})
+}
+
+// Apply returns a record without its erased messages, and whether it still had one. It does not change r.
+func (s *Set) Apply(r segment.Record) (_ segment.Record, changed bool) {
+	for _, e := range s.Find(r.LSN()) {
+		if e.Time == r.Time() {
+			return apply(&e, r)
+		}
+	}
+	return r, false
+}
+
+func apply(e *segment.Erased, r segment.Record) (_ segment.Record, changed bool) {
+	p, err := r.Publish()
+	switch {
+	case err != nil:
+		return r, false
+	case e.Keep > 0:
+		blank := make([]byte, len(p.Body))
+		copy(blank[:min(e.Keep, len(blank))], p.Body)
+		if bytes.Equal(blank, p.Body) {
+			return r, false
+		}
+		return r.WithBody(nil, blank), true
+	case len(e.Offsets) > 0:
+		if without, err := bundle.Erase(r, e.Offsets); err == nil {
+			return without, &without[0] != &r[0]
+		}
+	}
+	return r.Erase(), true
+}

@@ -1,0 +1,93 @@
+package broker
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/millrace-mq/millrace/internal/erasure"
+	"github.com/millrace-mq/millrace/internal/refusal"
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/state"
+)
+
+// copySearch adds to a set of messages the copies that the end of the log has of them.
+type copySearch struct {
+	broker *Broker
+	found  *erasure.Set
+	next   segment.LSN
+}
+
+// advance searches up to the present end of the log.
+func (s *copySearch) advance() error {
+	log := s.broker.log
+	cursor, last := log.Cursor(s.next), log.Last()
+	defer cursor.Close()
+	var copies []segment.Erased
+	visit := func(r segment.Record) error {
+		p, _ := r.Publish() // other records have no link
+		link, _ := p.Link()
+		if link.Original == 0 {
+			return nil
+		}
+		_, ofCopy := slices.BinarySearchFunc(copies, link.Original, func(c segment.Erased, lsn segment.LSN) int { return cmp.Compare(c.LSN, lsn) })
+		if of := s.found.Find(link.Original); ofCopy || len(of) > 0 && len(of[0].Offsets) == 0 {
+			copies = append(copies, segment.Erased{LSN: r.LSN(), Time: r.Time()})
+		}
+		return nil
+	}
+	for cursor.LSN() < last && cursor.Next() {
+		if cursor.Record().Kind() != segment.KindPublish {
+			continue
+		}
+		if err := cursor.Use(visit); err != nil {
+			return err
+		}
+	}
+	if err := cursor.Err(); err != nil {
+		return fmt.Errorf("search for copies: %w", err)
+	}
+	if s.next = max(last, cursor.LSN()) + 1; len(copies) > 0 {
+		s.found = s.found.With(copies)
+	}
+	return nil
+}
+
+// checkListed refuses a list that a record could not hold, or that does not fit this log: the node that has searched may have had a batch
+// that a new leader has replaced.
+func checkListed(b *Broker, listed []segment.Erased) error {
+	for i, e := range listed {
+		if e.LSN == 0 || e.LSN > b.log.Last() || i > 0 && e.LSN == listed[i-1].LSN {
+			return errChanged(e.LSN)
+		}
+	}
+	return nil
+}
+
+func errChanged(record segment.LSN) error {
+	return refusal.Errorf(refusal.Precondition, "record %d has changed since the search; nothing is erased, so try again", record)
+}
+
+// count returns how many of the messages each virtual host has. Those of a deleted host count for the first one.
+func (s *copySearch) count() (map[*state.Host]int, error) {
+	hosts, counts := s.broker.state.Hosts(), make(map[*state.Host]int)
+	view := s.broker.NewView()
+	for _, e := range s.found.All() {
+		var id uint32
+		err := view.Read(e.LSN, func(r segment.Record) error {
+			if id = r.VHost(); r.Time() != e.Time {
+				return errChanged(e.LSN)
+			}
+			return nil
+		})
+		view.Release()
+		if err != nil && !errors.Is(err, segment.ErrGone) {
+			return nil, err
+		}
+		if i := slices.IndexFunc(hosts, func(h *state.Host) bool { return h.ID == id }); len(hosts) > 0 {
+			counts[hosts[max(i, 0)]] += max(len(e.Offsets), 1)
+		}
+	}
+	return counts, nil
+}

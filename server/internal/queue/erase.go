@@ -1,0 +1,70 @@
+package queue
+
+import (
+	"github.com/millrace-mq/millrace/index"
+	"github.com/millrace-mq/millrace/segment"
+)
+
+// An erased message leaves its queue at once, unless it is in flight. Then a consumer, a transaction or a worker still has its entry, and it
+// leaves when that lets go. A stream keeps the entry, so that its offsets stay; the sender skips it.
+
+// erased has the erased entries that are in flight. It is nil if there are none.
+type erased map[segment.LSN]struct{}
+
+// Erase removes an erased message, if the queue has it. It reports false if the message is still in flight.
+func Erase(q *Queue, lsn segment.LSN) (gone bool) {
+	l, e, state := q.lanes.lookup(lsn)
+	switch {
+	case l == nil || q.deleted || q.stream != nil:
+		return true
+	case state == index.StateTaken:
+		noteErased(q, lsn)
+		return false
+	}
+	q.waits.retractDue(l)
+	q.remove(l.entry(&e), segment.RemovedErased, nil)
+	q.agenda.schedule(q) // it may have held back its group
+	return true
+}
+
+func noteErased(q *Queue, lsn segment.LSN) {
+	if q.erased == nil {
+		q.erased = make(erased)
+	}
+	q.erased[lsn] = struct{}{}
+}
+
+// dropIfErased is called for an entry that returns from flight, and reports whether it has removed it.
+func dropIfErased(q *Queue, e entry) bool {
+	_, found := q.erased[e.lsn]
+	if found {
+		q.remove(e, segment.RemovedErased, nil)
+	}
+	return found
+}
+
+func forgetErased(q *Queue, lsn segment.LSN) {
+	delete(q.erased, lsn)
+	if len(q.erased) == 0 {
+		q.erased = nil
+	}
+}
+
+// SettleErased ends a delivery that was not sent, because its message has been erased.
+func (s *Session) SettleErased(tag Tag) {
+	s.unacked.one(tag, false, func(u *unsettled) {
+		if !u.returned {
+			u.queue.remove(u.entry, segment.RemovedErased, nil)
+			u.returned = true // so that only the credit changes
+		}
+		s.settle(u, Lost, &unlogged)
+	})
+	s.unacked.trim()
+}
+
+// Erased removes a dead message that has been erased, instead of carrying it on.
+func (d *Death) Erased() {
+	if !d.Copied {
+		d.Queue.remove(d.entry, segment.RemovedErased, nil)
+	}
+}

@@ -1,0 +1,238 @@
+package inspect
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/lookup"
+	"github.com/millrace-mq/millrace/internal/schema"
+	"github.com/millrace-mq/millrace/internal/units"
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/tools/command"
+	"github.com/millrace-mq/millrace/tools/history"
+	"github.com/millrace-mq/millrace/tools/internal/display"
+	"github.com/millrace-mq/millrace/tools/internal/logscan"
+	"github.com/millrace-mq/millrace/tools/internal/search"
+	"github.com/millrace-mq/millrace/tools/selection"
+)
+
+// erasable finds the messages of an erasure in two passes: the first applies the selection, and the second adds the copies. With a message
+// id both read only the parts of the log that may have it.
+type erasable struct {
+	log    *logscan.Reader
+	filter *selection.Filter
+	term   *search.Term // nil without a text
+	id     *lookup.ID   // or nil
+	by     string       // the publisher, or ""
+
+	filters  *logscan.Filters
+	found    family
+	internal int // records of the broker's own that have the text
+}
+
+// ErasableCommand is the hidden command 'millrace log erasable', from which the API learns what to erase. It prints an [api.EraseSearch].
+func ErasableCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use:     "erasable [TEXT…]",
+		Short:   "list the records that an erasure removes",
+		Example: "\n  millrace log erasable --message-id order-4711",
+		Args:    command.Args("[TEXT…]"),
+		Hidden:  true,
+	}
+	data, selected, e := logscan.DataFlag(c), logscan.SelectionFlags(c), new(erasable)
+	logscan.JSONFlag(c) // there is no other format
+	id, partial := c.Flags().String("message-id", "", "select messages with this `id`"), c.Flags().Bool("partial", false, "also match inside longer numbers")
+	c.Flags().StringVar(&e.by, "publisher", "", "select messages of the user, connection or address with this `name`")
+	command.OnlyLooks(c)
+	c.RunE = func(c *cobra.Command, words []string) (err error) {
+		if e.log, err = logscan.Open(c, *data); err != nil {
+			return err
+		}
+		defer e.log.Close()
+		if err := e.compile(selected, words, *id, *partial); err != nil {
+			return err
+		}
+		result, err := e.search()
+		if err != nil {
+			return err
+		}
+		return display.JSON(c.OutOrStdout(), result)
+	}
+	return c
+}
+
+func (e *erasable) compile(selected *selection.Selection, words []string, id string, partial bool) (err error) {
+	options := search.Options{Partial: partial}
+	if options.Formats, err = selected.Decoding.Load(); err == nil && len(words) > 0 {
+		e.term, err = search.Compile(strings.Join(words, " "), options)
+	}
+	if err == nil && id != "" {
+		e.id = new(lookup.ID)
+		*e.id, err = lookup.ParseID(lookup.MessageID, id)
+	}
+	if err != nil {
+		return command.Usage(err)
+	}
+	e.filters = logscan.NewFilters(e.log)
+	e.filter, err = e.log.Filter(selected, time.Now())
+	e.log.IncludeRestored(1, selected.Queues)
+	return err
+}
+
+func (e *erasable) search() (result api.EraseSearch, err error) {
+	last := e.log.Log.Last()
+	if err := e.selectMessages(last); err != nil {
+		return result, err
+	}
+	list := newEraseList(e.log)
+	if len(e.found.selected) > 0 {
+		e.found.addOriginals(e.log)
+		if err := e.each(e.found.first(), last, nil, func(m *storedMessage) error { return list.add(m, &e.found) }); err != nil {
+			return result, err
+		}
+	}
+	result = list.finish()
+	result.Last = uint64(last)
+	if u := e.filter.Undecoded(); u.Bodies > 0 {
+		result.Doubts = append(result.Doubts, u.Warning())
+	}
+	if n, _ := e.filter.Failed(); n > 0 {
+		result.Doubts = append(result.Doubts, "--where failed for "+units.Count(n, "record"))
+	}
+	if e.internal > 0 {
+		result.Doubts = append(result.Doubts, fmt.Sprintf("the text is in %s of the broker's own, such as an MQTT will, which only --max-history-time removes", units.Count(e.internal, "record")))
+	}
+	if err = e.log.End(); errors.Is(err, command.ErrFaults) {
+		result.Doubts, err = append(result.Doubts, "part of the log is damaged; see 'millrace log verify'"), nil
+	}
+	return result, err
+}
+
+func (e *erasable) selectMessages(last segment.LSN) (err error) {
+	from := e.filter.Start(e.log.Log.Find)
+	scan := &logscan.Scan{Reader: e.log, Filter: e.filter}
+	if e.term != nil {
+		scan.NewTerm = func() logscan.Term { return orHeld{e.term.Clone()} }
+	}
+	if e.by != "" {
+		if scan.Only, err = e.log.PublishedBy(e.by, from, e.log.Interrupted); err != nil {
+			return err
+		}
+	}
+	err = e.each(from, last, scan, func(m *storedMessage) error {
+		if scan.Only != nil && !scan.Only.Contains(uint64(m.LSN())) || !e.selects(m) {
+			return nil
+		}
+		return e.found.add(m, m.offset(e.log))
+	})
+	return cmp.Or(err, e.filter.Err())
+}
+
+func (e *erasable) selects(m *storedMessage) bool {
+	if e.id != nil && !e.id.In(&m.header) {
+		return false
+	}
+	hasText := e.term == nil || e.term.In(&m.parts, m.flags)
+	if m.internal {
+		isNote := m.duplicate != nil
+		if !isNote && hasText && e.term != nil {
+			e.internal++
+		}
+		return isNote && hasText && (e.term != nil || e.id != nil)
+	}
+	if !hasText && e.term.Failure() == "" {
+		return false
+	}
+	before := e.filter.Undecoded().Bodies
+	matches := e.filter.Match(m.Record, e.log.Time, e.log.Queues)
+	if matches && !hasText && e.filter.Undecoded().Bodies == before {
+		e.filter.CountUndecoded(m.LSN(), e.term.Failure())
+	}
+	return matches && hasText
+}
+
+// each visits the messages in a range of records. It may skip those that lack the id, or that scan rules out. scan may be nil.
+func (e *erasable) each(from, last segment.LSN, scan *logscan.Scan, visit func(*storedMessage) error) error {
+	next := e.log.NextMessage
+	switch {
+	case e.id != nil:
+		e.found.keys = append(e.found.keys, e.id.Keys()...)
+		next = e.filters.Trail(max(from, e.log.Log.First()), 0, func() lookup.Query { return lookup.Query{Keys: e.found.keys} }).NextMessage
+	case scan != nil:
+		scan.Begin(from)
+		next = scan.Next
+	default:
+		e.log.Begin(from)
+	}
+	for m := new(storedMessage); next() && e.log.LSN() <= last; {
+		if e.log.LSN() >= from && m.read(e.log) {
+			if err := visit(m); err != nil {
+				return err
+			}
+		}
+	}
+	return cmp.Or(e.log.Interrupted(), e.log.Err())
+}
+
+// orHeld lets the messages of prepared transactions pass a scan. Their records wrap them, which may hide a text.
+type orHeld struct{ *search.Term }
+
+var heldKeys = amqp.MakeKeys("", schema.BranchHeld.String())
+
+// In implements [logscan.Term].
+func (t orHeld) In(p *segment.Publish, flags segment.Flags) bool {
+	return bytes.Equal(p.Keys, heldKeys) || t.Term.In(p, flags)
+}
+
+// Excludes implements [logscan.Term].
+func (t orHeld) Excludes(r segment.Record) bool {
+	p, _ := r.Publish() // a malformed one has no keys
+	return !bytes.Equal(p.Keys, heldKeys) && t.Term.Excludes(r)
+}
+
+// storedMessage is a reader's current message. Of a prepared transaction, it is the message that the record wraps.
+type storedMessage struct {
+	segment.Record
+	parts  segment.Publish
+	header amqp.Header
+	flags  segment.Flags
+	queues []segment.QueueID
+
+	original  segment.LSN
+	keep      int // see [segment.Erased]
+	internal  bool
+	duplicate *history.Duplicate // if it is the note of one
+}
+
+// read reports false if the reader's record has no message.
+func (m *storedMessage) read(log *logscan.Reader) bool {
+	r := log.Record()
+	p, err := r.Publish()
+	if err != nil {
+		return false
+	}
+	link, _ := p.Link() // a malformed one links nothing
+	*m = storedMessage{Record: r, parts: p, flags: r.Flags(), queues: log.Queues, original: link.Original}
+	if log.IsBranchRecord(r, log.Queues) {
+		b, err := history.ReadBranchRecord(r)
+		if err != nil || !b.IsHeld() || b.Erased() {
+			return false
+		}
+		m.parts, m.flags, m.queues = b.Message()
+		m.keep = b.BeforeMessage()
+	} else if m.internal = log.IsInternal(); m.internal {
+		if d, ok := log.Topology.DuplicateOf(r, log.Queues); ok {
+			m.duplicate = &d
+		}
+	}
+	m.header, _ = amqp.ParseHeader(m.parts.Header) // a malformed one has no id
+	return true
+}

@@ -1,0 +1,281 @@
+package operate
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/units"
+	"github.com/millrace-mq/millrace/tools/command"
+	"github.com/millrace-mq/millrace/tools/internal/display"
+	"github.com/millrace-mq/millrace/tools/internal/remote"
+	"github.com/millrace-mq/millrace/tools/selection"
+	"github.com/millrace-mq/millrace/tools/terminal"
+)
+
+// erasurePoll is the time between two questions about an erasure.
+const erasurePoll = 200 * time.Millisecond
+
+const outOfReach = "Out of reach: one-off backups, archives, bridged brokers, folders that a restore has set aside, removed nodes, and the disks' own remapped blocks."
+
+// eraser holds the flags of 'millrace erase'.
+type eraser struct {
+	command      *cobra.Command
+	yes, asJSON  *bool
+	status       bool
+	count, group int
+	wait         time.Duration
+}
+
+func eraseCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use: "erase [TEXT…]", Short: "erase messages from all queues, history and disks, for good", Args: command.Args("[TEXT…]"),
+		Long: `Erase messages, with their dead letters and moved copies, from all queues, the history and the disks of all nodes.
+There is no undo. TEXT and the filters select as in 'millrace log search'. Without --yes, this is a dry run.
+
+Nothing returns the messages once the erasure is logged. The command then waits until every node has rewritten its
+files. It exits with 0 only if none has the bytes any more, and every body could be searched.`,
+		Example: `
+  millrace erase --message-id order-4711
+  millrace erase sk_live_51Hx --yes
+  millrace erase --selector "body.customer = 'c-981'" --vhost shop --yes
+  millrace erase --status`,
+		ValidArgsFunction: cobra.NoFileCompletions,
+	}
+	e, flags := &eraser{command: c, yes: applyFlag(c), asJSON: jsonFlag(c)}, c.Flags()
+	flags.IntVar(&e.count, "count", 0, fmt.Sprintf("erase only if the selection has this `number` of messages; required above %d", api.EraseWithoutCount))
+	flags.DurationVar(&e.wait, "wait", 2*time.Minute, "stop waiting if nothing changes for this long; the erasure goes on")
+	flags.BoolVar(&e.status, "status", false, "show what still has the bytes of earlier erasures")
+	flags.String("message-id", "", "select messages with this `id`; this is the fastest selection")
+	flags.String("publisher", "", "select messages published by the user, connection or address with this `name`")
+	flags.Bool("partial", false, "also match TEXT inside longer numbers")
+	filters := pflag.NewFlagSet("", pflag.ContinueOnError)
+	filters.SortFlags = false
+	selection.Flags(filters)
+	filters.Lookup("vhost").Shorthand = "p"
+	filters.VisitAll(func(f *pflag.Flag) {
+		if f.Name != "kind" && f.Name != "limit" {
+			flags.AddFlag(f)
+		}
+	})
+	flags.IntVar(&e.group, "group", 0, "use only the raft group with this `number` (default: those of --vhost, or all)")
+	return run(c, e.run)
+}
+
+func (e *eraser) run(ctx context.Context, c *cobra.Command, a *client, words []string) error {
+	ask, err := e.request(words)
+	switch {
+	case err != nil:
+		return err
+	case e.status && (ask != nil || *e.yes):
+		return command.Usagef("--status takes no selection, and no --yes")
+	case e.status:
+		return e.printStatus(ctx, a)
+	case ask == nil:
+		return command.Usagef("the selection is empty; give TEXT, --message-id or a filter")
+	}
+	var answer api.Erase
+	if err := a.send(ctx, *e.yes, http.MethodPost, api.ErasePath+e.groupQuery(), ask, &answer); isMissing(err) {
+		return errors.New("this broker cannot erase messages; upgrade it")
+	} else if err != nil {
+		return err
+	}
+	if !*e.asJSON {
+		e.print(describeErasable(&answer.Erasable)...)
+	}
+	if !answer.DryRun {
+		return e.finish(ctx, a, &answer)
+	} else if *e.asJSON {
+		return display.JSON(c.OutOrStdout(), answer)
+	}
+	e.print("Dry run: nothing was changed." + onlyIf(answer.Messages > 0, " To erase them for good, repeat the command with --yes"+
+		onlyIf(answer.Messages > api.EraseWithoutCount, fmt.Sprint(" --count ", answer.Messages))))
+	return nil
+}
+
+// request returns nil if the command line selects nothing.
+func (e *eraser) request(words []string) (object, error) {
+	call := remote.NewCall(e.command, "", nil)
+	clear(call.Flags)
+	for _, name := range api.EraseFilters {
+		if values := remote.FlagValues(e.command, name); values != nil {
+			call.Flags[name] = values
+		}
+	}
+	if len(call.Flags)+len(words) == 0 {
+		return nil, nil
+	}
+	filters, err := call.Parameters()
+	ask := object{"select": filters, "count": e.count, "dry_run": !*e.yes}
+	if len(words) > 0 {
+		ask["text"] = strings.Join(words, " ")
+	}
+	return ask, err
+}
+
+func (e *eraser) groupQuery() string {
+	return onlyIf(e.command.Flag("group").Changed, fmt.Sprint("?group=", e.group))
+}
+
+func (e *eraser) print(lines ...string) {
+	for _, line := range lines {
+		fmt.Fprintln(e.command.OutOrStdout(), terminal.Safe(line))
+	}
+}
+
+func describeErasable(found *api.Erasable) []string {
+	if found.Messages == 0 {
+		return append([]string{"No message matches."}, describeDoubts(found)...)
+	}
+	lines := appendCounts([]string{messages(found.Messages) + " to erase"}, []tally{
+		{found.Copies, "of them copies or originals of the selected ones"},
+		{found.Batched, "of them not selected, but in a client's compressed batch that can only go as a whole"},
+		{found.Elsewhere, "of them left only in the history of other nodes than the leader"},
+	})
+	shown := found.Elsewhere
+	for _, r := range found.Shown {
+		line := fmt.Sprintf("  record %d%s  %s  %s", r.LSN, onlyIf(r.Group > 0, fmt.Sprint(" of group ", r.Group)), r.Time, cmp.Or(strings.Join(r.Queues, ", "), "(no queue)"))
+		if len(r.Offsets) > 0 {
+			line += fmt.Sprintf("  %s from offset %d", messages(r.Messages), r.Offsets[0])
+		}
+		lines, shown = append(lines, line+onlyIf(r.MessageID != "", "  id "+r.MessageID)+onlyIf(r.Why != "", "  ("+r.Why+")")), shown+r.Messages
+	}
+	if shown < found.Messages {
+		lines = append(lines, fmt.Sprintf("  … and %d more", found.Messages-shown))
+	}
+	for _, p := range found.Places {
+		lines = append(lines, fmt.Sprintf("Routed to %s in virtual host %s: %d", cmp.Or(p.Queue, "no queue"), cmp.Or(p.VHost, "(deleted)"), p.Messages))
+	}
+	return append(lines, describeDoubts(found)...)
+}
+
+func describeDoubts(found *api.Erasable) (lines []string) {
+	for _, doubt := range found.Doubts {
+		lines = append(lines, "Warning: "+doubt)
+	}
+	return lines
+}
+
+// finish waits for an erasure, and says what has become of it.
+func (e *eraser) finish(ctx context.Context, a *client, answer *api.Erase) error {
+	left, err := e.await(ctx, a, answer.Erasures)
+	complete := err == nil && len(holdersOf(left)) == 0 && len(answer.Doubts) == 0
+	if *e.asJSON {
+		if err := display.JSON(e.command.OutOrStdout(), struct {
+			*api.Erase
+			Complete   bool          `json:"complete"`
+			Unfinished []api.Erasure `json:"unfinished"`
+		}{answer, complete, append([]api.Erasure{}, left...)}); err != nil {
+			return err
+		}
+	} else if answer.Messages > 0 {
+		e.print(describeErased(answer, left, complete)...)
+	}
+	switch {
+	case err != nil:
+		return fmt.Errorf("the erasure goes on, but its progress is unknown: %w", err)
+	case len(holdersOf(left)) > 0:
+		return fmt.Errorf("the erasure is not finished, and goes on; to follow it: %s", command.Suggest(e.command, "erase", "--status"))
+	case answer.Messages == 0:
+		return errors.New("no message in the log matches; the nodes have only cleared their unused files")
+	case !complete:
+		return errors.New("the messages that were found are gone from all nodes, but the search was not complete")
+	}
+	return nil
+}
+
+func describeErased(answer *api.Erase, left []api.Erasure, complete bool) (lines []string) {
+	for _, holder := range holdersOf(left) {
+		lines = append(lines, "Still held by "+holder)
+	}
+	if complete {
+		lines = append(lines, fmt.Sprintf("Erased %s. No node has their bytes.", messages(answer.Messages)))
+	}
+	for _, u := range left {
+		if u.InFlight > 0 {
+			lines = append(lines, fmt.Sprintf("Consumers have received %s, which will not be delivered again.", units.Count(u.InFlight, "unacknowledged message")))
+		}
+	}
+	if !answer.BackupExpires.IsZero() {
+		lines = append(lines, fmt.Sprintf("The continuous backup leaves them out of reads and restores. Its last object with them expires by %s.", display.Time(answer.BackupExpires)))
+	}
+	return append(lines, outOfReach)
+}
+
+// await shows the progress of some erasures, until no node has their bytes or nothing changes. It returns those that are unfinished.
+func (e *eraser) await(ctx context.Context, a *client, own []api.Erasure) (left []api.Erasure, err error) {
+	var shown []string
+	for began, changed := time.Now(), time.Now(); ; {
+		left = nil
+		for _, mine := range own {
+			var all []api.Erasure
+			if err = a.do(ctx, http.MethodGet, fmt.Sprint(api.ErasuresPath, "?group=", mine.Group), nil, &all); err != nil { // as during a fail-over
+				break
+			}
+			left = append(left, slices.DeleteFunc(all, func(u api.Erasure) bool { return u.Record < mine.Record })...) // a later one may have its copies
+		}
+		holders := holdersOf(left)
+		if err == nil && len(holders) == 0 || time.Since(changed) > e.wait {
+			return left, err
+		}
+		if err == nil && !slices.Equal(holders, shown) && time.Since(began) > 2*time.Second {
+			for _, holder := range holders {
+				if !slices.Contains(shown, holder) {
+					note(e.command, "Waiting for %s", holder)
+				}
+			}
+			shown, changed = holders, time.Now()
+		}
+		select {
+		case <-ctx.Done():
+			return left, ctx.Err()
+		case <-time.After(erasurePoll):
+		}
+	}
+}
+
+func holdersOf(erasures []api.Erasure) (lines []string) {
+	for _, u := range erasures {
+		for _, h := range u.Holders {
+			if line := fmt.Sprintf("node %s%s: %s", h.Node, onlyIf(u.Group > 0, fmt.Sprint(", group ", u.Group)), h.What); !slices.Contains(lines, line) {
+				lines = append(lines, line)
+			}
+		}
+	}
+	return lines
+}
+
+func (e *eraser) printStatus(ctx context.Context, a *client) error {
+	var all []api.Erasure
+	if err := a.do(ctx, http.MethodGet, api.ErasuresPath+e.groupQuery(), nil, &all); err != nil {
+		return err
+	}
+	holders := holdersOf(all)
+	for _, u := range all {
+		if *e.asJSON {
+			if err := display.JSON(e.command.OutOrStdout(), u); err != nil {
+				return err
+			}
+		}
+	}
+	for _, holder := range holders {
+		if !*e.asJSON {
+			e.print("Still held by " + holder)
+		}
+	}
+	if len(holders) > 0 {
+		return errors.New("an erasure is not finished")
+	} else if !*e.asJSON {
+		e.print("No node has the bytes of an erased message.")
+	}
+	return nil
+}
