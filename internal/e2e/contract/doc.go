@@ -26,6 +26,9 @@
 // The table "find" is in the find*_test.go files. Its rows are the commands and routes that select messages by their content, and its columns are
 // bodies as senders write them. Each filter must choose by the text, and count the bodies that it could not read. A new filter needs a row.
 //
+// The table "erase" is in the erase*_test.go files. Its rows are the places where a message can be, and its columns the ways to select it.
+// A random marker must be in the files before, and afterwards in none, raw or decompressed, and in no reader's output. The neighbours stay.
+//
 // Add a new fault as a case, so that every way meets it. Take the expected result from what a user wants, not from the reference.
 // site_test.go has the brokers and the cells, which know nothing of any table.
 package contract

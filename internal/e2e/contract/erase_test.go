@@ -1,0 +1,381 @@
+package contract
+
+import (
+	"bytes"
+	"cmp"
+	"compress/gzip"
+	"encoding/binary"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/millrace-mq/millrace/internal/bundle"
+	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
+	"github.com/millrace-mq/millrace/internal/dev/streamtest"
+	"github.com/millrace-mq/millrace/internal/wire/streamwire"
+	"github.com/millrace-mq/millrace/server/mqtt"
+)
+
+// hideout is a row: a place where a secret can be, between the messages "before" and "after". All three are sent to the queue orders.
+type hideout struct {
+	name      string
+	arguments amqp.Table  // of orders
+	headers   amqp.Table  // of all three
+	plant     func(*leak) // nil publishes them
+	then      func(*leak) // may be nil
+
+	// After the erasure, these bring the neighbours to a queue. They would bring the secret too.
+	back  []string
+	queue string      // orders by default
+	check func(*leak) // replaces back and queue
+
+	onlyText bool // the secret has no id, or was not sent to orders
+}
+
+var (
+	toDead     = amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"}
+	asStream   = amqp.Table{"x-queue-type": "stream"}
+	inAnHour   = amqp.Table{"x-opt-delivery-delay": int64(3_600_000)}
+	inTransfer = amqp.Table{"x-transaction-id": "t1"}
+	neighbours = []string{"before", "after"}
+)
+
+const (
+	replayOrders  = `POST /api/replay/$vhost {"select":{"queue":"orders"},"to_queue":"dead"}`
+	releaseOrders = `POST /api/queues/$vhost/orders/waiting/release {"all":true}`
+)
+
+func after(lines ...string) func(*leak) {
+	return func(c *leak) {
+		for _, line := range lines {
+			c.must(line)
+		}
+	}
+}
+
+var hideouts = []hideout{
+	{name: "ready"},
+	{name: "priority queue", arguments: amqp.Table{"x-max-priority": 5}},
+	{name: "quorum queue", arguments: amqp.Table{"x-queue-type": "quorum"}},
+	{name: "message group", headers: amqp.Table{"x-group-id": "g"}},
+	{name: "in flight", then: func(c *leak) { c.take("orders", nil) }, check: func(c *leak) {
+		c.Must(c.Nack(0, true, true))
+		c.wantOnlyNeighbours("orders")
+	}},
+	{name: "rejected later", arguments: toDead, then: func(c *leak) { c.take("orders", nil) }, check: func(c *leak) {
+		c.Must(c.Nack(0, true, false))
+		c.wantOnlyNeighbours("dead")
+	}},
+	{name: "consumed, and a seek", then: func(c *leak) { c.take("orders", ack) }, back: []string{"queue seek orders --to 1h --yes"}},
+	{name: "consumed, and a replay", then: func(c *leak) { c.take("orders", ack) }, back: []string{replayOrders}, queue: "dead"},
+	{name: "replayed", then: after(replayOrders), queue: "dead"},
+	{name: "purged", then: after("queue purge orders"), back: []string{undoOrders}},
+	{name: "discarded", then: after("queue discard orders --yes"), back: []string{undoOrders}},
+	{name: "restored", then: after("queue purge orders", undoOrders)},
+	{name: "deleted queue", then: after("queue delete orders"), back: []string{undoOrders}},
+	{name: "deleted virtual host", then: after("vhost delete $vhost"), onlyText: true, check: func(c *leak) {
+		c.must("undo --yes")
+		c.connect(c.vhost)
+		c.wantOnlyNeighbours("orders")
+	}},
+	{name: "dead letter", arguments: toDead, then: func(c *leak) { c.take("orders", reject) }, queue: "dead"},
+	{name: "retried dead letter", arguments: toDead, then: func(c *leak) {
+		c.take("orders", reject)
+		brokertest.Eventually(c.t, "the dead letters", func() bool { return c.Ready("dead") == 3 })
+		c.must("POST /api/queues/$vhost/dead/messages/retry {}")
+	}},
+	{name: "edited copy", then: func(c *leak) {
+		c.variables["record"] = fmt.Sprint(c.number(strings.SplitAfter(c.must("log cat --json --body $marker"), "\n")[0], "lsn"))
+		c.must(`POST /api/queues/$vhost/orders/messages/retry {"records":[$record],"to_queue":"dead","edit":{"remove_properties":["message_id"]}}`)
+	}},
+	{name: "moved", then: after(`POST /api/queues/$vhost/orders/move {"to_queue":"dead"}`), queue: "dead"},
+	{name: "moved, and an undo", then: after(`POST /api/queues/$vhost/orders/move {"to_queue":"dead"}`), back: []string{undoOrders}},
+	{name: "scheduled", headers: inAnHour, back: []string{releaseOrders}},
+	{name: "cancelled", headers: inAnHour, then: after("queue cancel orders --all"), back: []string{undoOrders, releaseOrders}},
+	{name: "delayed exchange", onlyText: true, plant: func(c *leak) {
+		c.must("exchange declare later --type x-delayed-message --argument x-delayed-type=fanout")
+		c.must("binding add later orders")
+		c.publishThree("later", amqp.Table{"x-delay": int32(3_600_000)})
+	}, check: func(c *leak) {
+		if n := c.number(c.must("GET /api/exchanges/$vhost/later"), "messages_delayed"); n != 2 {
+			c.t.Errorf("%d messages wait, want 2", n)
+		}
+	}},
+	{name: "recent history", onlyText: true, queue: "dead", back: []string{"binding add recent dead"}, plant: func(c *leak) {
+		c.must("exchange declare recent --type x-recent-history")
+		c.publishThree("recent", nil)
+	}},
+	{name: "unroutable", onlyText: true, plant: func(c *leak) { c.publishThree("amq.fanout", nil) }, back: []string{"binding add amq.fanout orders", "rescue --yes"}},
+	{name: "last value", arguments: amqp.Table{"x-last-value-key": "customer"}},
+	{name: "duplicate", arguments: amqp.Table{"x-message-deduplication": true}, plant: func(c *leak) {
+		for _, body := range []string{"before", c.marker, c.marker, "after"} {
+			c.send("", body, amqp.Table{"x-deduplication-header": body})
+		}
+	}},
+	{name: "prepared transaction", headers: inTransfer, check: func(c *leak) {
+		c.commit()
+		c.wantOnlyNeighbours("orders")
+	}},
+	{name: "committed transaction", headers: inTransfer, then: (*leak).commit},
+	{name: "stream", arguments: asStream, check: wantOffsets(0, 2)},
+	{name: "deleted stream", arguments: asStream, then: after("queue delete orders"), check: func(c *leak) {
+		c.must(undoOrders)
+		wantOffsets(0, 2)(c)
+	}},
+	{name: "bundle", arguments: asStream, onlyText: true, check: wantOffsets(0, 2), plant: func(c *leak) {
+		c.publishEntries(entryOf("before"), entryOf(c.marker), entryOf("after"))
+	}},
+	{name: "client's batch", arguments: asStream, onlyText: true, check: wantOffsets(0, 2), plant: func(c *leak) {
+		c.publishEntries(subEntry(false, "before", c.marker, "after"))
+	}},
+	{name: "client's compressed batch", arguments: asStream, onlyText: true, check: wantOffsets(0, 3), plant: func(c *leak) {
+		c.publishEntries(entryOf("before"), subEntry(true, "bystander", c.marker), entryOf("after"))
+		if out := c.must("erase $marker"); !strings.Contains(out, "compressed batch") || !strings.Contains(out, "2 messages to erase") {
+			c.t.Errorf("the dry run does not say that the batch goes as a whole: %s", out)
+		}
+	}},
+	{name: "retained", onlyText: true, plant: func(c *leak) {
+		device := c.connectMQTT()
+		for _, text := range []string{"before", c.marker, "after"} {
+			device.Publish(mqtt.Publish{Topic: []byte("state/" + text), Payload: []byte(text), QoS: 1, Retain: true})
+		}
+		device.Disconnect()
+	}, check: func(c *leak) {
+		device := c.connectMQTT()
+		device.Subscribe(mqtttest.Filter("state/#", 0))
+		got := []string{string(device.Message().Payload), string(device.Message().Payload)}
+		if listed := c.must("GET /api/mqtt-retained/$vhost"); !slices.Contains(got, "before") || !slices.Contains(got, "after") || strings.Contains(listed, c.marker) {
+			c.t.Errorf("a subscriber got %q, and the list is %s", got, listed)
+		}
+	}},
+}
+
+// selections are the columns. The last one finds a copy only by its link.
+var selections = map[string]string{"text": "$marker", "id": "--message-id $marker", "queue": "--queue orders --body $marker"}
+
+// readers print what a user can get of a cell without changing it. The file $file counts as their output too.
+var readers = []string{
+	"log cat --json", "log search $marker --json", "log tail --lines 100", "log stat --by key", "log export -o $file", "log queue orders",
+	"queue browse orders", "queue browse dead", "queue download orders", "queue waiting orders", "queue show orders", "audit --json --url $api",
+	`POST /api/queues/$vhost/orders/messages/list {"count":100}`, "GET /api/timeline?correlation_id=$marker",
+}
+
+// leak is a cell with a secret.
+type leak struct {
+	*cell
+	marker string
+}
+
+func (s *site) newLeak(t *testing.T, arguments amqp.Table) *leak {
+	c := &leak{s.newCell(t), newMarker()}
+	c.variables["marker"], c.variables["file"] = c.marker, filepath.Join(t.TempDir(), "archive")
+	c.Declare("orders", brokertest.QueueSpec{Durable: true, Args: arguments})
+	c.Declare("dead", brokertest.QueueSpec{Durable: true})
+	return c
+}
+
+func TestErase(t *testing.T) {
+	brokertest.NeedsProcess(t)
+	flags := slices.Concat(scaledDown, []string{"--mqtt", "127.0.0.1:0", "--segment-size=64KiB"}) // each cell reads all files
+	t.Run("node", func(t *testing.T) {
+		node := brokertest.StartSite(t, nil, append(flags, "--stream", "127.0.0.1:0")...)
+		s := &site{broker: node.Millrace, api: "http://guest:guest@" + node.HTTP, folders: []string{node.Millrace.Dir}}
+		markers := wantAllErased(t, s, "text", "id", "queue")
+		node.Kill()
+		if err := os.RemoveAll(filepath.Join(s.broker.Dir, "index")); err != nil {
+			t.Fatal(err)
+		}
+		node.Start(t)
+		node.Millrace.VerifyLog(t)
+		for _, marker := range markers[:min(len(markers), 10)] {
+			wantNowhere(t, marker, s.folders...)
+		}
+	})
+	t.Run("cluster", func(t *testing.T) { wantAllErased(t, startCluster(t, flags...), "text") })
+}
+
+// wantAllErased plays all rows with some columns, and returns the markers.
+func wantAllErased(t *testing.T, s *site, columns ...string) (markers []string) {
+	var mu sync.Mutex
+	t.Run("in", func(t *testing.T) {
+		for _, h := range hideouts {
+			for _, column := range columns {
+				if h.onlyText && column != "text" {
+					continue
+				}
+				t.Run(h.name+"/"+column, func(t *testing.T) {
+					t.Parallel()
+					c := s.newLeak(t, h.arguments)
+					c.wantErased(&h, selections[column], column == "text")
+					mu.Lock()
+					defer mu.Unlock()
+					markers = append(markers, c.marker)
+				})
+			}
+		}
+	})
+	return markers
+}
+
+// wantErased is the promise: a dry run changes nothing, and after the erasure no file or reader has the secret, and the neighbours are intact.
+func (c *leak) wantErased(h *hideout, selection string, reads bool) {
+	if h.plant == nil {
+		c.publishThree("", h.headers)
+	} else {
+		h.plant(c)
+	}
+	if h.then != nil {
+		h.then(c)
+	}
+	if reads {
+		c.must("erase " + selection)
+	}
+	wantStored(c.t, c.marker, c.site.folders...)
+	if out := c.must("erase --yes " + selection); !strings.Contains(out, "Erased ") {
+		c.t.Errorf("the command does not say that it has erased the message: %s", out)
+	}
+	wantNowhere(c.t, c.marker, c.site.folders...)
+	if reads {
+		c.wantUnreadable()
+	}
+	if h.check != nil {
+		h.check(c)
+	} else {
+		after(h.back...)(c)
+		c.wantOnlyNeighbours(cmp.Or(h.queue, "orders"))
+	}
+}
+
+func (c *leak) wantUnreadable() {
+	for _, line := range readers {
+		out, _ := c.do(line) // the queue may be deleted, and a search finds nothing
+		if strings.Contains(out, c.marker) && !strings.Contains(line, "timeline") || strings.Contains(line, "timeline") && strings.Contains(out, `"lsn"`) {
+			c.t.Errorf("%s has the erased text: %s", line, out)
+		}
+	}
+	wantNowhere(c.t, c.marker, filepath.Dir(c.variables["file"]))
+	if entry, _ := c.auditEntry("erase"); !strings.Contains(entry, "message") && c.Client != nil && !c.IsClosed() {
+		c.t.Errorf("the audit trail has no erasure with a count: %q", entry)
+	}
+}
+
+// send publishes a message that has its text in the body, in a header and in both ids.
+func (c *leak) send(exchange, text string, more amqp.Table) {
+	headers := amqp.Table{"customer": text}
+	for name, value := range more {
+		headers[name] = value
+	}
+	c.SendConfirmed(exchange, "orders", amqp.Publishing{DeliveryMode: amqp.Persistent, Body: []byte(text), MessageId: text, CorrelationId: text, Headers: headers})
+}
+
+func (c *leak) publishThree(exchange string, headers amqp.Table) {
+	for _, text := range []string{"before", c.marker, "after"} {
+		c.send(exchange, text, headers)
+	}
+}
+
+func (c *leak) commit() {
+	c.SendConfirmed("amq.transaction", "commit", amqp.Publishing{Headers: inTransfer})
+}
+
+func ack(d amqp.Delivery) error    { return d.Ack(false) }
+func reject(d amqp.Delivery) error { return d.Reject(false) }
+
+// take gets three messages. settle may be nil.
+func (c *leak) take(queue string, settle func(amqp.Delivery) error) {
+	for range 3 {
+		if d := c.Fetch(queue); settle != nil {
+			c.Must(settle(d))
+		}
+	}
+	c.Ready(queue) // the broker has seen the settlements
+}
+
+func (c *leak) wantOnlyNeighbours(queue string) {
+	c.t.Helper()
+	brokertest.Eventually(c.t, "the neighbours", func() bool { return c.Ready(queue) >= len(neighbours) })
+	c.WantReady(queue, len(neighbours))
+	for _, text := range neighbours {
+		d := c.WantBodies(queue, text)[0]
+		if c.Must(d.Ack(false)); d.MessageId != text || d.Headers["customer"] != text {
+			c.t.Errorf("the message %q has changed: %+v", text, d)
+		}
+	}
+	c.WantReady(queue, 0)
+}
+
+// wantOffsets checks that the neighbours keep their offsets in a stream, in both ways to read it.
+func wantOffsets(want ...uint64) func(*leak) {
+	return func(c *leak) {
+		bodies, offsets := streamtest.Dial(c.t, c.site.broker.StreamAddress(c.t), c.vhost).Read("orders", 0, len(want), map[string]string{})
+		if !slices.Equal(bodies, neighbours) || !slices.Equal(offsets, want) {
+			c.t.Errorf("a stream client got %q at %v, want the offsets %v", bodies, offsets, want)
+		}
+		c.Prefetch(1)
+		consumer := c.NewConsumer("orders", brokertest.ConsumerSpec{Args: amqp.Table{"x-stream-offset": "first"}})
+		for i, text := range neighbours {
+			d := consumer.WantBodies(text)[0]
+			if c.Must(d.Ack(false)); d.Headers["x-stream-offset"] != int64(want[i]) {
+				c.t.Errorf("%q has the offset %v, want %d", text, d.Headers["x-stream-offset"], want[i])
+			}
+		}
+	}
+}
+
+func entryOf(body string) bundle.Entry { return streamtest.Entry(0, streamtest.Data(body)) }
+
+// subEntry returns a batch as stream clients make it.
+func subEntry(compressed bool, bodies ...string) bundle.Entry {
+	var plain []byte
+	for _, body := range bodies {
+		plain = append(plain, entryOf(body).Data...)
+	}
+	kind, stored := byte(0x80), plain
+	if compressed {
+		var packed bytes.Buffer
+		w := gzip.NewWriter(&packed)
+		_, _ = w.Write(plain) // a buffer takes all
+		_ = w.Close()
+		kind, stored = 0x90, packed.Bytes()
+	}
+	head := binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint16([]byte{kind}, uint16(len(bodies))), uint32(len(plain)))
+	return bundle.Entry{Data: append(binary.BigEndian.AppendUint32(head, uint32(len(stored))), stored...)}
+}
+
+func (c *leak) publishEntries(entries ...bundle.Entry) {
+	client := streamtest.Dial(c.t, c.site.broker.StreamAddress(c.t), c.vhost)
+	client.Must(streamwire.DeclarePublisher, uint8(0), "", "orders")
+	for i := range entries {
+		entries[i].ID = uint64(i + 1)
+	}
+	client.Publish(entries...)
+}
+
+// Each protocol stores its own form of a message, and has its own sender, which must pass over the gap.
+func TestNoProtocolReturnsAnErasedMessage(t *testing.T) {
+	brokertest.NeedsProcess(t)
+	g, marker := startGateway(t), newMarker()
+	trips := g.planTrips(new(obstacle))
+	for _, r := range trips {
+		secret := richLetter.only(r.in.fields)
+		secret.body = marker
+		r.check(r.in.send(r, secret))
+		r.check(ports[0].send(r, letter{body: "end"}))
+	}
+	if out := g.broker.Operate(t, "erase", marker, "--yes"); !strings.Contains(out, fmt.Sprintf("Erased %d messages", len(trips))) {
+		t.Errorf("want %d erased messages: %s", len(trips), out)
+	}
+	for _, r := range trips {
+		if got := r.out.receive(r)(); got.body != "end" {
+			t.Errorf("%s/%s: got %q", r.in.name, r.out.name, got.body)
+		}
+	}
+	wantNowhere(t, marker, g.broker.Dir)
+}
