@@ -304,7 +304,8 @@ func (c *leak) wantOnlyNeighbours(queue string) {
 	c.WantReady(queue, len(neighbours))
 	for _, text := range neighbours {
 		d := c.WantBodies(queue, text)[0]
-		if c.Must(d.Ack(false)); d.MessageId != text || d.Headers["customer"] != text {
+		c.Must(d.Ack(false))
+		if d.MessageId != text || d.Headers["customer"] != text {
 			c.t.Errorf("the message %q has changed: %+v", text, d)
 		}
 	}
@@ -322,7 +323,8 @@ func wantOffsets(want ...uint64) func(*leak) {
 		consumer := c.NewConsumer("orders", brokertest.ConsumerSpec{Args: amqp.Table{"x-stream-offset": "first"}})
 		for i, text := range neighbours {
 			d := consumer.WantBodies(text)[0]
-			if c.Must(d.Ack(false)); d.Headers["x-stream-offset"] != int64(want[i]) {
+			c.Must(d.Ack(false))
+			if d.Headers["x-stream-offset"] != int64(want[i]) {
 				c.t.Errorf("%q has the offset %v, want %d", text, d.Headers["x-stream-offset"], want[i])
 			}
 		}

@@ -233,7 +233,8 @@ func TestErasureAgreesWithAModel(t *testing.T) {
 				[]func(){m.take, m.erase, m.erase, m.move, m.release, m.purgeAndUndo, m.consume, m.seek, m.Checkpoint, m.check},
 			)
 			for i := 1; i <= 200; i++ {
-				if steps[m.IntN(len(steps))](); i%50 == 0 {
+				steps[m.IntN(len(steps))]()
+				if i%50 == 0 {
 					m.end()
 				}
 			}

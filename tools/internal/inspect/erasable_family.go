@@ -72,7 +72,9 @@ func (f *family) add(m *storedMessage, offset *uint64) error {
 		return errTooManyToErase
 	}
 	lsn := m.LSN()
-	if f.selected[lsn] = f.selected[lsn]; offset != nil {
+	if offset == nil {
+		f.selected[lsn] = nil
+	} else {
 		f.selected[lsn] = append(f.selected[lsn], *offset)
 	}
 	if m.duplicate != nil {
