@@ -39,6 +39,8 @@ type Erasable struct {
 
 	// Doubts says why there may be further messages that match.
 	Doubts []string `json:"doubts"`
+	// Unknown says which name of the selection a group's log has never had. Only nodes tell each other.
+	Unknown string `json:"unknown,omitzero"`
 }
 
 // Add adds the messages of another group.

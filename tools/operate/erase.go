@@ -115,7 +115,10 @@ func (e *eraser) request(words []string) (object, error) {
 		return nil, nil
 	}
 	filters, err := call.Parameters()
-	ask := object{"select": filters, "count": e.count, "dry_run": !*e.yes}
+	ask := object{"select": filters, "dry_run": !*e.yes}
+	if e.command.Flag("count").Changed {
+		ask["count"] = e.count
+	}
 	if len(words) > 0 {
 		ask["text"] = strings.Join(words, " ")
 	}

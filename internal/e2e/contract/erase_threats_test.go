@@ -254,3 +254,25 @@ func TestErasureEndsInAnIdleClusterAfterAFollowersRestart(t *testing.T) {
 	c.moveTo(cluster.Leader(t).Broker)
 	c.wantFinished()
 }
+
+func TestEraseRefusesMistakesAndAdmitsWhatItMisses(t *testing.T) {
+	t.Parallel()
+	_, c := leakOnNode(t)
+	for line, want := range map[string]string{
+		"erase $marker --count 0 --yes":                "1 message, not 0",
+		"erase --queue orders --queue ordres --yes":    `no queue "ordres"`,
+		"erase --selector body.customer= --yes":        "millrace erase --help",
+		`POST /api/erase {"select":{"exchange":[""]}}`: "the selection is empty",
+	} {
+		if _, err := c.do(line); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: want a refusal with %q, got %v", line, want, err)
+		}
+	}
+	c.WantReady("orders", 3)
+	c.send("", "other", amqp.Table{c.marker: true})
+	if _, err := c.do("erase $marker --yes"); err == nil || !strings.Contains(err.Error(), "a header's name") || strings.Contains(err.Error(), "Erased") {
+		t.Errorf("the command does not admit the header's name: %v", err)
+	}
+	c.must("erase --header $marker --yes")
+	c.wantFinished()
+}

@@ -24,7 +24,7 @@ import (
 type eraseRequest struct {
 	Text   string     `json:"text,omitzero"`
 	Select url.Values `json:"select"`
-	Count  int64      `json:"count,omitzero"`
+	Count  *int64     `json:"count,omitzero"`
 	DryRun bool       `json:"dry_run"`
 
 	groups []int // to ask; nil is this one
@@ -46,11 +46,14 @@ func readErase(r *request) (*eraseRequest, error) {
 	if err != nil {
 		return nil, err
 	}
-	e := &eraseRequest{Text: b.text("text"), Select: url.Values{}, Count: b.number("count", 0), DryRun: b.flag("dry_run", true)}
+	e := &eraseRequest{Text: b.text("text"), Select: url.Values{}, DryRun: b.flag("dry_run", true)}
 	if unknown := b.unknown("text", "select", "count", "dry_run"); len(unknown) > 0 {
 		return nil, badRequest(fmt.Sprintf("unknown field %.100q", unknown[0]))
 	} else if _, given := b.fields["text"]; given && (strings.TrimSpace(e.Text) == "" || hasNUL([]string{e.Text})) {
 		return nil, badRequest("the text is empty, or contains a NUL character")
+	}
+	if b.has("count") {
+		e.Count = new(b.number("count", 0))
 	}
 	filters, selects := b.nested("select"), e.Text != ""
 	for name, value := range filters.fields {
@@ -66,10 +69,10 @@ func readErase(r *request) (*eraseRequest, error) {
 		case hasNUL(values):
 			return nil, errNUL(name)
 		case len(values) == 0, slices.Contains(values, "") && name != "exchange" && name != api.SchemaDataFlag:
-			return nil, badRequest(name + " must have a text, or a list of texts, and none may be empty")
+			return nil, badRequest("the filter " + name + " needs one or more texts, and none may be empty")
 		}
 		e.Select[name] = values
-		selects = selects || !slices.Contains(onlyModifiers, name) && (name != "unroutable" || values[len(values)-1] == "true")
+		selects = selects || !slices.Contains(onlyModifiers, name) && !slices.Contains(values, "") && (name != "unroutable" || values[len(values)-1] == "true")
 	}
 	if err := cmp.Or(b.fault, filters.fault); err != nil {
 		return nil, err
@@ -127,12 +130,12 @@ func (e *eraseRequest) write(w http.ResponseWriter, r *request) error {
 
 func (e *eraseRequest) checkCount(found int) error {
 	switch {
-	case e.DryRun || e.Count == int64(found) || e.Count == 0 && found <= api.EraseWithoutCount:
+	case e.DryRun || e.Count != nil && *e.Count == int64(found) || e.Count == nil && found <= api.EraseWithoutCount:
 		return nil
-	case e.Count == 0:
-		return badRequest(fmt.Sprintf("the selection has %d messages, and there is no undo; repeat that number with --count, or the field count", found))
+	case e.Count == nil:
+		return badRequest(fmt.Sprintf("the selection has %d messages, and there is no undo; give that number as the count", found))
 	}
-	return badRequest(fmt.Sprintf("the selection has %s, not %d, so none is erased; --to keeps it from growing", units.Count(found, "message"), e.Count))
+	return badRequest(fmt.Sprintf("the selection has %s, not %d, so none is erased; --to keeps it from growing", units.Count(found, "message"), *e.Count))
 }
 
 // inGroups erases nothing until all groups have answered a dry run.
@@ -141,23 +144,29 @@ func (e *eraseRequest) inGroups(_ context.Context, r *request, answer *api.Erase
 		r.partBody, _ = json.Marshal(part) // texts and numbers always encode
 		return found, awaitAnswer(r, r.ask(group, url.Values{"group": {fmt.Sprint(group)}}, nil), &found)
 	}
-	counts, total := make([]int64, len(e.groups)), 0
+	counts, total, unknown := make([]*int64, len(e.groups)), 0, []string{}
 	for i, group := range e.groups {
 		found, err := ask(eraseRequest{Text: e.Text, Select: e.Select, DryRun: true}, group)
 		if err != nil {
 			return err
 		}
-		if counts[i], total = int64(found.Messages), total+found.Messages; e.DryRun {
+		if e.Count != nil { // otherwise the selection is small, and may still grow
+			counts[i] = new(int64(found.Messages))
+		}
+		if found.Unknown != "" {
+			unknown = append(unknown, found.Unknown)
+		}
+		if total += found.Messages; e.DryRun {
 			answer.Add(&found.Erasable)
 		}
+	}
+	if len(unknown) == len(e.groups) && total == 0 {
+		return badRequest(unknown[0])
 	}
 	if err := e.checkCount(total); err != nil || e.DryRun {
 		return err
 	}
 	for i, group := range e.groups {
-		if e.Count == 0 { // a small selection may still grow
-			counts[i] = 0
-		}
 		done, err := ask(eraseRequest{Text: e.Text, Select: e.Select, Count: counts[i]}, group)
 		if err != nil && i == 0 {
 			return err
@@ -175,6 +184,9 @@ func (e *eraseRequest) here(ctx context.Context, r *request, answer *api.Erase) 
 	found, listed, err := e.search(ctx, r)
 	if err != nil {
 		return err
+	}
+	if answer.Unknown = found.Unknown; found.Unknown != "" && found.Elsewhere == 0 && !isPart(r.Request) {
+		return badRequest(found.Unknown)
 	}
 	answer.Add(&found.Erasable)
 	if err := cmp.Or(e.checkCount(found.Messages), r.rights.check()); err != nil || e.DryRun {
@@ -203,7 +215,7 @@ func (e *eraseRequest) search(ctx context.Context, r *request) (found api.EraseS
 		}
 	}
 	if err := a.runLogTool(ctx, &outputs[0], q); err != nil {
-		return found, nil, cmp.Or(ctx.Err(), badRequest(err.Error()))
+		return found, nil, cmp.Or(ctx.Err(), badRequest(strings.ReplaceAll(err.Error(), "log erasable", "erase")))
 	}
 	searching.Wait()
 	found, own, err := readEraseSearch(outputs[0].Bytes())

@@ -89,5 +89,8 @@ func (s *copySearch) count() (map[*state.Host]int, error) {
 			counts[hosts[max(i, 0)]] += max(len(e.Offsets), 1)
 		}
 	}
+	if len(counts) == 0 && len(hosts) > 0 { // an erasure without messages deletes files too, so the audit trail gets it
+		counts[hosts[0]] = 0
+	}
 	return counts, nil
 }

@@ -136,6 +136,10 @@ func (m *mixedLoad) erase() {
 		}
 	}
 	if listed != nil {
+		// Unlike a cluster's leader, this one does not wait for its follower before it rewrites a file.
+		files := m.Broker.Log().Segments()
+		m.Succeeds(m.Broker.Log().EndSegment(files[len(files)-1].Base))
+		m.replica.catchUp()
 		_, _ = m.Broker.Eraser.Erase(m.Context(), listed, listed[0].LSN, access.Author{})
 	}
 }

@@ -31,7 +31,7 @@ func (s *State) CommitErasure(log Log, e *Erasure) (record segment.LSN, err erro
 	batch, now := segment.Batch{Vital: true}, s.cfg.Now() // a full disk must not keep a secret readable
 	batch.AppendErasure(now, e.Listed)
 	for _, h := range s.Hosts() {
-		if n := e.Counts[h]; n > 0 {
+		if n, counted := e.Counts[h]; counted {
 			note := Change{Op: schema.NoteRemoval, VHost: h.ID, By: e.By, Note: &RemovalNote{How: schema.Erased, Count: n}}
 			batch.Append(segment.KindTopology, 0, h.ID, now, note.AppendTo(nil))
 		}

@@ -144,7 +144,7 @@ func awaitedBy(s *Store, f wal.SegmentInfo) error {
 	case f.Last >= s.uploads.from():
 		return delay("the continuous backup must catch up first")
 	}
-	return delay("the other nodes or the continuous backup must catch up first")
+	return delay("the leader must release it first")
 }
 
 // retryDelays repeats an attempt for as long as its error is a delay, but for at most a minute.

@@ -33,9 +33,10 @@ type erasable struct {
 	id     *lookup.ID   // or nil
 	by     string       // the publisher, or ""
 
-	filters  *logscan.Filters
-	found    family
-	internal int // records of the broker's own that have the text
+	filters    *logscan.Filters
+	found      family
+	internal   int // records of the broker's own that have the text
+	unsearched int // messages that have it only where a search does not look
 }
 
 // ErasableCommand is the hidden command 'millrace log erasable', from which the API learns what to erase. It prints an [api.EraseSearch].
@@ -60,9 +61,12 @@ func ErasableCommand() *cobra.Command {
 		if err := e.compile(selected, words, *id, *partial); err != nil {
 			return err
 		}
+		unknown := e.log.CheckNames(selected)
 		result, err := e.search()
 		if err != nil {
 			return err
+		} else if unknown != nil {
+			result.Unknown = unknown.Error()
 		}
 		return display.JSON(c.OutOrStdout(), result)
 	}
@@ -107,6 +111,10 @@ func (e *erasable) search() (result api.EraseSearch, err error) {
 	if n, _ := e.filter.Failed(); n > 0 {
 		result.Doubts = append(result.Doubts, "--where failed for "+units.Count(n, "record"))
 	}
+	if e.unsearched > 0 {
+		result.Doubts = append(result.Doubts, fmt.Sprintf("the text is in a header's name or a property of %s, which a text does not select; use --header or --selector",
+			units.Count(e.unsearched, "further message")))
+	}
 	if e.internal > 0 {
 		result.Doubts = append(result.Doubts, fmt.Sprintf("the text is in %s of the broker's own, such as an MQTT will, which only --max-history-time removes", units.Count(e.internal, "record")))
 	}
@@ -149,6 +157,9 @@ func (e *erasable) selects(m *storedMessage) bool {
 		return isNote && hasText && (e.term != nil || e.id != nil)
 	}
 	if !hasText && e.term.Failure() == "" {
+		if e.term.InRawHeader(&m.parts) && e.filter.Match(m.Record, e.log.Time, e.log.Queues) {
+			e.unsearched++
+		}
 		return false
 	}
 	before := e.filter.Undecoded().Bodies
@@ -189,7 +200,7 @@ var heldKeys = amqp.MakeKeys("", schema.BranchHeld.String())
 
 // In implements [logscan.Term].
 func (t orHeld) In(p *segment.Publish, flags segment.Flags) bool {
-	return bytes.Equal(p.Keys, heldKeys) || t.Term.In(p, flags)
+	return bytes.Equal(p.Keys, heldKeys) || t.InRawHeader(p) || t.Term.In(p, flags)
 }
 
 // Excludes implements [logscan.Term].

@@ -103,6 +103,17 @@ func (t *Term) In(p *segment.Publish, flags segment.Flags) bool {
 	return len(t.words) == 0 || t.search(p, flags, false)
 }
 
+// InRawHeader reports whether the encoded properties have all words, also where In does not look: in a header's name, or a property such
+// as the content type.
+func (t *Term) InRawHeader(p *segment.Publish) bool {
+	for i := range t.words {
+		if _, end := t.words[i].find(p.Header, false, &t.folded); end <= 0 {
+			return false
+		}
+	}
+	return len(t.words) > 0
+}
+
 // Matches returns the first places where a message matches, or nil if it does not.
 func (t *Term) Matches(p *segment.Publish, flags segment.Flags) []Match {
 	if len(t.words) == 0 {

@@ -72,6 +72,10 @@ var operationCases = []operationCase{
 	{schema.DeleteQueue, func(c *coretest.Client) error { _, err := c.DeleteQueue("q", false, false); return err }},
 	{schema.DeleteExchange, func(c *coretest.Client) error { return c.DeleteExchange("x", false) }},
 	{schema.RaiseFloor, func(c *coretest.Client) error { return c.F.RaiseFloor(state.Floor{Record: 1}) }},
+	{schema.FinishErasure, func(c *coretest.Client) error {
+		store := c.F.Broker.Internals().Store
+		return store.FinishErasure(store.Term(), 1)
+	}},
 	{schema.KeepTransient, func(c *coretest.Client) error {
 		return errors.Join(c.F.KeepTransient(true), c.F.KeepTransient(false))
 	}},
