@@ -155,7 +155,6 @@ func TestContinuousBackupLeavesOutErasedMessages(t *testing.T) {
 	t.Parallel()
 	bucket := t.TempDir()
 	node, c := leakOnNode(t, "--backup-to", bucket)
-	earlier := time.Now().Add(time.Millisecond).UTC().Format(time.RFC3339Nano)
 	run := func(args ...string) string {
 		out := brokertest.Run(t, args...)
 		if out.Code != 0 {
@@ -172,6 +171,7 @@ func TestContinuousBackupLeavesOutErasedMessages(t *testing.T) {
 	if !strings.Contains(run("log", "cat", "--backup", bucket), c.marker) {
 		t.Fatal("the backup lacks the message")
 	}
+	earlier := time.Now().UTC().Format(time.RFC3339Nano) // after the first base
 	if out := c.must("erase $marker --yes"); !strings.Contains(out, "expires by") || !strings.Contains(out, "one-off backups") {
 		t.Errorf("the command does not tell of the backups: %s", out)
 	}

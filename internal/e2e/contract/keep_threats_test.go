@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
@@ -205,6 +206,7 @@ func fillSlowly(k *keeper) {
 		for _, disk := range k.disks {
 			k.takeSpace(disk, fmt.Sprint("step", step), mib)
 		}
+		brokertest.LetRealTimePass(time.Second) // the broker measures its disk this often, and would take quicker steps for one
 		brokertest.Eventually(k.t, "a margin", func() bool {
 			other.passThrough(volume{1, 10}, "work")
 			return k.leastFree() > freeLimit+2*mib
