@@ -142,7 +142,8 @@ func (e *eraseRequest) checkCount(found int) error {
 func (e *eraseRequest) inGroups(_ context.Context, r *request, answer *api.Erase) error {
 	ask := func(part eraseRequest, group int) (found api.Erase, err error) {
 		r.partBody, _ = json.Marshal(part) // texts and numbers always encode
-		return found, awaitAnswer(r, r.ask(group, url.Values{"group": {fmt.Sprint(group)}}, nil), &found)
+		err = awaitAnswer(r, r.ask(group, url.Values{"group": {fmt.Sprint(group)}}, nil), &found)
+		return found, err
 	}
 	counts, total, unknown := make([]*int64, len(e.groups)), 0, []string{}
 	for i, group := range e.groups {
@@ -209,8 +210,9 @@ func (e *eraseRequest) search(ctx context.Context, r *request) (found api.EraseS
 	defer searching.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	args := a.logToolArgs(q)
 	for i, m := range others {
-		if args := a.logToolArgs(q); m.Up {
+		if m.Up {
 			searching.Go(func() { _ = a.LogToolAt(ctx, m.Node, &outputs[1+i], args...) }) // its output is then incomplete
 		}
 	}
