@@ -12,6 +12,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/millrace-mq/millrace/internal/api"
 )
 
 const adminPolicyColumns = "vhost name apply-to definition pattern priority"
@@ -159,8 +161,7 @@ func setPropertiesKey(fields object) error {
 	if arguments := fields.text("arguments"); arguments != "" && arguments != "{}" {
 		return failed(codeUsage, "name a binding that has arguments by properties_key=KEY; 'list bindings properties_key' shows the keys")
 	}
-	escaped := strings.ReplaceAll(url.QueryEscape(fields.text("routing_key")), "~", "%7E")
-	fields["properties_key"] = cmp.Or(fields.text("properties_key"), escaped, "~")
+	fields["properties_key"] = cmp.Or(fields.text("properties_key"), api.PropertiesKey(fields.text("routing_key")))
 	return nil
 }
 

@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"strings"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -133,12 +134,9 @@ type binding struct {
 	vhost string
 }
 
-// propertiesKey names a binding among those between the same two (chapter 3.7).
+// propertiesKey names a binding among those with the same source and destination.
 func propertiesKey(b *router.Binding) string {
-	key := "~"
-	if b.Key != "" {
-		key = strings.ReplaceAll(url.QueryEscape(b.Key), "~", "%7E")
-	}
+	key := api.PropertiesKey(b.Key)
 	if len(b.Arguments) == 0 {
 		return key
 	}
