@@ -52,6 +52,15 @@ export default async function ({ step, page, broker, api, dialog, button, field,
     await seen('{"order":3}', region('Results'));
   });
 
+  await step('marks a paused queue until it is resumed', async () => {
+    const chip = page.getByText('paused', { exact: true });
+    await open('queues/%2F/orders');
+    await button('Pause').click();
+    await chip.waitFor();
+    await button('Resume').click();
+    await chip.waitFor({ state: 'detached' });
+  });
+
   await step('purges a queue and brings the messages back', async () => {
     await open('queues/%2F/orders');
     await button('Purge…').click();
