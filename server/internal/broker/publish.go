@@ -173,7 +173,8 @@ func (s *Session) admit(p *message.Message, route *state.Route, fate intake.Fate
 	if c.settlements.hasStaged() && s.tx == nil {
 		c.settlements.freeKeys()
 	}
-	if s.tx == nil && route.MayRefuse() { // a transaction is checked at its commit
+	// A transaction is checked at its commit. Asking MayRefuse here saves most messages the cost of an Admission.
+	if s.tx == nil && route.MayRefuse() {
 		route = s.withoutFull(p, route, fate)
 	}
 	if p.StateKey != "" {
