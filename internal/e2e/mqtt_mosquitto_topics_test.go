@@ -99,10 +99,11 @@ func TestConverterPromisesOnlyBridgesThatStart(t *testing.T) {
 		{"address h!", "is not converted: uri"},
 		{"keepalive_interval 70000", "is not converted: uri"},
 		{"topic $share/g/a in\ntopic $share/g/# out", "is not converted: mqtt-topics has a topic that is shared"},
+		{"topic a in\ntopic $share/g/a out\ntry_private false", "is not converted: mqtt-topics has a shared outgoing topic"},
 		{"bridge_keyfile /key", "is not converted: uri"},
 		{"remote_password ****\nremote_username u", "is not converted: a URI has"},
 		{"remote_clientid " + strings.Repeat("c", 256), "is not converted: mqtt-client-id"},
-		{"notification_topic $SYS/up", "is not converted: below $SYS"},
+		{"notification_topic $SYS/up", "is not converted: below $SYS, mqtt-notification-topic"},
 		{"bridge_max_packet_size 4000000000", "is not converted: mqtt-max-packet-size"},
 		{strings.Repeat("topic "+strings.Repeat("t", 250)+"\n", 70), "is not converted: the value"},
 		{"bridge_cafile " + noCertificate, "cannot connect"},
@@ -124,29 +125,5 @@ func TestConverterPromisesOnlyBridgesThatStart(t *testing.T) {
 	}
 	if t.Failed() || strings.Count(notes, "starts when") != 1 || strings.Contains(notes, "will not accept") {
 		t.Errorf("the notes are:\n%s", notes)
-	}
-}
-
-func TestConvertedBridgeCarriesSharedSubscriptions(t *testing.T) {
-	t.Parallel()
-	brokertest.NeedsProcess(t)
-	for _, version := range []string{"mqttv311", "mqttv50"} {
-		port := brokertest.FreePort(t)
-		cloud, home := fmt.Sprint("127.0.0.1:", port), fmt.Sprint("127.0.0.1:", brokertest.FreePort(t))
-		runMosquitto(t, findMosquitto(t), writeTestFile(t, "mosquitto.conf", fmt.Sprintf("listener %d 127.0.0.1\nallow_anonymous true\n", port)))
-		there := dialPeer(t, cloud, "", "there", nil)
-		there.publish("ready", "yes", true) // the bridge subscribes to it last
-		definitions, _ := convertBridges(t, fmt.Sprintf("connection up\naddress %s\nbridge_protocol_version %s\n"+
-			"topic $share/g/jobs/# in 1\ntopic # in 1 near/ $share/g/far/\ntopic $share/g/done/# out 1\ntopic ready in 1\n", cloud, version))
-		brokertest.Start(t, t.TempDir(), "--mqtt", home, "--sync", "os", "--definitions", definitions, "--mqtt-anonymous-user", "anonymous")
-		here := dialPeer(t, home, "", "here", nil)
-		here.subscribe("#")
-		here.awaitAll(mqttMessage{"ready", "yes"})
-		there.publish("jobs/1", "first", false)
-		there.publish("far/2", "second", false)
-		here.awaitAll(mqttMessage{"jobs/1", "first"}, mqttMessage{"near/2", "second"})
-		there.subscribe("done/#")
-		here.publish("done/1", "third", false)
-		there.awaitAll(mqttMessage{"done/1", "third"})
 	}
 }

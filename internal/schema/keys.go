@@ -59,6 +59,9 @@ func MQTTQueue(clientID, suffix string) string { return MQTTQueuePrefix + client
 // MQTTSharedPrefix begins the name of the queue of a shared MQTT subscription.
 const MQTTSharedPrefix = "mqtt-shared-"
 
+// MQTTSharedQueue returns the name of the queue of a shared MQTT subscription.
+func MQTTSharedQueue(group, filter string) string { return MQTTSharedPrefix + group + "/" + filter }
+
 // IsMQTTQueue reports whether a name is that of the queue of an MQTT session or of a shared subscription.
 func IsMQTTQueue(name string) bool {
 	return strings.HasPrefix(name, MQTTQueuePrefix) || strings.HasPrefix(name, MQTTSharedPrefix)

@@ -17,11 +17,24 @@ import (
 type mqttWay struct {
 	version, direction string
 	qos                uint8
+	filter             string
 }
 
 func mqttWays() (ways []wayAcross) {
-	for _, m := range []mqttWay{{"5", "out", 1}, {"5", "out", 2}, {"5", "in", 2}, {"3.1.1", "out", 2}, {"3.1.1", "in", 1}} {
+	const shared = "$share/g/#"
+	for _, m := range []mqttWay{
+		{"5", "out", 1, "#"},
+		{"5", "out", 2, "#"},
+		{"5", "in", 2, "#"},
+		{"3.1.1", "out", 2, "#"},
+		{"3.1.1", "in", 1, "#"},
+		{"5", "out", 2, shared},
+		{"5", "in", 1, shared},
+	} {
 		w := wayAcross{name: fmt.Sprint("mqtt ", m.version, " ", m.direction, " ", m.qos), command: "bridge add mqtt", pulls: m.direction == "in", open: m.open}
+		if m.filter == shared {
+			w.name += " shared"
+		}
 		w.notFor = map[string]string{"foreign user": "MQTT messages name no user", "no route": "a topic needs no subscriber"}
 		legacy := m.version != "5"
 		switch {
@@ -59,7 +72,7 @@ func (m mqttWay) open(c *crossing) carrier {
 	}
 	value := settings{
 		"uri":            fmt.Sprintf("mqtt://%s%%3A%[1]s:%[1]s@%s?heartbeat=2", c.vhost, c.via(peer.address)),
-		"mqtt-client-id": "link", "mqtt-version": m.version, "mqtt-topics": []string{fmt.Sprint("# ", m.direction, " ", m.qos)}, "reconnect-delay": 1,
+		"mqtt-client-id": "link", "mqtt-version": m.version, "mqtt-topics": []string{fmt.Sprint(m.filter, " ", m.direction, " ", m.qos)}, "reconnect-delay": 1,
 	}
 	k := carrier{forbid: to.forbid, trouble: c.bridgeTrouble, setAside: c.setAsideAtHome, retry: c.retryAtHome}
 	k.put = c.mqttPublisher(from.address, m.qos)

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/forward"
-	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/bridge/spec"
 	"github.com/millrace-mq/millrace/server/internal/broker"
@@ -21,9 +20,10 @@ func PlanShovels(b *broker.Broker, vh *broker.VHost) (plans []Plan, follows bool
 		if settings, err := spec.ParseShovel(p.Value); err != nil {
 			plan.Link = Failing{err} // another version has accepted it
 		} else if settings.MQTT != nil {
-			session := End{Protocol: string(spec.MQTTProtocol), Queue: schema.MQTTQueue(plan.clientID(), schema.MQTTStoredSuffix)}
+			queues := newMQTTQueues(plan.clientID(), settings.MQTT.Out)
+			session := End{Protocol: string(spec.MQTTProtocol), Queue: queues.all()[0]}
 			plan.Source, plan.Destination = session.At(spec.LocalMQTT(p.VHost)), describeEnd(&settings.Destination.End)
-			plan.ReconnectDelay, plan.Link = settings.ReconnectDelay, &mqttBridge{Shovel: settings, value: p.Value}
+			plan.ReconnectDelay, plan.Link = settings.ReconnectDelay, &mqttBridge{Shovel: settings, value: p.Value, queues: queues}
 		} else {
 			plan.Source, plan.Destination = describeEnd(&settings.Source.End), describeEnd(&settings.Destination.End)
 			plan.ReconnectDelay = settings.ReconnectDelay

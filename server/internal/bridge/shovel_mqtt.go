@@ -26,8 +26,9 @@ import (
 type mqttBridge struct {
 	spec.Shovel
 	value      string // of its parameter
-	subscribed bool   // the local session has its subscriptions
-	isNew      bool   // this link has created that session, and has not run yet
+	queues     mqttQueues
+	subscribed bool // the local session has its subscriptions
+	isNew      bool // this link has created that session, and has not run yet
 	suspects   struct{ in, out mqttlink.Suspects }
 
 	madeRemote atomic.Bool // this link has created the remote session, so no earlier link had that one
@@ -87,7 +88,7 @@ func (b *mqttBridge) outward(ctx context.Context, a *Attempt) (d mqttlink.Direct
 	d = mqttlink.Direction{Rules: b.MQTT.Out, Suspects: &b.suspects.out}
 	d.Unsubscribed = func() { a.keepFilters(Source, b.MQTT.Out) }
 	d.SetAside = func(m mqtt.Publish, _ string, cause error) error {
-		return a.setAsideMQTT(ctx, m, aside.Note{Cause: cause.Error(), Queue: a.job.Source.Queue, Exchange: a.supervisor.cfg.Broker.Control().TopicExchange()})
+		return a.setAsideMQTT(ctx, m, aside.Note{Cause: cause.Error(), Queue: b.queues.of(m.Topic), Exchange: a.supervisor.cfg.Broker.Control().TopicExchange()})
 	}
 	d.Stored, err = a.supervisor.changeFilters(a.job, Source, func(f *sessionFilters) { f.add(b.MQTT.Out) })
 	return d, err

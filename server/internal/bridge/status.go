@@ -105,22 +105,27 @@ func (r *runner) status() (Status, bool) {
 	}
 	owner := j.mu.owner
 	j.mu.Unlock()
-	if ready, ok := r.supervisor.readyAt(s.Source, owner); ok {
+	queues := []string{s.Source.Queue}
+	if b, ok := j.Link.(*mqttBridge); ok {
+		queues = b.queues.all()
+	}
+	if ready, ok := r.supervisor.readyIn(s.Source.VHost, queues, owner); ok {
 		s.Backlog = ready
 	}
 	return s, true
 }
 
-// readyAt returns the number of ready messages in a queue of this broker, if the owner of a link may see it.
-func (s *Supervisor) readyAt(source End, owner *access.Login) (messages int64, ok bool) {
+// readyIn returns the number of ready messages in some queues of this broker, if the owner of a link may see them.
+func (s *Supervisor) readyIn(vhost string, queues []string, owner *access.Login) (messages int64, ok bool) {
 	b := s.cfg.Broker
-	vh := b.VHost(source.VHost)
+	vh := b.VHost(vhost)
 	if vh == nil || owner == nil || !owner.MayEnter(b.Access(), vh.Name) {
 		return 0, false
 	}
-	q := vh.QueueNamed(source.Queue)
-	if q == nil || q.Stream { // a stream keeps what the link has read
-		return 0, false
+	for _, name := range queues {
+		if q := vh.QueueNamed(name); q != nil && !q.Stream { // a stream keeps what the link has read
+			messages, ok = messages+int64(vh.QueueLength(q).Ready), true
+		}
 	}
-	return int64(vh.QueueLength(q).Ready), true
+	return messages, ok
 }

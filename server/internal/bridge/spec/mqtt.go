@@ -40,15 +40,15 @@ type TopicRule struct {
 
 // newTopicRule returns the rule for a pattern below the prefix from. Either can make it a shared subscription, whose group is part of no topic.
 func newTopicRule(from, pattern, to string, qos int) (r TopicRule, valid bool) {
-	r = TopicRule{from + pattern, withoutGroup(from, pattern), withoutGroup(to, pattern), uint8(qos)}
+	r = TopicRule{from + pattern, afterGroup(from, pattern), afterGroup(to, pattern), uint8(qos)}
 	_, isShared, valid := topicfilter.ParseShared(r.Filter)
 	return r, valid || !isShared
 }
 
-// withoutGroup returns the part of a prefix that follows the group of a shared subscription.
-func withoutGroup(prefix, pattern string) string {
-	r := TopicRule{Filter: prefix + pattern}
-	return prefix[min(len(r.Filter)-len(r.Topics()), len(prefix)):]
+// afterGroup returns the part of a prefix that follows the group of a shared subscription.
+func afterGroup(prefix, pattern string) string {
+	group, _ := topicfilter.CutGroup(prefix + pattern)
+	return prefix[min(len(group), len(prefix)):]
 }
 
 // IsShared reports whether the rule has a shared subscription.
@@ -56,10 +56,8 @@ func (r TopicRule) IsShared() bool { return r.Topics() != r.Filter }
 
 // Topics returns the filter without the group of a shared subscription.
 func (r TopicRule) Topics() string {
-	if s, _, valid := topicfilter.ParseShared(r.Filter); valid {
-		return s.Filter
-	}
-	return r.Filter
+	_, topics := topicfilter.CutGroup(r.Filter)
+	return topics
 }
 
 // Map returns the name of a topic at the other end.
@@ -71,20 +69,31 @@ func (r TopicRule) Map(topic string) (mapped string, matches bool) {
 }
 
 // MayEcho reports whether the bridge subscribes at the other broker to a topic that it publishes there.
-func (m *MQTT) MayEcho() bool { return m.hasPair(echoes) }
+func (m *MQTT) MayEcho() bool { return echoes(m.Out, m.In) }
 
-func (m *MQTT) hasPair(is func(out, in TopicRule) bool) bool {
-	return slices.ContainsFunc(m.Out, func(out TopicRule) bool {
-		return slices.ContainsFunc(m.In, func(in TopicRule) bool { return is(out, in) })
+// echoes reports whether one of the rules in fetches a topic that one of the rules out publishes.
+func echoes(out, in []TopicRule) bool {
+	return slices.ContainsFunc(out, func(o TopicRule) bool {
+		published := o.To + strings.TrimPrefix(o.Topics(), o.From)
+		return slices.ContainsFunc(in, func(i TopicRule) bool { return topicfilter.Overlap(i.Topics(), published) })
 	})
 }
 
-func echoes(out, in TopicRule) bool {
-	return topicfilter.Overlap(in.Topics(), out.To+strings.TrimPrefix(out.Topics(), out.From))
+// Shared returns the rules that have a shared subscription.
+func Shared(rules []TopicRule) []TopicRule {
+	return slices.DeleteFunc(slices.Clone(rules), func(r TopicRule) bool { return !r.IsShared() })
 }
 
-// loops reports whether a message could circle forever. A shared subscription cannot have No Local (MQTT-3.8.3-4).
-func loops(out, in TopicRule) bool { return out.IsShared() && in.IsShared() && echoes(out, in) }
+// refuseLoops refuses settings with which a message could circle forever. A shared subscription cannot have No Local (MQTT-3.8.3-4),
+// so for a shared outgoing topic only the other broker can keep the bridge's messages from returning.
+func (f *fields) refuseLoops(m *MQTT) {
+	switch out := Shared(m.Out); {
+	case echoes(out, Shared(m.In)):
+		f.fault("%s has a topic that is shared in both directions, so its messages would circle forever", mqttTopicsKey)
+	case !m.TryPrivate && echoes(out, m.In):
+		f.fault("%s has a shared outgoing topic that also comes in, so without mqtt-try-private its messages could circle forever", mqttTopicsKey)
+	}
+}
 
 func (f *fields) mqttShovel() Shovel {
 	m := &MQTT{ClientID: f.name("mqtt-client-id", "")}
@@ -104,12 +113,10 @@ func (f *fields) mqttShovel() Shovel {
 			break
 		}
 	}
-	if m.hasPair(loops) {
-		f.fault("%s has a topic that is shared in both directions, so its messages would circle forever", mqttTopicsKey)
-	}
 	m.Legacy = choice(f, "mqtt-version", "5", "5", "3.1.1") != "5"
 	m.TryPrivate = f.flag(!m.Legacy || m.MayEcho(), "mqtt-try-private") // a broker that hangs up on MQTT 5.0 may do so on the flag too
 	m.NoRetain, m.MaxPacket = !f.flag(true, "mqtt-retain"), int(f.number(0, 0, math.MaxInt32, "mqtt-max-packet-size"))
+	f.refuseLoops(m)
 	f.mqttNotifications(m)
 	return s
 }

@@ -243,3 +243,13 @@ func TestASharedTopicNeedsAGroupAndOneDirection(t *testing.T) {
 		want(t, line, err == nil, valid)
 	}
 }
+
+func TestASharedOutgoingTopicComesInOnlyWithTheBridgeFlag(t *testing.T) {
+	for line, valid := range map[string]bool{"a both 0 $share/g/ far/": false, "a out 0 $share/g/ far/": true, "a both 0 near/ $share/g/": true} {
+		for _, flag := range []bool{true, false} {
+			value, _ := json.Marshal(map[string]any{"uri": "mqtt://h", "mqtt-client-id": "c", "mqtt-topics": []string{line}, "mqtt-try-private": flag})
+			_, err := spec.ParseShovel(string(value))
+			want(t, fmt.Sprint(line, " ", flag), err == nil, valid || flag)
+		}
+	}
+}

@@ -35,7 +35,7 @@ func clientOf(queue string) string {
 }
 
 // groupQueue returns the name of a shared subscription's queue.
-func (s *subscription) groupQueue() string { return groupPrefix + s.group + "/" + s.filter }
+func (s *subscription) groupQueue() string { return schema.MQTTSharedQueue(s.group, s.filter) }
 
 // The binding arguments that mark a binding as a subscription.
 const (

@@ -19,7 +19,7 @@ import (
 func (w *writer) claim(m *mqtt.Publish, body []byte, d *queue.Delivery) error {
 	c := w.conn
 	group, _, _ := topicfilter.ParseShared(d.Consumer.Tag)
-	q := c.Client.VHost().QueueNamed((&subscription{group: group.Group, filter: group.Filter}).groupQueue())
+	q := c.Client.VHost().QueueNamed(schema.MQTTSharedQueue(group.Group, group.Filter))
 	if q == nil {
 		return nil // no other member can get it
 	}

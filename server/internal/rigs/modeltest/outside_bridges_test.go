@@ -68,9 +68,9 @@ func (o *outside) newBridge(id string, kinds ...string) *bridge {
 func (b *bridge) joinTopics() {
 	b.exchange = model.TopicExchange
 	b.must(b.to.channel(b.to.Host).QueueBind(b.id, b.id, b.exchange, false, nil))
-	direction := map[site]string{b.near: " out 2", b.far: " in 2"}[b.from]
+	line := pick(b.run, "", "$share/g/") + b.id + map[site]string{b.near: " out 2", b.far: " in 2"}[b.from]
 	far := url.URL{Scheme: "mqtt", User: url.UserPassword(b.far.Name+":"+model.Admin, model.Admin), Host: b.far.entry().mqtt}
-	value := object{"uri": far.String(), "mqtt-client-id": b.id, "mqtt-topics": []string{b.id + direction}, "reconnect-delay": 1}
+	value := object{"uri": far.String(), "mqtt-client-id": b.id, "mqtt-topics": []string{line}, "reconnect-delay": 1}
 	b.near.call("PUT", path("parameters", "shovel", b.near.Name, b.id), object{"value": value}, nil)
 	b.within(b.timeout, func() string {
 		var bindings []struct {

@@ -17,3 +17,13 @@ func ParseShared(name string) (s Shared, is, valid bool) {
 	s.Group, s.Filter, valid = strings.Cut(rest, "/")
 	return s, true, valid && s.Group != "" && !strings.ContainsAny(s.Group, "+#") && Valid(s.Filter)
 }
+
+// CutGroup splits a filter after $share/{group}/, and checks neither part. The first result is empty if the filter is not shared.
+func CutGroup(name string) (prefix, filter string) {
+	if rest, is := strings.CutPrefix(name, SharedPrefix); is {
+		if _, filter, found := strings.Cut(rest, "/"); found {
+			return name[:len(name)-len(filter)], filter
+		}
+	}
+	return "", name
+}
