@@ -43,7 +43,7 @@ func TestFoldersNameTheirLanes(t *testing.T) {
 		"LICENSE":                          "lint",
 		"walrus/a.go":                      "lint",
 		"wal/append.go":                    "lint unit e2e race storage",
-		"server/internal/cluster/peer/a.c": "lint e2e race cluster upgrade",
+		"server/internal/cluster/peer/a.c": "lint e2e race cluster matrix upgrade",
 	} {
 		if got := strings.Join(lanesFor([]string{file}), " "); got != want {
 			t.Errorf("%s needs %q, want %q", file, got, want)
