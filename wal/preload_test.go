@@ -6,6 +6,8 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/millrace-mq/millrace/internal/sys/platform"
 	"github.com/millrace-mq/millrace/segment"
 )
@@ -139,6 +141,8 @@ func TestACursorReadsInRunsAndKnowsWhenItWillWait(t *testing.T) {
 func TestAFollowersEntriesAreReadInRuns(t *testing.T) {
 	t.Parallel()
 	l := openInterleaved(t, 8, false)
+	// The kernel's read-ahead could stay ahead of a slow reader, and the log would have nothing left to read.
+	must(t, unix.Madvise(l.file.mapping.Bytes(), unix.MADV_RANDOM))
 	entries := l.Entries(1)
 	for range l.wanted {
 		_, err := entries.Next()
