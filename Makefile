@@ -302,7 +302,7 @@ compat-rabbitmq: ## the second half of compat: the scenarios on RabbitMQ only
 	$(STRICT_TEST) -count 1 -run '^TestTranscripts$$/rabbitmq' ./cmd/millrace -args -compat
 
 # In 'make e2e', these tests skip the part that needs RabbitMQ.
-COMPARED = AreThoseOfRabbitMQ|AnswersAsRabbitMQ|AsTheyDoToRabbitMQ|FromARunningRabbitMQ|RabbitmqctlIsAsScriptsKnowIt|ComeThroughAnArchiveAsTheyAre
+COMPARED = AreThoseOfRabbitMQ|AnswersAsRabbitMQ|AsTheyDoToRabbitMQ|FromARunningRabbitMQ|RabbitmqctlIsAsScriptsKnowIt|RabbitMQAdminWorksUnchanged|ComeThroughAnArchiveAsTheyAre
 
 .PHONY: compared
 compared: plain-build ## compare logins, events, the API, metrics, rabbitmqctl, a migration and a replay with RabbitMQ 4

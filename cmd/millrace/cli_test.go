@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"net"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -262,11 +264,16 @@ func TestUnusableDataPathIsRefused(t *testing.T) {
 		})
 	}
 	t.Run("without permission", func(t *testing.T) {
-		if os.Geteuid() == 0 {
-			t.Skip("root may read everything")
-		}
 		dir := t.TempDir()
 		check(t, os.Chmod(dir, 0))
-		brokertest.Run(t, append(brokertest.ServeArgs(dir), "--log-level", "error")...).WantRefusal(t, 1, dir, "permission")
+		command := slices.Concat([]string{brokertest.Binary(t)}, brokertest.ServeArgs(dir), []string{"--log-level", "error"})
+		if os.Geteuid() == 0 { // root ignores the mode unless it gives up these capabilities
+			if _, err := exec.LookPath("setpriv"); err != nil {
+				t.Skip("root needs setpriv")
+			}
+			const without = "-dac_override,-dac_read_search"
+			command = slices.Concat([]string{"setpriv", "--bounding-set=" + without, "--inh-caps=" + without}, command)
+		}
+		brokertest.RunBinary(t, command[0], command[1:]...).WantRefusal(t, 1, dir, "permission")
 	})
 }

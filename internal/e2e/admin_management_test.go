@@ -9,7 +9,6 @@ import (
 	"net/http"
 	"net/url"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -398,16 +397,14 @@ func TestConsumersAreShownWithTheirStatus(t *testing.T) { // SAC-06
 	}
 }
 
-// Uses Debian's rabbitmqadmin.
+// The test runs RabbitMQ's own script against Millrace's API.
 func TestRabbitMQAdminWorksUnchanged(t *testing.T) {
 	t.Parallel()
-	program, err := exec.LookPath("rabbitmqadmin")
-	if err != nil {
-		t.Skip("rabbitmqadmin is not installed")
+	home := proc.RabbitMQ4Home()
+	if home == "" {
+		t.Skip("RabbitMQ 4 is not installed")
 	}
 	b, api := startManaged(t)
-	u, err := url.Parse(api)
-	check(t, err)
 	file := filepath.Join(t.TempDir(), "definitions.json")
 	b.Connect(t)
 	for _, row := range []struct{ args, want string }{
@@ -438,7 +435,7 @@ func TestRabbitMQAdminWorksUnchanged(t *testing.T) {
 		{"delete vhost name=v", "vhost deleted"},
 		{"delete user name=ann", "user deleted"},
 	} {
-		cmd := exec.Command(program, append([]string{"-P", u.Port()}, strings.Fields(row.args)...)...)
+		cmd := rabbitmqadminCommand(t, home, api, strings.Fields(row.args))
 		cmd.Env = append(os.Environ(), "HOME="+t.TempDir())
 		out, _ := cmd.CombinedOutput()
 		if !strings.Contains(string(out), row.want) {

@@ -54,14 +54,18 @@ func startRabbitMQForCtl(t *testing.T, home string) *ctlTarget {
 	}
 }
 
-// runRabbitmqadmin runs version 1, which is part of the management plugin.
-func runRabbitmqadmin(t *testing.T, r *brokertest.RabbitMQ, args []string) ctlResult {
-	scripts, _ := filepath.Glob(filepath.Join(r.Home, "plugins/rabbitmq_management-*/priv/www/cli/rabbitmqadmin"))
+// rabbitmqadminCommand returns a command for version 1, which is part of the management plugin in home.
+func rabbitmqadminCommand(t *testing.T, home, api string, args []string) *exec.Cmd {
+	scripts, _ := filepath.Glob(filepath.Join(home, "plugins/rabbitmq_management-*/priv/www/cli/rabbitmqadmin"))
 	if len(scripts) == 0 {
-		t.Fatal("no rabbitmqadmin in", r.Home)
+		t.Fatal("no rabbitmqadmin in", home)
 	}
+	return exec.Command("/usr/bin/python3", append([]string{"-W", "ignore", scripts[0], "--base-uri", api}, args...)...)
+}
+
+func runRabbitmqadmin(t *testing.T, r *brokertest.RabbitMQ, args []string) ctlResult {
 	var stdout, stderr strings.Builder
-	cmd := exec.Command("/usr/bin/python3", append([]string{"-W", "ignore", scripts[0], "--base-uri", r.API}, args...)...)
+	cmd := rabbitmqadminCommand(t, r.Home, r.API, args)
 	cmd.Env, cmd.Stdout, cmd.Stderr = slices.Concat(os.Environ(), r.Nodes[0].Env), &stdout, &stderr
 	if err := cmd.Run(); cmd.ProcessState == nil {
 		t.Fatal(err)
