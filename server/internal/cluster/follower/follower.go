@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -268,6 +269,21 @@ func (f *Follower) Compact(ctx context.Context) error {
 		return err
 	}
 	return f.store.Compactor.Compact(ctx)
+}
+
+// TakeWithCompaction is Take for a caller that can outrun the compactor, such as a restore. It returns wal.ErrFull only
+// once compaction frees nothing more.
+func (f *Follower) TakeWithCompaction(ctx context.Context, e wal.Entry) error {
+	err := f.Take(e)
+	for before := int64(math.MaxInt64); errors.Is(err, wal.ErrFull); {
+		failure := f.Compact(ctx) // even a failed pass may have freed enough
+		size := f.store.Log.TotalsFrom(0).Bytes
+		if err = f.Take(e); errors.Is(err, wal.ErrFull) && size >= before {
+			return errors.Join(err, failure)
+		}
+		before = size
+	}
+	return err
 }
 
 // KeepAll calls [store.Store.KeepAll].

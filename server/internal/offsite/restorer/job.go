@@ -136,7 +136,7 @@ func (j *job) follow(ctx context.Context) (err error) {
 			err = cmp.Or(err, j.follower.Close(), j.tidy())
 		}
 	}()
-	if err := j.feed(ctx, j.take); err != nil {
+	if err := j.feed(ctx, func(e wal.Entry) error { return j.take(ctx, e) }); err != nil {
 		return err
 	}
 	if err := j.open(wal.Entry{}); err != nil {
@@ -173,14 +173,14 @@ func (j *job) open(first wal.Entry) (err error) {
 	return err
 }
 
-func (j *job) take(e wal.Entry) error {
+func (j *job) take(ctx context.Context, e wal.Entry) error {
 	if err := j.open(e); err != nil {
 		return err
 	}
 	if offsite.Header(e).Time >= j.since.UnixMilli() {
 		j.follower.KeepAll()
 	}
-	return j.follower.Take(e)
+	return j.follower.TakeWithCompaction(ctx, e)
 }
 
 // feed passes the wanted batches after the base to take, and counts them in j.done.
