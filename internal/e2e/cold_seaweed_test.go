@@ -351,6 +351,19 @@ type clusterCosts struct {
 	Copied                       mebibytes // the log of a replaced node
 }
 
+// renewMark has the backup's mark cover its chunks, by changing the leader. A start reads the chunks that the mark lacks. Those are at most
+// 16, whatever the size of the cold parts, but reading even one takes tens of megabytes for a moment.
+func (d *distantBucket) renewMark(c *brokertest.Cluster) {
+	d.TakeRequests()
+	d.Broker = c.Transfer(d.t, c.Follower(d.t)).Broker
+	brokertest.EventuallyWithin(d.t, coldTimeout, "a new mark", func() bool {
+		return slices.ContainsFunc(d.TakeRequests(), func(r seaweed.Request) bool {
+			return r.Method == http.MethodPut && strings.Contains(r.Name, "/alive/")
+		})
+	})
+	d.awaitUploads()
+}
+
 func (d *distantBucket) measureCosts(c *brokertest.Cluster) (costs clusterCosts) {
 	t := d.t
 	measure := func(what string, act func()) coldTraffic {
@@ -367,6 +380,7 @@ func (d *distantBucket) measureCosts(c *brokertest.Cluster) (costs clusterCosts)
 	for _, n := range c.Nodes {
 		brokertest.EventuallyWithin(t, coldTimeout, "a small log", func() bool { return brokertest.LogBytes(t, n.Dir) < 12<<20 })
 	}
+	d.renewMark(c)
 	c.Stop(t)
 	costs.Start = measure("start", func() { c.Start(t) })
 	costs.Memory = residentOf(t, d.PID()).anon
