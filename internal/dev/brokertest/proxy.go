@@ -139,7 +139,7 @@ func (p *Proxy) connect(client net.Conn) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.accepted++
-	if err != nil || p.refusing {
+	if err != nil || p.refusing || p.target != target { // a Redirect during the dial must not leave a connection to the old target
 		_ = client.Close()
 		if err == nil {
 			_ = server.Close()
