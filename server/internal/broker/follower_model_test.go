@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/millrace-mq/millrace/internal/cold"
 	"github.com/millrace-mq/millrace/internal/dev/testsize"
 	"github.com/millrace-mq/millrace/internal/policy"
 	"github.com/millrace-mq/millrace/internal/schema"
@@ -21,17 +22,27 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/broker/topology"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/rigs/coretest"
+	"github.com/millrace-mq/millrace/server/internal/store"
 )
 
 var followerSeeds = flag.Int("follower.seeds", 0, "how many runs TestFollowerHasEqualDigestsUnderRandomLoad makes; 0 follows the size of the test run")
 
-// mixedLoad does at random what clients and operators can. The broker refuses much of it, which is part of the load.
+// mixedLoad performs random operations of clients and operators. The broker refuses much of it, which is part of the load.
 type mixedLoad struct {
 	*coretest.Fixture
 	*rand.Rand
 	replica *replica
 	c       *coretest.Client
 }
+
+// awaitedFollower stands in for a continuous backup, which is the only reader that a single node waits for. Otherwise an erasure could
+// rewrite a file before the follower has read it.
+type awaitedFollower struct{}
+
+func (awaitedFollower) Start(*store.Store, cold.Streams) {}
+func (awaitedFollower) Notice()                          {}
+func (awaitedFollower) HasErasure(segment.LSN) bool      { return true }
+func (awaitedFollower) Stop()                            {}
 
 func oneOf[T any](m *mixedLoad, choices ...T) T { return choices[m.IntN(len(choices))] }
 
@@ -136,10 +147,6 @@ func (m *mixedLoad) erase() {
 		}
 	}
 	if listed != nil {
-		// Unlike a cluster's leader, this one does not wait for its follower before it rewrites a file.
-		files := m.Broker.Log().Segments()
-		m.Succeeds(m.Broker.Log().EndSegment(files[len(files)-1].Base))
-		m.replica.catchUp()
 		_, _ = m.Broker.Eraser.Erase(m.Context(), listed, listed[0].LSN, access.Author{})
 	}
 }
@@ -219,6 +226,7 @@ func (m *mixedLoad) run() {
 	)
 	for i := 1; i <= 400; i++ {
 		m.replica.catchUp()
+		m.Broker.Internals().Store.SetUploaded(m.replica.Applied())
 		switch {
 		case i%130 == 0:
 			m.restartLeader()
@@ -251,7 +259,7 @@ func TestFollowerHasEqualDigestsUnderRandomLoad(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			m := &mixedLoad{
-				Fixture: coretest.OpenWith(t, broker.Config{SegmentSize: 16 << 10, RetainBytes: 64 << 10, KeepUnroutable: true}),
+				Fixture: coretest.OpenWith(t, broker.Config{SegmentSize: 16 << 10, RetainBytes: 64 << 10, KeepUnroutable: true, Uploader: awaitedFollower{}}),
 				Rand:    rand.New(rand.NewPCG(uint64(seed), 3)),
 			}
 			m.run()
