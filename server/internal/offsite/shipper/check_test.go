@@ -201,6 +201,22 @@ func TestMarkSparesTheNextTermFromReadingChunks(t *testing.T) {
 	})
 }
 
+// A crash writes no last mark, so only the renewals bound what the next start reads.
+func TestStartAfterACrashReadsFewChunks(t *testing.T) {
+	inFakeTime(t, func(t *testing.T, n *node) {
+		n.start()
+		n.writeChunks(70)
+		loseLastMark := n.snapshot()
+		n.stop()
+		loseLastMark()
+		before := n.bucket.gets.Load()
+		n.start()
+		if gets := n.bucket.gets.Load() - before; len(n.bases()) != 1 || gets > 25 {
+			t.Errorf("%d bases and %d downloads", len(n.bases()), gets)
+		}
+	})
+}
+
 func TestLargeBackupIsListedWholeLessOften(t *testing.T) {
 	inFakeTime(t, func(t *testing.T, n *node) {
 		n.page = 2
