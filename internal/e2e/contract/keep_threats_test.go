@@ -128,8 +128,15 @@ func (k *keeper) meetQuota(other *cell) {
 	for v, failures := k.percent(45), 0; v.messages > 0; v.messages-- {
 		m := amqp.Publishing{DeliveryMode: amqp.Persistent, Body: make([]byte, v.size)}
 		rand.Read(m.Body)
-		if confirm, err := other.PublishWithDeferredConfirm("", "backlog", false, false, m); err == nil && confirm.Wait() {
-			continue
+		if confirm, err := other.PublishWithDeferredConfirm("", "backlog", false, false, m); err == nil {
+			select {
+			case <-confirm.Done():
+			case <-time.After(brokertest.ClusterTimeout):
+				k.t.Fatalf("the publisher stays blocked, with %d messages left: %s", v.messages, k.must("GET /api/attention"))
+			}
+			if confirm.Acked() {
+				continue
+			}
 		}
 		if failures++; k.cluster == nil || failures > len(k.brokers) {
 			k.t.Fatalf("%d publishes have failed", failures)
