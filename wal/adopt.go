@@ -40,7 +40,7 @@ func (l *Log) Adopt(e Entry) error {
 		return fmt.Errorf("adopt: %w: a batch of %d bytes in a segment of %d", segment.ErrCorrupt, batch.Length, e.FileSize)
 	}
 	if err = l.adopter.enterSegment(&e, &batch); err == nil {
-		err = l.adopter.writeAdopted(&batch)
+		err = l.adopter.writeAdopted(&batch, e.Vital)
 	}
 	if errors.Is(err, ErrStopped) {
 		l.fail(err)
@@ -64,7 +64,7 @@ func (a *adopter) enterSegment(e *Entry, batch *segment.BatchView) error {
 	case err != nil:
 		return err
 	case !e.Begins && active == nil:
-		return a.resume(size)
+		return a.resume(size, e.Vital)
 	case !e.Begins, active != nil && active.base == batch.First: // a full disk has refused the batch before
 		return nil
 	case inDoubt && (!e.Continues || newTerm):
@@ -74,7 +74,7 @@ func (a *adopter) enterSegment(e *Entry, batch *segment.BatchView) error {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return a.beginAdoptedLocked(size, e.Continues, batch.Time)
+	return a.beginAdoptedLocked(size, e, batch.Time)
 }
 
 // adoptingLocked returns why the log takes no entry, or nil.
@@ -87,9 +87,9 @@ func (a *adopter) adoptingLocked() error {
 }
 
 // beginAdoptedLocked begins a segment where the leader did.
-func (a *adopter) beginAdoptedLocked(size int64, continues bool, timeMs int64) error {
+func (a *adopter) beginAdoptedLocked(size int64, e *Entry, timeMs int64) error {
 	l := a.log
-	ready, err := l.spares.takeToAdoptLocked(size)
+	ready, err := l.spares.takeToAdoptLocked(size, e.Vital)
 	if err != nil {
 		return err
 	}
@@ -99,7 +99,7 @@ func (a *adopter) beginAdoptedLocked(size int64, continues bool, timeMs int64) e
 	}
 	before := l.mu.active
 	l.mu.timeMs = max(l.mu.timeMs, timeMs)
-	if err := l.activateLocked(ready, continues); noRoom(err) {
+	if err := l.activateLocked(ready, e.Continues); noRoom(err) {
 		l.spares.putBackLocked(ready)
 		return errors.Join(full(err), l.direct.closeWindowsLocked(before)) // they would overlap those of the segment's next run
 	} else if err != nil {
@@ -109,7 +109,7 @@ func (a *adopter) beginAdoptedLocked(size int64, continues bool, timeMs int64) e
 	if before != nil && before.snapshotEnd == snapshotIncomplete {
 		before.snapshotEnd = before.lastLSN() // the leader relies on it
 	}
-	if !continues {
+	if !e.Continues {
 		l.mu.active.snapshotEnd = snapshotIncomplete // until another record follows
 	}
 	if l.cfg.OnSegment != nil {
@@ -171,7 +171,7 @@ func (a *adopter) replaceNewestLocked(s *segmentFile) {
 }
 
 // writeAdopted writes a batch to the active segment.
-func (a *adopter) writeAdopted(batch *segment.BatchView) error {
+func (a *adopter) writeAdopted(batch *segment.BatchView, vital bool) error {
 	l := a.log
 	b := &a.batch
 	b.CopyFrom(batch)
@@ -184,7 +184,7 @@ func (a *adopter) writeAdopted(batch *segment.BatchView) error {
 		return fmt.Errorf("%w: the batch does not fit into %s", ErrDiverged, active.path)
 	}
 	l.mu.timeMs = max(l.mu.timeMs, batch.Time)
-	if _, err := l.writeLocked(b, false); err != nil {
+	if _, err := l.writeLocked(b, vital); err != nil {
 		return err
 	}
 	l.mu.appended.add(uint64(b.Count()))

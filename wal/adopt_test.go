@@ -200,6 +200,27 @@ func TestFollowerGoesOnAfterAFullDisk(t *testing.T) {
 	closeLog(t, follower)
 }
 
+func TestOnlyVitalEntriesGoBelowKeepFree(t *testing.T) {
+	t.Parallel()
+	cfg := followerConfig(t)
+	cfg.KeepFree, cfg.Disk = 1<<20, unsyncedDisk()
+	cfg.Disk.Free = func(string) (uint64, error) { return 0, nil }
+	leader, follower, refused := leaderWithSets(t), openLog(t, cfg), 0
+	for _, e := range entriesOf(t, leader.cfg.Dir) {
+		err := follower.Adopt(e)
+		if e.Vital = errors.Is(err, ErrFull); e.Vital {
+			refused++
+			err = follower.Adopt(e)
+		}
+		must(t, err)
+	}
+	if segments := len(leader.Segments()); refused != segments-1 {
+		t.Errorf("%d of %d segments were refused at first, want all but the first", refused, segments)
+	}
+	wantSameLog(t, follower, leader)
+	closeLog(t, follower)
+}
+
 func TestFollowerDoesNotTrustASnapshotThatACrashMayHaveCut(t *testing.T) {
 	t.Parallel()
 	cfg := stating(50)

@@ -19,6 +19,8 @@ type Entry struct {
 	Begins, Continues bool
 	// FileSize is enough bytes for the whole segment.
 	FileSize int64
+	// Vital lets [Log.Adopt] use the log's reserve and go below Config.KeepFree. The follower sets it, not the leader.
+	Vital bool
 }
 
 // parse checks the batch and each of its records.

@@ -15,7 +15,7 @@ import (
 const resumeBuffer = 1 << 20
 
 // resume replaces the newest file by a copy of at least size bytes, which becomes the active segment.
-func (a *adopter) resume(size int64) error {
+func (a *adopter) resume(size int64, vital bool) error {
 	l := a.log
 	list := l.list()
 	if len(list) == 0 || list[len(list)-1].old != nil {
@@ -31,7 +31,7 @@ func (a *adopter) resume(size int64) error {
 	l.mu.Lock()
 	l.mu.epoch = newEpoch(l.mu.epoch>>32 + 1)
 	epoch := l.mu.epoch
-	ready, err := l.spares.takeToAdoptLocked(size)
+	ready, err := l.spares.takeToAdoptLocked(size, vital)
 	l.mu.Unlock()
 	if err != nil {
 		return err

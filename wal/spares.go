@@ -40,6 +40,7 @@ type sparePool struct {
 	err          error         // why the last attempt to make a spare failed; nil allows another
 	reserveInUse bool          // only vital batches are admitted
 	reserveOwed  bool          // a reserve file was deleted; its successor may go below Config.KeepFree
+	adoptsVital  bool          // a vital entry waits for a spare
 	room         sync.Cond     // signalled when a spare is ready or could not be made, and when the log stops
 	roomChanged  chan struct{} // closed when room is signalled; made on demand
 
@@ -238,13 +239,16 @@ func (sp *sparePool) limit() int {
 	return maxSpares
 }
 
-// takeToAdoptLocked takes a spare, and waits for one if necessary. It leaves the reserve, for the day when the folder's owner leads.
-func (sp *sparePool) takeToAdoptLocked(size int64) (*spare, error) {
+// takeToAdoptLocked takes a spare, and waits for one if necessary. The follower needs its reserve to become leader, so only a vital
+// entry takes that. If there is no reserve, or it is too small, such an entry gets a new spare even below Config.KeepFree.
+func (sp *sparePool) takeToAdoptLocked(size int64, vital bool) (*spare, error) {
+	sp.adoptsVital = vital
+	defer func() { sp.adoptsVital = false }()
 	for {
-		if ready := sp.takeLocked(size, readyReserve); ready != nil {
+		if ready := sp.takeLocked(size, reserveFor(vital)); ready != nil {
 			return ready, nil
 		}
-		if err := sp.awaitLocked(size, readyReserve); err != nil {
+		if err := sp.awaitLocked(size, reserveFor(vital)); err != nil {
 			return nil, err
 		}
 	}

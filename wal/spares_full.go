@@ -65,11 +65,11 @@ func (sp *sparePool) deleteOneLocked(keep int) bool {
 	return os.Remove(path) == nil
 }
 
-// replacesReserve reports whether the next new spare takes the place of a deleted reserve.
-func (sp *sparePool) replacesReserve() bool {
+// ignoresKeepFree reports whether the next new spare is for a vital entry, or takes the place of a deleted reserve.
+func (sp *sparePool) ignoresKeepFree() bool {
 	sp.log.mu.Lock()
 	defer sp.log.mu.Unlock()
-	return sp.reserveOwed && len(sp.ready)+len(sp.recycled) < readyReserve
+	return sp.adoptsVital || sp.reserveOwed && len(sp.ready)+len(sp.recycled) < readyReserve
 }
 
 // deleteOne is deleteOneLocked for work that frees space itself: it may take the reserve.

@@ -2,6 +2,7 @@ package cluster_test
 
 import (
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -38,6 +39,50 @@ func TestFullLeaderHandsOverAtOnceOnlyToANodeWithAmpleRoom(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The disks fill before the leader hears of it, so a publish is stuck ahead of all records that could free space.
+func TestClusterCommitsAfterTheFollowersThatItNeedsHaveFilledSuddenly(t *testing.T) {
+	for name, otherIsDown := range map[string]bool{"both are full": false, "the other is down": true} {
+		t.Run(name, func(t *testing.T) {
+			evenCluster(t, func(s *simtest.Sim) {
+				leader := s.Leader()
+				leader.Send("m")
+				followers := s.Others(leader)
+				if otherIsDown {
+					followers[1].Kill()
+					followers = followers[:1]
+					simtest.Pass(5 * time.Second)
+				}
+				for _, m := range followers {
+					m.Free.Store(1)
+				}
+				s.Must(leader.Connect(func(c *simtest.Client) (err error) {
+					for err == nil && strings.Count(s.Logged(), "falls behind") < len(followers) {
+						err = c.Publish("kept", noise(9<<10), time.Minute)
+					}
+					return err
+				}))
+			})
+		})
+	}
+}
+
+func TestFullFollowerKeepsItsReserveWhileTheOthersCommit(t *testing.T) {
+	evenCluster(t, func(s *simtest.Sim) {
+		leader := s.Leader()
+		full := s.Others(leader)[0]
+		full.Free.Store(1)
+		for range 30 {
+			leader.Send(noise(9 << 10))
+		}
+		simtest.Pass(time.Minute)
+		for _, m := range leader.Status().Members {
+			if m.Name == full.Name && m.Lag == 0 {
+				t.Errorf("the full follower has caught up: %+v", m)
+			}
+		}
+	})
 }
 
 // Another group, or another program, fills the disk.

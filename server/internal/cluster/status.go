@@ -75,6 +75,22 @@ func (r *replica) viewLocked() []api.MemberStatus {
 	return members
 }
 
+// neededToCommit reports whether a member is a voter without which the leader has no majority that can write.
+func neededToCommit(members []api.MemberStatus, id string) bool {
+	votes, voters, writing := false, 0, 0
+	for _, m := range members {
+		if !m.Votes() {
+			continue
+		}
+		if voters++; m.ID == id {
+			votes = true
+		} else if m.Up && (!m.DiskFull || m.Role == api.RoleLeader) { // the leader has the batch already
+			writing++
+		}
+	}
+	return votes && writing <= voters/2
+}
+
 // spareVoters returns by how many the voters that have caught up, have room, can be reached and are not stopping exceed a majority.
 // It does not count the one with the id without. No voter is spare while the leader cannot commit.
 func spareVoters(members []api.MemberStatus, without string) int {

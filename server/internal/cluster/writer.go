@@ -115,8 +115,12 @@ func (r *replica) store(w write) (err error) {
 	return err
 }
 
-// fullPause is the time between two tries to write to a full disk.
-const fullPause = 250 * time.Millisecond
+const (
+	// fullPause is the time between two tries to write to a full disk.
+	fullPause = 250 * time.Millisecond
+	// reservePatience is how long compaction may try to make room for a batch before the batch takes the reserve, which compaction uses too.
+	reservePatience = 3 * time.Second
+)
 
 // take writes a leader's batches, in place of those that the log has from their first index on.
 func (r *replica) take(first uint64, batches []wal.Entry) error {
@@ -147,6 +151,9 @@ func (r *replica) take(first uint64, batches []wal.Entry) error {
 }
 
 // takeWhenRoom repeats a batch that a full disk has refused.
+//
+// Disks can fill before the leader has blocked its publishers, as under a quota. The records that free space, such as acks or a higher
+// history floor, then come after the refused batch. So if nothing can be committed without this node, it spends its reserve to reach them.
 func (r *replica) takeWhenRoom(batch wal.Entry, err error) error {
 	stall := func(on bool) {
 		r.mu.Lock()
@@ -159,9 +166,12 @@ func (r *replica) takeWhenRoom(batch wal.Entry, err error) error {
 	}
 	defer stall(false)
 	r.logger.Warn("the disk is full; this node falls behind until it has room, or is started with an empty folder", "error", err)
-	for errors.Is(err, wal.ErrFull) && r.ctx.Err() == nil {
+	for began := time.Now(); errors.Is(err, wal.ErrFull) && r.ctx.Err() == nil; {
 		stall(true)
 		chans.Sleep(r.ctx, fullPause)
+		r.mu.Lock()
+		batch.Vital = time.Since(began) >= reservePatience && neededToCommit(r.viewLocked(), r.id.String())
+		r.mu.Unlock()
 		err = r.opening.follower.Take(batch)
 	}
 	return err
