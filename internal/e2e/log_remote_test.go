@@ -2,6 +2,7 @@ package e2e_test
 
 import (
 	"bytes"
+	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
@@ -14,6 +15,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
@@ -174,6 +176,19 @@ func TestReplayNeedsOnlyAMappedHTTPSPort(t *testing.T) {
 	c.WantBodies("q", body, body)
 }
 
+// messageTimes returns the times of the messages in a search's JSON lines. They have a fixed width, so they sort as text.
+func messageTimes(t *testing.T, lines string) (times []string) {
+	t.Helper()
+	for text := range strings.Lines(lines) {
+		var line struct{ Kind, Time string }
+		check(t, json.Unmarshal([]byte(text), &line))
+		if line.Kind == "publish" {
+			times = append(times, line.Time)
+		}
+	}
+	return times
+}
+
 func TestRemoteLogReachesEveryGroupThroughAnyNode(t *testing.T) {
 	t.Parallel()
 	const count = 2
@@ -188,6 +203,7 @@ func TestRemoteLogReachesEveryGroupThroughAnyNode(t *testing.T) {
 	}
 	for i := range 4 {
 		store(i)
+		time.Sleep(10 * time.Millisecond) // pause: the groups' times should alternate
 	}
 	// orders lists the bodies in JSON lines.
 	orders := func(lines string) (list string) {
@@ -204,17 +220,24 @@ func TestRemoteLogReachesEveryGroupThroughAnyNode(t *testing.T) {
 		}
 		return got.Stdout
 	}
-	if out := remote("log", "search", "order", "--queue", "q", "--json", "--limit", "3"); orders(out) != "321" {
+	// Groups are merged by the times in their logs. Their leaders' clocks differ a little, so that may not be the order of the confirms.
+	all := remote("log", "search", "order", "--json")
+	times := messageTimes(t, all)
+	if len(times) != 4 || !slices.IsSortedFunc(times, func(a, b string) int { return strings.Compare(b, a) }) {
+		t.Fatalf("search:\n%s", all)
+	}
+	out := remote("log", "search", "order", "--queue", "q", "--json", "--limit", "3")
+	if !slices.Equal(messageTimes(t, out), times[:3]) || strings.Contains(out, `"found":1,"searched":0`) {
 		t.Errorf("search:\n%s", out)
 	}
 	response, err := http.Get(strings.Replace(node.API, "//", "//guest:guest@", 1) + "/api/search?limit=3&selector=body.order%3E%3D0")
 	check(t, err)
 	defer response.Body.Close()
-	if out, _ := io.ReadAll(response.Body); orders(string(out)) != "321" {
+	if out, _ := io.ReadAll(response.Body); !slices.Equal(messageTimes(t, string(out)), times[:3]) {
 		t.Errorf("the API's search:\n%s", out)
 	}
 	hint := strings.Fields(strings.Split(remote("log", "search", "order"), "'")[1])
-	if got := brokertest.Run(t, hint[1:]...); !strings.Contains(got.Stdout, hostOfGroup(1)) {
+	if got := brokertest.Run(t, hint[1:]...); !strings.Contains(got.Stdout, hostOfGroup(int(orders(all)[0]-'0')%count)) {
 		t.Errorf("%q: %+v", hint, got)
 	}
 	if out := remote("log", "export", "-o", filepath.Join(t.TempDir(), "archive")); !strings.Contains(out, "4 messages") {
