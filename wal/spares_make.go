@@ -86,7 +86,8 @@ func (sp *sparePool) add(enough int) bool {
 			sp.log.logger.Warn("no disk space for another segment; writes will block when the current one is full", "cause", err)
 		}
 	case ready != nil:
-		sp.ready, sp.adoptsVital = append(sp.ready, ready), false
+		sp.ready = append(sp.ready, ready)
+		sp.adoptsVital = false // or further spares would go below Config.KeepFree before the adopter wakes
 		sp.reserveOwed = sp.reserveOwed && len(sp.ready) < readyReserve
 		if ready.size >= sp.wanted {
 			sp.wanted = 0
@@ -216,8 +217,8 @@ func (sp *sparePool) newJob() *pace.Job {
 }
 
 // checkFreeSpace fails like a full disk if a new file of this size would leave less free than Config.KeepFree. The first segment
-// of a run and the reserve are made in any case: without them consumers could not drain anything. The same goes for a reserve
-// file that was deleted to make room: its successor takes no more than it gave. See also [Entry.Vital].
+// of a run, the reserve and the spare for a vital [Entry] are made in any case: without them consumers could not drain anything.
+// The same goes for a reserve file that was deleted to make room: its successor takes no more than it gave.
 func (sp *sparePool) checkFreeSpace(size int64) error {
 	keep := sp.keepFree.Load()
 	if keep == 0 || sp.allocated <= readyReserve || sp.ignoresKeepFree() {

@@ -1,11 +1,14 @@
 package cluster_test
 
 import (
+	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/server/internal/rigs/simtest"
 )
@@ -41,31 +44,77 @@ func TestFullLeaderHandsOverAtOnceOnlyToANodeWithAmpleRoom(t *testing.T) {
 	}
 }
 
-// The disks fill before the leader hears of it, so a publish is stuck ahead of all records that could free space.
+// fillSuddenly fills the followers' disks before the leader hears of it, so that a publish is stuck ahead of all records that could free
+// space. It returns the bodies that were confirmed, the stuck one included.
+func fillSuddenly(s *simtest.Sim, followers []*simtest.Machine) (sent []string) {
+	leader := s.Leader()
+	for range 20 {
+		sent = append(sent, noise(9<<10))
+	}
+	leader.Send(sent...)
+	for _, m := range followers {
+		m.Free.Store(1)
+	}
+	s.Must(leader.Connect(func(c *simtest.Client) (err error) {
+		for err == nil && strings.Count(s.Logged(), "falls behind") < len(followers) {
+			sent = append(sent, noise(9<<10))
+			err = c.Publish("kept", sent[len(sent)-1], time.Minute)
+		}
+		return err
+	}))
+	return sent
+}
+
+// wantConsumersFreeSpace drains "kept", and waits until the machines' logs have shrunk.
+func wantConsumersFreeSpace(s *simtest.Sim, machines []*simtest.Machine, bodies []string) {
+	before := brokertest.LogBytes(s.T, machines[0].Data)
+	s.Must(s.Leader().Connect(func(c *simtest.Client) error {
+		s.Must(c.Subscribe("kept", len(bodies)))
+		for i, body := range bodies {
+			d, err := c.Receive(time.Minute)
+			if s.Must(err); d.Body != body {
+				s.Fatalf("delivery %d has the wrong body", i)
+			}
+			s.Must(c.Ack(d))
+		}
+		return nil
+	}))
+	for _, m := range machines {
+		s.Await("a smaller log on "+m.Name, func() bool { return brokertest.LogBytes(s.T, m.Data) < before/2 })
+	}
+}
+
 func TestClusterCommitsAfterTheFollowersThatItNeedsHaveFilledSuddenly(t *testing.T) {
-	for name, otherIsDown := range map[string]bool{"both are full": false, "the other is down": true} {
-		t.Run(name, func(t *testing.T) {
+	for _, then := range []string{"run on", "crash", "lose their indexes", "lose their leader"} {
+		t.Run("they "+then, func(t *testing.T) {
 			evenCluster(t, func(s *simtest.Sim) {
 				leader := s.Leader()
-				leader.Send("m")
 				followers := s.Others(leader)
-				if otherIsDown {
-					followers[1].Kill()
-					followers = followers[:1]
-					simtest.Pass(5 * time.Second)
-				}
-				for _, m := range followers {
-					m.Free.Store(1)
-				}
-				s.Must(leader.Connect(func(c *simtest.Client) (err error) {
-					for err == nil && strings.Count(s.Logged(), "falls behind") < len(followers) {
-						err = c.Publish("kept", noise(9<<10), time.Minute)
+				sent := fillSuddenly(s, followers)
+				switch then {
+				case "lose their leader":
+					leader.Kill()
+				case "crash", "lose their indexes":
+					for _, m := range followers {
+						if m.Kill(); then != "crash" {
+							s.Must(os.RemoveAll(filepath.Join(m.Data, "index")))
+						}
+						m.Start()
 					}
-					return err
-				}))
+				}
+				wantConsumersFreeSpace(s, followers, sent)
 			})
 		})
 	}
+}
+
+func TestClusterCommitsAfterItsOnlyFollowerHasFilledSuddenly(t *testing.T) {
+	evenCluster(t, func(s *simtest.Sim) {
+		followers := s.Others(s.Leader())
+		followers[1].Kill()
+		simtest.Pass(5 * time.Second)
+		wantConsumersFreeSpace(s, followers[:1], fillSuddenly(s, followers[:1]))
+	})
 }
 
 func TestFullFollowerKeepsItsReserveWhileTheOthersCommit(t *testing.T) {
@@ -77,10 +126,9 @@ func TestFullFollowerKeepsItsReserveWhileTheOthersCommit(t *testing.T) {
 			leader.Send(noise(9 << 10))
 		}
 		simtest.Pass(time.Minute)
-		for _, m := range leader.Status().Members {
-			if m.Name == full.Name && m.Lag == 0 {
-				t.Errorf("the full follower has caught up: %+v", m)
-			}
+		members := leader.Status().Members
+		if !slices.ContainsFunc(members, func(m api.MemberStatus) bool { return m.Name == full.Name && m.Lag > 0 }) {
+			t.Errorf("%s is not behind: %+v", full.Name, members)
 		}
 	})
 }

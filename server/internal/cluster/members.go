@@ -167,11 +167,16 @@ func (m *membership) removed() (ids []memberID) {
 	return ids
 }
 
-// spare returns by how many the voters for which ok is true exceed a majority. It is negative if they are none.
+// spare returns by how many the voters for which ok is true exceed a majority. It is negative if they are no majority.
 func (m *membership) spare(ok func(member) bool) int {
+	return overMajority(m.Members, func(x member) bool { return x.Voter }, ok)
+}
+
+// overMajority is [membership.spare] for any list of members.
+func overMajority[M any](members []M, votes, ok func(M) bool) int {
 	voters, good := 0, 0
-	for _, x := range m.Members {
-		if x.Voter {
+	for _, x := range members {
+		if votes(x) {
 			if voters++; ok(x) {
 				good++
 			}

@@ -77,18 +77,11 @@ func (r *replica) viewLocked() []api.MemberStatus {
 
 // neededToCommit reports whether a member is a voter without which the leader has no majority that can write.
 func neededToCommit(members []api.MemberStatus, id string) bool {
-	votes, voters, writing := false, 0, 0
-	for _, m := range members {
-		if !m.Votes() {
-			continue
-		}
-		if voters++; m.ID == id {
-			votes = true
-		} else if m.Up && (!m.DiskFull || m.Role == api.RoleLeader) { // the leader has the batch already
-			writing++
-		}
+	otherWrites := func(m api.MemberStatus) bool {
+		return m.ID != id && m.Up && (!m.DiskFull || m.Role == api.RoleLeader) // the leader has the batch already
 	}
-	return votes && writing <= voters/2
+	return slices.ContainsFunc(members, func(m api.MemberStatus) bool { return m.ID == id && m.Votes() }) &&
+		overMajority(members, api.MemberStatus.Votes, otherWrites) < 0
 }
 
 // spareVoters returns by how many the voters that have caught up, have room, can be reached and are not stopping exceed a majority.
@@ -97,13 +90,7 @@ func spareVoters(members []api.MemberStatus, without string) int {
 	if api.WhyStalled(members) != "" {
 		return -1
 	}
-	voters, good := 0, 0
-	for _, m := range members {
-		if m.Votes() {
-			if voters++; m.CaughtUp && !m.Stopping && !m.DiskFull && m.Unreachable == "" && m.RelayFault == "" && m.ID != without {
-				good++
-			}
-		}
-	}
-	return good - (voters/2 + 1)
+	return overMajority(members, api.MemberStatus.Votes, func(m api.MemberStatus) bool {
+		return m.CaughtUp && !m.Stopping && !m.DiskFull && m.Unreachable == "" && m.RelayFault == "" && m.ID != without
+	})
 }

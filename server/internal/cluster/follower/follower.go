@@ -30,7 +30,7 @@ type Config struct {
 	// CheckpointEvery and CheckpointBytes limit what a restart replays.
 	CheckpointEvery time.Duration
 	CheckpointBytes int64
-	// DiskFree is how many bytes stay free on the disk. Below that, Take returns wal.ErrFull.
+	// DiskFree is how many bytes stay free on the disk. Below that, Take returns wal.ErrFull unless the entry is vital.
 	DiskFree uint64
 	// AlarmFree returns the free bytes below which the node counts as full, and which compaction defends. The default is DiskFree.
 	AlarmFree func() uint64
