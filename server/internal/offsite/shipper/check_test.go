@@ -189,10 +189,9 @@ func TestMarkSparesTheNextTermFromReadingChunks(t *testing.T) {
 		n.start()
 		n.writeChunks(70)
 		n.stop()
-		before := n.bucket.gets.Load()
-		n.start()
-		if len(n.bases()) != 1 || n.bucket.gets.Load()-before > 25 || len(n.objects("0/alive/*")) != 1 {
-			t.Errorf("%d bases, %d downloads and the marks %q", len(n.bases()), n.bucket.gets.Load()-before, n.objects("0/alive/*"))
+		startWithFewDownloads(t, n)
+		if marks := n.objects("0/alive/*"); len(marks) != 1 {
+			t.Errorf("the marks are %q", marks)
 		}
 		n.stop()
 		must(t, os.Remove(n.objects("0/log/*")[5]))
@@ -209,12 +208,18 @@ func TestStartAfterACrashReadsFewChunks(t *testing.T) {
 		loseLastMark := n.snapshot()
 		n.stop()
 		loseLastMark()
-		before := n.bucket.gets.Load()
-		n.start()
-		if gets := n.bucket.gets.Load() - before; len(n.bases()) != 1 || gets > 25 {
-			t.Errorf("%d bases and %d downloads", len(n.bases()), gets)
-		}
+		startWithFewDownloads(t, n)
 	})
+}
+
+// startWithFewDownloads starts a node, which must continue its backup without reading many chunks.
+func startWithFewDownloads(t *testing.T, n *node) {
+	t.Helper()
+	before := n.bucket.gets.Load()
+	n.start()
+	if gets := n.bucket.gets.Load() - before; len(n.bases()) != 1 || gets > 25 {
+		t.Errorf("%d bases and %d downloads", len(n.bases()), gets)
+	}
 }
 
 func TestLargeBackupIsListedWholeLessOften(t *testing.T) {
