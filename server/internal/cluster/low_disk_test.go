@@ -72,7 +72,8 @@ func wantConsumersFreeSpace(s *simtest.Sim, machines []*simtest.Machine, bodies 
 		s.Must(c.Subscribe("kept", len(bodies)))
 		for i, body := range bodies {
 			d, err := c.Receive(time.Minute)
-			if s.Must(err); d.Body != body {
+			s.Must(err)
+			if d.Body != body {
 				s.Fatalf("delivery %d has the wrong body", i)
 			}
 			s.Must(c.Ack(d))
@@ -96,7 +97,8 @@ func TestClusterCommitsAfterTheFollowersThatItNeedsHaveFilledSuddenly(t *testing
 					leader.Kill()
 				case "crash", "lose their indexes":
 					for _, m := range followers {
-						if m.Kill(); then != "crash" {
+						m.Kill()
+						if then == "lose their indexes" {
 							s.Must(os.RemoveAll(filepath.Join(m.Data, "index")))
 						}
 						m.Start()
