@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/cold"
 	"github.com/millrace-mq/millrace/internal/dev/testsize"
 	"github.com/millrace-mq/millrace/internal/policy"
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -55,9 +57,12 @@ func (c *coldStream) send(n int) {
 func (c *coldStream) wantWhole() {
 	c.Helper()
 	simtest.Pass(15 * time.Second)
+	// A fragment expires as a whole, and a late upload may have put some of the newest 10 messages into the first.
+	mayKeepAll := slices.ContainsFunc(c.bucket.Objects(), func(o cold.Object) bool { return o.From == 0 && int(o.End.Offset) > c.sent-10 })
 	c.Must(c.Leader().Connect(func(client *simtest.Client) error {
 		logged := client.VHost().QueueNamed("s").AsStream().State()
-		if kept, local := c.sent-int(logged.Oldest()), c.sent-int(logged.First); kept < 10 || kept == c.sent || kept <= local || local > 8 {
+		kept, local := c.sent-int(logged.Oldest()), c.sent-int(logged.First)
+		if kept < 10 || kept == c.sent && !mayKeepAll || kept <= local || local > 8 {
 			return fmt.Errorf("the stream has %d messages, and the disks %d", kept, local)
 		}
 		consumer := &queue.Consumer{Tag: "t", Session: client.Session.Session, Limit: 100, Arguments: amqp.Table{"x-stream-offset": "first"}}
