@@ -176,17 +176,47 @@ func TestReplayNeedsOnlyAMappedHTTPSPort(t *testing.T) {
 	c.WantBodies("q", body, body)
 }
 
-// messageTimes returns the times of the messages in a search's JSON lines. They have a fixed width, so they sort as text.
-func messageTimes(t *testing.T, lines string) (times []string) {
+// timedOrder is a message with the body {"order":N}. Times have a fixed width, so they sort as text.
+type timedOrder struct {
+	time   string
+	number int
+}
+
+// readOrders returns the messages in JSON lines. It checks that no search has found more messages than it has searched.
+func readOrders(t *testing.T, lines string) (orders []timedOrder) {
 	t.Helper()
 	for text := range strings.Lines(lines) {
-		var line struct{ Kind, Time string }
+		var line struct {
+			Kind, Time, Body string
+			Found, Searched  int
+		}
+		if !strings.HasPrefix(text, "{") { // tail's warnings
+			continue
+		}
 		check(t, json.Unmarshal([]byte(text), &line))
+		if line.Searched < line.Found {
+			t.Errorf("more found than searched: %s", text)
+		}
 		if line.Kind == "publish" {
-			times = append(times, line.Time)
+			var body struct{ Order int }
+			check(t, json.Unmarshal([]byte(line.Body), &body))
+			orders = append(orders, timedOrder{line.Time, body.Order})
 		}
 	}
-	return times
+	return orders
+}
+
+// wantNewestOrders checks that JSON lines have the first n messages of all. Messages with the same time may be in any order.
+func wantNewestOrders(t *testing.T, lines string, all []timedOrder, n int) {
+	t.Helper()
+	got := readOrders(t, lines)
+	ok := len(got) == n
+	for i, o := range got {
+		ok = ok && o.time == all[i].time && slices.Contains(all, o) && !slices.Contains(got[:i], o)
+	}
+	if !ok {
+		t.Errorf("want the first %d of %v:\n%s", n, all, lines)
+	}
 }
 
 func TestRemoteLogReachesEveryGroupThroughAnyNode(t *testing.T) {
@@ -205,13 +235,6 @@ func TestRemoteLogReachesEveryGroupThroughAnyNode(t *testing.T) {
 		store(i)
 		time.Sleep(10 * time.Millisecond) // pause: the groups' times should alternate
 	}
-	// orders lists the bodies in JSON lines.
-	orders := func(lines string) (list string) {
-		for _, rest := range strings.Split(lines, `"body":"{\"order\":`)[1:] {
-			list += rest[:1]
-		}
-		return list
-	}
 	remote := func(args ...string) string {
 		t.Helper()
 		got := brokertest.Run(t, append(args, "--url", node.API)...)
@@ -221,23 +244,19 @@ func TestRemoteLogReachesEveryGroupThroughAnyNode(t *testing.T) {
 		return got.Stdout
 	}
 	// Groups are merged by the times in their logs. Their leaders' clocks differ a little, so that may not be the order of the confirms.
-	all := remote("log", "search", "order", "--json")
-	times := messageTimes(t, all)
-	if len(times) != 4 || !slices.IsSortedFunc(times, func(a, b string) int { return strings.Compare(b, a) }) {
-		t.Fatalf("search:\n%s", all)
+	all := readOrders(t, remote("log", "search", "order", "--json"))
+	if len(all) != 4 || !slices.IsSortedFunc(all, func(a, b timedOrder) int { return strings.Compare(b.time, a.time) }) {
+		t.Fatalf("search: %v", all)
 	}
-	out := remote("log", "search", "order", "--queue", "q", "--json", "--limit", "3")
-	if !slices.Equal(messageTimes(t, out), times[:3]) || strings.Contains(out, `"found":1,"searched":0`) {
-		t.Errorf("search:\n%s", out)
-	}
+	wantNewestOrders(t, remote("log", "search", "order", "--queue", "q", "--json", "--limit", "3"), all, 3)
 	response, err := http.Get(strings.Replace(node.API, "//", "//guest:guest@", 1) + "/api/search?limit=3&selector=body.order%3E%3D0")
 	check(t, err)
 	defer response.Body.Close()
-	if out, _ := io.ReadAll(response.Body); !slices.Equal(messageTimes(t, string(out)), times[:3]) {
-		t.Errorf("the API's search:\n%s", out)
-	}
+	lines, err := io.ReadAll(response.Body)
+	check(t, err)
+	wantNewestOrders(t, string(lines), all, 3)
 	hint := strings.Fields(strings.Split(remote("log", "search", "order"), "'")[1])
-	if got := brokertest.Run(t, hint[1:]...); !strings.Contains(got.Stdout, hostOfGroup(int(orders(all)[0]-'0')%count)) {
+	if got := brokertest.Run(t, hint[1:]...); !strings.Contains(got.Stdout, hostOfGroup(all[0].number%count)) {
 		t.Errorf("%q: %+v", hint, got)
 	}
 	if out := remote("log", "export", "-o", filepath.Join(t.TempDir(), "archive")); !strings.Contains(out, "4 messages") {
@@ -254,8 +273,12 @@ func TestRemoteLogReachesEveryGroupThroughAnyNode(t *testing.T) {
 		awaitTail(t, tail, fmt.Sprintf(`\":%d}`, i))
 	}
 	code := tail.Stop(brokertest.Timeout)
-	seen := slices.Sorted(slices.Values([]byte(orders(tail.Output.String()))))
-	if code != 0 || !bytes.HasPrefix(seen, []byte("011234")) { // store may have repeated the later ones
+	var seen []int
+	for _, o := range readOrders(t, tail.Output.String()) {
+		seen = append(seen, o.number)
+	}
+	slices.Sort(seen)
+	if want := []int{0, 1, 1, 2, 3, 4}; code != 0 || !slices.Equal(seen[:min(len(seen), len(want))], want) { // store may have repeated the later ones
 		t.Errorf("exit code %d:\n%s", code, tail.Output.String())
 	}
 }

@@ -274,7 +274,7 @@ func (s *mergedSearch) summary(kind string) object {
 		o["history_gap"] = s.gap
 	}
 	if searched > 0 { // only administrators learn it
-		o["searched"] = max(searched, int64(s.found)) // a group's count is that of its last progress line
+		o["searched"] = searched
 	}
 	if len(s.next) > 0 {
 		o["resume"] = s.resume()

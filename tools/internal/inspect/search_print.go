@@ -145,7 +145,6 @@ func (o *searchOutput) event(g *groupSearch) error {
 		return o.progress(g.group, g.head.progress)
 	}
 	g.totals.Found++
-	g.totals.Searched = max(g.totals.Searched, g.totals.Found) // the limit may end the search before its next progress report
 	return o.message(g.group, g.head.message)
 }
 

@@ -87,6 +87,11 @@ func (s *searcher) run() error {
 // showAll shows the hits of a file, newest first, and reports whether that ends the search. more says that the limit has cut off others,
 // and hasOlder that there is more to search.
 func (s *searcher) showAll(hits []searchHit, more, hasOlder bool) (ended bool, _ error) {
+	if len(hits) > 0 { // a merge of several logs may stop at any result, and then needs the count that includes it
+		if err := s.emitProgress(); err != nil {
+			return true, err
+		}
+	}
 	for _, hit := range slices.Backward(hits) {
 		if s.limit > 0 && s.found >= s.limit {
 			return true, nil
@@ -101,11 +106,15 @@ func (s *searcher) showAll(hits []searchHit, more, hasOlder bool) (ended bool, _
 	return more || s.filter.Done() || s.limit > 0 && s.found >= s.limit && hasOlder, nil
 }
 
-// report passes on the progress, and returns an error if the search must stop.
+// report passes on the progress if that is due, and returns an error if the search must stop.
 func (s *searcher) report() error {
 	if err := s.log.Interrupted(); err != nil || time.Since(s.reported) < progressEvery {
 		return err
 	}
+	return s.emitProgress()
+}
+
+func (s *searcher) emitProgress() error {
 	defer func() { s.reported = time.Now() }() // emit waits while other groups are searched
 	return s.emit(searchEvent{progress: &searchProgress{"progress", 100 * s.done / max(s.total, 1), s.searched, s.next, render.Time{Time: s.reached}, s.done, s.total}})
 }

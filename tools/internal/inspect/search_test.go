@@ -15,25 +15,30 @@ import (
 type searchLine struct {
 	Kind      string
 	LSN, Next segment.LSN
+	Searched  int
 	Queues    []string
 	Body      string
 	Truncated bool `json:"body_truncated"`
 }
 
-// searchLog returns the messages that a search prints, and its last line.
+// searchLog returns the messages that a search prints, and its last line. It checks that each message was counted before it is printed,
+// because a merge of several logs may stop there.
 func searchLog(t *testing.T, data string, args ...string) (messages []searchLine, end searchLine) {
 	t.Helper()
 	code, out, errOut := logtest.Run(t, append([]string{"search", "--data", data, "--json", "--progress"}, args...)...)
 	if code != 0 || !strings.HasPrefix(out, `{"kind":"progress"`) {
 		t.Fatalf("%q: exit code %d: %s%s", args, code, out, errOut)
 	}
+	searched := 0
 	for line := range strings.Lines(out) {
 		end = searchLine{}
 		if err := json.Unmarshal([]byte(line), &end); err != nil {
 			t.Fatal(err)
 		}
-		if end.Kind == "publish" {
-			messages = append(messages, end)
+		if end.Kind != "publish" {
+			searched = end.Searched
+		} else if messages = append(messages, end); len(messages) > searched {
+			t.Fatalf("%q: result %d follows a report of %d messages searched", args, len(messages), searched)
 		}
 	}
 	return messages, end
