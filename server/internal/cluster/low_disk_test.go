@@ -67,7 +67,10 @@ func fillSuddenly(s *simtest.Sim, followers []*simtest.Machine) (sent []string) 
 
 // wantConsumersFreeSpace drains "kept", and waits until the machines' logs have shrunk.
 func wantConsumersFreeSpace(s *simtest.Sim, machines []*simtest.Machine, bodies []string) {
-	before := brokertest.LogBytes(s.T, machines[0].Data)
+	before := make(map[string]int64)
+	for _, m := range machines {
+		before[m.Name] = brokertest.LogBytes(s.T, m.Data)
+	}
 	s.Must(s.Leader().Connect(func(c *simtest.Client) error {
 		s.Must(c.Subscribe("kept", len(bodies)))
 		for i, body := range bodies {
@@ -81,7 +84,7 @@ func wantConsumersFreeSpace(s *simtest.Sim, machines []*simtest.Machine, bodies 
 		return nil
 	}))
 	for _, m := range machines {
-		s.Await("a smaller log on "+m.Name, func() bool { return brokertest.LogBytes(s.T, m.Data) < before/2 })
+		s.Await("a smaller log on "+m.Name, func() bool { return brokertest.LogBytes(s.T, m.Data) < before[m.Name]/2 })
 	}
 }
 

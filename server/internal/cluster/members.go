@@ -167,13 +167,13 @@ func (m *membership) removed() (ids []memberID) {
 	return ids
 }
 
-// spare returns by how many the voters for which ok is true exceed a majority. It is negative if they are no majority.
+// spare is [OverMajority] for the group's members.
 func (m *membership) spare(ok func(member) bool) int {
-	return overMajority(m.Members, func(x member) bool { return x.Voter }, ok)
+	return OverMajority(m.Members, func(x member) bool { return x.Voter }, ok)
 }
 
-// overMajority is [membership.spare] for any list of members.
-func overMajority[M any](members []M, votes, ok func(M) bool) int {
+// OverMajority returns by how many the voters for which ok is true exceed a majority. It is negative if they are no majority.
+func OverMajority[M any](members []M, votes, ok func(M) bool) int {
 	voters, good := 0, 0
 	for _, x := range members {
 		if votes(x) {

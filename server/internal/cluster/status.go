@@ -81,7 +81,7 @@ func neededToCommit(members []api.MemberStatus, id string) bool {
 		return m.ID != id && m.Up && (!m.DiskFull || m.Role == api.RoleLeader) // the leader has the batch already
 	}
 	return slices.ContainsFunc(members, func(m api.MemberStatus) bool { return m.ID == id && m.Votes() }) &&
-		overMajority(members, api.MemberStatus.Votes, otherWrites) < 0
+		OverMajority(members, api.MemberStatus.Votes, otherWrites) < 0
 }
 
 // spareVoters returns by how many the voters that have caught up, have room, can be reached and are not stopping exceed a majority.
@@ -90,7 +90,7 @@ func spareVoters(members []api.MemberStatus, without string) int {
 	if api.WhyStalled(members) != "" {
 		return -1
 	}
-	return overMajority(members, api.MemberStatus.Votes, func(m api.MemberStatus) bool {
+	return OverMajority(members, api.MemberStatus.Votes, func(m api.MemberStatus) bool {
 		return m.CaughtUp && !m.Stopping && !m.DiskFull && m.Unreachable == "" && m.RelayFault == "" && m.ID != without
 	})
 }

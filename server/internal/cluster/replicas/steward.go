@@ -117,21 +117,10 @@ func isUp(members []api.MemberStatus, name string) bool {
 
 // needs reports whether the other voters that have caught up fall short of a majority. With gone, the node's own vote no longer counts.
 func needs(members []api.MemberStatus, name string, gone bool) bool {
-	voters, good, voter := 0, 0, false
-	for _, m := range members {
-		switch {
-		case !m.Votes():
-		case m.Name == name:
-			if voter = true; !gone {
-				voters++
-			}
-		case m.CaughtUp:
-			voters, good = voters+1, good+1
-		default:
-			voters++
-		}
-	}
-	return voter && good <= voters/2
+	isVoter := slices.ContainsFunc(members, func(m api.MemberStatus) bool { return m.Name == name && m.Votes() })
+	votes := func(m api.MemberStatus) bool { return m.Votes() && (!gone || m.Name != name) }
+	otherCaughtUp := func(m api.MemberStatus) bool { return m.CaughtUp && m.Name != name }
+	return isVoter && cluster.OverMajority(members, votes, otherCaughtUp) < 0
 }
 
 // neededBy returns a group above 0 that may lose its majority without a node, or 0. No group depends on a node that is down.
