@@ -1,6 +1,7 @@
 package frontend
 
 import (
+	"bytes"
 	"sync"
 	"time"
 
@@ -120,6 +121,17 @@ func (o *Outbox) AddCancel(encode func(dst []byte) []byte) {
 // AddConfirm adds a confirm.
 func (o *Outbox) AddConfirm(encode func(dst []byte) []byte) {
 	o.update(func() { o.targetLocked(&o.mu.confirms).add(encode) })
+}
+
+// AddConfirms is AddConfirm for encoded frames, which it copies. A long run is sent straight from that copy. Otherwise it would grow
+// the outbox's buffer and the writer's beyond keepBuffer, and both would be allocated again for every sync.
+func (o *Outbox) AddConfirms(frames []byte) {
+	if len(frames) <= keepBuffer/2 {
+		o.AddConfirm(func(dst []byte) []byte { return append(dst, frames...) })
+		return
+	}
+	block := bytes.Clone(frames)
+	o.update(func() { o.targetLocked(&o.mu.confirms).addEncoded(block) })
 }
 
 // AddReturn is AddEncoded for a returned message, which keeps its place among the confirms.

@@ -55,6 +55,17 @@ func TestRepeatedIDsAreConfirmedAndNotStored(t *testing.T) {
 	})
 }
 
+// The confirms of the large frames bypass the connection's buffers.
+func TestLargeAndSmallRunsOfConfirmsArriveInOrder(t *testing.T) {
+	s := startStreams(t, nil)
+	p, end := s.publisher("a"), 0
+	for _, n := range []int{3, 25_000, 3, 25_000, 25_000, 3} {
+		p.Publish(numbered(end, end+n)...)
+		end += n
+	}
+	equal(t, "sequence", p.Must(wire.QuerySequence, "a", events).Uint64(), uint64(end-1))
+}
+
 func TestRacingPublishersOfOneNameStoreEachIDOnce(t *testing.T) {
 	s := startStreams(t, nil)
 	const total = 420

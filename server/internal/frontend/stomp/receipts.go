@@ -71,7 +71,7 @@ func (c *conn) Confirm(_ uint16, seq uint64, _ bool) {
 		size += r.pending[n].size
 	}
 	// This is the promise. The term's Safe has passed the persistent messages among these: an fdatasync has covered them.
-	c.Out.AddConfirm(func(dst []byte) []byte { return append(dst, r.frames[:size]...) })
+	c.Out.AddConfirms(r.frames[:size])
 	r.frames, r.pending = r.frames[:copy(r.frames, r.frames[size:])], slices.Delete(r.pending, 0, n)
 }
 

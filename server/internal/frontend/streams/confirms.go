@@ -72,7 +72,7 @@ func (c *conn) Confirm(_ uint16, seq uint64, _ bool) {
 		return
 	}
 	// This is the promise. The term's Safe has passed these bundles, and the originals of their duplicates: an fdatasync has covered them.
-	c.Out.AddConfirm(func(dst []byte) []byte { return append(dst, cf.frames[:size]...) })
+	c.Out.AddConfirms(cf.frames[:size])
 	cf.frames, cf.pending = cf.frames[:copy(cf.frames, cf.frames[size:])], slices.Delete(cf.pending, 0, n)
 }
 
