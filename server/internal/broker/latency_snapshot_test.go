@@ -4,19 +4,21 @@ import (
 	"fmt"
 	"os"
 	"runtime"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
 
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/rigs/coretest"
 	"github.com/millrace-mq/millrace/wal"
 )
 
-// Beside thousands of queues segments begin with a topology snapshot of them now and then, and queues come and go all the time. None
-// of these topology snapshots is written with the append lock held, and each tells all.
-func TestTopologySnapshotOfManyQueuesHoldsNobodyUp(t *testing.T) {
-	var longest atomic.Int64 // write with the append lock held
+// Thousands of queues exist, and some come and go all the time. No topology snapshot may be written with the append lock held, and each
+// must be complete.
+func TestTopologySnapshotOfManyQueuesDoesNotBlockAppends(t *testing.T) {
+	var longest atomic.Int64 // the longest write with the append lock held
 	disk := wal.Disk{WriteAt: func(file *os.File, p []byte, at int64) (int, error) {
 		callers := make([]uintptr, 20)
 		frames := runtime.CallersFrames(callers[:runtime.Callers(2, callers)])
@@ -37,12 +39,15 @@ func TestTopologySnapshotOfManyQueuesHoldsNobodyUp(t *testing.T) {
 		c.DiscardQueue(fmt.Sprint("millrace-bench.idle.", i))
 		f.Traffic(100)
 	}
-	if longest.Load() > 256<<10 { // what has changed since; the whole is twice as long
+	if longest.Load() > 256<<10 { // allows for the latest changes; a whole snapshot is twice as long
 		t.Errorf("%d bytes written at once with the append lock held", longest.Load())
 	}
-	want := f.TopologyEntries()
+	declared := func() []string { // files are still being deleted, so the history floor may rise at any time
+		return slices.DeleteFunc(f.TopologyEntries(), func(entry string) bool { return strings.Contains(entry, schema.RaiseFloor) })
+	}
+	want := declared()
 	f.Crash(coretest.LoseIndex)
-	if got := f.TopologyEntries(); len(got) != len(want) {
-		t.Errorf("%d entries after a start without the index, %d before", len(got), len(want))
+	if got := declared(); !slices.Equal(got, want) {
+		t.Errorf("the topology differs after a start without the index: %d entries, %d before", len(got), len(want))
 	}
 }
