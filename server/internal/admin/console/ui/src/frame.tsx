@@ -40,6 +40,7 @@ interface Place {
   apart?: boolean; // separated from the entry above
 }
 
+// A page that shows one of several things needs a key. Otherwise an open dialog would pass to the next one.
 const places: Place[] = [
   { name: '', title: 'Overview', page: () => <OverviewPage /> },
   {
@@ -62,15 +63,15 @@ const places: Place[] = [
     name: 'connections',
     title: 'Connections',
     count: (o) => o.object_totals.connections,
-    page: ([name]) => (name ? <ConnectionPage name={name} /> : <Connections />),
+    page: ([name]) => (name ? <ConnectionPage key={name} name={name} /> : <Connections />),
   },
   {
     name: 'channels',
     title: 'Channels',
     count: (o) => o.object_totals.channels,
-    page: ([name]) => (name ? <ChannelPage name={name} /> : <Channels />),
+    page: ([name]) => (name ? <ChannelPage key={name} name={name} /> : <Channels />),
   },
-  { name: 'mqtt', title: 'MQTT', page: ([list]) => <MQTTPage list={list || 'sessions'} /> },
+  { name: 'mqtt', title: 'MQTT', page: ([list]) => <MQTTPage key={list} list={list || 'sessions'} /> },
   { name: 'transactions', title: 'Transactions', page: () => <Transactions /> },
   { name: 'search', title: 'Search', page: () => <SearchPage /> },
   { name: 'audit', title: 'Audit trail', page: () => <AuditPage /> },

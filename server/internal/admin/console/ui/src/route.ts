@@ -1,5 +1,5 @@
 // The URL after # selects the page. It has the same form as in RabbitMQ's management UI, so existing links keep working.
-import { useEffect, useState } from 'preact/hooks';
+import { useLayoutEffect, useState } from 'preact/hooks';
 import { path } from './api';
 
 export interface Route {
@@ -32,7 +32,8 @@ function decoded(part: string): string {
 
 export function useRoute(): Route {
   const [route, change] = useState(current);
-  useEffect(() => {
+  // An ordinary effect runs after the next paint, and would miss a change before it.
+  useLayoutEffect(() => {
     const follow = () => change(current());
     addEventListener('hashchange', follow);
     return () => removeEventListener('hashchange', follow);

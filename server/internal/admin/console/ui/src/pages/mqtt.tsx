@@ -269,7 +269,6 @@ export function MQTTPage({ list }: { list: string }) {
       {shown && (
         <div class="panel">
           <LiveTable
-            key={list}
             from={listOf(`mqtt-${list}`, scope)}
             fields={shown.fields}
             parameters={{ decode_as: decodeAs() ?? '' }}

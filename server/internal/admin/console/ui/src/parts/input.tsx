@@ -1,4 +1,4 @@
-import { useEffect, useRef } from 'preact/hooks';
+import { useLayoutEffect, useRef } from 'preact/hooks';
 
 interface Props {
   label: string; // for screen readers
@@ -13,7 +13,8 @@ interface Props {
 /** Input shows a value from the URL. It follows changes of the URL, except while the user's typing causes them. */
 export function Input({ label, value, name, search, onInput, ...others }: Props) {
   const input = useRef<HTMLInputElement>(null);
-  useEffect(() => {
+  // An ordinary effect runs after the next paint, and would overwrite what was typed before it.
+  useLayoutEffect(() => {
     if (input.current && !(onInput && input.current === document.activeElement)) input.current.value = value;
   }, [value]);
   return (

@@ -13,6 +13,7 @@ export default async function ({
   region,
   row,
   open,
+  heading,
   seen,
   accessible,
   eventually,
@@ -72,6 +73,33 @@ export default async function ({
     await row(/invoices/).waitFor();
     await field('Filter queues by name').fill('(');
     await seen('not a valid regular expression');
+  });
+
+  await step('follows an address that changes before the page is painted', async () => {
+    await open('users');
+    await heading('Users');
+    await page.evaluate(() => {
+      new MutationObserver((_, observer) => {
+        observer.disconnect();
+        history.replaceState(null, '', '#/queues?name=invoices');
+        dispatchEvent(new HashChangeEvent('hashchange'));
+      }).observe(document.querySelector('.page'), { childList: true });
+      location.hash = '#/queues';
+    });
+    await eventually(async () => (await field('Filter queues by name').inputValue()) === 'invoices');
+  });
+
+  await step('keeps what is typed before a search is painted', async () => {
+    await open('search');
+    await field('Search for').evaluate((input) => {
+      new MutationObserver((_, observer) => {
+        observer.disconnect();
+        input.value = 'second';
+      }).observe(input.form, { childList: true, subtree: true });
+    });
+    await search('first');
+    await seen('No message matches');
+    assert.equal(await field('Search for').inputValue(), 'second');
   });
 
   await step('says how it read the search box', async () => {

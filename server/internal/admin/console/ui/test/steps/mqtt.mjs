@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { mqttClient } from '../clients.mjs';
 
-export default async function ({ step, broker, api, dialog, button, field, region, row, open, seen, accessible }) {
+export default async function ({ step, page, broker, api, dialog, button, field, region, row, open, seen, accessible }) {
   await step('shows the client ID, version and keep-alive of an MQTT connection', async () => {
     const device = await mqttClient(await broker.mqttPort(), 'meter-7', 300);
     device.subscribe('plant/#');
@@ -47,6 +47,16 @@ export default async function ({ step, broker, api, dialog, button, field, regio
     await seen('Message published.');
     await open('queues/%2F/readings');
     await seen('1 ready');
+  });
+
+  await step('drops an open dialog when the browser goes back to another list', async () => {
+    await open('mqtt/sessions');
+    await open('mqtt/retained');
+    await button('Delete old/1').click();
+    await dialog.waitFor();
+    await page.goBack();
+    await button('Delete meter-7').waitFor();
+    await dialog.waitFor({ state: 'detached' });
   });
 
   await step('deletes retained messages and sessions of MQTT', async () => {

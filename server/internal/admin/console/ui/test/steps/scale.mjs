@@ -1,4 +1,5 @@
 // Many queues.
+import assert from 'node:assert/strict';
 
 export default async function ({ step, page, context, broker, url, api, open, measured }) {
   await step('scrolls through 10,000 queues', async () => {
@@ -54,9 +55,8 @@ export default async function ({ step, page, context, broker, url, api, open, me
     await page.waitForTimeout(2000);
     const before = broker.processorTime();
     await page.waitForTimeout(10_000);
-    measured.push([
-      'idle broker with that list open',
-      `${(((broker.processorTime() - before) / 10) * 100).toFixed(2)} % of a CPU`,
-    ]);
+    const percent = ((broker.processorTime() - before) / 10) * 100;
+    measured.push(['idle broker with that list open', `${percent.toFixed(2)} % of a CPU`]);
+    assert.ok(percent < 20, `the idle broker used ${percent} % of a CPU`);
   });
 }
