@@ -49,15 +49,14 @@ const places: Place[] = [
     count: (o) => o.object_totals.queues,
     page: ([vhost, name, part]) => {
       const Page = part === 'messages' ? QueueMessages : QueuePage;
-      return vhost && name ? <Page key={`${vhost}/${name}`} vhost={vhost} name={name} /> : <Queues />;
+      return vhost && name ? <Page key={href(vhost, name)} vhost={vhost} name={name} /> : <Queues />;
     },
   },
   {
     name: 'exchanges',
     title: 'Exchanges',
     count: (o) => o.object_totals.exchanges,
-    page: ([vhost, name]) =>
-      vhost && name ? <ExchangePage key={`${vhost}/${name}`} vhost={vhost} name={name} /> : <Exchanges />,
+    page: ([vhost, name]) => (vhost && name ? <ExchangePage key={href(vhost, name)} vhost={vhost} name={name} /> : <Exchanges />),
   },
   {
     name: 'connections',
@@ -71,7 +70,7 @@ const places: Place[] = [
     count: (o) => o.object_totals.channels,
     page: ([name]) => (name ? <ChannelPage key={name} name={name} /> : <Channels />),
   },
-  { name: 'mqtt', title: 'MQTT', page: ([list]) => <MQTTPage key={list} list={list || 'sessions'} /> },
+  { name: 'mqtt', title: 'MQTT', page: ([list]) => <MQTTPage list={list || 'sessions'} /> },
   { name: 'transactions', title: 'Transactions', page: () => <Transactions /> },
   { name: 'search', title: 'Search', page: () => <SearchPage /> },
   { name: 'audit', title: 'Audit trail', page: () => <AuditPage /> },

@@ -1,5 +1,5 @@
 // API responses that stay up to date. One event stream carries everything on the page, and is closed while the page is hidden.
-import { useEffect, useReducer } from 'preact/hooks';
+import { useLayoutEffect, useReducer } from 'preact/hooks';
 import { Failure, pieces, reason, request } from './api';
 import { parseAnswer } from './exact';
 
@@ -119,8 +119,8 @@ export interface Live<T> {
 /** useAllLive keeps the responses to GET requests up to date. Empty addresses are skipped. */
 export function useAllLive<T>(gets: string[]): Live<T>[] {
   const [, changed] = useReducer((n: number) => n + 1, 0);
-  // the addresses are compared by their text
-  useEffect(() => {
+  // An ordinary effect runs after the next paint, and would miss an answer before it. The addresses are compared by their text.
+  useLayoutEffect(() => {
     const notify = () => changed(undefined);
     const mine = gets.filter(Boolean).map(answerTo);
     for (const answer of mine) answer.readers.add(notify);

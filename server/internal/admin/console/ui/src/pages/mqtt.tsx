@@ -47,7 +47,14 @@ interface Deletion {
   warning: string;
 }
 
-const lists: Record<string, { title: string; fields: string; columns: Column<Row>[]; deletion?: Deletion }> = {
+interface List {
+  title: string;
+  fields: string;
+  columns: Column<Row>[];
+  deletion?: Deletion;
+}
+
+const lists: Record<string, List> = {
   sessions: {
     title: 'Sessions',
     deletion: {
@@ -241,12 +248,44 @@ function AskToDelete({ list, deletion, asked, onClose }: AskProps) {
   );
 }
 
-/** MQTTPage shows one of the lists. */
-export function MQTTPage({ list }: { list: string }) {
+function DeleteMany({ list, deletion }: { list: string; deletion: Deletion }) {
+  const [open, setOpen] = useState(false);
+  return (
+    <>
+      <button type="button" class="btn danger" onClick={() => setOpen(true)}>
+        Delete many…
+      </button>
+      {open && <AskToDelete list={list} deletion={deletion} asked="many" onClose={() => setOpen(false)} />}
+    </>
+  );
+}
+
+function Rows({ list, of: { title, fields, columns, deletion } }: { list: string; of: List }) {
   const scope = useScope();
+  const [asked, ask] = useState<Row>();
+  return (
+    <>
+      {deletion && asked && <AskToDelete list={list} deletion={deletion} asked={asked} onClose={() => ask(undefined)} />}
+      <div class="panel">
+        <LiveTable
+          from={listOf(`mqtt-${list}`, scope)}
+          fields={fields}
+          parameters={{ decode_as: decodeAs() ?? '' }}
+          expressionOf={list === 'retained' ? filterExpression : undefined}
+          columns={deletion ? [...columns, deleteColumn(deletion, ask)] : columns}
+          id={(row) => JSON.stringify([row.vhost, row.client_id, row.filter, row.topic])}
+          nameOf={(row) => row.topic ?? row.client_id}
+          label={title}
+          empty={`No ${title.toLowerCase()}.`}
+        />
+      </div>
+    </>
+  );
+}
+
+/** MQTTPage shows one of the lists. Only the parts with dialogs have a key, so the links between the lists keep the focus. */
+export function MQTTPage({ list }: { list: string }) {
   const shown = Object.hasOwn(lists, list) ? lists[list] : undefined;
-  const deletion = shown?.deletion;
-  const [asked, ask] = useState<Row | 'many'>();
   return (
     <>
       <Head title="MQTT">
@@ -259,28 +298,9 @@ export function MQTTPage({ list }: { list: string }) {
           label="Filter by client ID or topic"
           placeholder={list === 'retained' ? 'Topic or filter' : 'Client ID or topic'}
         />
-        {deletion && (
-          <button type="button" class="btn danger" onClick={() => ask('many')}>
-            Delete many…
-          </button>
-        )}
+        {shown?.deletion && <DeleteMany key={list} list={list} deletion={shown.deletion} />}
       </Head>
-      {deletion && asked && <AskToDelete list={list} deletion={deletion} asked={asked} onClose={() => ask(undefined)} />}
-      {shown && (
-        <div class="panel">
-          <LiveTable
-            from={listOf(`mqtt-${list}`, scope)}
-            fields={shown.fields}
-            parameters={{ decode_as: decodeAs() ?? '' }}
-            expressionOf={list === 'retained' ? filterExpression : undefined}
-            columns={deletion ? [...shown.columns, deleteColumn(deletion, ask)] : shown.columns}
-            id={(row) => JSON.stringify([row.vhost, row.client_id, row.filter, row.topic])}
-            nameOf={(row) => row.topic ?? row.client_id}
-            label={shown.title}
-            empty={`No ${shown.title.toLowerCase()}.`}
-          />
-        </div>
-      )}
+      {shown && <Rows key={list} list={list} of={shown} />}
     </>
   );
 }

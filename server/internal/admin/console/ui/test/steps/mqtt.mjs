@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { mqttClient } from '../clients.mjs';
 
-export default async function ({ step, page, broker, api, dialog, button, field, region, row, open, seen, accessible }) {
+export default async function ({ step, page, broker, api, dialog, button, field, region, row, open, heading, seen, accessible }) {
   await step('shows the client ID, version and keep-alive of an MQTT connection', async () => {
     const device = await mqttClient(await broker.mqttPort(), 'meter-7', 300);
     device.subscribe('plant/#');
@@ -51,12 +51,41 @@ export default async function ({ step, page, broker, api, dialog, button, field,
 
   await step('drops an open dialog when the browser goes back to another list', async () => {
     await open('mqtt/sessions');
-    await open('mqtt/retained');
-    await button('Delete old/1').click();
+    for (const opener of ['Delete old/1', 'Delete many…']) {
+      await open('mqtt/retained');
+      await button('Delete old/1').waitFor();
+      await button(opener).click();
+      await dialog.waitFor();
+      await page.goBack();
+      await button('Delete meter-7').waitFor();
+      await dialog.waitFor({ state: 'detached' });
+    }
+  });
+
+  await step('keeps the focus on the link to another list', async () => {
+    await page.getByRole('link', { name: 'Retained messages' }).press('Enter');
+    await button('Delete old/1').waitFor();
+    assert.equal(await page.evaluate(() => document.activeElement.textContent), 'Retained messages');
+  });
+
+  await step('does not offer to close another connection when the browser goes back', async () => {
+    const names = ['meter-8', 'meter-9'];
+    const port = await broker.mqttPort();
+    const devices = await Promise.all(names.map((name) => mqttClient(port, name, 300)));
+    const connections = await api('GET', '/api/connections');
+    for (const name of names) {
+      const connection = connections.find(({ client_properties }) => client_properties.client_id === name);
+      await open(`connections/${encodeURIComponent(connection.name)}`);
+      await heading(name);
+    }
+    await button('Close…').click();
     await dialog.waitFor();
     await page.goBack();
-    await button('Delete meter-7').waitFor();
+    await heading('meter-8');
     await dialog.waitFor({ state: 'detached' });
+    for (const device of devices) device.close();
+    await api('DELETE', '/api/mqtt-sessions/%2F?client_id=meter-8');
+    await api('DELETE', '/api/mqtt-sessions/%2F?client_id=meter-9');
   });
 
   await step('deletes retained messages and sessions of MQTT', async () => {
