@@ -2,6 +2,7 @@ package protocoltest_test
 
 import (
 	"errors"
+	"fmt"
 	"net"
 	"net/url"
 	"slices"
@@ -153,6 +154,29 @@ func TestRefusedMessageGetsAnErrorAfterTheEarlierReceipts(t *testing.T) {
 	c.must(c.Ask(slices.Concat(encodeSTOMP(send+"1", ""), encodeSTOMP(send+"2", ""), encodeSTOMP(send+"3", ""))))
 	if f, ok := errors.AsType[*stomptest.Frame](c.Ask(nil)); !ok || f.Headers["receipt-id"] != "2" || !strings.Contains(f.Body, "full") {
 		t.Errorf("got %v, want a refusal of the second message", f)
+	}
+}
+
+// One sync releases many receipts. With long ids, such a run bypasses the connection's buffers.
+func TestLongAndShortRunsOfReceiptsArriveInOrder(t *testing.T) {
+	c := dialSTOMP(t, startSTOMP(t))
+	for round, size := range []int{1, 20_000, 1, 20_000, 20_000, 1} {
+		var frames []byte
+		ids := make([]string, 200)
+		for i := range ids {
+			ids[i] = fmt.Sprint(round, "-", i, "-", strings.Repeat("x", size))
+			frames = append(frames, encodeSTOMP("SEND destination=/queue/q persistent=true receipt="+ids[i], "")...)
+		}
+		sent := make(chan error, 1)
+		go func() { _, err := c.Write(frames); sent <- err }()
+		for _, id := range ids {
+			f, err := c.Next()
+			c.must(err)
+			if got := f.Headers["receipt-id"]; f.Command != "RECEIPT" || got != id {
+				t.Fatalf("got %s %.20q, want the receipt %.20q", f.Command, got, id)
+			}
+		}
+		c.must(<-sent)
 	}
 }
 
