@@ -241,12 +241,12 @@ func (m *mixedLoad) run() {
 	}
 }
 
-// declaredOnlyIn returns the entries of one broker's topology that another's lacks. Each running broker raises its own history floor, and
-// a replay may add redundant marks to a stream, so those entries are left out. The digests have covered them.
+// declaredOnlyIn returns the entries of one broker's topology that another's lacks. A replay may add redundant marks to a stream, so those
+// are left out. The digests have covered them, and the history floor.
 func declaredOnlyIn(f, other *coretest.Fixture) (entries []string) {
-	others := other.TopologyEntries()
-	for _, entry := range f.TopologyEntries() {
-		if !slices.Contains(others, entry) && !strings.Contains(entry, schema.RaiseFloor) && !strings.Contains(entry, schema.NoteStream) {
+	others := other.DeclaredEntries()
+	for _, entry := range f.DeclaredEntries() {
+		if !slices.Contains(others, entry) && !strings.Contains(entry, schema.NoteStream) {
 			entries = append(entries, strconv.Quote(entry))
 		}
 	}

@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/rigs/coretest"
 	"github.com/millrace-mq/millrace/wal"
@@ -42,12 +41,9 @@ func TestTopologySnapshotOfManyQueuesDoesNotBlockAppends(t *testing.T) {
 	if longest.Load() > 256<<10 { // allows for the latest changes; a whole snapshot is twice as long
 		t.Errorf("%d bytes written at once with the append lock held", longest.Load())
 	}
-	declared := func() []string { // files are still being deleted, so the history floor may rise at any time
-		return slices.DeleteFunc(f.TopologyEntries(), func(entry string) bool { return strings.Contains(entry, schema.RaiseFloor) })
-	}
-	want := declared()
+	want := f.DeclaredEntries()
 	f.Crash(coretest.LoseIndex)
-	if got := declared(); !slices.Equal(got, want) {
+	if got := f.DeclaredEntries(); !slices.Equal(got, want) {
 		t.Errorf("the topology differs after a start without the index: %d entries, %d before", len(got), len(want))
 	}
 }

@@ -3,6 +3,7 @@ package coretest
 import (
 	"context"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/schema"
@@ -105,7 +106,7 @@ func (f *Fixture) NextSnapshot(rebuilt bool) (batches []*segment.Batch) {
 	return batches
 }
 
-// TopologyEntries states all that there is but horizons and holds, an entry of a topology snapshot each, sorted.
+// TopologyEntries returns the entries of a topology snapshot, sorted, without horizons and holds.
 func (f *Fixture) TopologyEntries() (entries []string) {
 	v := f.Broker.Internals().Store.State.View()
 	v.Payloads(func(payload []byte) {
@@ -128,6 +129,11 @@ func (f *Fixture) TopologyEntries() (entries []string) {
 	})
 	slices.Sort(entries)
 	return entries
+}
+
+// DeclaredEntries is TopologyEntries without the history floor, which a running broker raises whenever it deletes a file.
+func (f *Fixture) DeclaredEntries() []string {
+	return slices.DeleteFunc(f.TopologyEntries(), func(entry string) bool { return strings.Contains(entry, schema.RaiseFloor) })
 }
 
 // Continuing is how many files of the log do not begin with a topology snapshot.
