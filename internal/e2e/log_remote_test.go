@@ -12,6 +12,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -190,9 +191,6 @@ func readOrders(t *testing.T, lines string) (orders []timedOrder) {
 			Kind, Time, Body string
 			Found, Searched  int
 		}
-		if !strings.HasPrefix(text, "{") { // tail's warnings
-			continue
-		}
 		check(t, json.Unmarshal([]byte(text), &line))
 		if line.Searched < line.Found {
 			t.Errorf("more found than searched: %s", text)
@@ -274,7 +272,8 @@ func TestRemoteLogReachesEveryGroupThroughAnyNode(t *testing.T) {
 	}
 	code := tail.Stop(brokertest.Timeout)
 	var seen []int
-	for _, o := range readOrders(t, tail.Output.String()) {
+	records := regexp.MustCompile(`(?m)^\{.*\n`).FindAllString(tail.Output.String(), -1) // without the warnings
+	for _, o := range readOrders(t, strings.Join(records, "")) {
 		seen = append(seen, o.number)
 	}
 	slices.Sort(seen)
