@@ -57,6 +57,7 @@ type mqttEnd struct {
 	address    string
 	subscribed func() bool
 	forbid     func() (undo func())
+	resent     func() int // nil for a broker that keeps to its window
 }
 
 func (m mqttWay) open(c *crossing) carrier {
@@ -82,7 +83,7 @@ func (m mqttWay) open(c *crossing) carrier {
 		k.arrived, k.fill = c.topicQueue()
 	}
 	if m.qos == 1 {
-		k.repeats = bridgePrefetch
+		k.repeats, k.resent = bridgePrefetch, from.resent
 	}
 	k.start = func() {} // it gets only later messages, so it runs already
 	k.change = func() {
@@ -151,6 +152,8 @@ func (c *crossing) mosquittoEnd() mqttEnd {
 			allow(usualTopic)
 			return func() { allow("#") }
 		},
+		// Mosquitto 2.0.11 exceeds its window of 20 when it has a backlog, and resends every message whose ack was lost. "d1" is the DUP flag.
+		resent: func() int { return logged("Sending PUBLISH to link (d1") },
 	}
 }
 

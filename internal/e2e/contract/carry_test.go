@@ -64,7 +64,8 @@ type carrier struct {
 	setAside func() []string      // the bodies that are set aside, which stay there
 	retry    func()               // all of them
 
-	repeats int // the most messages that one failure may repeat
+	repeats int        // the most messages that one failure may repeat
+	resent  func() int // replaces repeats if the source sets its own window: how many messages it has sent again
 }
 
 // parcel is a message of the table. Its body is its number, padded with spaces.
@@ -188,7 +189,9 @@ func (c *crossing) wantAcross(failures int, want []parcel) {
 		}
 		return len(want) == 0
 	})
-	if c.repeated > failures*c.repeats {
+	if failures > 0 && c.resent != nil {
+		c.await(fmt.Sprintf("a resend by the source for each of %d repeats", c.repeated), func() bool { return c.repeated <= c.resent() })
+	} else if c.repeated > failures*c.repeats {
 		c.t.Errorf("%d messages were repeated; want at most %d", c.repeated, failures*c.repeats)
 	}
 }
