@@ -16,8 +16,6 @@ const (
 	maxChunkBytes = 12 << 20
 	// maxChunkQueues bounds the queue ids of a chunk's records: a route set may stand for very many.
 	maxChunkQueues = 256 << 10
-	// linesAhead is how far ahead of a record the processor is asked to load. By itself it stops at the end of each page.
-	linesAhead = 4 << 10
 )
 
 // chunk is a range of one file's records. It belongs to a chunkReader while pending is not zero.
@@ -134,9 +132,7 @@ func (w *chunkReader) readRecords(k *chunk) bool {
 		if err != nil || len(k.records)+len(mapped) > maxChunkBytes {
 			return false
 		}
-		if ahead := at + linesAhead; len(mapped) < linesAhead && ahead+len(mapped) < len(data) {
-			requestLines(data[ahead : ahead+len(mapped)])
-		}
+		requestAhead(data, at, len(mapped))
 		record := k.keep(slot, mapped) // another process may overwrite the file, so the copy is checked and tested
 		if record.LSN() != lsn || !record.Valid() || !w.test(k, i, record) {
 			return false

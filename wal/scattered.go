@@ -50,11 +50,14 @@ func (c *copier) releaseCopies() {
 
 // fromDisk prepares the read of a record that may not be cached. It returns a checked copy, or nil if the caller must use the mapping.
 func (v *View) fromDisk(s *segmentFile, lsn segment.LSN, at int64, prefetched bool) segment.Record {
-	end := s.recordEnd(lsn, at)
+	end, follows := s.recordEnd(lsn, at), at == v.position
 	pages, file := s.pages(at, end), v.fileToCopy(s, at, end)
 	if file == nil {
 		if !prefetched {
 			v.load(pages)
+		}
+		if follows {
+			requestAhead(s.mapping.Bytes(), int(at), int(end-at))
 		}
 		return nil
 	}

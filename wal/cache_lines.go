@@ -1,0 +1,12 @@
+package wal
+
+// linesAhead is how far ahead of a record the processor is asked to load. By itself it stops at the end of each page.
+const linesAhead = 4 << 10
+
+// requestAhead is called for each record that is read in order. It starts to load as many bytes further on in data, so that their
+// checksum does not wait for memory.
+func requestAhead(data []byte, at, size int) {
+	if ahead := at + linesAhead; size < linesAhead && ahead+size < len(data) {
+		requestLines(data[ahead : ahead+size])
+	}
+}
