@@ -29,11 +29,21 @@ func Start(cmd *exec.Cmd) (*Process, error) {
 	if err := cmd.Start(); err != nil {
 		return nil, err
 	}
+	p.keepTimerPending()
 	go func() {
 		_ = cmd.Wait() // ProcessState has the result
 		close(p.Exited)
 	}()
 	return p, nil
+}
+
+// keepTimerPending works around a race in the runtime of Go 1.26 and 1.27. Stopping the world can miss a goroutine that has just entered
+// a system call, and all goroutines then stay stopped until that call returns or any timer expires. The wait for a child may never
+// return, and the only other timer is often the caller's timeout.
+func (p *Process) keepTimerPending() {
+	if p.Running() {
+		time.AfterFunc(100*time.Millisecond, p.keepTimerPending)
+	}
 }
 
 // PID returns the process id.
