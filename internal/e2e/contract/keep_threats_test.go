@@ -54,6 +54,10 @@ var threats = []threat{
 			disk.Fill(mib)
 		}
 		brokertest.Eventually(k.t, "free space", func() bool { return k.leastFree() > freeLimit })
+		brokertest.Eventually(k.t, "the end of the alarm", func() bool { // until then, a leader may hand over
+			_, err := k.do("GET /api/health/checks/alarms")
+			return err == nil
+		})
 		k.reconnect(other)
 		other.passThrough(little, "work")
 		k.wantNeighbourKeeps(other, 30)

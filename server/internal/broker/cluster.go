@@ -146,12 +146,13 @@ func (b *Broker) reportFault(err error) bool {
 
 // handOverIfFull asks for another leader if this node's disk has raised the alarm. A journal that waits for disk space does that too.
 func (b *Broker) handOverIfFull() {
-	switch {
-	case b.cfg.Cluster == nil || !b.alarms.OwnDiskFull():
-	case b.journal.full.Load(): // not even acks can be logged
+	if b.cfg.Cluster == nil {
+		return
+	}
+	if low := b.alarms.OwnDiskFull(); low && b.journal.full.Load() { // not even acks can be logged
 		b.cfg.Cluster.HandOver("its disk is full")
-	default:
-		b.cfg.Cluster.LowOnDisk()
+	} else {
+		b.cfg.Cluster.SetLowOnDisk(low)
 	}
 }
 

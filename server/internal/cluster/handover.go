@@ -208,7 +208,7 @@ func (o *opening) checkFitLocked() {
 		// The others are no majority, so the cluster depends on this disk whoever leads.
 	case o.opened == nil && time.Since(o.since) > slowOpen:
 		why = "its data folder does not open"
-	case o.opened == nil && r.own.DiskFull: // an open broker calls LowOnDisk
+	case o.opened == nil && r.own.DiskFull: // an open broker calls SetLowOnDisk
 		why = "its disk is full"
 	case o.syncLagLocked() > lastingDiskFault, o.disk.delays > lastingDiskFault/2:
 		why, r.gaveWayAt = "its disk is slow", time.Now()

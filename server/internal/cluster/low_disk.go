@@ -15,27 +15,34 @@ const (
 	reportAge = measureEvery + 2*reportEvery
 )
 
-// lowDisk is the latest period in which the leader's disk has blocked publishers.
-type lowDisk struct{ since, until time.Time }
+// lowDisk is the latest period in which the leader's disk has blocked publishers. Short gaps do not end the period, so a disk that hovers
+// around its limit does not restart the wait.
+type lowDisk struct {
+	since, until time.Time
+	active       bool // false in a gap, when there is no reason to hand over
+}
 
-func (d *lowDisk) note(now time.Time) {
+func (d *lowDisk) note(now time.Time, low bool) {
+	if d.active = low; !low {
+		return
+	}
 	if now.After(d.until) {
 		d.since = now
 	}
 	d.until = now.Add(unfitFor)
 }
 
-// LowOnDisk implements group.Cluster.
-func (o *opening) LowOnDisk() {
+// SetLowOnDisk implements group.Cluster.
+func (o *opening) SetLowOnDisk(low bool) {
 	o.replica.mu.Lock()
 	defer o.replica.mu.Unlock()
-	o.lowDisk.note(time.Now())
+	o.lowDisk.note(time.Now(), low)
 }
 
 // needsRoomOfLocked reports whether this node should hand over to a successor for lack of disk space.
 func (o *opening) needsRoomOfLocked(successor member) bool {
 	r, now := o.replica, time.Now()
-	if now.After(o.lowDisk.until) || o.lowDisk.until.Sub(o.lowDisk.since) < unfitFor+reportAge {
+	if !o.lowDisk.active || now.After(o.lowDisk.until) || o.lowDisk.until.Sub(o.lowDisk.since) < unfitFor+reportAge {
 		return false
 	}
 	if o.log == nil || r.peers[successor.ID].report.DiskFree >= r.cfg.DiskFree()+uint64(o.log.TotalsFrom(0).Bytes*ampleRoomPercent/100) {

@@ -44,6 +44,30 @@ func TestFullLeaderHandsOverAtOnceOnlyToANodeWithAmpleRoom(t *testing.T) {
 	}
 }
 
+// When all disks fill together, the leader has no successor until a follower has freed space. By then it may have done so itself.
+func TestLeaderThatHasFreedSpaceStays(t *testing.T) {
+	evenCluster(t, func(s *simtest.Sim) {
+		leader := s.Leader()
+		followers := s.Others(leader)
+		for _, m := range append(followers, leader) {
+			m.Free.Store(simtest.FreeLimit - 1)
+		}
+		simtest.Pass(15 * time.Second)
+		if !strings.Contains(s.Logged(), "publishers are blocked") {
+			s.Fatalf("the disks have raised no alarm")
+		}
+		leader.Free.Store(1 << 30)
+		simtest.Pass(2 * time.Second)
+		for _, m := range followers {
+			m.Free.Store(1 << 30)
+		}
+		simtest.Pass(15 * time.Second)
+		if s.Leader() != leader || strings.Contains(s.Logged(), "its disk is full") {
+			s.Fatalf("the leader has handed over, although its disk has room again")
+		}
+	})
+}
+
 // fillSuddenly fills the followers' disks before the leader hears of it, so that a publish is stuck ahead of all records that could free
 // space. It returns the bodies that were confirmed, the stuck one included.
 func fillSuddenly(s *simtest.Sim, followers []*simtest.Machine) (sent []string) {

@@ -138,9 +138,9 @@ type Cluster interface {
 	// HandOver asks for another leader, because this node cannot serve well. It does nothing if no other voter has caught up and has
 	// room. It does not block, and the caller may hold any lock.
 	HandOver(why string)
-	// LowOnDisk is HandOver for a disk that blocks only publishers, and must be repeated while it does. Unless another voter has much more
-	// room, the handover waits a while for compaction.
-	LowOnDisk()
+	// SetLowOnDisk is HandOver for a disk that blocks only publishers, and must be repeated while it does. Unless another voter has much
+	// more room, the handover waits a while for compaction. A call with false withdraws the request.
+	SetLowOnDisk(low bool)
 }
 
 // Cluster returns the term's cluster, or nil on a single node.

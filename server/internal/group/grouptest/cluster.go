@@ -121,8 +121,12 @@ func (c *Cluster) HandOver(why string) {
 	c.asked.handOvers = append(c.asked.handOvers, why)
 }
 
-// LowOnDisk implements group.Cluster.
-func (c *Cluster) LowOnDisk() { c.HandOver("its disk is full") }
+// SetLowOnDisk implements group.Cluster.
+func (c *Cluster) SetLowOnDisk(low bool) {
+	if low {
+		c.HandOver("its disk is full")
+	}
+}
 
 // SetLease gives or takes the lease.
 func (c *Cluster) SetLease(leased bool) {
