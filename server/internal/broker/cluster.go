@@ -32,7 +32,7 @@ func (b *Broker) clusterChanged() {
 func (b *Broker) watchCluster() {
 	for {
 		_, alarmsChanged := b.alarms.Look()
-		b.handOverIfFull()
+		b.reportDiskSpace()
 		if b.hasBegun.Load() {
 			_ = b.logKeeping() // a full disk changes the alarms, so it is tried again; other errors end the term
 		}
@@ -144,15 +144,16 @@ func (b *Broker) reportFault(err error) bool {
 	return false
 }
 
-// handOverIfFull asks for another leader if this node's disk has raised the alarm. A journal that waits for disk space does that too.
-func (b *Broker) handOverIfFull() {
+// reportDiskSpace asks for another leader while this node's disk raises the alarm, and withdraws the request afterwards. A journal that
+// waits for disk space raises the alarm too.
+func (b *Broker) reportDiskSpace() {
 	if b.cfg.Cluster == nil {
 		return
 	}
-	if low := b.alarms.OwnDiskFull(); low && b.journal.full.Load() { // not even acks can be logged
-		b.cfg.Cluster.HandOver("its disk is full")
-	} else {
-		b.cfg.Cluster.SetLowOnDisk(low)
+	low := b.alarms.OwnDiskFull()
+	b.cfg.Cluster.SetLowOnDisk(low)
+	if low && b.journal.Full() { // not even acks can be logged
+		b.cfg.Cluster.OutOfSpace()
 	}
 }
 

@@ -26,7 +26,7 @@ func (b *Broker) watchAlarms() {
 		b.alarms.WorkOff()
 		b.store.Reread()
 		b.clock.checkSystemTime()
-		b.handOverIfFull() // at every check, because no other node may have been ready before
+		b.reportDiskSpace() // at every check, because no other node may have been ready before
 		if b.alarms.Active()&alarm.Disk != 0 {
 			b.store.DiskIsLow()
 		}

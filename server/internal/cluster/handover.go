@@ -22,7 +22,7 @@ const (
 	slowOpen = time.Minute
 	// shortestTerm keeps nodes that are all unfit from passing the lead around quickly.
 	shortestTerm = 3 * time.Second
-	// unfitFor is how long a call of HandOver counts.
+	// unfitFor is how long a call of HandOver or OutOfSpace counts.
 	unfitFor = 2 * shortestTerm
 )
 

@@ -19,10 +19,15 @@ const (
 // around its limit does not restart the wait.
 type lowDisk struct {
 	since, until time.Time
-	active       bool // false in a gap, when there is no reason to hand over
+	active       bool      // false in a gap, when there is no reason to hand over
+	refusedAt    time.Time // the last call of OutOfSpace, unless the disk has had room since
 }
 
 func (d *lowDisk) note(now time.Time, low bool) {
+	// A disk that refuses writes although it reports free space is never low, so only the change withdraws that request.
+	if d.active && !low {
+		d.refusedAt = time.Time{}
+	}
 	if d.active = low; !low {
 		return
 	}
@@ -39,9 +44,19 @@ func (o *opening) SetLowOnDisk(low bool) {
 	o.lowDisk.note(time.Now(), low)
 }
 
+// OutOfSpace implements group.Cluster.
+func (o *opening) OutOfSpace() {
+	o.replica.mu.Lock()
+	defer o.replica.mu.Unlock()
+	o.lowDisk.refusedAt = time.Now()
+}
+
 // needsRoomOfLocked reports whether this node should hand over to a successor for lack of disk space.
 func (o *opening) needsRoomOfLocked(successor member) bool {
 	r, now := o.replica, time.Now()
+	if now.Sub(o.lowDisk.refusedAt) < unfitFor {
+		return true
+	}
 	if !o.lowDisk.active || now.After(o.lowDisk.until) || o.lowDisk.until.Sub(o.lowDisk.since) < unfitFor+reportAge {
 		return false
 	}

@@ -46,26 +46,56 @@ func TestFullLeaderHandsOverAtOnceOnlyToANodeWithAmpleRoom(t *testing.T) {
 
 // When all disks fill together, the leader has no successor until a follower has freed space. By then it may have done so itself.
 func TestLeaderThatHasFreedSpaceStays(t *testing.T) {
+	for name, refused := range map[string]bool{"its disk was low": false, "its disk refused a record": true} {
+		t.Run(name, func(t *testing.T) {
+			evenCluster(t, func(s *simtest.Sim) {
+				leader := s.Leader()
+				followers := s.Others(leader)
+				for _, m := range append(followers, leader) {
+					m.Free.Store(simtest.FreeLimit - 1)
+				}
+				simtest.Pass(15 * time.Second)
+				if !strings.Contains(s.Logged(), "publishers are blocked") {
+					s.Fatalf("the disks have raised no alarm")
+				}
+				if refused {
+					reportOutOfSpace(leader)
+				}
+				leader.Free.Store(1 << 30)
+				simtest.Pass(2 * time.Second)
+				for _, m := range followers {
+					m.Free.Store(1 << 30)
+				}
+				simtest.Pass(15 * time.Second)
+				if s.Leader() != leader || strings.Contains(s.Logged(), "its disk is full") {
+					s.Fatalf("the leader has handed over, although its disk has room again")
+				}
+			})
+		})
+	}
+}
+
+// A quota refuses writes while the file system reports free space, so there is no alarm.
+func TestLeaderHandsOverIfItsDiskRefusesARecordWithoutBeingLow(t *testing.T) {
 	evenCluster(t, func(s *simtest.Sim) {
 		leader := s.Leader()
 		followers := s.Others(leader)
-		for _, m := range append(followers, leader) {
+		for _, m := range followers {
 			m.Free.Store(simtest.FreeLimit - 1)
 		}
 		simtest.Pass(15 * time.Second)
-		if !strings.Contains(s.Logged(), "publishers are blocked") {
-			s.Fatalf("the disks have raised no alarm")
-		}
-		leader.Free.Store(1 << 30)
-		simtest.Pass(2 * time.Second)
+		reportOutOfSpace(leader)
+		simtest.Pass(2 * time.Second) // the leader checks its disk meanwhile
 		for _, m := range followers {
 			m.Free.Store(1 << 30)
 		}
-		simtest.Pass(15 * time.Second)
-		if s.Leader() != leader || strings.Contains(s.Logged(), "its disk is full") {
-			s.Fatalf("the leader has handed over, although its disk has room again")
-		}
+		s.Await("another leader", func() bool { return s.Leader() != leader })
 	})
+}
+
+// reportOutOfSpace does what the journal and the store do when the log refuses their records.
+func reportOutOfSpace(leader *simtest.Machine) {
+	leader.Serving().Internals().Store.Term().Cluster().OutOfSpace()
 }
 
 // fillSuddenly fills the followers' disks before the leader hears of it, so that a publish is stuck ahead of all records that could free

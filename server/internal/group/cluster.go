@@ -141,6 +141,9 @@ type Cluster interface {
 	// SetLowOnDisk is HandOver for a disk that blocks only publishers, and must be repeated while it does. Unless another voter has much
 	// more room, the handover waits a while for compaction. A call with false withdraws the request.
 	SetLowOnDisk(low bool)
+	// OutOfSpace is HandOver for a disk that has refused an ack or another record that frees space. The request is withdrawn when the
+	// disk stops being low.
+	OutOfSpace()
 }
 
 // Cluster returns the term's cluster, or nil on a single node.

@@ -51,7 +51,7 @@ func (s *Store) raiseFloor() (unlogged state.Floor, gave bool) {
 		if cluster == nil {
 			return f, false
 		}
-		cluster.HandOver("its disk is full")
+		cluster.OutOfSpace()
 	}
 	if d.immediate > 0 {
 		s.yielding.asked.Store(0)

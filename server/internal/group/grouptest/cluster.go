@@ -124,9 +124,12 @@ func (c *Cluster) HandOver(why string) {
 // SetLowOnDisk implements group.Cluster.
 func (c *Cluster) SetLowOnDisk(low bool) {
 	if low {
-		c.HandOver("its disk is full")
+		c.OutOfSpace()
 	}
 }
+
+// OutOfSpace implements group.Cluster.
+func (c *Cluster) OutOfSpace() { c.HandOver("its disk is full") }
 
 // SetLease gives or takes the lease.
 func (c *Cluster) SetLease(leased bool) {
