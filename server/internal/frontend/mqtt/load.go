@@ -52,7 +52,10 @@ func (s *Server) load() error {
 		sessions = append(sessions, found...)
 	}
 	for _, one := range sessions {
-		if one.suspended = one.durable && storedQueue(one.key.vhost, one.queue) == nil; !one.suspended {
+		if one.suspended && storedQueue(one.key.vhost, one.queue) != nil { // an undo has brought it back
+			one.suspended, one.dirty = false, true
+		}
+		if !one.suspended { // if its queue is gone, the first review takes it out of its groups, which deletes those without members
 			s.joinGroups(one)
 		}
 		s.mu.Lock()

@@ -148,6 +148,9 @@ func (s *session) record() broker.StateChange {
 	if s.staleIDs != nil {
 		c.Properties = c.Properties.AppendText(mqtt.AuthenticationMethod, []byte("stale")).AppendText(mqtt.AuthenticationData, s.staleIDs[:])
 	}
+	if s.suspended && s.durable {
+		c.Properties = c.Properties.AppendNumber(mqtt.RequestResponseInfo, 1)
+	}
 	if state := s.sensor.Load(); state != nil {
 		c.Properties = state.AppendTo(c.Properties)
 	}
@@ -203,6 +206,7 @@ func (s *session) read(value []byte) error {
 	if stale, _ := c.Properties.Text(mqtt.AuthenticationData); len(stale) == len(staleIDs{}) {
 		s.staleIDs = new(staleIDs(stale))
 	}
+	_, s.suspended = c.Properties.Number(mqtt.RequestResponseInfo)
 	s.sensor.Store(sensor.Parse(c.Properties))
 	rest := value[n:]
 	if len(rest) >= 8 { // older versions wrote only the packet

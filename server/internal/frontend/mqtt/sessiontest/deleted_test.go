@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/server"
+	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
@@ -51,4 +52,44 @@ func TestSessionEndsWithItsQueue(t *testing.T) { // MQTT-AMQP-18, MQTT-AMQP-19
 			}
 		})
 	}
+}
+
+// The broker stops between the deletion of a session's queue and the session's review. A broker without front ends has the same effect.
+func TestStartTakesASessionWithoutAQueueOutOfItsGroupsOnce(t *testing.T) {
+	const group = "mqtt-shared-g/jobs"
+	cfg := server.Config{Data: t.TempDir()}
+	t.Run("the client joins", func(t *testing.T) {
+		_, address := start(t, cfg)
+		c := client(t, address, mqtt.V5, "device", kept)
+		c.subscribe("to/device:1", "$share/g/jobs:1")
+		c.Disconnect()
+	})
+	t.Run("its queue is deleted", func(t *testing.T) {
+		b, err := broker.Open(broker.Config{Data: cfg.Data, SegmentSize: 1 << 20})
+		if err != nil {
+			t.Fatal(err)
+		}
+		host := b.Hosts()[0].Leader().(*broker.VHost)
+		host.DeleteIf(host.QueueNamed("mqtt-subscription-deviceqos1"), func() bool { return true })
+		if err := b.Close(); err != nil {
+			t.Fatal(err)
+		}
+	})
+	t.Run("the group is deleted", func(t *testing.T) {
+		s, address := start(t, cfg)
+		client(t, address, mqtt.V5, "watcher") // CONNACK follows the review of all sessions
+		if _, err := channel(t, s).QueueDeclarePassive(group, true, false, false, false, nil); err == nil {
+			t.Fatal("the group outlives its last member")
+		}
+		if _, err := channel(t, s).QueueDeclare(group, true, false, false, false, nil); err != nil {
+			t.Fatal(err)
+		}
+	})
+	t.Run("a new queue of that name stays", func(t *testing.T) {
+		s, address := start(t, cfg)
+		client(t, address, mqtt.V5, "watcher")
+		if _, err := channel(t, s).QueueDeclarePassive(group, true, false, false, false, nil); err != nil {
+			t.Error(err)
+		}
+	})
 }
