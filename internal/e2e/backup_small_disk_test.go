@@ -30,7 +30,9 @@ func TestFullDiskFailsARestoreOnlyIfTheDataDoesNotFit(t *testing.T) {
 	var kept []string
 	send := func(count int) (end string) {
 		for n, body := 0, make([]byte, size); n < count; n++ {
-			rand.Read(body) // otherwise compression would make room
+			// Noise keeps compression from making room. The first byte stays 0, because a chance signature would make erase report a body
+			// that it could not decode.
+			rand.Read(body[1:])
 			message := amqp.Publishing{DeliveryMode: amqp.Persistent, Body: body}
 			if n%keepEvery == keepEvery-1 {
 				c.SendConfirmed("", "kept", message)

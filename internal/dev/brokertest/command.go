@@ -97,7 +97,7 @@ func (b *Broker) Operate(t *testing.T, args ...string) string {
 	t.Helper()
 	out := Run(t, append(args, "--data", b.Dir)...)
 	if out.Code != 0 {
-		t.Fatalf("millrace %s: exit code %d, %s", strings.Join(args, " "), out.Code, out.Stderr)
+		t.Fatalf("millrace %s: exit code %d, %s%s", strings.Join(args, " "), out.Code, out.Stdout, out.Stderr)
 	}
 	return out.Stdout
 }
