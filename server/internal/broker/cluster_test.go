@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"runtime"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -450,6 +451,7 @@ func TestOnlyItsOwnFullDiskMakesALeaderHandOver(t *testing.T) {
 		passTime()
 		passTime()
 		coretest.Want(t, "it keeps asking", len(cluster.HandOvers()) > 1, true)
+		coretest.Want(t, "its reasons", slices.Compact(cluster.HandOvers()), []string{grouptest.LowOnDisk})
 	})
 }
 
@@ -467,7 +469,7 @@ func TestLeaderWritesNoCheckpointWithoutItsJournal(t *testing.T) {
 		answer := inBackground(f.Broker.Internals().Store.Checkpoints.Write)
 		passTime()
 		coretest.Want(t, "checkpoints", len(answer), 0)
-		coretest.Want(t, "asked to hand over", len(cluster.HandOvers()) > 0, true)
+		coretest.Want(t, "asked to hand over", slices.Contains(cluster.HandOvers(), grouptest.OutOfSpace), true)
 		full.Store(false)
 		coretest.Want(t, "checkpoint", <-answer, nil)
 		f.Restart()
@@ -489,7 +491,7 @@ func TestLeaderRetiresNothingByAFloorThatItCouldNotLog(t *testing.T) {
 	f.Pass()
 	f.Checkpoint()
 	coretest.Want(t, "first record", f.Broker.Log().First(), first)
-	coretest.Want(t, "asked to hand over", len(cluster.HandOvers()) > 0, true)
+	coretest.Want(t, "asked to hand over", slices.Contains(cluster.HandOvers(), grouptest.OutOfSpace), true)
 	full.Store(false)
 }
 

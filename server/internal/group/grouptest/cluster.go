@@ -121,15 +121,21 @@ func (c *Cluster) HandOver(why string) {
 	c.asked.handOvers = append(c.asked.handOvers, why)
 }
 
+// The reasons that [Cluster.HandOvers] gives for SetLowOnDisk and OutOfSpace.
+const (
+	LowOnDisk  = "low on disk"
+	OutOfSpace = "out of space"
+)
+
 // SetLowOnDisk implements group.Cluster.
 func (c *Cluster) SetLowOnDisk(low bool) {
 	if low {
-		c.OutOfSpace()
+		c.HandOver(LowOnDisk)
 	}
 }
 
 // OutOfSpace implements group.Cluster.
-func (c *Cluster) OutOfSpace() { c.HandOver("its disk is full") }
+func (c *Cluster) OutOfSpace() { c.HandOver(OutOfSpace) }
 
 // SetLease gives or takes the lease.
 func (c *Cluster) SetLease(leased bool) {
@@ -170,7 +176,7 @@ func (c *Cluster) Damage() []error {
 	return slices.Clone(c.asked.damage)
 }
 
-// HandOvers returns the arguments of HandOver so far.
+// HandOvers returns the reasons of the handovers that were asked for so far.
 func (c *Cluster) HandOvers() []string {
 	c.asked.Lock()
 	defer c.asked.Unlock()
