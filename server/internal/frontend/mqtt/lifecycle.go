@@ -250,7 +250,9 @@ func (s *Server) adopt(one *session, name string, now int64) {
 
 // suspend handles the loss of a session's queue. A session that has nothing else expires at once.
 func (s *Server) suspend(one *session, now int64) {
-	one.dirty = one.dirty || !one.suspended // so that a start does not take it out of its groups again
+	if !one.suspended && one.subscriptions.shared > 0 {
+		one.dirty = true // so that a start does not take it out of its groups again
+	}
 	s.leaveGroups(one)
 	one.releaseWill()
 	if !one.hasGroupsOrPackets() {

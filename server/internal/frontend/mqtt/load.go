@@ -48,13 +48,13 @@ func (s *Server) load() error {
 		if err != nil && !s.deleted(vh) {
 			return fmt.Errorf("load MQTT sessions of virtual host %q: %w", host.Name, err)
 		}
+		for _, one := range found {
+			one.resumeIfQueueExists()
+		}
 		s.markAbsent(vh, found)
 		sessions = append(sessions, found...)
 	}
 	for _, one := range sessions {
-		if one.suspended && storedQueue(one.key.vhost, one.queue) != nil { // an undo has brought it back
-			one.suspended, one.dirty = false, true
-		}
 		if !one.suspended { // if its queue is gone, the first review takes it out of its groups, which deletes those without members
 			s.joinGroups(one)
 		}
@@ -121,6 +121,14 @@ func (s *session) readRecord(kind schema.KeyPrefix, r segment.Record) error {
 		return s.readGroups(value)
 	}
 	return s.read(value)
+}
+
+// resumeIfQueueExists corrects a session whose record does not mark it as active: older versions wrote no mark, or an undo has brought the
+// queue back. This cannot wait for its review, because an earlier review might delete one of its groups for lack of members.
+func (s *session) resumeIfQueueExists() {
+	if s.suspended && storedQueue(s.key.vhost, s.queue) != nil {
+		s.suspended, s.dirty = false, s.subscriptions.shared > 0 // the mark matters only to groups
+	}
 }
 
 // markAbsent counts the clients that were connected at a crash or a change of leader as gone from now on. The real time is not known, and

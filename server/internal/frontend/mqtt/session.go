@@ -148,7 +148,7 @@ func (s *session) record() broker.StateChange {
 	if s.staleIDs != nil {
 		c.Properties = c.Properties.AppendText(mqtt.AuthenticationMethod, []byte("stale")).AppendText(mqtt.AuthenticationData, s.staleIDs[:])
 	}
-	if s.suspended && s.durable {
+	if s.durable && !s.suspended {
 		c.Properties = c.Properties.AppendNumber(mqtt.RequestResponseInfo, 1)
 	}
 	if state := s.sensor.Load(); state != nil {
@@ -206,14 +206,14 @@ func (s *session) read(value []byte) error {
 	if stale, _ := c.Properties.Text(mqtt.AuthenticationData); len(stale) == len(staleIDs{}) {
 		s.staleIDs = new(staleIDs(stale))
 	}
-	_, s.suspended = c.Properties.Number(mqtt.RequestResponseInfo)
 	s.sensor.Store(sensor.Parse(c.Properties))
 	rest := value[n:]
 	if len(rest) >= 8 { // older versions wrote only the packet
 		s.leftAt, rest = int64(binary.BigEndian.Uint64(rest)), rest[8:]
 	}
 	if s.durable = len(c.ClientID) > 0; s.durable {
-		s.queue = queueName(s.key.name, string(c.ClientID))
+		_, active := c.Properties.Number(mqtt.RequestResponseInfo)
+		s.queue, s.suspended = queueName(s.key.name, string(c.ClientID)), !active // see resumeIfQueueExists
 	}
 	if c.Will == nil {
 		return nil

@@ -1,9 +1,15 @@
 package sessiontest_test
 
 import (
+	"encoding/binary"
+	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"testing"
+	"time"
 
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/server"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/mqtt"
@@ -57,39 +63,67 @@ func TestSessionEndsWithItsQueue(t *testing.T) { // MQTT-AMQP-18, MQTT-AMQP-19
 // The broker stops between the deletion of a session's queue and the session's review. A broker without front ends has the same effect.
 func TestStartTakesASessionWithoutAQueueOutOfItsGroupsOnce(t *testing.T) {
 	const group = "mqtt-shared-g/jobs"
-	cfg := server.Config{Data: t.TempDir()}
-	t.Run("the client joins", func(t *testing.T) {
+	type step func(*testing.T, server.Config)
+	join := func(t *testing.T, cfg server.Config) {
 		_, address := start(t, cfg)
 		c := client(t, address, mqtt.V5, "device", kept)
 		c.subscribe("to/device:1", "$share/g/jobs:1")
 		c.Disconnect()
+	}
+	offline := func(change func(*broker.VHost) error) step {
+		return func(t *testing.T, cfg server.Config) {
+			b, err := broker.Open(broker.Config{Data: cfg.Data, SegmentSize: 1 << 20})
+			if err != nil {
+				t.Fatal(err)
+			}
+			if err := errors.Join(change(b.Hosts()[0].Leader().(*broker.VHost)), b.Close()); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	deleteQueue := offline(func(vh *broker.VHost) error {
+		vh.DeleteIf(vh.QueueNamed("mqtt-subscription-deviceqos1"), func() bool { return true })
+		return nil
 	})
-	t.Run("its queue is deleted", func(t *testing.T) {
-		b, err := broker.Open(broker.Config{Data: cfg.Data, SegmentSize: 1 << 20})
-		if err != nil {
-			t.Fatal(err)
-		}
-		host := b.Hosts()[0].Leader().(*broker.VHost)
-		host.DeleteIf(host.QueueNamed("mqtt-subscription-deviceqos1"), func() bool { return true })
-		if err := b.Close(); err != nil {
-			t.Fatal(err)
-		}
+	storeAsOlderVersion := offline(func(vh *broker.VHost) error {
+		record := mqtt.Connect{Version: mqtt.V5, ClientID: []byte("qos1"), Properties: mqtt.Properties(nil).AppendNumber(mqtt.SessionExpiry, 3600)}
+		value := binary.BigEndian.AppendUint64(mqtt.AppendConnect(nil, &record), uint64(time.Now().UnixMilli())) // when the client left
+		return vh.StoreState(broker.StateChange{Key: schema.MQTTSession.Key("device"), Value: value})
 	})
-	t.Run("the group is deleted", func(t *testing.T) {
-		s, address := start(t, cfg)
-		client(t, address, mqtt.V5, "watcher") // CONNACK follows the review of all sessions
-		if _, err := channel(t, s).QueueDeclarePassive(group, true, false, false, false, nil); err == nil {
-			t.Fatal("the group outlives its last member")
+	removeIndex := func(t *testing.T, cfg server.Config) {
+		dir := filepath.Join(cfg.Data, "index")
+		if _, err := os.Stat(dir); err != nil || os.RemoveAll(dir) != nil {
+			t.Fatal("cannot remove the index:", err)
 		}
-		if _, err := channel(t, s).QueueDeclare(group, true, false, false, false, nil); err != nil {
-			t.Fatal(err)
+	}
+	wantGroup := func(want bool) step { // declares a queue of that name afterwards
+		return func(t *testing.T, cfg server.Config) {
+			s, address := start(t, cfg)
+			client(t, address, mqtt.V5, "watcher") // CONNACK follows the review of all sessions
+			if _, err := channel(t, s).QueueDeclarePassive(group, true, false, false, false, nil); (err == nil) != want {
+				t.Fatalf("the group's queue exists: %t, want %t", err == nil, want)
+			} else if want {
+				return
+			}
+			if _, err := channel(t, s).QueueDeclare(group, true, false, false, false, nil); err != nil {
+				t.Fatal(err)
+			}
 		}
-	})
-	t.Run("a new queue of that name stays", func(t *testing.T) {
-		s, address := start(t, cfg)
-		client(t, address, mqtt.V5, "watcher")
-		if _, err := channel(t, s).QueueDeclarePassive(group, true, false, false, false, nil); err != nil {
-			t.Error(err)
-		}
-	})
+	}
+	gone, stays := wantGroup(false), wantGroup(true)
+	for name, steps := range map[string][]step{
+		"with an index":                 {join, deleteQueue, gone, stays},
+		"without an index":              {join, deleteQueue, removeIndex, gone, removeIndex, stays},
+		"member of an older version":    {join, storeAsOlderVersion, stays, deleteQueue, gone, stays},
+		"suspended by an older version": {join, deleteQueue, storeAsOlderVersion, stays, stays},
+	} {
+		t.Run(name, func(t *testing.T) {
+			cfg := server.Config{Data: t.TempDir()}
+			for i, step := range steps { // a subtest ends with the shutdown of its server
+				if !t.Run(fmt.Sprint("step ", i+1), func(t *testing.T) { step(t, cfg) }) {
+					return
+				}
+			}
+		})
+	}
 }
