@@ -81,7 +81,7 @@ quick: ## the tests that start no process or load generator, at their smallest s
 # With an empty cache, 'make test' must take at most twice as long as 'make run'. Most of its time goes into compiling and linking
 # a broker for each package, so it leaves these packages to 'make unit', 'make models' and 'make lint'. 'make unit' also runs the
 # tests that start a process or check old releases' data, which have no small size.
-LATER = /benchmarks /internal/dev/ $(addprefix /server/internal/,rigs/permtest rigs/powercut rigs/simtest cluster role$$ role/backup role/reception role/relay bridge offsite frontend/clienttest)
+LATER = /benchmarks /internal/dev/ $(addprefix /server/internal/,rigs/chaos rigs/conservation rigs/permtest rigs/powercut rigs/simtest cluster role$$ role/backup role/reception role/relay bridge offsite frontend/clienttest)
 
 .PHONY: test
 test: export MILLRACE_QUICK = 1
@@ -172,8 +172,8 @@ darwin: ## compile and link the program for macOS on ARCHS, and vet all code for
 # Through GOFLAGS, the tag also reaches the binaries that tests build.
 PORTABLE = GOFLAGS="$$(go env GOFLAGS) -tags=portable"
 
-# Package platform, and the packages that import it or whose tests do.
-PLATFORM_USERS = $$(go list -f '{{.ImportPath}} {{join .Imports " "}} {{join .TestImports " "}} {{join .XTestImports " "}} ' $(PACKAGES) | \
+# Package segment, package platform, and the packages that import it or whose tests do.
+PLATFORM_USERS = ./segment $$(go list -f '{{.ImportPath}} {{join .Imports " "}} {{join .TestImports " "}} {{join .XTestImports " "}} ' $(PACKAGES) | \
 	grep '/internal/sys/platform ' | cut -d ' ' -f 1)
 
 .PHONY: portable portable-tests
@@ -236,17 +236,17 @@ simulation-controls: ## the same with a commit without a majority, an answer bef
 
 .PHONY: chaos
 chaos: ## 3 nodes, then 5 with 4 groups, under load with kills, faults of network, DNS and disks, and clock jumps for CHAOS; ARGS="-fault DNS -seed 7"
-	go run ./internal/dev/chaos -duration $(CHAOS) $(ARGS)
+	go run ./server/internal/rigs/chaos -duration $(CHAOS) $(ARGS)
 
 .PHONY: chaos-control
 chaos-control: ## the same with a broker that confirms before a majority has synced, which must be caught
-	go run ./internal/dev/chaos -control -duration $(CHAOS) $(ARGS)
+	go run ./server/internal/rigs/chaos -control -duration $(CHAOS) $(ARGS)
 
 .PHONY: backups
 backups: ## chaos for CHAOS with a backup folder that is emptied, swapped and unmounted, and again with outages of a real SeaweedFS; restores must agree
-	go run ./internal/dev/chaos -backup-folder -fault target -duration $(CHAOS) $(ARGS)
+	go run ./server/internal/rigs/chaos -backup-folder -fault target -duration $(CHAOS) $(ARGS)
 	$(STRICT_TEST) -count=1 -timeout 20m -run SeaweedFS ./internal/bucket ./internal/e2e -args -seaweedfs
-	go run ./internal/dev/chaos -backup -duration $(CHAOS) $(ARGS)
+	go run ./server/internal/rigs/chaos -backup -duration $(CHAOS) $(ARGS)
 
 RELEASE     = 2a4105cf
 RELEASE_DIR = $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/millrace/$(RELEASE)

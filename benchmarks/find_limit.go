@@ -19,7 +19,7 @@ import (
 	"github.com/millrace-mq/millrace/benchmarks/internal/ramp"
 	"github.com/millrace-mq/millrace/benchmarks/load"
 	"github.com/millrace-mq/millrace/benchmarks/suite"
-	"github.com/millrace-mq/millrace/server/client"
+	"github.com/millrace-mq/millrace/internal/client"
 )
 
 // The defaults of --rate and --duration in a search.

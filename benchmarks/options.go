@@ -12,8 +12,8 @@ import (
 
 	"github.com/millrace-mq/millrace/benchmarks/contender"
 	"github.com/millrace-mq/millrace/benchmarks/load"
-	"github.com/millrace-mq/millrace/server/amqp"
-	"github.com/millrace-mq/millrace/server/client"
+	"github.com/millrace-mq/millrace/internal/client"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 // options are what 'millrace bench' is asked for.

@@ -15,8 +15,8 @@ import (
 
 	"github.com/millrace-mq/millrace/benchmarks/internal/recording"
 	"github.com/millrace-mq/millrace/benchmarks/load"
+	"github.com/millrace-mq/millrace/internal/client"
 	"github.com/millrace-mq/millrace/internal/units"
-	"github.com/millrace-mq/millrace/server/client"
 	"github.com/millrace-mq/millrace/tools"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/selection"

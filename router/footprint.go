@@ -3,7 +3,7 @@ package router
 import (
 	"strings"
 
-	"github.com/millrace-mq/millrace/internal/selector"
+	"github.com/millrace-mq/millrace/router/selector"
 )
 
 // Footprint is an estimate of the memory that objects need, in bytes. It depends only on their values, so it is the same after a restart.

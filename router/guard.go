@@ -3,7 +3,7 @@ package router
 import (
 	"fmt"
 
-	"github.com/millrace-mq/millrace/internal/selector"
+	"github.com/millrace-mq/millrace/router/selector"
 )
 
 // A guard is a selector on a binding of an ordinary exchange: the filters of an AMQP 1.0 subscription (A1-SUB-08). The binding matches

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/millrace-mq/millrace/internal/selector"
 	"github.com/millrace-mq/millrace/router"
+	"github.com/millrace-mq/millrace/router/selector"
 )
 
 func wanting(color string) args { return args{selector.ArgumentJMS: "color = '" + color + "'"} }

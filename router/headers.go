@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/millrace-mq/millrace/internal/selector"
+	"github.com/millrace-mq/millrace/router/selector"
 )
 
 // argMatch is the binding argument that chooses how headers are matched.

@@ -3,7 +3,7 @@ package router
 import (
 	"math/rand/v2"
 
-	"github.com/millrace-mq/millrace/internal/selector"
+	"github.com/millrace-mq/millrace/router/selector"
 )
 
 // Message is what routing looks at.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/millrace-mq/millrace/internal/selector"
+	"github.com/millrace-mq/millrace/router/selector"
 )
 
 // SelectorArgument is the binding argument that holds the selector for an exchange of type [Selector].

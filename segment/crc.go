@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 	"hash/crc32"
 
-	"github.com/millrace-mq/millrace/internal/crc"
+	"github.com/millrace-mq/millrace/segment/crc"
 )
 
 // castagnoli is the polynomial of every checksum; constant after start.

@@ -9,8 +9,6 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
-
-	"github.com/millrace-mq/millrace/internal/sys/platform"
 )
 
 // Mapping is a segment file seen through memory, read only. Its maker owns one lease; readers take
@@ -170,12 +168,15 @@ func (m *Mapping) BringIn(from, to int64) (missed bool) {
 	if m.Cached(from, to) {
 		return false
 	}
-	platform.Populate(m.part(from, to))
+	m.Populate(from, to)
 	return true
 }
 
+// Populate waits for the pages of a part, and maps them. from is a multiple of the page size. The caller must hold a lease.
+func (m *Mapping) Populate(from, to int64) { populate(m.part(from, to)) }
+
 // Cached reports whether the kernel has all pages of a part, or does not tell. from is a multiple of the page size. The caller has a lease.
-func (m *Mapping) Cached(from, to int64) bool { return platform.Resident(m.part(from, to)) }
+func (m *Mapping) Cached(from, to int64) bool { return resident(m.part(from, to)) }
 
 func (m *Mapping) part(from, to int64) []byte {
 	size := int64(len(m.data))

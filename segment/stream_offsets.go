@@ -3,7 +3,7 @@ package segment
 import (
 	"encoding/binary"
 
-	"github.com/millrace-mq/millrace/internal/crc"
+	"github.com/millrace-mq/millrace/segment/crc"
 )
 
 // A publish to streams states the offset that it has in each of them, so that the loss of other records cannot change it. The offsets

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"github.com/millrace-mq/millrace/internal/transport"
 	"github.com/millrace-mq/millrace/server/internal/admin/monitor"
-	"github.com/millrace-mq/millrace/server/internal/transport"
 )
 
 // certificates holds the server's certificate and the trusted authorities. They can be reloaded while the server runs.

@@ -11,12 +11,12 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/policy"
+	"github.com/millrace-mq/millrace/internal/transport/proxy"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/alarm"
 	"github.com/millrace-mq/millrace/server/internal/frontend/amqp010"
 	"github.com/millrace-mq/millrace/server/internal/frontend/amqp091"
 	"github.com/millrace-mq/millrace/server/internal/frontend/amqpmux"
-	"github.com/millrace-mq/millrace/server/internal/transport/proxy"
 	"github.com/millrace-mq/millrace/wal"
 )
 

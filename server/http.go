@@ -9,10 +9,10 @@ import (
 	"sync"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/chans"
+	"github.com/millrace-mq/millrace/internal/transport/httpconn"
 	"github.com/millrace-mq/millrace/server/internal/admin/console"
-	"github.com/millrace-mq/millrace/server/internal/chans"
 	"github.com/millrace-mq/millrace/server/internal/role"
-	"github.com/millrace-mq/millrace/server/internal/transport/httpconn"
 )
 
 // headerTimeout is the time that an HTTP client has to send its request header, and a proxy its PROXY header before that.

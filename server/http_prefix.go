@@ -8,7 +8,7 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/millrace-mq/millrace/server/internal/transport/httpconn"
+	"github.com/millrace-mq/millrace/internal/transport/httpconn"
 )
 
 // pathPrefix is the path below which the management API and the console are served: empty, or like /a/b.

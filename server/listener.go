@@ -12,12 +12,12 @@ import (
 	"strings"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/transport/httpconn"
+	"github.com/millrace-mq/millrace/internal/transport/proxy"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/admin"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/role"
-	"github.com/millrace-mq/millrace/server/internal/transport/httpconn"
-	"github.com/millrace-mq/millrace/server/internal/transport/proxy"
 )
 
 // service is what a listener offers, whatever the transport.

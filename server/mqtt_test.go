@@ -9,9 +9,9 @@ import (
 	"github.com/coder/websocket"
 
 	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
+	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 	"github.com/millrace-mq/millrace/server"
 	"github.com/millrace-mq/millrace/server/internal/rigs/nodetest"
-	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
 func TestACertificateNamesUserVHostAndClientOfMQTT(t *testing.T) {

@@ -5,13 +5,13 @@ import (
 	"errors"
 	"log/slog"
 
-	"github.com/millrace-mq/millrace/internal/restoring"
-	"github.com/millrace-mq/millrace/server/control"
+	"github.com/millrace-mq/millrace/internal/control"
 	"github.com/millrace-mq/millrace/server/internal/bridge"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/offsite/restorer"
 	"github.com/millrace-mq/millrace/server/internal/role/backup"
 	"github.com/millrace-mq/millrace/server/internal/rules/definitions"
+	"github.com/millrace-mq/millrace/tools/restoring"
 )
 
 // Compacted reports what Compact did.

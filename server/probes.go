@@ -4,7 +4,7 @@ import (
 	"io"
 	"net/http"
 
-	"github.com/millrace-mq/millrace/server/internal/chans"
+	"github.com/millrace-mq/millrace/internal/chans"
 )
 
 // probes maps the path of each probe to the check that it makes. A check returns why it fails, or "". Probes need no login, so they

@@ -5,10 +5,10 @@ import (
 	"net"
 	"sync"
 
-	"github.com/millrace-mq/millrace/server/control"
+	"github.com/millrace-mq/millrace/internal/control"
+	"github.com/millrace-mq/millrace/internal/transport/httpconn"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/role"
-	"github.com/millrace-mq/millrace/server/internal/transport/httpconn"
 )
 
 // Server is a running server.

@@ -7,11 +7,11 @@ import (
 
 	"github.com/coder/websocket"
 
+	"github.com/millrace-mq/millrace/internal/transport/httpconn"
 	"github.com/millrace-mq/millrace/internal/wire/readpipe"
 	"github.com/millrace-mq/millrace/internal/wire/stompws"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/role"
-	"github.com/millrace-mq/millrace/server/internal/transport/httpconn"
 )
 
 var subprotocols = map[service][]string{

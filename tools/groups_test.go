@@ -6,10 +6,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/millrace-mq/millrace/internal/dev/logtest"
 	"github.com/millrace-mq/millrace/internal/groupdir"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/tools/logtest"
 )
 
 // writeGroups makes the folder of a node that has groups 0 and 1, but not group 2.

@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"testing"
 
-	"github.com/millrace-mq/millrace/internal/dev/logtest"
+	"github.com/millrace-mq/millrace/tools/logtest"
 )
 
 func TestVerifyShowsHowWellOldFilesAreCompressed(t *testing.T) {

@@ -9,10 +9,10 @@ import (
 	"unicode/utf8"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
-	"github.com/millrace-mq/millrace/internal/dev/logtest"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/tools"
 	"github.com/millrace-mq/millrace/tools/command"
+	"github.com/millrace-mq/millrace/tools/logtest"
 )
 
 // onTerminal runs a command on a terminal of 80 columns, and returns what it shows, without colours.

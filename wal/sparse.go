@@ -10,7 +10,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/millrace-mq/millrace/internal/sys/pace"
-	"github.com/millrace-mq/millrace/internal/sys/platform"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/wal/internal/aio"
 )
@@ -128,7 +127,7 @@ func (r pageRange) request() {
 
 // await waits for the pages in a system call, and maps them.
 func (r pageRange) await() {
-	platform.Populate(r.file.mapping.Bytes()[r.from:r.to])
+	r.file.mapping.Populate(r.from, r.to)
 }
 
 // reads returns how many small reads cost the disk as much as these pages.

@@ -17,8 +17,8 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/benchmarks/scratch"
+	"github.com/millrace-mq/millrace/internal/client"
 	"github.com/millrace-mq/millrace/internal/sys/platform"
-	"github.com/millrace-mq/millrace/server/client"
 )
 
 // child is a broker of our own: an executable run as 'millrace serve' on a folder that goes with it.

@@ -13,9 +13,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/client"
 	"github.com/millrace-mq/millrace/internal/sys/platform"
 	"github.com/millrace-mq/millrace/internal/wire/streamclient"
-	"github.com/millrace-mq/millrace/server/client"
 )
 
 // Contender is a broker that can be measured.

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/millrace-mq/millrace/server/control"
+	"github.com/millrace-mq/millrace/internal/control"
 )
 
 // Serial is the work of a Millrace broker that only one CPU at a time can do. The times include any wait for a CPU.

@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/client"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
-	"github.com/millrace-mq/millrace/server/client"
 )
 
 func TestMeterMeasuresThisProcess(t *testing.T) {

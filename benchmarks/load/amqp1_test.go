@@ -3,9 +3,9 @@ package load
 import (
 	"testing"
 
+	"github.com/millrace-mq/millrace/internal/client"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/internal/wire/amqp1"
-	"github.com/millrace-mq/millrace/server/amqp"
-	"github.com/millrace-mq/millrace/server/client"
 )
 
 func TestAMQP1ProducersStayWithinTheBrokersCredit(t *testing.T) {

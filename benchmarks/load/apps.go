@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 // modeApp is the mode of the workloads of [Apps]. Messages counts their operations, Window is the number of publishes after which a

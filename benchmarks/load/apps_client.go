@@ -10,8 +10,8 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/millrace-mq/millrace/server/amqp"
-	"github.com/millrace-mq/millrace/server/client"
+	"github.com/millrace-mq/millrace/internal/client"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 const directReplyTo = "amq.rabbitmq.reply-to"

@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/millrace-mq/millrace/server/amqp"
-	"github.com/millrace-mq/millrace/server/client"
+	"github.com/millrace-mq/millrace/internal/client"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 // appRun is a run of modeApp. Each connection has a goroutine that takes one step at a time, as an application's thread does.

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/millrace-mq/millrace/server/amqp"
-	"github.com/millrace-mq/millrace/server/client"
+	"github.com/millrace-mq/millrace/internal/client"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 // scaleApp scales a workload of Apps, shortens its waits, and leaves it at least five messages per queue.

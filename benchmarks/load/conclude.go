@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 
-	"github.com/millrace-mq/millrace/server/client"
+	"github.com/millrace-mq/millrace/internal/client"
 )
 
 // conclude audits a run whose phases have ended, with the error failed if there was one, and deletes its queues. The queues of a

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/sys/platform"
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 // consumer takes messages from one queue until it is cancelled. All of it is owned by the goroutine that

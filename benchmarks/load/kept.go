@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/millrace-mq/millrace/server/client"
+	"github.com/millrace-mq/millrace/internal/client"
 )
 
 // KeptQueues passes a workload's empty queues from one run to the next on the same broker. Declaring and deleting a thousand queues

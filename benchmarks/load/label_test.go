@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"testing"
 
-	"github.com/millrace-mq/millrace/server/amqp"
-	"github.com/millrace-mq/millrace/server/client"
+	"github.com/millrace-mq/millrace/internal/client"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 func TestEachMessageGetsItsOwnLabel(t *testing.T) {

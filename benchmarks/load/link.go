@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/millrace-mq/millrace/server/client"
+	"github.com/millrace-mq/millrace/internal/client"
 )
 
 // link is a connection with the producers and consumers that use it, each by a channel of its own.

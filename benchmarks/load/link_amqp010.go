@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"math"
 
+	"github.com/millrace-mq/millrace/internal/client"
 	"github.com/millrace-mq/millrace/internal/wire/amqp010"
 	"github.com/millrace-mq/millrace/internal/wire/buffered"
-	"github.com/millrace-mq/millrace/server/client"
 )
 
 // link010 speaks AMQP 0-10 for a link. Each end has a session.

@@ -4,8 +4,8 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/millrace-mq/millrace/server/amqp"
-	"github.com/millrace-mq/millrace/server/client"
+	"github.com/millrace-mq/millrace/internal/client"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 // link091 speaks AMQP 0-9-1 for a link.

@@ -4,9 +4,9 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/millrace-mq/millrace/internal/client"
 	"github.com/millrace-mq/millrace/internal/wire/amqp1"
 	"github.com/millrace-mq/millrace/internal/wire/amqp1client"
-	"github.com/millrace-mq/millrace/server/client"
 )
 
 // link1 speaks AMQP 1.0 for a link. Each end has a session with one link, whose handle is 0.

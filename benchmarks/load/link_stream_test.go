@@ -6,8 +6,8 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	wire "github.com/millrace-mq/millrace/internal/wire/streamwire"
-	"github.com/millrace-mq/millrace/server/amqp"
 )
 
 func TestStreamWorkloadsDeliverEachMessageToEachReader(t *testing.T) {

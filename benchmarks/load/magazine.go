@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 	"maps"
 
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 // magazine holds a producer's messages encoded for the wire, over and over: sending needs neither

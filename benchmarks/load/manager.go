@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/millrace-mq/millrace/server/client"
+	"github.com/millrace-mq/millrace/internal/client"
 )
 
 // manager looks after the places in which a run's messages wait: queues, a super stream's partitions, or MQTT sessions.

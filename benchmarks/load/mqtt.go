@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/millrace-mq/millrace/server/client"
+	"github.com/millrace-mq/millrace/internal/client"
 )
 
 // MQTT is a [Measurement] of a workload over MQTT 3.1.1, at one address. See [Workload.OverMQTT].

@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/client"
+	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 	"github.com/millrace-mq/millrace/server"
-	"github.com/millrace-mq/millrace/server/client"
-	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
 // startMQTT starts a server, and returns where it speaks MQTT.

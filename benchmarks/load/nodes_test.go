@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/millrace-mq/millrace/server/amqp"
-	"github.com/millrace-mq/millrace/server/client"
+	"github.com/millrace-mq/millrace/internal/client"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 func TestOnlyTheBrokersReplySaysThatAQueueIsGone(t *testing.T) {

@@ -3,7 +3,7 @@ package load
 import (
 	"testing"
 
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 func TestPeekingFindsWhatDecodingFinds(t *testing.T) {

@@ -4,7 +4,7 @@ import (
 	"errors"
 
 	"github.com/millrace-mq/millrace/benchmarks/internal/recording"
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 // player takes the place of a producer's magazine for a recording. It encodes the messages as they become due, and is owned by the sender.

@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/client"
 	"github.com/millrace-mq/millrace/internal/sys/platform"
-	"github.com/millrace-mq/millrace/server/client"
 )
 
 // producer publishes its share of a workload. Its sender is a goroutine of its own; the link's reader

@@ -9,9 +9,9 @@ import (
 	"strings"
 
 	"github.com/millrace-mq/millrace/benchmarks/internal/recording"
+	"github.com/millrace-mq/millrace/internal/client"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/router"
-	"github.com/millrace-mq/millrace/server/amqp"
-	"github.com/millrace-mq/millrace/server/client"
 )
 
 // maxPlayers limits the producers of a recording, since each has a thread and buffers.

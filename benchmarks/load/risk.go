@@ -7,8 +7,8 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/millrace-mq/millrace/server/amqp"
-	"github.com/millrace-mq/millrace/server/client"
+	"github.com/millrace-mq/millrace/internal/client"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 // QueueAtRisk is an existing queue whose messages a run would discard.

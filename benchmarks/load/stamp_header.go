@@ -5,7 +5,7 @@ import (
 	"encoding/hex"
 	"maps"
 
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 // A body that must arrive intact has its stamp in a header, as a mark and 32 hexadecimal digits. The mark finds the stamp in the

@@ -9,9 +9,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/client"
 	"github.com/millrace-mq/millrace/internal/wire/streamclient"
 	wire "github.com/millrace-mq/millrace/internal/wire/streamwire"
-	"github.com/millrace-mq/millrace/server/client"
 )
 
 // pairStreamHosts returns the nodes' addresses for AMQP and for the stream protocol. The shorter list repeats to match the longer.

@@ -10,9 +10,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/client"
 	"github.com/millrace-mq/millrace/internal/wire/streamclient"
 	wire "github.com/millrace-mq/millrace/internal/wire/streamwire"
-	"github.com/millrace-mq/millrace/server/client"
 )
 
 // OverSuperStream makes the workload use one super stream, whose partitions take the place of its queues. As in the official

@@ -7,8 +7,8 @@ import (
 
 	"github.com/millrace-mq/millrace/benchmarks/contender"
 	"github.com/millrace-mq/millrace/benchmarks/processors"
+	"github.com/millrace-mq/millrace/internal/client"
 	"github.com/millrace-mq/millrace/server"
-	"github.com/millrace-mq/millrace/server/client"
 )
 
 // startServer runs a server in this process until the test ends; a segmentSize of 0 is the default.

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/benchmarks/internal/recording"
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 // Workload says what load is put on a broker.

@@ -16,8 +16,8 @@ import (
 	"github.com/millrace-mq/millrace/benchmarks/contender"
 	"github.com/millrace-mq/millrace/benchmarks/load"
 	"github.com/millrace-mq/millrace/benchmarks/scratch"
+	"github.com/millrace-mq/millrace/internal/client"
 	"github.com/millrace-mq/millrace/internal/sys/platform"
-	"github.com/millrace-mq/millrace/server/client"
 )
 
 // beside is a neighbour's process: a load generator that gives way to everybody else on this machine (nice 19), so

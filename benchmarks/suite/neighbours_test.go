@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/benchmarks/load"
-	"github.com/millrace-mq/millrace/server/client"
+	"github.com/millrace-mq/millrace/internal/client"
 )
 
 func TestReportComparesWithAlone(t *testing.T) {

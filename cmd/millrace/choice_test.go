@@ -21,9 +21,9 @@ import (
 	"github.com/spf13/cobra"
 
 	main "github.com/millrace-mq/millrace/cmd/millrace"
+	"github.com/millrace-mq/millrace/internal/control"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/dev/testsize"
-	"github.com/millrace-mq/millrace/server/control"
 	"github.com/millrace-mq/millrace/server/millracetest"
 	"github.com/millrace-mq/millrace/tools/command"
 )

@@ -19,8 +19,8 @@ import (
 
 	"github.com/millrace-mq/millrace/benchmarks"
 	"github.com/millrace-mq/millrace/cmd/millrace/internal/image"
+	"github.com/millrace-mq/millrace/internal/control"
 	"github.com/millrace-mq/millrace/server"
-	"github.com/millrace-mq/millrace/server/control"
 	"github.com/millrace-mq/millrace/tools"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/operate"

@@ -21,8 +21,8 @@ import (
 	main "github.com/millrace-mq/millrace/cmd/millrace"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/sys/platform"
+	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 	wire "github.com/millrace-mq/millrace/internal/wire/streamwire"
-	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
 var recordReleased = flag.Bool("released.record", false, "add the current commands, routes, metrics and JSON fields to the released ones")

@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/millrace-mq/millrace/internal/selector"
+	"github.com/millrace-mq/millrace/router/selector"
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
 

@@ -11,8 +11,8 @@ import (
 	"io"
 	"regexp"
 
+	"github.com/millrace-mq/millrace/internal/control"
 	"github.com/millrace-mq/millrace/internal/groupdir"
-	"github.com/millrace-mq/millrace/server/control"
 )
 
 // Path is the route of the management API that answers a POST with a stream.

@@ -8,7 +8,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/millrace-mq/millrace/internal/message/sections"
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 // DefaultLimit is the default of [Decoder.Limit].

@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/millrace-mq/millrace/internal/units"
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 // format is a binary format, by the name that users type.

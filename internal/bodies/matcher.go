@@ -6,8 +6,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/millrace-mq/millrace/internal/message/msgfield"
-	"github.com/millrace-mq/millrace/internal/selector"
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
+	"github.com/millrace-mq/millrace/router/selector"
 )
 
 // Matcher tests one message at a time. It decodes the body when a test first needs it, so a message that other tests reject is neither

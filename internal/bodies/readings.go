@@ -12,7 +12,7 @@ import (
 	"golang.org/x/text/encoding/charmap"
 
 	"github.com/millrace-mq/millrace/internal/message/sections"
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 // maxEscapes is how many layers of escapes are removed. JSON within a JSON string has two.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
-	"github.com/millrace-mq/millrace/server/mqtt"
+	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 )
 
 // readPage fetches a page as user, or anonymously if user is empty.

@@ -9,9 +9,9 @@ import (
 	"strings"
 	"testing"
 
+	direct "github.com/millrace-mq/millrace/internal/client"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
-	"github.com/millrace-mq/millrace/server/amqp"
-	direct "github.com/millrace-mq/millrace/server/client"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 func TestMessagesAreShownAndPublishedAgainExactly(t *testing.T) {

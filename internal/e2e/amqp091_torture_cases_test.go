@@ -8,7 +8,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/dev/amqp091test"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 // Reasons, shared by several cases, why RabbitMQ responds differently. They are also in docs/spec/conformance.md.

@@ -13,10 +13,10 @@ import (
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
+	direct "github.com/millrace-mq/millrace/internal/client"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/dev/proc"
-	"github.com/millrace-mq/millrace/server/amqp"
-	direct "github.com/millrace-mq/millrace/server/client"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 func TestQueuesMoveToAnotherBrokerByteForByte(t *testing.T) {

@@ -13,10 +13,10 @@ import (
 	"testing"
 	"time"
 
+	direct "github.com/millrace-mq/millrace/internal/client"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/dev/proc"
-	"github.com/millrace-mq/millrace/server/amqp"
-	direct "github.com/millrace-mq/millrace/server/client"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 var roundTripMessages = flag.Int("roundtrip.messages", 2000, "messages that go through an archive and come back")

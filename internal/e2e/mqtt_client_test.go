@@ -6,7 +6,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
-	"github.com/millrace-mq/millrace/server/mqtt"
+	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 )
 
 // mqttPeer is a synchronous MQTT 5.0 client. It subscribes with QoS 0, so it never has to acknowledge.

@@ -13,11 +13,11 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/millrace-mq/millrace/internal/dev/acltest"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/dev/testsize"
-	"github.com/millrace-mq/millrace/server/mqtt"
+	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 	converter "github.com/millrace-mq/millrace/tools/operate/mosquitto"
-	"github.com/millrace-mq/millrace/tools/operate/mosquitto/acltest"
 )
 
 var aclSeed = flag.Uint64("acl.seed", 0, "first seed of the comparison with Mosquitto")

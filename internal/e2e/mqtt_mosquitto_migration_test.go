@@ -13,12 +13,12 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/millrace-mq/millrace/internal/dev/acltest"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
 	"github.com/millrace-mq/millrace/internal/dev/testsize"
-	"github.com/millrace-mq/millrace/server/mqtt"
+	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 	converter "github.com/millrace-mq/millrace/tools/operate/mosquitto"
-	"github.com/millrace-mq/millrace/tools/operate/mosquitto/acltest"
 )
 
 // mosquittoGuide runs the commands of docs/migrating-from-mosquitto.md, with the test's addresses and folders in them.

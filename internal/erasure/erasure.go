@@ -7,8 +7,8 @@ import (
 	"sort"
 
 	"github.com/millrace-mq/millrace/internal/bundle"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/amqp"
 )
 
 // Set is the union of some erasures. It is immutable, and nil is empty.

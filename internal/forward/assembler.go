@@ -4,7 +4,7 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 var errOutOfOrder = errors.New("the frames of a message are out of order")

@@ -5,7 +5,7 @@ import (
 	"reflect"
 	"testing"
 
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 func TestEditsChangeOnlyWhatTheyName(t *testing.T) {

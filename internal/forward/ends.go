@@ -3,7 +3,7 @@ package forward
 import (
 	"context"
 
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 // Message is a message in the form of AMQP 0-9-1. The engine reuses messages and their slices: append to m.Body[:0] and so on, and never

@@ -8,8 +8,8 @@ import (
 	"math"
 	"time"
 
-	"github.com/millrace-mq/millrace/server/amqp"
-	"github.com/millrace-mq/millrace/server/client"
+	"github.com/millrace-mq/millrace/internal/client"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 var errNacked = errors.New("the broker refused a message (basic.nack): a queue is full, or the message could not be stored")

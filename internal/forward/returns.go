@@ -7,7 +7,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 // ErrUnroutable matches the refusal of a mandatory message that the broker has returned.

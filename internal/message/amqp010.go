@@ -2,9 +2,9 @@ package message
 
 import (
 	"github.com/millrace-mq/millrace/internal/message/xnative"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/internal/wire/amqp010"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/amqp"
 )
 
 // A message of AMQP 0-10 is stored as its conversion to AMQP 0-9-1. If converting that back would not give what was published, x-native holds

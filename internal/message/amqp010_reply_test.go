@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/internal/message"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	wire "github.com/millrace-mq/millrace/internal/wire/amqp1"
-	"github.com/millrace-mq/millrace/server/amqp"
 )
 
 func TestAMQP010ConsumerCanAnswerEveryAddress(t *testing.T) {

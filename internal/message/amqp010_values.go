@@ -8,8 +8,8 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/message/sections"
 	"github.com/millrace-mq/millrace/internal/message/xnative"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/internal/wire/amqp010"
-	"github.com/millrace-mq/millrace/server/amqp"
 )
 
 // fieldTypes has the type of AMQP 0-9-1 for each type of AMQP 0-10 that is encoded in the same way, and entryTypes is the reverse. Both have

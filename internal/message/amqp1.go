@@ -4,9 +4,9 @@ import (
 	"math"
 
 	"github.com/millrace-mq/millrace/internal/message/sections"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	wire "github.com/millrace-mq/millrace/internal/wire/amqp1"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/amqp"
 )
 
 // A message of AMQP 1.0 is stored as its conversion to AMQP 0-9-1, so routing, selectors, dead letters and the tools treat it like any

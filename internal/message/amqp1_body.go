@@ -5,8 +5,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/millrace-mq/millrace/internal/message/sections"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	wire "github.com/millrace-mq/millrace/internal/wire/amqp1"
-	"github.com/millrace-mq/millrace/server/amqp"
 )
 
 // simpleValue returns the content of the value section of a message from AMQP 1.0 if that is simple, and otherwise the stored body. The

@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"math"
 
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	wire "github.com/millrace-mq/millrace/internal/wire/amqp1"
-	"github.com/millrace-mq/millrace/server/amqp"
 )
 
 // Most messages on a connection begin like the one before. AMQP1 remembers that part in each direction, and compares instead of converting.

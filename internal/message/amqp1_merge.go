@@ -6,9 +6,9 @@ import (
 	"slices"
 
 	"github.com/millrace-mq/millrace/internal/message/sections"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	wire "github.com/millrace-mq/millrace/internal/wire/amqp1"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/amqp"
 )
 
 // A client of AMQP 0-9-1 may publish a message again together with the headers that hold its sections, and may have changed it first. The

@@ -4,8 +4,8 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/internal/dev/amqp1test"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	wire "github.com/millrace-mq/millrace/internal/wire/amqp1"
-	"github.com/millrace-mq/millrace/server/amqp"
 )
 
 func TestOnlyJMSMessagesGetADefaultPriority(t *testing.T) {

@@ -7,9 +7,9 @@ import (
 	"strconv"
 
 	"github.com/millrace-mq/millrace/internal/message/sections"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	wire "github.com/millrace-mq/millrace/internal/wire/amqp1"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/amqp"
 )
 
 // Message fills p with the stored form of a message (A1-CONV-01 to A1-CONV-14). p borrows from s, keys and a until the next call. Unless

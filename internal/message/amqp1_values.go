@@ -5,8 +5,8 @@ import (
 	"math"
 
 	"github.com/millrace-mq/millrace/internal/message/sections"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	wire "github.com/millrace-mq/millrace/internal/wire/amqp1"
-	"github.com/millrace-mq/millrace/server/amqp"
 )
 
 // The values of AMQP 1.0 and of field tables correspond as A1-CONV-12, A1-CONV-13 and A1-CONV-30 say.

@@ -4,8 +4,8 @@ import (
 	"bytes"
 
 	"github.com/millrace-mq/millrace/internal/message/sections"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	wire "github.com/millrace-mq/millrace/internal/wire/amqp1"
-	"github.com/millrace-mq/millrace/server/amqp"
 )
 
 // storedHeaders are the headers of the stored form of AMQP 1.0.

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/message/sections"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/amqp"
 )
 
 // headerDeaths is the header that lists a message's deaths, the newest first.

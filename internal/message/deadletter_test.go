@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/message"
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 func TestUndecodableNestedHeaderSurvivesADelayAndTwoDeaths(t *testing.T) { // WIRE-14

@@ -1,8 +1,8 @@
 package message
 
 import (
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/router"
-	"github.com/millrace-mq/millrace/server/amqp"
 )
 
 // headerDelay is the header that says how many milliseconds an x-delayed-message exchange holds a message.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/message"
 	wire "github.com/millrace-mq/millrace/internal/wire/amqp1"
-	"github.com/millrace-mq/millrace/server/mqtt"
+	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 )
 
 func TestEditedBodyLeavesTheRestOfOtherProtocolsMessages(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/millrace-mq/millrace/internal/refusal"
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 // maxExpiration is the longest time to live, in milliseconds (PUB-07).

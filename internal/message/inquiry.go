@@ -4,9 +4,9 @@ import (
 	"encoding/binary"
 
 	"github.com/millrace-mq/millrace/internal/message/trail"
-	"github.com/millrace-mq/millrace/internal/selector"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/router"
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/router/selector"
 )
 
 // Inquiry answers the router's questions about a message, and decodes only the headers that an exchange asks for. One goroutine reuses

@@ -3,8 +3,8 @@ package message
 import (
 	"strconv"
 
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/amqp"
 )
 
 // HeaderGroupID is the header that names a message's group.

@@ -3,8 +3,8 @@ package message
 import (
 	"github.com/millrace-mq/millrace/internal/message/sections"
 	"github.com/millrace-mq/millrace/internal/refusal"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	wire "github.com/millrace-mq/millrace/internal/wire/amqp1"
-	"github.com/millrace-mq/millrace/server/amqp"
 )
 
 // Routing, dead-lettering and the API decode a message's headers, and a decoded value takes about 100 bytes however short it was. So both

@@ -2,8 +2,8 @@ package message
 
 import (
 	"github.com/millrace-mq/millrace/internal/message/trail"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/amqp"
 )
 
 // WasMoved reports whether a stored message has come from another queue. Federation stores its copies of a publish with the same flag as a

@@ -10,10 +10,10 @@ import (
 	"github.com/millrace-mq/millrace/internal/message/routingkey"
 	"github.com/millrace-mq/millrace/internal/message/sections"
 	"github.com/millrace-mq/millrace/internal/message/xnative"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	wire "github.com/millrace-mq/millrace/internal/wire/amqp1"
+	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/amqp"
-	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
 // The headers that stand for properties of MQTT 5.0 which AMQP 0-9-1 has no place for. They are RabbitMQ's.

@@ -7,9 +7,9 @@ import (
 	"unicode/utf8"
 
 	"github.com/millrace-mq/millrace/internal/message/routingkey"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/amqp"
-	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
 // headerOriginal takes an MQTT message through AMQP 0-9-1, in a replay or a move, if the conversion would change it. Its value is a byte

@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"testing"
 
-	"github.com/millrace-mq/millrace/server/amqp"
-	"github.com/millrace-mq/millrace/server/mqtt"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 )
 
 func userProperties(namesAndValues ...string) (p mqtt.Properties) {

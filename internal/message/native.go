@@ -4,8 +4,8 @@ import (
 	"encoding/binary"
 
 	"github.com/millrace-mq/millrace/internal/message/xnative"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/amqp"
 )
 
 // Every message is stored with an AMQP 0-9-1 content header, so routing, expiry, dead-lettering and the log tools need only one format.

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/internal/message"
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 var storedHeader = amqp.AppendHeader(nil, 100, &amqp.Properties{DeliveryMode: amqp.Persistent})

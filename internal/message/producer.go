@@ -4,7 +4,7 @@ import (
 	"strconv"
 
 	"github.com/millrace-mq/millrace/internal/refusal"
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 // The headers that deduplication reads, apart from the one that a queue or an exchange names.

@@ -1,6 +1,6 @@
 package message
 
-import "github.com/millrace-mq/millrace/server/amqp"
+import "github.com/millrace-mq/millrace/internal/wire/amqp"
 
 // NamedProperties lists the properties in the order of a content header. The names are RabbitMQ's, for JSON, traces and shovel settings.
 var NamedProperties = [...]struct {

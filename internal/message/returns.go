@@ -1,7 +1,7 @@
 package message
 
 import (
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 // The headers that count earlier deliveries (QQ-02).

@@ -4,7 +4,7 @@ import (
 	"strconv"
 
 	"github.com/millrace-mq/millrace/internal/refusal"
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 // The headers that schedule a message. They have the names of AMQP 1.0's annotations.

@@ -2,9 +2,9 @@ package message
 
 import (
 	"github.com/millrace-mq/millrace/internal/message/msgfield"
-	"github.com/millrace-mq/millrace/internal/selector"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
+	"github.com/millrace-mq/millrace/router/selector"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/amqp"
 )
 
 // Evaluate reports whether s is true for a stored message, and the steps that it took, each about a nanosecond. A nil selector matches

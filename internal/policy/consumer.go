@@ -4,9 +4,9 @@ import (
 	"math"
 	"time"
 
-	"github.com/millrace-mq/millrace/internal/selector"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/router"
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/router/selector"
 )
 
 // OffsetKind selects where a stream consumer starts. The zero value is FromNext.

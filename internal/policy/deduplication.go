@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/refusal"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/router"
-	"github.com/millrace-mq/millrace/server/amqp"
 )
 
 // Deduplication holds the settings by which a queue or an exchange recognizes duplicates.

@@ -3,8 +3,8 @@ package policy
 import (
 	"errors"
 
-	"github.com/millrace-mq/millrace/internal/selector"
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
+	"github.com/millrace-mq/millrace/router/selector"
 )
 
 // Want is an element of [amqp.DemandArgument]: the selector of an idle consumer at a queue downstream.

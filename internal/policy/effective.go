@@ -4,7 +4,7 @@ import (
 	"cmp"
 
 	"github.com/millrace-mq/millrace/internal/message/aside"
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 // EffectiveQueue merges the settings from a queue's arguments with its policies, and returns the result and those policies. Policies also

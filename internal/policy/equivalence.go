@@ -3,8 +3,8 @@ package policy
 import (
 	"maps"
 
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/router"
-	"github.com/millrace-mq/millrace/server/amqp"
 )
 
 // ComparedArguments returns the arguments that must match when a queue of the given type is redeclared, in the order of comparison

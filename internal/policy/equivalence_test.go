@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/internal/policy"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/router"
-	"github.com/millrace-mq/millrace/server/amqp"
 )
 
 // QUEUE-08, QUEUE-18.

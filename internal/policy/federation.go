@@ -1,8 +1,8 @@
 package policy
 
 import (
-	"github.com/millrace-mq/millrace/server/amqp"
-	"github.com/millrace-mq/millrace/server/pattern"
+	"github.com/millrace-mq/millrace/internal/pattern"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 // The keys that turn federation on. A policy has at most one of them.

@@ -3,9 +3,9 @@ package policy
 import (
 	"math"
 
+	"github.com/millrace-mq/millrace/internal/pattern"
 	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/router"
-	"github.com/millrace-mq/millrace/server/pattern"
 )
 
 // Limits of a new policy's pattern, in bytes.

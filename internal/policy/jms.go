@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 // JMS cannot choose a queue type, so its destinations are classic queues. Unlike other classic queues, they take a policy's delivery limit.

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/internal/policy"
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 // Some versions of RabbitMQ, and programs written for them, say undefined or nothing where a queue has no type.

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/internal/policy"
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 func TestPoliciesAreRefusedInRabbitMQsWords(t *testing.T) {

@@ -8,8 +8,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/millrace-mq/millrace/internal/refusal"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/router"
-	"github.com/millrace-mq/millrace/server/amqp"
 )
 
 // Queue holds the fields of a queue declaration other than its arguments.

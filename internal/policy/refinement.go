@@ -1,6 +1,6 @@
 package policy
 
-import "github.com/millrace-mq/millrace/server/amqp"
+import "github.com/millrace-mq/millrace/internal/wire/amqp"
 
 // Arguments that refine another one. RabbitMQ has none of them. A redeclaration does not compare them, so a client that knows only the
 // arguments that they refine can share the queue.

@@ -6,9 +6,9 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/millrace-mq/millrace/internal/pattern"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/router"
-	"github.com/millrace-mq/millrace/server/amqp"
-	"github.com/millrace-mq/millrace/server/pattern"
 )
 
 // Set holds the policies of one virtual host. The zero value is empty. Put and Delete need exclusive access; reads may be concurrent.

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 // setter validates and stores a value. For an invalid value it stores nothing, and returns RabbitMQ's reason as an Erlang term. Otherwise

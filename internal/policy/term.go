@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/router"
-	"github.com/millrace-mq/millrace/server/amqp"
 )
 
 // term writes a value as an Erlang term, for replies that quote one: strings are binaries, tables maps.

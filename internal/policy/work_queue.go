@@ -1,6 +1,6 @@
 package policy
 
-import "github.com/millrace-mq/millrace/server/amqp"
+import "github.com/millrace-mq/millrace/internal/wire/amqp"
 
 // The arguments of work queues. RabbitMQ has none of them.
 const (

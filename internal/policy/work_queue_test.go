@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/internal/policy"
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 func TestRetryDelaysAreParsed(t *testing.T) {

@@ -2,7 +2,7 @@ package schema
 
 import (
 	"github.com/millrace-mq/millrace/internal/cold"
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 // These functions return nil for a record that has no cold part. They also do for a malformed one, which a restore or an undo reports.

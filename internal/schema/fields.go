@@ -3,8 +3,8 @@ package schema
 import (
 	"fmt"
 
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/router"
-	"github.com/millrace-mq/millrace/server/amqp"
 )
 
 // Fields reads the fields of a table. A field that is missing or has the wrong type reads as zero, and the first such field sets Err.

@@ -21,9 +21,9 @@ import (
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
 	"github.com/millrace-mq/millrace/internal/dev/smalldisk"
+	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 	"github.com/millrace-mq/millrace/server"
 	"github.com/millrace-mq/millrace/server/millracetest"
-	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
 func check(t testing.TB, err error) {

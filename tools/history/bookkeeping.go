@@ -2,8 +2,8 @@ package history
 
 import (
 	"github.com/millrace-mq/millrace/internal/schema"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/amqp"
 )
 
 // InternalKind is what users call the broker's own bookkeeping. The log stores it as publishes to hidden queues and drops from them, so

@@ -2,9 +2,9 @@ package history
 
 import (
 	"github.com/millrace-mq/millrace/internal/schema"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/amqp"
 )
 
 // TransactionKind is what users call the records of prepared transactions. The log stores them as publishes to a hidden queue, so

@@ -7,8 +7,8 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/pins"
 	"github.com/millrace-mq/millrace/internal/schema"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/amqp"
 )
 
 // Pins returns what the log keeps before its complete history, as of the last record. It lacks the losses since the last snapshot.

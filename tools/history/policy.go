@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"github.com/millrace-mq/millrace/internal/policy"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/amqp"
 )
 
 // putPolicy adds a policy, or replaces the one of the same name.

@@ -6,9 +6,9 @@ import (
 	"fmt"
 
 	"github.com/millrace-mq/millrace/internal/message"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/amqp"
 )
 
 // Route explains where a message would go if it were published now: the bindings that match, and the exchanges on its way. The queues in

@@ -13,7 +13,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	amqpclient "github.com/millrace-mq/millrace/server/client"
+	amqpclient "github.com/millrace-mq/millrace/internal/client"
 	"github.com/millrace-mq/millrace/tools/internal/remote"
 )
 

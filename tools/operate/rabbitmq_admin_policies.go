@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/millrace-mq/millrace/server/pattern"
+	"github.com/millrace-mq/millrace/internal/pattern"
 )
 
 // adminPolicyActions are the verbs that only policies and operator policies have.

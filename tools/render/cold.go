@@ -2,7 +2,7 @@ package render
 
 import (
 	"github.com/millrace-mq/millrace/internal/cold"
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 // describeCold returns the offsets and runs that a note about a stream's cold part sets.

@@ -4,8 +4,8 @@ import (
 	"strconv"
 
 	"github.com/millrace-mq/millrace/internal/message/lossless"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/amqp"
 )
 
 // importFields appends what 'log import' needs, beyond the readable fields, to publish a message unchanged and only once.

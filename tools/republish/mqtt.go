@@ -4,8 +4,8 @@ import (
 	"strconv"
 
 	"github.com/millrace-mq/millrace/internal/message"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/amqp"
 )
 
 // convertMQTT returns the content header with which an AMQP client would publish a stored MQTT message. A schedule becomes a number: only

@@ -11,8 +11,8 @@ import (
 	"github.com/expr-lang/expr/vm"
 
 	"github.com/millrace-mq/millrace/internal/message/sections"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/amqp"
 )
 
 // fields are what an expression can ask of a record. What a record does not have is zero.

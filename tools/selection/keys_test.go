@@ -3,8 +3,8 @@ package selection_test
 import (
 	"testing"
 
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/amqp"
 )
 
 func TestSelectionUsesWhatRoutingUsed(t *testing.T) {

@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/benchmarks/internal/lab"
+	"github.com/millrace-mq/millrace/internal/client"
 	"github.com/millrace-mq/millrace/internal/dev/proc"
-	"github.com/millrace-mq/millrace/server/amqp"
-	"github.com/millrace-mq/millrace/server/client"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 const (

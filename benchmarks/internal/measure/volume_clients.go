@@ -10,11 +10,11 @@ import (
 
 	"github.com/millrace-mq/millrace/benchmarks/internal/lab"
 	"github.com/millrace-mq/millrace/internal/bundle"
+	"github.com/millrace-mq/millrace/internal/client"
 	"github.com/millrace-mq/millrace/internal/dev/streamtest"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/internal/wire/streamclient"
 	wire "github.com/millrace-mq/millrace/internal/wire/streamwire"
-	"github.com/millrace-mq/millrace/server/amqp"
-	"github.com/millrace-mq/millrace/server/client"
 )
 
 // The clients in this file end with their context. The load generator cannot fill queues in one run and read one of them in another.

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/router"
-	"github.com/millrace-mq/millrace/server/amqp"
 )
 
 // Recording is an endless sequence of messages, numbered from 0: after the last recorded one it starts again. It is immutable, and valid

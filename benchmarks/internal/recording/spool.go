@@ -8,7 +8,7 @@ import (
 	"sort"
 	"time"
 
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 // spool is a temporary file without a name, so even a killed run leaves nothing behind. Only this process can write it, so its contents

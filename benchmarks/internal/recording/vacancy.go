@@ -13,8 +13,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/millrace-mq/millrace/server/amqp"
-	"github.com/millrace-mq/millrace/server/client"
+	"github.com/millrace-mq/millrace/internal/client"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 // apiAdvice ends the errors about the management API.

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 // ErrClosed is wrapped by the error of a read when the connection has ended. A timeout wraps os.ErrDeadlineExceeded instead.

@@ -1,6 +1,6 @@
 package amqp091test
 
-import "github.com/millrace-mq/millrace/server/amqp"
+import "github.com/millrace-mq/millrace/internal/wire/amqp"
 
 // Plain returns the connection.start-ok of a PLAIN login.
 func Plain(user, password string, properties amqp.Table) *amqp.ConnectionStartOk {

@@ -8,18 +8,18 @@ import (
 // lanes says which files and folders need which lane of .ci/run, besides lint. The prefix server/internal/ is left out. It follows the
 // table of rigs in CONTRIBUTING.md.
 var lanes = []struct{ name, paths string }{
-	{"unit", "docs cmd wal segment index internal/dev/conservation access admin broker queue rules state store rigs"},
+	{"unit", "docs cmd wal segment index access admin broker queue rules state store rigs"},
 	{"e2e", "README.md docs cmd server tools router wal internal/e2e internal/message internal/policy internal/wire internal/dev/brokertest"},
 	{"race", "wal internal/forward broker state store frontend bridge cluster group role"},
 	{"race-rest", "index benchmarks admin offsite queue"},
-	{"cluster", "cluster group role internal/dev/chaos rigs/simtest rigs/powercut"},
+	{"cluster", "cluster group role rigs/chaos rigs/simtest rigs/powercut"},
 	{"matrix", "cluster group role rigs/permtest"},
 	{"upgrade", "segment internal/schema cluster role"},
 	{"storage", "wal segment index store internal/dev/crash internal/dev/smalldisk"},
 	{"backups", "offsite role/backup internal/bucket internal/dev/seaweed"},
-	{"clients", "frontend admin/console server/amqp server/mqtt internal/wire internal/dev/clients"},
+	{"clients", "frontend admin/console internal/wire internal/dev/clients"},
 	{"peers", "bridge internal/forward internal/e2e/contract"},
-	{"portable", "internal/sys wal/internal/aio"},
+	{"portable", "internal/sys segment/pages_linux.go segment/pages_portable.go wal/internal/aio"},
 	{"packaging", "tools/packaging"},
 }
 

@@ -14,6 +14,7 @@ func TestNothingAboveTheBrokerTakesAHostsLocks(t *testing.T) {
 	below := []string{
 		"broker", "broker/topology", "broker/past", "broker/events", "broker/deadletter", "broker/dryrun", "broker/intake", "broker/tiering",
 		"store", "store/timeline", "state", "state/running", "rigs/coretest",
+		"rigs/conservation", // its Topology is the log tools' type
 	}
 	locking := regexp.MustCompile(`\.(LockQueues|QueuesInTurn|Transfers\.R?Lock|Topology)\b`)
 	for _, f := range goFiles(t) {
@@ -38,9 +39,9 @@ func TestOnlyTestsUseTheBrokersInternals(t *testing.T) {
 func TestTestsUseTheKitsClients(t *testing.T) {
 	framing := regexp.MustCompile(`\b(mqtt\.ParsePacket|amqp\.ParseFrame)\(`)
 	for _, f := range goFiles(t) {
-		exempt := within(f.dir, "internal/dev/mqtttest", "internal/dev/amqp091test", "server/amqp", "server/mqtt", "benchmarks/load") ||
+		exempt := within(f.dir, "internal/dev/mqtttest", "internal/dev/amqp091test", "internal/wire/amqp", "internal/wire/mqtt", "benchmarks/load") ||
 			f.path == "server/internal/frontend/amqp091/external_test.go"
-		if (f.test || within(f.dir, "internal/dev")) && !exempt && framing.Match(f.text) {
+		if (f.test || within(f.dir, testKits...)) && !exempt && framing.Match(f.text) {
 			t.Errorf("%s reads frames itself; use mqtttest or amqp091test", f.path)
 		}
 	}
@@ -83,7 +84,7 @@ var centralTypes = []struct {
 		"direct": "direct", "pageReleaser": "page_releaser", "sealer": "seal", "snapshots": "snapshots", "sparePool": "spares", "syncer": "sync", "tail": "tail",
 	}},
 	{"index", "Queue", 145, nil},
-	{"internal/dev/chaos", "run", 90, nil},
+	{"server/internal/rigs/chaos", "run", 90, nil},
 	{"server/internal/admin", "request", 150, nil},
 	{"server/internal/broker", "Broker", 130, nil},
 	{"server/internal/broker", "Session", 75, nil},

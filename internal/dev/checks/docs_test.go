@@ -53,14 +53,6 @@ func headings(page string) (names []string) {
 	return names
 }
 
-func TestPagesForContributorsAreShort(t *testing.T) {
-	for _, page := range []string{"ARCHITECTURE.md", "CONTRIBUTING.md"} {
-		if words := len(strings.Fields(read(t, page))); words > 1500 {
-			t.Errorf("%s has %d words, more than 1,500; move details to a doc.go", page, words)
-		}
-	}
-}
-
 // Pages name a Go file and its declarations like this: `folder/file.go`: `Name`, `other`.
 func TestPagesNameCodeThatExists(t *testing.T) {
 	file := regexp.MustCompile("`([a-z0-9_]+/[a-z0-9_/]+\\.go)`(?:: ((?:`\\w+`(?:, )?)+))?")

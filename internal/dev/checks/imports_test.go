@@ -58,6 +58,9 @@ func TestPackagesImportOnlyWhatTheirRowsAllow(t *testing.T) {
 	}
 }
 
+// testKits are the folders whose packages serve only tests. A kit that imports the tools or the server lies in their folder.
+var testKits = []string{"internal/dev", "server/internal/rigs", "server/millracetest", "tools/logtest"}
+
 func TestBinaryImportsNoTestKit(t *testing.T) {
 	linked := []string{"cmd/millrace"}
 	for i := 0; i < len(linked); i++ {
@@ -66,7 +69,7 @@ func TestBinaryImportsNoTestKit(t *testing.T) {
 				continue
 			}
 			for _, name := range f.imports() {
-				if dir, ours := strings.CutPrefix(name, module+"/"); within(dir, "internal/dev") {
+				if dir, ours := strings.CutPrefix(name, module+"/"); ours && within(dir, testKits...) {
 					t.Errorf("%s is part of the binary, and imports %s", f.path, dir)
 				} else if ours && !slices.Contains(linked, dir) {
 					linked = append(linked, dir)
@@ -75,9 +78,26 @@ func TestBinaryImportsNoTestKit(t *testing.T) {
 		}
 	}
 	for _, f := range goFiles(t) {
-		// Packaging has only scripts and their tests. acltest is a released package, so it cannot move.
-		if f.dir == "." || within(f.dir, "tools") && !slices.Contains(linked, f.dir) && !within(f.dir, "tools/packaging", "tools/operate/mosquitto/acltest") {
+		// Packaging has only scripts and their tests.
+		if f.dir == "." || within(f.dir, "tools") && !slices.Contains(linked, f.dir) && !within(f.dir, "tools/packaging", "tools/logtest") {
 			t.Errorf("%s is not part of the binary; move it to internal/dev", f.path)
+		}
+	}
+}
+
+// topLevel lists the folders at the root, lowest first.
+var topLevel = []string{"segment", "router", "internal", "index", "wal", "tools", "server", "benchmarks", "cmd"}
+
+func TestTopLevelFoldersImportOnlyDownward(t *testing.T) {
+	height := func(dir string) int {
+		top, _, _ := strings.Cut(dir, "/")
+		return slices.Index(topLevel, top)
+	}
+	for _, f := range goFiles(t) {
+		for _, name := range f.imports() {
+			if dir, ours := strings.CutPrefix(name, module+"/"); ours && !f.test && height(dir) > height(f.dir) {
+				t.Errorf("%s imports %s, which is above it in the order %v", f.path, dir, topLevel)
+			}
 		}
 	}
 }

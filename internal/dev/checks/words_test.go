@@ -17,11 +17,11 @@ var (
 )
 
 // testTooling matches the folders whose strings only developers read.
-var testTooling = regexp.MustCompile(`^(internal/dev|server/internal/rigs/(modeltest|permtest))\b`)
+var testTooling = regexp.MustCompile(`^(internal/dev|tools/logtest|server/millracetest/transcript|server/internal/rigs/(chaos|conservation|modeltest|permtest))\b`)
 
 func TestUsersReadPlainEnglish(t *testing.T) {
 	for _, f := range goFiles(t) {
-		if f.test || testTooling.MatchString(f.dir) || f.dir == "server/amqp" { // AMQP's specification and RabbitMQ's replies say "octets"
+		if f.test || testTooling.MatchString(f.dir) || f.dir == "internal/wire/amqp" { // AMQP's specification and RabbitMQ's replies say "octets"
 			continue
 		}
 		ast.Inspect(f.syntax, func(n ast.Node) bool {

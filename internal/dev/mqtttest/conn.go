@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/millrace-mq/millrace/server/mqtt"
+	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 )
 
 // ErrClosed is wrapped by the error of a read when the connection has ended.

@@ -3,7 +3,7 @@ package mqtttest
 import (
 	"slices"
 
-	"github.com/millrace-mq/millrace/server/mqtt"
+	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 )
 
 // An Option changes a CONNECT. The default is an anonymous client with a clean session and no keep alive.

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/api"
-	"github.com/millrace-mq/millrace/server/control"
+	"github.com/millrace-mq/millrace/internal/control"
 )
 
 // Node is one member of a cluster, across restarts. Changes to its fields apply at its next start.

@@ -19,8 +19,8 @@ import (
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
 	"github.com/millrace-mq/millrace/internal/dev/streamtest"
+	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 	"github.com/millrace-mq/millrace/internal/wire/streamwire"
-	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
 // hideout is a row: a place where a secret can be, between the messages "before" and "after". All three are sent to the queue orders.

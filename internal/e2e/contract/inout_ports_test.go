@@ -13,8 +13,8 @@ import (
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
 	"github.com/millrace-mq/millrace/internal/dev/stomptest"
+	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 	sn "github.com/millrace-mq/millrace/internal/wire/snwire"
-	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
 // port is a way in and out. Its name is that of its front end.

@@ -14,7 +14,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/dev/amqp091test"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
-	wire "github.com/millrace-mq/millrace/server/amqp"
+	wire "github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 const clientLimit = "max-client-memory of vhost 'flooder'"

@@ -9,7 +9,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
-	wire "github.com/millrace-mq/millrace/server/amqp"
+	wire "github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 const objectLimit = "max-object-memory of vhost 'flooder'"

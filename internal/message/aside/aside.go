@@ -7,7 +7,7 @@ import (
 	"math"
 	"strings"
 
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 const queuePrefix, mqttPrefix = "set-aside.", "mqtt."

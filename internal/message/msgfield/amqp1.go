@@ -8,10 +8,10 @@ import (
 	"unicode/utf8"
 
 	"github.com/millrace-mq/millrace/internal/message/sections"
-	"github.com/millrace-mq/millrace/internal/selector"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	wire "github.com/millrace-mq/millrace/internal/wire/amqp1"
+	"github.com/millrace-mq/millrace/router/selector"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/amqp"
 )
 
 // A message that came by AMQP 1.0 has its own sections in hidden headers, and they decide. Any other message is seen as it converts to

@@ -7,10 +7,10 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/message/sections"
 	"github.com/millrace-mq/millrace/internal/message/xnative"
-	"github.com/millrace-mq/millrace/internal/selector"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	wire "github.com/millrace-mq/millrace/internal/wire/amqp1"
+	"github.com/millrace-mq/millrace/router/selector"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/amqp"
 )
 
 // fieldCost is the steps for skipping one field of a headers table.

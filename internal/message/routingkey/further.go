@@ -5,8 +5,8 @@ import (
 	"strings"
 
 	"github.com/millrace-mq/millrace/internal/message/xnative"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/amqp"
 )
 
 // Further returns the keys besides key by which a stored message is routed. They may borrow from the header. A header that cannot be

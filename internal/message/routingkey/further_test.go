@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/amqp"
 )
 
 func headerWith(t *testing.T, headers amqp.Table) *amqp.Header {

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 // TopicHeader lets an AMQP publisher give the exact MQTT topic of a message. The routing key alone cannot say which of its dots are slashes.

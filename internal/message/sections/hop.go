@@ -3,8 +3,8 @@ package sections
 import (
 	"encoding/binary"
 
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	wire "github.com/millrace-mq/millrace/internal/wire/amqp1"
-	"github.com/millrace-mq/millrace/server/amqp"
 )
 
 // HopCapability is the capability of a link between a shovel and Millrace, whose messages have a [Hop].

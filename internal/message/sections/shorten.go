@@ -1,6 +1,6 @@
 package sections
 
-import "github.com/millrace-mq/millrace/server/amqp"
+import "github.com/millrace-mq/millrace/internal/wire/amqp"
 
 // WithoutCopy returns a content header without the encoded application properties, for a broker that cannot take them twice. It returns
 // header itself if the other headers do not say the same. stored is the message's header in the stored form.

@@ -12,8 +12,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	wire "github.com/millrace-mq/millrace/internal/wire/amqp1"
-	"github.com/millrace-mq/millrace/server/amqp"
 )
 
 // MaxShown is the size of the largest value that is decoded for display. Decoded values take many times their size.

@@ -1,8 +1,8 @@
 package sections
 
 import (
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	wire "github.com/millrace-mq/millrace/internal/wire/amqp1"
-	"github.com/millrace-mq/millrace/server/amqp"
 )
 
 // The headers in which a message keeps what its conversion to AMQP 0-9-1 may lose. A section is stored whole, with its descriptor.

@@ -1,6 +1,6 @@
 package trail
 
-import "github.com/millrace-mq/millrace/server/amqp"
+import "github.com/millrace-mq/millrace/internal/wire/amqp"
 
 // Header is an array with one table for each link that a message has crossed, the latest first.
 const Header = "x-received-from"

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/internal/message/trail"
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 func TestCheckCountsHopsAndFindsTheReceiver(t *testing.T) {

@@ -3,8 +3,8 @@ package xnative
 import (
 	"encoding/binary"
 
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/amqp"
 )
 
 // Name is the name of the header. It is an ordinary header in a record without [segment.FlagNative].

@@ -32,7 +32,7 @@
 //	footers of full segments        wal/seal.go              steps without rests, because spares wait for them
 //	deleting retired files          wal/spares.go            a job with a step for each file; no rests on a full disk
 //	the scrubber, building filters  wal/disk_image.go        a job; both also pause by themselves
-//	writing filters                 internal/lookup          a job
+//	writing filters                 wal/lookup          a job
 //	checkpoints, Pebble's tables    index/disk.go            a job for each file, which keeps up; Pebble reads as fast as it writes
 //	an index rebuild                store/replay_lost.go     a job that keeps up; its reads are limited like a client's
 //	a backup to a folder            wal/copy.go              a job on each disk, for the files that cannot be linked

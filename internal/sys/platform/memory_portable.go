@@ -12,12 +12,6 @@ import (
 // MapPopulate is no flag: pages are allocated on first use.
 const MapPopulate = 0
 
-// Resident assumes that all pages are in memory. Readers then rely on page faults and the kernel's read-ahead.
-func Resident([]byte) bool { return true }
-
-// Populate does nothing.
-func Populate([]byte) {}
-
 // PreferHugePages does nothing.
 func PreferHugePages([]byte, bool) {}
 

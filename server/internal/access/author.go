@@ -1,6 +1,6 @@
 package access
 
-import "github.com/millrace-mq/millrace/server/amqp"
+import "github.com/millrace-mq/millrace/internal/wire/amqp"
 
 // Author names the user who made a change, for the log. It is empty for the broker itself and for a definitions file.
 type Author struct {

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"maps"
 
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 // Errors of changes whose user or virtual host does not exist.

@@ -10,7 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/millrace-mq/millrace/internal/schema"
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/server/internal/access"
 )
 

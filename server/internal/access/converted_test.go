@@ -6,12 +6,12 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/millrace-mq/millrace/internal/dev/acltest"
 	"github.com/millrace-mq/millrace/internal/dev/testsize"
 	"github.com/millrace-mq/millrace/internal/message/routingkey"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/rules/definitions"
 	"github.com/millrace-mq/millrace/tools/operate/mosquitto"
-	"github.com/millrace-mq/millrace/tools/operate/mosquitto/acltest"
 )
 
 // convert returns a control with the users and permissions that the converter makes of an ACL.

@@ -4,7 +4,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 // In a cluster with several raft groups, group 0's State is the directory, and every other group's State is a copy of it.

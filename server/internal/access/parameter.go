@@ -8,7 +8,7 @@ import (
 	"maps"
 	"unicode/utf8"
 
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 // Parameter is a global parameter: something that operators and their tools keep in the broker. The broker itself heeds

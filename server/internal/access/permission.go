@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"fmt"
 
+	"github.com/millrace-mq/millrace/internal/pattern"
 	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/internal/schema"
-	"github.com/millrace-mq/millrace/server/pattern"
 )
 
 // Operation is a kind of access to a resource.

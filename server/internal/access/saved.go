@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/millrace-mq/millrace/internal/schema"
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 // SavedLogin is the part of a login that is needed to publish for its user later, even after a restart. It holds no secret, and no client

@@ -10,7 +10,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/internal/schema"
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 // The super streams and policies of a sharded virtual host concern all its shards, and no record spans groups. So the directory holds them:

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/millrace-mq/millrace/internal/schema"
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 // PartitionOrder is the binding argument that orders the partitions of a super stream.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/millrace-mq/millrace/server/pattern"
+	"github.com/millrace-mq/millrace/internal/pattern"
 )
 
 // The variables of a topic expression.

@@ -13,7 +13,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/millrace-mq/millrace/internal/schema"
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 // Limits of the parameters of one virtual host.

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/pattern"
 	"github.com/millrace-mq/millrace/server/internal/admin/monitor"
-	"github.com/millrace-mq/millrace/server/pattern"
 )
 
 // Limits for a filter that needs the backtracking engine: its compiled size, and the time for a whole list.

@@ -10,7 +10,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/millrace-mq/millrace/internal/message"
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 // absentIfEmpty are the properties whose empty value in a request means none, because it is not a valid value.

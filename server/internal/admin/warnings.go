@@ -9,7 +9,7 @@ import (
 	"unicode"
 
 	"github.com/millrace-mq/millrace/internal/api"
-	"github.com/millrace-mq/millrace/internal/selector"
+	"github.com/millrace-mq/millrace/router/selector"
 )
 
 // diskAlarmWarning is for the dry run of an operation that writes each message again.

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/schema"
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/server/internal/bridge/numbering"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 )

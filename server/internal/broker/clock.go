@@ -4,7 +4,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/millrace-mq/millrace/server/internal/chans"
+	"github.com/millrace-mq/millrace/internal/chans"
 )
 
 // clock is the goroutine that expires messages and queues, and checks for ack timeouts. It sleeps until the earliest deadline.

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/millrace-mq/millrace/server/internal/chans"
+	"github.com/millrace-mq/millrace/internal/chans"
 )
 
 // PartingTimeout is how long a [Parter] stores publishes after its close. An idle client that does not answer delays a handover by as much.

@@ -3,7 +3,7 @@ package broker
 import (
 	"sync/atomic"
 
-	"github.com/millrace-mq/millrace/server/internal/chans"
+	"github.com/millrace-mq/millrace/internal/chans"
 )
 
 // syncedDispatcher delivers the messages that waited until they were safe (Rules.AfterSync), or for a leader's lease. It is a goroutine of

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/millrace-mq/millrace/server/internal/chans"
+	"github.com/millrace-mq/millrace/internal/chans"
 )
 
 // answer is a peer's reply to a probe.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/millrace-mq/millrace/server/internal/chans"
+	"github.com/millrace-mq/millrace/internal/chans"
 )
 
 const (

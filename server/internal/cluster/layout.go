@@ -6,7 +6,7 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/millrace-mq/millrace/server/internal/chans"
+	"github.com/millrace-mq/millrace/internal/chans"
 	"github.com/millrace-mq/millrace/server/internal/cluster/consensus"
 	"github.com/millrace-mq/millrace/server/internal/group"
 )

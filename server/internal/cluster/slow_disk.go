@@ -3,7 +3,7 @@ package cluster
 import (
 	"time"
 
-	"github.com/millrace-mq/millrace/server/internal/chans"
+	"github.com/millrace-mq/millrace/internal/chans"
 )
 
 // A change of leader closes every connection, and confirms do not need the leader's sync. If they do wait for it, then too few other nodes

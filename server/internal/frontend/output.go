@@ -11,10 +11,10 @@ import (
 	"sync"
 	"syscall"
 
+	"github.com/millrace-mq/millrace/internal/transport"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/queue"
-	"github.com/millrace-mq/millrace/server/internal/transport"
 	"github.com/millrace-mq/millrace/wal"
 )
 

@@ -5,8 +5,8 @@ import (
 	"syscall"
 
 	"github.com/millrace-mq/millrace/internal/sys/platform"
+	"github.com/millrace-mq/millrace/internal/transport"
 	"github.com/millrace-mq/millrace/server/internal/queue"
-	"github.com/millrace-mq/millrace/server/internal/transport"
 	"github.com/millrace-mq/millrace/wal"
 )
 

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/millrace-mq/millrace/internal/sys/platform"
-	"github.com/millrace-mq/millrace/server/internal/transport"
+	"github.com/millrace-mq/millrace/internal/transport"
 )
 
 // socket is the TCP socket below a connection's layers.

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/millrace-mq/millrace/server/internal/transport"
+	"github.com/millrace-mq/millrace/internal/transport"
 )
 
 const (

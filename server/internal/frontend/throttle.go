@@ -5,8 +5,8 @@ import (
 	"net"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/transport"
 	"github.com/millrace-mq/millrace/server/internal/alarm"
-	"github.com/millrace-mq/millrace/server/internal/transport"
 	"github.com/millrace-mq/millrace/wal"
 )
 

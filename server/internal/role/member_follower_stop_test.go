@@ -9,9 +9,9 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
+	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 	"github.com/millrace-mq/millrace/server"
 	"github.com/millrace-mq/millrace/server/internal/rigs/nodetest"
-	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
 func TestStoppingAFollowerIsNoFailureOfItsClients(t *testing.T) {

@@ -12,9 +12,9 @@ import (
 	"github.com/millrace-mq/millrace/internal/dev/amqp1test"
 	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
 	"github.com/millrace-mq/millrace/internal/dev/stomptest"
+	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 	"github.com/millrace-mq/millrace/server"
 	"github.com/millrace-mq/millrace/server/internal/rigs/nodetest"
-	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
 // quickConsumers subscribe to the durable queue of their name, or to the topic. Each result waits for one message and acks it.

@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/backupstream"
+	"github.com/millrace-mq/millrace/internal/chans"
+	"github.com/millrace-mq/millrace/internal/control"
 	"github.com/millrace-mq/millrace/internal/groupdir"
-	"github.com/millrace-mq/millrace/server/control"
 	"github.com/millrace-mq/millrace/server/internal/broker"
-	"github.com/millrace-mq/millrace/server/internal/chans"
 	"github.com/millrace-mq/millrace/server/internal/cluster/peer"
 	"github.com/millrace-mq/millrace/server/internal/role/backup"
 	"github.com/millrace-mq/millrace/server/internal/store"

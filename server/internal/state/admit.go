@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/millrace-mq/millrace/internal/message"
-	"github.com/millrace-mq/millrace/internal/selector"
+	"github.com/millrace-mq/millrace/router/selector"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 

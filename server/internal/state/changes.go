@@ -4,8 +4,8 @@ import (
 	"bytes"
 
 	"github.com/millrace-mq/millrace/internal/schema"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/amqp"
 )
 
 // A checkpoint must store every topology change before its mark. [Host.ApplyCommitted] notes each one, so none can be missed.

@@ -4,7 +4,7 @@ import (
 	"sync"
 
 	"github.com/millrace-mq/millrace/internal/schema"
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )

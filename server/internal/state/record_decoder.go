@@ -3,7 +3,7 @@ package state
 import (
 	"bytes"
 
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 // recordDecoder decodes topology records in a replay. A field with the same bytes as last time reuses the decoded value, so 100,000 similar

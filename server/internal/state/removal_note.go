@@ -2,8 +2,8 @@ package state
 
 import (
 	"github.com/millrace-mq/millrace/internal/schema"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/amqp"
 )
 
 // RemovalNote tells the audit trail how an operator has removed messages. It changes no state, but pins the messages that its change lists.

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/schema"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/amqp"
 )
 
 // SeekDetails is what a seek, or the undo of one, adds to a [Restore]. Both remove messages from the queue too, by settle records at

@@ -6,10 +6,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/millrace-mq/millrace/internal/lookup"
+	"github.com/millrace-mq/millrace/internal/chans"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/internal/chans"
 	"github.com/millrace-mq/millrace/wal"
+	"github.com/millrace-mq/millrace/wal/lookup"
 )
 
 const (

@@ -11,8 +11,8 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/millrace-mq/millrace/server/client"
-	"github.com/millrace-mq/millrace/server/control"
+	"github.com/millrace-mq/millrace/internal/client"
+	"github.com/millrace-mq/millrace/internal/control"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/internal/contexts"
 	"github.com/millrace-mq/millrace/tools/internal/remote"

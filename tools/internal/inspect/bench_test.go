@@ -6,11 +6,11 @@ import (
 	"runtime"
 	"testing"
 
-	"github.com/millrace-mq/millrace/internal/dev/logtest"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/tools"
 	"github.com/millrace-mq/millrace/tools/command"
+	"github.com/millrace-mq/millrace/tools/logtest"
 	"github.com/millrace-mq/millrace/wal"
 )
 

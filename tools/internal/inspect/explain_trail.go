@@ -3,9 +3,9 @@ package inspect
 import (
 	"slices"
 
-	"github.com/millrace-mq/millrace/internal/lookup"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/tools/internal/logscan"
+	"github.com/millrace-mq/millrace/wal/lookup"
 )
 
 // trailOf returns a trail with all records that the explanation of a message depends on. It begins a file early, for the retries that

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/millrace-mq/millrace/internal/dev/logtest"
+	"github.com/millrace-mq/millrace/tools/logtest"
 )
 
 func TestListShowsFilesAndTheirRatio(t *testing.T) {

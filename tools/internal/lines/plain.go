@@ -7,7 +7,7 @@ import (
 	"io"
 
 	"github.com/millrace-mq/millrace/internal/sys/textfile"
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 // Plain reads a persistent message from each line that is not blank.

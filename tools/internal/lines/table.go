@@ -14,7 +14,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/message/lossless"
 	"github.com/millrace-mq/millrace/internal/message/sections"
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 // The functions of this file encode JSON as values of a field table. "before" is the value at the same place when the line was printed, or

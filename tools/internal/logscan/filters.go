@@ -3,9 +3,9 @@ package logscan
 import (
 	"bytes"
 
-	"github.com/millrace-mq/millrace/internal/lookup"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/wal"
+	"github.com/millrace-mq/millrace/wal/lookup"
 )
 
 // filterMemory bounds the bytes of the stored filters that a command keeps, and those of the filters that it makes.

@@ -7,9 +7,9 @@ import (
 	"github.com/RoaringBitmap/roaring/v2/roaring64"
 
 	"github.com/millrace-mq/millrace/internal/api"
-	"github.com/millrace-mq/millrace/internal/lookup"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/wal"
+	"github.com/millrace-mq/millrace/wal/lookup"
 )
 
 // maxCopies limits how far a chain of dead letters and retries is followed back.

@@ -3,9 +3,9 @@ package logscan
 import (
 	"slices"
 
-	"github.com/millrace-mq/millrace/internal/lookup"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/wal"
+	"github.com/millrace-mq/millrace/wal/lookup"
 )
 
 // Trail moves a reader through the log, and skips what the filters rule out. It stops at every record that its query wants, at the rest of

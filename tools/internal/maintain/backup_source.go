@@ -12,7 +12,7 @@ import (
 	"syscall"
 
 	"github.com/millrace-mq/millrace/internal/backupstream"
-	"github.com/millrace-mq/millrace/server/control"
+	"github.com/millrace-mq/millrace/internal/control"
 	"github.com/millrace-mq/millrace/tools/internal/choice"
 	"github.com/millrace-mq/millrace/tools/internal/logscan"
 	"github.com/millrace-mq/millrace/tools/internal/remote"

@@ -6,14 +6,14 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/millrace-mq/millrace/internal/lookup"
-	"github.com/millrace-mq/millrace/internal/restoring"
+	"github.com/millrace-mq/millrace/internal/control"
 	"github.com/millrace-mq/millrace/internal/sys/owner"
 	"github.com/millrace-mq/millrace/internal/units"
-	"github.com/millrace-mq/millrace/server/control"
 	"github.com/millrace-mq/millrace/tools/internal/choice"
 	"github.com/millrace-mq/millrace/tools/internal/display"
 	"github.com/millrace-mq/millrace/tools/internal/logscan"
+	"github.com/millrace-mq/millrace/tools/restoring"
+	"github.com/millrace-mq/millrace/wal/lookup"
 )
 
 // Offline holds the server's operations on a data folder. They fail if a broker is running on it.

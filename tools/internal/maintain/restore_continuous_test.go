@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/millrace-mq/millrace/internal/restoring"
+	"github.com/millrace-mq/millrace/tools/restoring"
 )
 
 func TestIdleGroupsShareOneNote(t *testing.T) {

@@ -13,8 +13,8 @@ import (
 	"github.com/coder/websocket"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/client"
 	"github.com/millrace-mq/millrace/internal/wire/readpipe"
-	"github.com/millrace-mq/millrace/server/client"
 )
 
 // AMQP returns the login for connections that [Broker.Connect] opens. From then on, the broker's certificate is checked as trust says.

@@ -3,8 +3,8 @@ package search
 import (
 	"bytes"
 
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/amqp"
 )
 
 // Clone returns a Term for another goroutine. t must not have been used yet.

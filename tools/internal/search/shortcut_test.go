@@ -13,8 +13,8 @@ import (
 	"golang.org/x/text/encoding/charmap"
 	"golang.org/x/text/encoding/unicode"
 
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/amqp"
 )
 
 var fragments = strings.Fields(`order 4711 14711 Müller MÜLLER иван ИВАН Σίσυφος 订单 № £ € 😀 ' & + / \ " n u 00 a-b x İ ſ K`)

@@ -8,7 +8,7 @@ import (
 	"net/url"
 	"time"
 
-	"github.com/millrace-mq/millrace/server/client"
+	"github.com/millrace-mq/millrace/internal/client"
 	"github.com/millrace-mq/millrace/tools/archive"
 	"github.com/millrace-mq/millrace/tools/internal/remote"
 )

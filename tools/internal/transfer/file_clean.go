@@ -6,9 +6,9 @@ import (
 	"net/url"
 	"strings"
 
+	"github.com/millrace-mq/millrace/internal/client"
 	"github.com/millrace-mq/millrace/internal/units"
-	"github.com/millrace-mq/millrace/server/amqp"
-	"github.com/millrace-mq/millrace/server/client"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/tools/internal/display"
 )
 

@@ -7,9 +7,9 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/internal/api"
-	"github.com/millrace-mq/millrace/internal/dev/logtest"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/tools/logtest"
 )
 
 func TestPlanOrdersByArrivalHoweverLateTheLogWasWritten(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 	"regexp"
 	"testing"
 
-	"github.com/millrace-mq/millrace/internal/dev/transcript"
+	"github.com/millrace-mq/millrace/server/millracetest/transcript"
 )
 
 var classpath = flag.String("jms.classpath", "", "the jars of Qpid JMS; records the transcripts again")

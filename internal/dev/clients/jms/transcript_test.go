@@ -11,8 +11,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/millrace-mq/millrace/internal/dev/transcript"
 	"github.com/millrace-mq/millrace/internal/wire/amqp1"
+	"github.com/millrace-mq/millrace/server/millracetest/transcript"
 )
 
 // A translator is the [transcript.Protocol] of AMQP 1.0.

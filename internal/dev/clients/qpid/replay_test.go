@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/millrace-mq/millrace/internal/dev/transcript"
+	"github.com/millrace-mq/millrace/server/millracetest/transcript"
 )
 
 var (

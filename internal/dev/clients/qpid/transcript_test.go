@@ -10,8 +10,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/millrace-mq/millrace/internal/dev/transcript"
 	"github.com/millrace-mq/millrace/internal/wire/amqp010"
+	"github.com/millrace-mq/millrace/server/millracetest/transcript"
 )
 
 // beforeBytes separates the text of a client's line from the bytes that it sent.

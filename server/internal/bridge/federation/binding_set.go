@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/millrace-mq/millrace/internal/message/trail"
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 // place is an exchange anywhere.

@@ -1,8 +1,8 @@
 package federation
 
 import (
+	"github.com/millrace-mq/millrace/internal/client"
 	"github.com/millrace-mq/millrace/router"
-	"github.com/millrace-mq/millrace/server/client"
 )
 
 // BuildSite binds exchange "x" with a key, for a downstream called "down". It returns what a link does every checkEvery.

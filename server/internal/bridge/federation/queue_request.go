@@ -10,8 +10,8 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/message/trail"
 	"github.com/millrace-mq/millrace/internal/policy"
-	"github.com/millrace-mq/millrace/internal/selector"
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
+	"github.com/millrace-mq/millrace/router/selector"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 

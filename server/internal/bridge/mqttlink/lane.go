@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/millrace-mq/millrace/server/internal/chans"
-	"github.com/millrace-mq/millrace/server/mqtt"
+	"github.com/millrace-mq/millrace/internal/chans"
+	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 )
 
 // lane carries the messages of one direction. The link's lock guards the fields that change, unless noted otherwise.

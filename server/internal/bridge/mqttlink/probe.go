@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/millrace-mq/millrace/server/internal/chans"
-	"github.com/millrace-mq/millrace/server/mqtt"
+	"github.com/millrace-mq/millrace/internal/chans"
+	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 )
 
 // Before MQTT 5.0, and for QoS 0, a broker can refuse a message only by hanging up. That looks like an outage, and does not say which message

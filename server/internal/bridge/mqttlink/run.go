@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/forward"
+	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 	"github.com/millrace-mq/millrace/server/internal/bridge/spec"
-	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
 // retryAfter is the pause before a refused message or subscription is sent again.

@@ -8,9 +8,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 	"github.com/millrace-mq/millrace/server/internal/bridge/spec"
 	"github.com/millrace-mq/millrace/server/internal/rules/topicfilter"
-	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
 // subscriptions makes the session at a lane's source match its rules.

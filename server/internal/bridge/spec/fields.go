@@ -12,7 +12,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/millrace-mq/millrace/internal/spelling"
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 // Limits of one value. Its size is limited where it is stored.

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/bridge/spec"
 )

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/router"
-	"github.com/millrace-mq/millrace/server/amqp"
 )
 
 // Only one virtual host has the event exchange. If it belongs to another raft group, events are sent to that group's leader.

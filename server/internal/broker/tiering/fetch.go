@@ -3,8 +3,8 @@ package tiering
 import (
 	"context"
 
+	"github.com/millrace-mq/millrace/internal/chans"
 	"github.com/millrace-mq/millrace/internal/cold"
-	"github.com/millrace-mq/millrace/server/internal/chans"
 )
 
 // Fetch downloads a fragment for a caller that is not a consumer. It takes its turn in the pool, and does not retry.

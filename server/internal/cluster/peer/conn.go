@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/millrace-mq/millrace/server/internal/transport"
+	"github.com/millrace-mq/millrace/internal/transport"
 )
 
 // conn is a connection between two nodes. Only the services Raft and Clients use it as a net.Conn; see [conn.handOut].

@@ -14,7 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/millrace-mq/millrace/server/internal/transport"
+	"github.com/millrace-mq/millrace/internal/transport"
 )
 
 // acceptPause follows a failed accept, such as one without file descriptors.

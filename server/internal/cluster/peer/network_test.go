@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/millrace-mq/millrace/server/internal/transport"
+	"github.com/millrace-mq/millrace/internal/transport"
 )
 
 // longEnough limits every wait. It is far more than a busy machine needs.

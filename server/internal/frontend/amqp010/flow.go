@@ -3,8 +3,8 @@ package amqp010
 import (
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/chans"
 	wire "github.com/millrace-mq/millrace/internal/wire/amqp010"
-	"github.com/millrace-mq/millrace/server/internal/chans"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 

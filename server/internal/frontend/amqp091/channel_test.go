@@ -3,7 +3,7 @@ package amqp091_test
 import (
 	"testing"
 
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 func TestChannelNumbersAndLimit(t *testing.T) { // CHAN-01

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 func TestLineBreaksAreStrippedFromDeclaredNames(t *testing.T) { // EXCH-05, QUEUE-05

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"unicode"
 
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 // describe formats a method as its name and non-zero arguments.

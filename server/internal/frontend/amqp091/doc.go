@@ -57,7 +57,7 @@
 //
 // # Adding a method
 //
-// In server/amqp, add its codec to its class's file, a row to method_table.go and a fuzz seed. Here, add a case to methods.go, and a handler
+// In internal/wire/amqp, add its codec to its class's file, a row to method_table.go and a fuzz seed. Here, add a case to methods.go, and a handler
 // that checks the protocol's rules and calls the broker. Add a client scenario, a frame-by-frame test for errors that a stock client cannot
 // make, and a row to rigs/permtest/rows_amqp_test.go.
 package amqp091

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/dev/amqp091test"
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 // These frame-level tests also apply to other brokers. If MILLRACE_TEST_URL is

@@ -3,7 +3,7 @@ package amqp091
 import (
 	"sync/atomic"
 
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 // greeting holds all that connection.start depends on.

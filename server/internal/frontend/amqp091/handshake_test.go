@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 func TestServerSaysWhatItIs(t *testing.T) { // CONN-01, CONN-02, CONN-03

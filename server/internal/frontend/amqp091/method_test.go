@@ -4,7 +4,7 @@ import (
 	"regexp"
 	"testing"
 
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 // TestRefusals has a case for each error in chapter 27 that a method can

@@ -1,7 +1,7 @@
 package amqp091
 
 import (
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 // method executes a method on an open channel and replies to it.

@@ -4,7 +4,7 @@ import (
 	"errors"
 
 	"github.com/millrace-mq/millrace/internal/refusal"
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 // replyCodes maps the causes of refusals to AMQP reply codes.

@@ -5,7 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 func TestPrefetchThatIsRejectedAroundACancelHasNotFailed(t *testing.T) { // QQ-04

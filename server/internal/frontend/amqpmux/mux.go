@@ -5,8 +5,8 @@ import (
 	"net"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	wire010 "github.com/millrace-mq/millrace/internal/wire/amqp010"
-	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/frontend"

@@ -5,9 +5,9 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/rules/budget"
-	"github.com/millrace-mq/millrace/server/mqtt"
 	"github.com/millrace-mq/millrace/wal"
 )
 

@@ -4,10 +4,10 @@ import (
 	"slices"
 	"unsafe"
 
+	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
-	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
 // The buffers of a connection count towards its virtual host's client memory. They are counted after they have grown, and the broker

@@ -3,7 +3,7 @@ package mqtt
 import (
 	"time"
 
-	"github.com/millrace-mq/millrace/server/mqtt"
+	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 )
 
 // During an alarm and at max-stored-bytes, publishes are deferred but later packets are still handled: acks free up space, and a

@@ -4,9 +4,9 @@ import (
 	"bytes"
 	"fmt"
 
+	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/internal/rules/topicfilter"
-	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
 const maxTopic = topicfilter.MaxLength

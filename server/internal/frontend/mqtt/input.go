@@ -3,7 +3,7 @@ package mqtt
 import (
 	"sync"
 
-	"github.com/millrace-mq/millrace/server/mqtt"
+	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 )
 
 // input reads from a connection into a pooled buffer, so that an idle connection has none. It keeps only the start of

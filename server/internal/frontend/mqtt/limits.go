@@ -5,8 +5,8 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/internal/refusal"
+	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 	"github.com/millrace-mq/millrace/server/internal/state"
-	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
 // Sessions and retained messages count towards the memory of their virtual host: see [state.Memory]. Package state counts the keys of

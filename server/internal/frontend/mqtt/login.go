@@ -7,9 +7,9 @@ import (
 	"net"
 	"strings"
 
+	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
-	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
 // The global parameters that select a virtual host, as in RabbitMQ: JSON objects keyed by port and by certificate subject.

@@ -5,10 +5,10 @@ import (
 	"sync"
 
 	"github.com/millrace-mq/millrace/internal/refusal"
+	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/queue"
-	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
 // outbox holds a connection's unsent output and its unacked messages. Any goroutine may add to it at any time. Adding

@@ -4,8 +4,8 @@ import (
 	"errors"
 	"strings"
 
+	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
-	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
 // maxReasonString limits a reason string, in bytes. Its text may quote names that the client has sent.

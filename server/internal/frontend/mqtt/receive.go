@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"os"
 
+	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
-	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
 // Receive reads a client's CONNECT at a [frontend.Reception], and refers the client to a broker. It sends nothing: the broker checks the

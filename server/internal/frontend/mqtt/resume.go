@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/millrace-mq/millrace/internal/schema"
-	"github.com/millrace-mq/millrace/server/mqtt"
+	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 )
 
 // resume resends the session's in-flight packets and starts delivering new messages.

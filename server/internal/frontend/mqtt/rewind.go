@@ -5,8 +5,8 @@ import (
 	"fmt"
 
 	"github.com/millrace-mq/millrace/internal/schema"
+	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 	"github.com/millrace-mq/millrace/server/internal/broker"
-	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
 // Rewind changes the stored sessions of a broker that has lost its newest records, while their clients have gone on. The broker must have

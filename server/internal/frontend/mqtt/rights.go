@@ -3,8 +3,8 @@ package mqtt
 import (
 	"fmt"
 
+	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 	"github.com/millrace-mq/millrace/server/internal/queue"
-	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
 // mayReceive reports whether the client may be sent a message with this topic now. d is nil for a message that comes from no queue. After

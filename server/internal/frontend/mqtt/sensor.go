@@ -5,10 +5,10 @@ import (
 	"slices"
 
 	"github.com/millrace-mq/millrace/internal/refusal"
+	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/frontend/sensor"
 	"github.com/millrace-mq/millrace/server/internal/queue"
-	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
 // sensorLink is a connection from an MQTT-SN gateway; see package sensor. A sleeping sensor does not depend on that connection: whatever ends

@@ -3,7 +3,7 @@ package mqtt
 import (
 	"time"
 
-	"github.com/millrace-mq/millrace/server/mqtt"
+	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 )
 
 // Two devices with the same client identifier disconnect each other forever. The server logs them and slows them down.

@@ -4,10 +4,10 @@ import (
 	"slices"
 
 	"github.com/millrace-mq/millrace/internal/message"
+	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/queue"
-	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
 // writer holds the state that a connection needs while it writes. Writers are pooled by the server.

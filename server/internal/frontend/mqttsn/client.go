@@ -6,9 +6,9 @@ import (
 	"net/netip"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 	wire "github.com/millrace-mq/millrace/internal/wire/snwire"
 	"github.com/millrace-mq/millrace/server/internal/frontend/sensor"
-	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
 type state int

@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 	wire "github.com/millrace-mq/millrace/internal/wire/snwire"
-	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
 // Config configures a gateway.

@@ -7,9 +7,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 	wire "github.com/millrace-mq/millrace/internal/wire/snwire"
 	"github.com/millrace-mq/millrace/server/internal/frontend/sensor"
-	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
 const (

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 	wire "github.com/millrace-mq/millrace/internal/wire/snwire"
-	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
 const (

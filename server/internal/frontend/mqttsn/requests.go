@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/message"
+	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 	wire "github.com/millrace-mq/millrace/internal/wire/snwire"
-	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
 const (

@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 	wire "github.com/millrace-mq/millrace/internal/wire/snwire"
 	"github.com/millrace-mq/millrace/server/internal/frontend/sensor"
-	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
 // cleanExpiry, in seconds, lets a clean session outlast a restart of the broker during the longest sleep.

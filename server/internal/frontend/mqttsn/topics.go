@@ -9,8 +9,8 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 	"github.com/millrace-mq/millrace/server/internal/frontend/sensor"
-	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
 // maxTopics limits the topics that a client registers, and separately those that the gateway does for it.

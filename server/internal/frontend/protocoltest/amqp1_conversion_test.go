@@ -8,8 +8,8 @@ import (
 	peer "github.com/millrace-mq/millrace/internal/dev/amqp1test"
 	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
 	wire "github.com/millrace-mq/millrace/internal/wire/amqp1"
+	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 	"github.com/millrace-mq/millrace/server"
-	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
 func TestAnnotationsReachTheDeadLetterAndOutlastARestartThere(t *testing.T) { // A1-OUT-16, A1-MSG-10

@@ -3,7 +3,7 @@ package sensor
 import (
 	"encoding/json"
 
-	"github.com/millrace-mq/millrace/server/mqtt"
+	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 )
 
 const (

@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"testing"
 
+	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 	"github.com/millrace-mq/millrace/server/internal/frontend/sensor"
-	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
 func FuzzParse(f *testing.F) {

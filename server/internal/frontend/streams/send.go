@@ -6,10 +6,10 @@ import (
 	"hash/crc32"
 
 	"github.com/millrace-mq/millrace/internal/bundle"
-	"github.com/millrace-mq/millrace/internal/crc"
 	"github.com/millrace-mq/millrace/internal/message"
 	wire "github.com/millrace-mq/millrace/internal/wire/streamwire"
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/segment/crc"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )

@@ -4,8 +4,8 @@ import (
 	"strconv"
 
 	"github.com/millrace-mq/millrace/internal/refusal"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	wire "github.com/millrace-mq/millrace/internal/wire/streamwire"
-	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker/topology"
 )

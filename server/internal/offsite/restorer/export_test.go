@@ -1,8 +1,8 @@
 package restorer
 
 import (
-	"github.com/millrace-mq/millrace/internal/restoring"
 	"github.com/millrace-mq/millrace/server/internal/offsite"
+	"github.com/millrace-mq/millrace/tools/restoring"
 )
 
 // OpenCatalog is Open for a bucket that a test watches.

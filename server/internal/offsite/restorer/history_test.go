@@ -13,10 +13,10 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/internal/bucket"
-	"github.com/millrace-mq/millrace/internal/restoring"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/offsite"
 	"github.com/millrace-mq/millrace/server/internal/offsite/restorer"
+	"github.com/millrace-mq/millrace/tools/restoring"
 	"github.com/millrace-mq/millrace/wal"
 )
 

@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/erasure"
-	"github.com/millrace-mq/millrace/internal/restoring"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/offsite"
+	"github.com/millrace-mq/millrace/tools/restoring"
 	"github.com/millrace-mq/millrace/wal"
 )
 

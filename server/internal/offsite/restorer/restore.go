@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/groupdir"
-	"github.com/millrace-mq/millrace/internal/restoring"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/tools/restoring"
 )
 
 // Restore implements restoring.Source.

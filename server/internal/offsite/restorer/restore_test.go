@@ -15,15 +15,15 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/bucket"
-	"github.com/millrace-mq/millrace/internal/dev/logtest"
 	"github.com/millrace-mq/millrace/internal/groupdir"
-	"github.com/millrace-mq/millrace/internal/restoring"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/cluster/follower"
 	"github.com/millrace-mq/millrace/server/internal/offsite"
 	"github.com/millrace-mq/millrace/server/internal/offsite/restorer"
 	"github.com/millrace-mq/millrace/server/internal/state"
+	"github.com/millrace-mq/millrace/tools/logtest"
+	"github.com/millrace-mq/millrace/tools/restoring"
 	"github.com/millrace-mq/millrace/wal"
 )
 

@@ -4,9 +4,9 @@ import (
 	"context"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/chans"
 	"github.com/millrace-mq/millrace/internal/erasure"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/internal/chans"
 )
 
 // HasErasure implements broker.Uploader. The broker repeats the question until the answer is yes, so each call also asks for an attempt.

@@ -9,8 +9,8 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/millrace-mq/millrace/internal/dev/amqp010test"
-	"github.com/millrace-mq/millrace/internal/dev/conservation"
 	"github.com/millrace-mq/millrace/internal/wire/amqp010"
+	"github.com/millrace-mq/millrace/server/internal/rigs/conservation"
 	"github.com/millrace-mq/millrace/server/internal/rigs/modeltest/model"
 )
 

@@ -7,8 +7,8 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
+	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 	"github.com/millrace-mq/millrace/server/internal/rigs/modeltest/model"
-	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
 type deviceName struct{ host, id string }

@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
+	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 	"github.com/millrace-mq/millrace/server/internal/rigs/modeltest/model"
-	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
 // Workers have only shared subscriptions and other clients have none, so a client knows which queue a message comes from.

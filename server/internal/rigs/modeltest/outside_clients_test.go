@@ -13,11 +13,11 @@ import (
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
 	"github.com/millrace-mq/millrace/internal/dev/streamtest"
+	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 	sn "github.com/millrace-mq/millrace/internal/wire/snwire"
 	"github.com/millrace-mq/millrace/internal/wire/streamclient"
 	"github.com/millrace-mq/millrace/internal/wire/streamwire"
 	"github.com/millrace-mq/millrace/server/internal/rigs/modeltest/model"
-	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
 func (s site) declare(queue string, t model.Type) {

@@ -10,10 +10,10 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/dev/amqp010test"
 	"github.com/millrace-mq/millrace/internal/dev/amqp1test"
-	"github.com/millrace-mq/millrace/internal/dev/conservation"
 	"github.com/millrace-mq/millrace/internal/dev/stomptest"
 	"github.com/millrace-mq/millrace/internal/wire/amqp010"
 	"github.com/millrace-mq/millrace/internal/wire/amqp1"
+	"github.com/millrace-mq/millrace/server/internal/rigs/conservation"
 	"github.com/millrace-mq/millrace/server/internal/rigs/modeltest/model"
 )
 

@@ -6,8 +6,8 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 	"github.com/millrace-mq/millrace/server/internal/rigs/modeltest/model"
-	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
 // tagProperties returns a user property "tag" for each of some values. AMQP 0-9-1 can show only the first.

@@ -3,7 +3,7 @@ package modeltest
 import (
 	"slices"
 
-	"github.com/millrace-mq/millrace/internal/dev/conservation"
+	"github.com/millrace-mq/millrace/server/internal/rigs/conservation"
 	"github.com/millrace-mq/millrace/server/internal/rigs/modeltest/model"
 )
 

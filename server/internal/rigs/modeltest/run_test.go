@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/dev/amqp1test"
-	"github.com/millrace-mq/millrace/internal/dev/conservation"
+	"github.com/millrace-mq/millrace/server/internal/rigs/conservation"
 	"github.com/millrace-mq/millrace/server/internal/rigs/modeltest/model"
 )
 

@@ -2,8 +2,8 @@ package modeltest
 
 import (
 	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
+	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 	"github.com/millrace-mq/millrace/server/internal/rigs/modeltest/model"
-	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
 var allRights = model.Permission{Configure: ".*", Write: ".*", Read: ".*"}

@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	wire "github.com/millrace-mq/millrace/internal/wire/streamwire"
-	"github.com/millrace-mq/millrace/server/amqp"
 )
 
 // Cold messages come from the backup's target, and pass neither the index nor the log. No row changes the tenant, so all columns share it.

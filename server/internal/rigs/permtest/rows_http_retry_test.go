@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 // retryRows return messages from the queue mine-dead. A user with narrow patterns may write to the queues and exchanges named mine, but

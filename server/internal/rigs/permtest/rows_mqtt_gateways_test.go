@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 	sn "github.com/millrace-mq/millrace/internal/wire/snwire"
 	"github.com/millrace-mq/millrace/server/internal/frontend/mqttsn"
-	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
 func mqttGatewayRows() []row {

@@ -5,7 +5,7 @@ import (
 	"net/url"
 	"strings"
 
-	"github.com/millrace-mq/millrace/server/mqtt"
+	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 )
 
 // mqttWithoutRows are the packets that need no permission, with the reason.

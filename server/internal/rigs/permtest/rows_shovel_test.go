@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 // shovelRows play a running shovel, which acts as the user who has set it. That of an administrator outlasts the user's token.

@@ -2,7 +2,7 @@ package permtest
 
 import (
 	"github.com/millrace-mq/millrace/internal/dev/amqp1test"
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 // transactionalRows are the rows of transactional messages. Each has its own id, because a tenant may serve several rows.

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	wire "github.com/millrace-mq/millrace/internal/wire/streamwire"
-	"github.com/millrace-mq/millrace/server/amqp"
 )
 
 // A shard has no permissions of its own. It must apply those of its host, also to open connections.

@@ -6,7 +6,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/millrace-mq/millrace/server/internal/chans"
+	"github.com/millrace-mq/millrace/internal/chans"
 	"github.com/millrace-mq/millrace/server/internal/rigs/powercut"
 )
 

@@ -14,8 +14,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/control"
 	"github.com/millrace-mq/millrace/internal/groupdir"
-	"github.com/millrace-mq/millrace/server/control"
 	"github.com/millrace-mq/millrace/server/internal/store"
 )
 

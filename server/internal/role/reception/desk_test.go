@@ -11,9 +11,10 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/dev/amqp091test"
 	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	wire010 "github.com/millrace-mq/millrace/internal/wire/amqp010"
 	wire1 "github.com/millrace-mq/millrace/internal/wire/amqp1"
-	"github.com/millrace-mq/millrace/server/amqp"
+	wireMQTT "github.com/millrace-mq/millrace/internal/wire/mqtt"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/frontend/amqp010"
@@ -22,7 +23,6 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/frontend/amqpmux"
 	"github.com/millrace-mq/millrace/server/internal/frontend/mqtt"
 	"github.com/millrace-mq/millrace/server/internal/role/reception"
-	wireMQTT "github.com/millrace-mq/millrace/server/mqtt"
 )
 
 // scripts return everything that a client sends, from its first byte to its close.

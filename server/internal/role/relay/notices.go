@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/millrace-mq/millrace/server/internal/chans"
+	"github.com/millrace-mq/millrace/internal/chans"
 )
 
 // notice is a message on the first stream of a session. Unknown kinds are ignored.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/libp2p/go-yamux/v5"
 
-	"github.com/millrace-mq/millrace/server/internal/chans"
+	"github.com/millrace-mq/millrace/internal/chans"
 )
 
 const (

@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/millrace-mq/millrace/server/internal/chans"
+	"github.com/millrace-mq/millrace/internal/chans"
 )
 
 func TestRelayFaultOutlastsAPauseAndEndsWithItsCause(t *testing.T) {

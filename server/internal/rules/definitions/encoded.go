@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 // encodedField names the extra field that preserves values which JSON cannot express: timestamps, decimals, byte arrays, voids, NaN, and

@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"github.com/millrace-mq/millrace/internal/message"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	wire "github.com/millrace-mq/millrace/internal/wire/amqp1"
-	"github.com/millrace-mq/millrace/server/amqp"
 )
 
 // pathName returns the name of the queue or exchange in the request's path (A1-MGMT-05).

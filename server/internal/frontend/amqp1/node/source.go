@@ -3,8 +3,8 @@ package node
 import (
 	"slices"
 
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	wire "github.com/millrace-mq/millrace/internal/wire/amqp1"
-	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/frontend/amqp1/filter"
 	"github.com/millrace-mq/millrace/server/internal/queue"

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
+	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 	"github.com/millrace-mq/millrace/server"
-	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
 // run is one case with one protocol version. It has its own clients and topics on a server shared by all cases.

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 	"github.com/millrace-mq/millrace/server"
-	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
 func withNumber(id mqtt.PropertyID, n uint32) func(*mqtt.Connect) {

@@ -10,10 +10,10 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 	"github.com/millrace-mq/millrace/server"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	frontmqtt "github.com/millrace-mq/millrace/server/internal/frontend/mqtt"
-	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
 // retain publishes retained messages, and returns the code for the last one.

@@ -7,8 +7,8 @@ import (
 
 	"github.com/rabbitmq/amqp091-go"
 
+	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 	"github.com/millrace-mq/millrace/server"
-	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
 // program is an AMQP client that publishes to the MQTT exchange and waits for each confirm.

@@ -13,7 +13,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/millrace-mq/millrace/server/mqtt"
+	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 )
 
 var update = flag.Bool("update", false, "rewrite the transcripts in testdata")

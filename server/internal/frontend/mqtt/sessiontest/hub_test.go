@@ -5,8 +5,8 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 	"github.com/millrace-mq/millrace/server"
-	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
 func TestClientWithThousandsOfSubscriptionsGetsWhatEachSays(t *testing.T) {

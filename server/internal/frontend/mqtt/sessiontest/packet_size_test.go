@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 	"github.com/millrace-mq/millrace/server"
-	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
 func TestGroupKeepsAMessageThatIsTooLargeForAMember(t *testing.T) {

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
+	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 	"github.com/millrace-mq/millrace/server"
-	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
 // eventTimeout is the timeout for an expected event. silence is how long a test waits to check that nothing arrives.

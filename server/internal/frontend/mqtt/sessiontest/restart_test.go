@@ -9,13 +9,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 	frontmqtt "github.com/millrace-mq/millrace/server/internal/frontend/mqtt"
 	"github.com/millrace-mq/millrace/server/internal/group/grouptest"
 	"github.com/millrace-mq/millrace/server/internal/rules/definitions"
-	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
 // timedSite is a broker with only an MQTT port, whose clock a test moves forward at each start.

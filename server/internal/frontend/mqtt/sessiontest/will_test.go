@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/schema"
+	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
-	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
 // tokens is a back end whose passwords are "token:" and the one topic that the user may write.

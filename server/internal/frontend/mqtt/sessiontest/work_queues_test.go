@@ -6,8 +6,8 @@ import (
 
 	"github.com/rabbitmq/amqp091-go"
 
+	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 	"github.com/millrace-mq/millrace/server"
-	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
 // userProperties encodes pairs of the form "name=value", separated by spaces.
