@@ -91,8 +91,8 @@ test: plain-build ## the tests of a single broker and its tools at their smalles
 	$(PREBUILT) $(GO_TEST) $(OVERLAP) -run '^TestSmoke' ./internal/e2e
 
 .PHONY: lint
-lint: ## formatting, vet, staticcheck, and the rules for imports, docs and released Go names
-	@$(MAKE) --no-print-directory --keep-going lint-format lint-vet lint-staticcheck lint-rules
+lint: ## formatting, vet, staticcheck, and the rules for imports, locks and docs
+	@$(MAKE) --no-print-directory --keep-going lint-rules lint-format lint-vet lint-staticcheck
 
 .PHONY: lint-format lint-vet lint-staticcheck lint-rules
 lint-format:
@@ -430,7 +430,7 @@ release: ## build Debian packages and tarballs for Linux and macOS, for amd64 an
 packaging: ## build the packages and the image, install them and use them; needs root; ARGS are more flags of go test
 	$(STRICT_TEST) -count=1 -timeout 28m ./tools/packaging $(ARGS)
 
-# 'make lint unit' runs these tests too.
+# 'make unit' runs these tests too.
 .PHONY: released
-released: ## what users of released versions rely on: commands, JSON fields, routes, metrics, Go names, data folders, backups
-	go test ./internal/dev/checks ./cmd/millrace -run '^TestReleased'
+released: ## what users of released versions rely on: commands, JSON fields, routes, metrics, data folders, backups
+	go test ./cmd/millrace -run '^TestReleased'

@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// lanes says which files and folders need which lane of .ci/run, besides lint. The prefix server/internal/ is left out. It follows the
+// lanes says which files and folders need which lane of .ci/run, besides rules and lint. The prefix server/internal/ is left out. It follows the
 // table of rigs in CONTRIBUTING.md.
 var lanes = []struct{ name, paths string }{
 	{"unit", "docs cmd wal segment index access admin broker queue rules state store rigs"},
@@ -24,7 +24,7 @@ var lanes = []struct{ name, paths string }{
 }
 
 func lanesFor(files []string) []string {
-	names := []string{"lint"}
+	names := []string{"rules", "lint"}
 	for _, lane := range lanes {
 		for path := range strings.FieldsSeq(lane.paths) {
 			if slices.ContainsFunc(files, func(file string) bool { return isIn(file, path) || isIn(file, "server/internal/"+path) }) {

@@ -40,10 +40,10 @@ func TestChangesReachTheirDependants(t *testing.T) {
 
 func TestFoldersNameTheirLanes(t *testing.T) {
 	for file, want := range map[string]string{
-		"LICENSE":                          "lint",
-		"walrus/a.go":                      "lint",
-		"wal/append.go":                    "lint unit e2e race storage",
-		"server/internal/cluster/peer/a.c": "lint e2e race cluster matrix upgrade",
+		"LICENSE":                          "rules lint",
+		"walrus/a.go":                      "rules lint",
+		"wal/append.go":                    "rules lint unit e2e race storage",
+		"server/internal/cluster/peer/a.c": "rules lint e2e race cluster matrix upgrade",
 	} {
 		if got := strings.Join(lanesFor([]string{file}), " "); got != want {
 			t.Errorf("%s needs %q, want %q", file, got, want)

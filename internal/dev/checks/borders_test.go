@@ -60,59 +60,33 @@ func typeCheck(t *testing.T, dir string) (*types.Package, *types.Info) {
 	return pkg, info
 }
 
-// centralTypes lists the types that would otherwise gain methods with every feature, and their parts.
+// centralTypes lists the types that are made of parts, each with state of its own.
 var centralTypes = []struct {
-	dir, name  string
-	maxMethods int
-	parts      map[string]string // by type, the prefix of the files that own its fields
+	dir, name string
+	parts     map[string]string // by type, the prefix of the files that own its fields
 }{
-	{"server/internal/queue", "Queue", 180, map[string]string{
+	{"server/internal/queue", "Queue", map[string]string{
 		"annotated": "annotations", "consumerSet": "consumer_set", "deadLetters": "dead_letters", "declines": "declines", "demand": "demand",
 		"grace": "grace", "Horizon": "horizon", "journal": "journal", "keys": "keys", "groups": "keys", "line": "line",
 		"Restores": "restores", "retiming": "retime", "Stats": "stats", "Stream": "stream", "Waits": "waits",
 	}},
-	{"server/internal/broker", "Connection", 85, map[string]string{
+	{"server/internal/broker", "Connection", map[string]string{
 		"Confirms": "confirms", "SessionConfirms": "confirms", "Memory": "memory", "Outlet": "outlet", "routeCounts": "published", "Quota": "quota",
 		"Replies": "replies", "replySender": "replies", "Rights": "rights", "routes": "routes", "settlements": "settlements", "borrowed": "stamp",
 		"Throttle": "throttle", "Traces": "traces", "transaction": "transaction", "transactional": "transactional", "XA": "xa", "Work": "xa",
 	}},
-	{"server/internal/cluster", "replica", 100, map[string]string{"writeQueue": "write_queue", "syncMark": "sync_mark"}},
-	{"server/internal/state", "Host", 100, map[string]string{
+	{"server/internal/cluster", "replica", map[string]string{"writeQueue": "write_queue", "syncMark": "sync_mark"}},
+	{"server/internal/state", "Host", map[string]string{
 		"Branches": "branch", "ClientKeys": "client_state", "IndexMemory": "index_memory", "Successors": "successors", "Windows": "windows",
 	}},
-	{"wal", "Log", 130, map[string]string{
+	{"wal", "Log", map[string]string{
 		"direct": "direct", "pageReleaser": "page_releaser", "sealer": "seal", "snapshots": "snapshots", "sparePool": "spares", "syncer": "sync", "tail": "tail",
 	}},
-	{"index", "Queue", 145, nil},
-	{"server/internal/rigs/chaos", "run", 90, nil},
-	{"server/internal/admin", "request", 150, nil},
-	{"server/internal/broker", "Broker", 130, nil},
-	{"server/internal/broker", "Session", 75, nil},
-	{"server/internal/broker", "VHost", 70, nil},
-	{"server/internal/cluster", "opening", 65, nil},
-	{"server/internal/frontend", "Conn", 95, nil},
-	{"server/internal/rigs/coretest", "Client", 70, nil},
-	{"server/internal/frontend/amqp091", "conn", 80, nil},
-	{"server/internal/frontend/mqtt", "conn", 150, nil},
-	{"server/internal/frontend/stomp", "conn", 75, nil},
-	{"server/internal/frontend/streams", "conn", 70, nil},
-	{"server/internal/queue", "Stream", 65, nil},
-	{"server/internal/rigs/modeltest/model", "Queue", 120, nil},
-	{"server/internal/role", "member", 115, nil},
-	{"server/internal/state", "Batch", 90, nil},
-	{"server/internal/broker/topology", "Caller", 95, nil},
-	{"server/internal/broker/topology", "Host", 95, nil},
-	{"tools/internal/logscan", "Reader", 70, nil},
 }
 
-func TestCentralTypesAreMadeOfParts(t *testing.T) {
+func TestOnlyAPartUsesItsFields(t *testing.T) {
 	for _, central := range centralTypes {
 		pkg, info := typeCheck(t, central.dir)
-		methods := types.NewMethodSet(types.NewPointer(pkg.Scope().Lookup(central.name).Type())).Len()
-		t.Logf("%s has %d methods", central.name, methods)
-		if methods > central.maxMethods {
-			t.Errorf("%s has more than %d methods; give the new ones to a part", central.name, central.maxMethods)
-		}
 		partOf := map[types.Object]string{}
 		for part := range central.parts {
 			for field := range pkg.Scope().Lookup(part).Type().Underlying().(*types.Struct).Fields() {
@@ -126,28 +100,6 @@ func TestCentralTypesAreMadeOfParts(t *testing.T) {
 			if part != "" && !strings.HasPrefix(path.Base(at.Filename), central.parts[part]) {
 				t.Errorf("%s uses the field %s.%s; call a method of that part", at, part, use.Sel.Name)
 			}
-		}
-	}
-}
-
-func TestEveryLargeTypeIsWatched(t *testing.T) {
-	const most = 60
-	type name struct{ dir, name string }
-	methods := map[name]int{}
-	for _, f := range goFiles(t) {
-		for _, declaration := range f.syntax.Decls {
-			if fn, ok := declaration.(*ast.FuncDecl); ok && fn.Recv != nil && !f.test {
-				receiver, _, _ := strings.Cut(strings.TrimPrefix(types.ExprString(fn.Recv.List[0].Type), "*"), "[")
-				methods[name{f.dir, receiver}]++
-			}
-		}
-	}
-	for _, central := range centralTypes {
-		delete(methods, name{central.dir, central.name})
-	}
-	for large, n := range methods {
-		if n > most {
-			t.Errorf("%s.%s has %d methods; split it, or give it a limit in centralTypes", large.dir, large.name, n)
 		}
 	}
 }

@@ -23,7 +23,7 @@ func TestImportersOfBrokerDoNotCompileLargeGenericTypes(t *testing.T) {
 	}
 }
 
-// The log tools are exempt, because the released history.Topology returns its router.
+// The log tools are exempt, because history.Topology returns its router.
 func TestOnlyThreePackagesOfTheServerCompileTheRouter(t *testing.T) {
 	testsize.NeedsCompiler(t)
 	owners := map[string]bool{"server/internal/state": true, "server/internal/broker/intake": true, "server/internal/broker/past": true}

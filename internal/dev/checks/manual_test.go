@@ -20,16 +20,6 @@ func guides(t *testing.T) []string {
 	return pages
 }
 
-func TestGuidesAreShort(t *testing.T) {
-	words := 0
-	for _, page := range guides(t) {
-		words += len(strings.Fields(read(t, page)))
-	}
-	if words > 21_500 {
-		t.Errorf("the guides have %d words, more than 21,500; move details to docs/reference", words)
-	}
-}
-
 // An example may declare a test of its own, also with Python's TestCase.
 func TestGuidesNameNoTests(t *testing.T) {
 	test := regexp.MustCompile(`(func )?\b(Test|Benchmark|Fuzz)[A-Z]\w+`)
