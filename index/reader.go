@@ -210,7 +210,7 @@ func (q *Queue) Prefix(bytes int64) (to segment.LSN, ok bool, err error) {
 }
 
 // SizeUpTo returns the messages and the bytes of a queue's live entries up to a record. Bundles count as in Count.
-func SizeUpTo(q *Queue, to segment.LSN) (messages, bytes int64, err error) {
+func (q *Queue) SizeUpTo(to segment.LSN) (messages, bytes int64, err error) {
 	for _, c := range q.chunks {
 		if c.base > to {
 			break

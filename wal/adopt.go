@@ -179,7 +179,7 @@ func (a *adopter) writeAdopted(batch *segment.BatchView, vital bool) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	active := l.mu.active
-	sets := appendSets(active, batch)
+	sets := active.appendSets(batch)
 	if active.end.Load()+int64(b.Len())+segment.FooterSize(active.places.Load().offsets.Len()+b.Count(), len(sets)) > active.size {
 		return fmt.Errorf("%w: the batch does not fit into %s", ErrDiverged, active.path)
 	}
@@ -203,7 +203,7 @@ func (a *adopter) writeAdopted(batch *segment.BatchView, vital bool) error {
 
 // appendSets returns the places of a segment's route sets, followed by those of its next batch. Readers of the old slice do not look
 // beyond its length, so its memory may be shared.
-func appendSets(s *segmentFile, batch *segment.BatchView) (sets []uint32) {
+func (s *segmentFile) appendSets(batch *segment.BatchView) (sets []uint32) {
 	if known := s.sets.Load(); known != nil {
 		sets = *known
 	}

@@ -45,7 +45,7 @@ type slot struct {
 var chunks = sync.Pool{New: func() any { return new(chunk) }}
 
 // planChunk returns an unread chunk that begins at a record and ends by another. The caller holds a lease.
-func planChunk(s *segmentFile, from, last segment.LSN) *chunk {
+func (s *segmentFile) planChunk(from, last segment.LSN) *chunk {
 	k := chunks.Get().(*chunk)
 	*k = chunk{file: s, from: from, to: last, slots: k.slots[:0], records: k.records[:0], queues: k.queues[:0]}
 	_ = s.guarded(func() error { // a fault leaves the chunk unsound

@@ -142,7 +142,7 @@ func (f *sifter) readAhead() {
 		depth = min(2+4*f.taken, 4*n)
 	}
 	for f.planned <= last && len(f.ahead) < depth && f.aheadBytes < maxAheadBytes {
-		k := planChunk(f.file, f.planned, last)
+		k := f.file.planChunk(f.planned, last)
 		f.ahead, f.aheadBytes, f.planned = append(f.ahead, k), f.aheadBytes+k.bytes, k.to+1
 		if len(f.files.erased.Load().Within(segment.Range{From: k.from, To: k.to})) > 0 { // only a view removes erased messages
 			k.sound = false

@@ -53,10 +53,10 @@ func (v *View) withoutErased(erased *erasure.Set, record segment.Record) segment
 
 // Listed reads the erasure with a record number. It returns nil if the log has no such erasure.
 func (e *Eraser) Listed(record segment.LSN) ([]segment.Erased, error) {
-	return listedIn(e.log.NewView(), record)
+	return e.log.NewView().listedIn(record)
 }
 
-func listedIn(v *View, record segment.LSN) (listed []segment.Erased, err error) {
+func (v *View) listedIn(record segment.LSN) (listed []segment.Erased, err error) {
 	defer v.Release()
 	err = v.Read(record, func(r segment.Record) (err error) {
 		if r.Kind() == segment.KindErasure {
@@ -76,7 +76,7 @@ func (r *Reader) hideLocked(marked []segment.LSN) error {
 		if slices.Contains(r.mu.hidden, record) {
 			continue
 		}
-		listed, err := listedIn(&View{files: &r.fileList}, record)
+		listed, err := (&View{files: &r.fileList}).listedIn(record)
 		if err != nil {
 			return fmt.Errorf("the unfinished erasure in record %d: %w", record, err)
 		}

@@ -59,7 +59,7 @@ func (v *View) blockBeginningWith(s *segmentFile, lsn segment.LSN) *cachedBlock 
 	}
 	s.pages(s.old.head.BlockTable()).fetch()
 	block, found := segment.OldBlock{}, false
-	_ = s.guarded(func() error { block, found = blockFrom(s, lsn); return nil }) // the record table's reader handles a fault
+	_ = s.guarded(func() error { block, found = s.blockFrom(lsn); return nil }) // the record table's reader handles a fault
 	if !found {
 		return nil
 	}
@@ -103,7 +103,7 @@ func (o *oldView) borrow(b *cachedBlock, record segment.Record) segment.Record {
 
 // loadBlock brings the compressed bytes of a block into memory.
 func (v *View) loadBlock(s *segmentFile, b segment.OldBlock) {
-	if r := blockPages(s, b); r.to > 0 {
+	if r := s.blockPages(b); r.to > 0 {
 		v.load(r)
 		v.sparse = false // Prefetch is only for segments
 	}

@@ -56,17 +56,17 @@ func (v *View) blockInMemory(s *segmentFile, lsn segment.LSN) bool {
 	}
 	block, known := segment.OldBlock{}, false
 	if s.pages(s.old.head.BlockTable()).cached() {
-		block, known = blockFrom(s, lsn)
+		block, known = s.blockFrom(lsn)
 	}
 	if !known {
-		if !oldTablePages(s).cached() {
+		if !s.oldTablePages().cached() {
 			return false
 		}
-		if block, known = blockWith(s, lsn); !known {
+		if block, known = s.blockWith(lsn); !known {
 			return true
 		}
 	}
-	if !blockPages(s, block).cached() {
+	if !s.blockPages(block).cached() {
 		return false
 	}
 	if block.Count > 1 {
@@ -97,7 +97,7 @@ func (c *blockCache) holder(likely []blockKey, s *segmentFile, lsn segment.LSN) 
 }
 
 // blockFrom returns the block that begins with a record. It reads only the block table, and may fault.
-func blockFrom(s *segmentFile, lsn segment.LSN) (block segment.OldBlock, found bool) {
+func (s *segmentFile) blockFrom(lsn segment.LSN) (block segment.OldBlock, found bool) {
 	if i := s.old.head.SeekBlock(lsn); i >= 0 {
 		block = s.old.head.Block(i)
 	}
@@ -105,7 +105,7 @@ func blockFrom(s *segmentFile, lsn segment.LSN) (block segment.OldBlock, found b
 }
 
 // blockWith returns the block that has a record. It reads the record table, and may fault.
-func blockWith(s *segmentFile, lsn segment.LSN) (block segment.OldBlock, found bool) {
+func (s *segmentFile) blockWith(lsn segment.LSN) (block segment.OldBlock, found bool) {
 	footer := &s.oldTables().footer
 	if i := footer.Seek(lsn); i < footer.Records() {
 		if at := footer.Record(i); at.LSN == lsn {
@@ -115,10 +115,10 @@ func blockWith(s *segmentFile, lsn segment.LSN) (block segment.OldBlock, found b
 	return block, false
 }
 
-func oldTablePages(s *segmentFile) pageRange { return s.pages(s.end.Load(), s.size) }
+func (s *segmentFile) oldTablePages() pageRange { return s.pages(s.end.Load(), s.size) }
 
 // blockPages returns no pages if a damaged table names a place outside the file.
-func blockPages(s *segmentFile, b segment.OldBlock) pageRange {
+func (s *segmentFile) blockPages(b segment.OldBlock) pageRange {
 	if b.Offset <= 0 || b.Offset >= s.size || b.Compressed <= 0 {
 		return pageRange{file: s}
 	}
@@ -148,12 +148,12 @@ func (v *View) planPreload(records []segment.LSN) (ranges []pageRange) {
 	for i, places, bytes := 0, 0, int64(0); i < len(records) && places < prefetchRecords && bytes < prefetchBytes; i++ {
 		r := v.pagesOf(records[i])
 		if s := v.current; i == 0 && r.file == nil && s != nil && s.old != nil { // its queue may share blocks with others
-			oldTablePages(s).fetch()
+			s.oldTablePages().fetch()
 			indexed = s
 		}
 		if r.file == nil && indexed != nil && v.current == indexed {
-			if block, found := blockWith(indexed, records[i]); found {
-				r = blockPages(indexed, block)
+			if block, found := indexed.blockWith(records[i]); found {
+				r = indexed.blockPages(block)
 			}
 		}
 		if r.file == nil || r == previous {
@@ -177,8 +177,8 @@ func (v *View) pagesOf(lsn segment.LSN) pageRange {
 			v.tabled = s
 			s.pages(s.old.head.BlockTable()).fetch()
 		}
-		if block, found := blockFrom(s, lsn); found {
-			return blockPages(s, block)
+		if block, found := s.blockFrom(lsn); found {
+			return s.blockPages(block)
 		}
 	} else if s, at, end := v.locate(lsn); s != nil {
 		return s.pages(at, end)
@@ -223,12 +223,12 @@ func (c *Cursor) InMemory() bool {
 	if err != nil || s.old == nil {
 		return v.InMemory(c.next)
 	}
-	if v.probes = true; !oldTablePages(s).cached() {
+	if v.probes = true; !s.oldTablePages().cached() {
 		return false
 	}
 	found := true // Next reports a fault
 	_ = v.use(nil, func(segment.Record) error {
-		pages, last := windowOf(s, c.next)
+		pages, last := s.windowOf(c.next)
 		if found = pages.cached(); found {
 			v.cachedTo = last
 		}
@@ -238,7 +238,7 @@ func (c *Cursor) InMemory() bool {
 }
 
 // windowOf returns the pages and the last record of the window that has a record. It may fault.
-func windowOf(s *segmentFile, lsn segment.LSN) (pages pageRange, last segment.LSN) {
+func (s *segmentFile) windowOf(lsn segment.LSN) (pages pageRange, last segment.LSN) {
 	footer := &s.oldTables().footer
 	if footer.Blocks() == 0 {
 		return pageRange{file: s}, s.lastLSN()
@@ -251,8 +251,8 @@ func windowOf(s *segmentFile, lsn segment.LSN) (pages pageRange, last segment.LS
 	if last = s.lastLSN(); end < footer.Blocks() {
 		last = min(last, footer.Block(end).First-1)
 	}
-	pages = blockPages(s, footer.Block(first))
-	pages.to = max(pages.to, blockPages(s, footer.Block(end-1)).to)
+	pages = s.blockPages(footer.Block(first))
+	pages.to = max(pages.to, s.blockPages(footer.Block(end-1)).to)
 	return pages, last
 }
 

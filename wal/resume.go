@@ -75,7 +75,7 @@ func (a *adopter) copyBatches(s, from *segmentFile) error {
 		b.CopyFrom(&batch)
 		pending = append(pending, b.Seal(batch.First, s.epoch, batch.Time, batch.Synced)...)
 		s.places.Load().offsets.AppendBatch(b, int64(at))
-		s.sets.Store(new(appendSets(s, &batch)))
+		s.sets.Store(new(s.appendSets(&batch)))
 		at, next = at+batch.Length, batch.Last()+1
 		if len(pending) >= resumeBuffer || at == len(data) {
 			if err := l.disk.writeFull(s.file, pending, written); err != nil {

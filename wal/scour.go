@@ -23,7 +23,7 @@ func (e *Eraser) Stale() (files []SegmentInfo) {
 			continue
 		}
 		err := withSealed(&e.log.fileList, s.base, func(s *segmentFile) error {
-			s.blankGap.Store(s.old != nil || !hasStaleBytes(s))
+			s.blankGap.Store(s.old != nil || !s.hasStaleBytes())
 			return nil
 		})
 		if !s.blankGap.Load() && !errors.Is(err, ErrGone) {
@@ -34,7 +34,7 @@ func (e *Eraser) Stale() (files []SegmentInfo) {
 }
 
 // hasStaleBytes checks the gap of a sealed segment. The caller must hold a lease.
-func hasStaleBytes(s *segmentFile) bool {
+func (s *segmentFile) hasStaleBytes() bool {
 	p := s.places.Load()
 	if p.rebuilt != nil { // the footer's place is unknown
 		return true

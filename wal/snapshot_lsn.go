@@ -42,14 +42,14 @@ func (l *Log) onDisk(lsn segment.LSN) bool {
 // beginsWithSnapshot reports whether a file begins with a whole topology snapshot. safe says that the snapshot is known to be
 // whole if it is there; else a record of another kind must be found behind it.
 func (l *Log) beginsWithSnapshot(s *segmentFile, safe bool) bool {
-	if kindOf(l, s.base) != segment.KindTopologySnapshot {
+	if l.kindOf(s.base) != segment.KindTopologySnapshot {
 		return false
 	}
 	l.mu.Lock()
 	next := max(s.snapshotEnd, s.base) + 1
 	l.mu.Unlock()
 	for ; !safe && next <= s.lastLSN() && l.onDisk(next); next++ {
-		switch kindOf(l, next) {
+		switch l.kindOf(next) {
 		case segment.KindTopologySnapshot, segment.KindHorizon:
 		case 0:
 			return false
@@ -61,7 +61,7 @@ func (l *Log) beginsWithSnapshot(s *segmentFile, safe bool) bool {
 }
 
 // kindOf returns the kind of a record, or 0 if it cannot be read.
-func kindOf(l *Log, lsn segment.LSN) (k segment.Kind) {
+func (l *Log) kindOf(lsn segment.LSN) (k segment.Kind) {
 	v := l.NewView()
 	defer v.Release()
 	_ = v.Read(lsn, func(r segment.Record) error {

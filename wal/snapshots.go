@@ -56,7 +56,7 @@ func (sn *snapshots) postpone() {
 		return
 	}
 	last := l.SnapshotLSN()
-	if kind := kindOf(l, l.Last()); last == 0 || kind == 0 || kind == segment.KindTopologySnapshot {
+	if kind := l.kindOf(l.Last()); last == 0 || kind == 0 || kind == segment.KindTopologySnapshot {
 		return
 	}
 	var since int64

@@ -32,7 +32,7 @@ func (l *Log) WriteBack() {
 		}
 		if err := l.sealAndWriteBack(s); err != nil {
 			if !errors.Is(err, ErrClosed) {
-				l.fail(notWrittenBack(s, err))
+				l.fail(s.notWrittenBack(err))
 			}
 			return // Close tries again
 		}
@@ -46,7 +46,7 @@ func (s *segmentFile) removed() bool {
 	return errors.Is(err, fs.ErrNotExist)
 }
 
-func notWrittenBack(s *segmentFile, cause error) error {
+func (s *segmentFile) notWrittenBack(cause error) error {
 	return fmt.Errorf("%s was removed and cannot be written back: %w", s.path, cause)
 }
 
@@ -114,7 +114,7 @@ func (l *Log) writeBackAtClose() (err error) {
 			size = s.end.Load() + segment.FooterSize(int(s.lastLSN()+1-s.base), s.setCount())
 		}
 		if cause := l.writeCopy(s, size); cause != nil {
-			err = errors.Join(err, notWrittenBack(s, cause))
+			err = errors.Join(err, s.notWrittenBack(cause))
 		}
 	}
 	return errors.Join(err, syncDir(l.cfg.Dir), syncDir(filepath.Dir(l.cfg.Dir))) // the directory may be new

@@ -116,7 +116,7 @@ func (b *writeBuffer) mapChunks(size int64) (err error) {
 
 // begin starts a run at the end of s. No run may be in progress, and s must have no windows. If it fails, the caller must remove the buffer.
 func (b *writeBuffer) begin(s *segmentFile) error {
-	file, err := openDirectly(s)
+	file, err := s.openDirectly()
 	if err != nil {
 		return err
 	}
@@ -137,7 +137,7 @@ func (b *writeBuffer) begin(s *segmentFile) error {
 }
 
 // openDirectly opens a segment a second time, for direct writes.
-func openDirectly(s *segmentFile) (*os.File, error) {
+func (s *segmentFile) openDirectly() (*os.File, error) {
 	want, err := s.file.Stat()
 	if err != nil {
 		return nil, err
@@ -201,7 +201,7 @@ func (b *writeBuffer) openWindow(head []byte) error {
 	w := window{r, r.mapped, min(roundDown(r.mapped, b.chunk)+b.chunk, s.size)}
 	r.chunkAt[w.from/b.chunk] = chunk
 	copy(b.bytes(r, w.from, w.to), head)
-	if err := mapOver(s, w.from, w.to, b.memory, chunk+w.from%b.chunk); err != nil {
+	if err := s.mapOver(w.from, w.to, b.memory, chunk+w.from%b.chunk); err != nil {
 		return err
 	}
 	if n := len(b.windows); n == 0 || b.windows[n-1].run != r {
@@ -257,7 +257,7 @@ func (b *writeBuffer) closeWindow() error {
 	} else {
 		s.buffered.from.Store(w.to)
 	}
-	if err := mapOver(s, w.from, w.to, r.file, w.from); err != nil {
+	if err := s.mapOver(w.from, w.to, r.file, w.from); err != nil {
 		return err
 	}
 	b.windows, b.idle = slices.Delete(b.windows, 0, 1), append(b.idle, chunk)
@@ -273,7 +273,7 @@ func (r *directRun) release() {
 }
 
 // mapOver atomically replaces a range of a segment's mapping by the bytes of file from offset on.
-func mapOver(s *segmentFile, from, to int64, file *os.File, offset int64) error {
+func (s *segmentFile) mapOver(from, to int64, file *os.File, offset int64) error {
 	if from >= to {
 		return nil
 	}
@@ -294,7 +294,7 @@ func (b *writeBuffer) finish(footerAt int64) error {
 	}
 	from := roundDown(footerAt, directPage)
 	s.buffered.to.Store(min(from, r.mapped))
-	return mapOver(s, from, r.mapped, r.file, from)
+	return s.mapOver(from, r.mapped, r.file, from)
 }
 
 // closeWindows closes the n oldest windows, whose bytes must be flushed.

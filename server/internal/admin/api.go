@@ -350,7 +350,7 @@ func (a *API) serve(out http.ResponseWriter, r *request) {
 			}
 		}
 		if node, ok := names["node"]; ok {
-			names["node"] = resolveNode(r, node)
+			names["node"] = r.resolveNode(node)
 		}
 		r.names, r.path, r.scope = names, e.path, e.scope
 		r.resolveShard()

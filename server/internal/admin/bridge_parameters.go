@@ -19,7 +19,7 @@ func (r *request) shownValue(p access.VHostParameter) json.RawMessage {
 }
 
 // putBridgeParameter sets a shovel, an upstream or a set of upstreams. The user becomes its owner.
-func putBridgeParameter(r *request) (any, error) {
+func (r *request) putBridgeParameter() (any, error) {
 	b, err := r.body()
 	if err != nil {
 		return nil, err
@@ -42,7 +42,7 @@ func putBridgeParameter(r *request) (any, error) {
 	return done{created: !existed}, r.changeChecked(access.SetVHostParameter{Parameter: p})
 }
 
-func clearBridgeParameter(r *request) (any, error) {
+func (r *request) clearBridgeParameter() (any, error) {
 	if _, ok := r.api.Broker.Access().VHostParameter(r.names["vhost"], r.names["component"], r.names["parameter"]); !ok {
 		return nil, notFound // a refusal by another group's leader arrives only as text
 	}

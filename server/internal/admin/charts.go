@@ -15,7 +15,7 @@ import (
 // hostChart serves the chart of the virtual hosts that the user may see. With the parameter at, it lists their deepest queues at that time.
 func hostChart(r *request) (any, error) {
 	if at := r.URL.Query().Get("at"); at != "" {
-		return deepestQueues(r, at)
+		return r.deepestQueues(at)
 	}
 	return r.chart(true, func(age time.Duration) (*timeline.History, error) { return r.api.Monitor.History(r.seesVHost, age) })
 }
@@ -101,7 +101,7 @@ func addMarks(c *api.Chart, at int64, e *timeline.Events, ofHosts bool) {
 // deepestListed is how many of the deepest queues are listed.
 const deepestListed = 20
 
-func deepestQueues(r *request, at string) (any, error) {
+func (r *request) deepestQueues(at string) (any, error) {
 	t, err := strconv.ParseInt(at, 10, 64)
 	if err != nil || t < 0 {
 		return nil, badRequest("at must be a time in milliseconds since 1970")

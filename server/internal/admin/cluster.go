@@ -176,7 +176,7 @@ func transferLeadership(r *request, b *body) (any, error) {
 	case group != int64(r.api.Group):
 		return nil, cmp.Or[error](r.api.checkGroup(group), errOtherGroup)
 	}
-	return transfer{strings.TrimPrefix(resolveNode(r, to), monitor.NodePrefix)}, nil
+	return transfer{strings.TrimPrefix(r.resolveNode(to), monitor.NodePrefix)}, nil
 }
 
 // start runs the transfer, or leaves it to the caller of [Defer].

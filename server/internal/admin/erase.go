@@ -35,7 +35,7 @@ type eraseRequest struct {
 var onlyModifiers = []string{"partial", api.DecodeAsFlag, api.SchemaDataFlag, api.IncludeUndecodedFlag}
 
 // readErase refuses whatever might be misread as a wider selection, because there is no undo.
-func readErase(r *request) (*eraseRequest, error) {
+func (r *request) readErase() (*eraseRequest, error) {
 	if r.api.LogTool == nil {
 		return nil, notFound
 	}
@@ -84,7 +84,7 @@ func readErase(r *request) (*eraseRequest, error) {
 }
 
 func erase(r *request) (any, error) {
-	e, err := readErase(r)
+	e, err := r.readErase()
 	if err != nil {
 		return nil, err
 	}
@@ -93,7 +93,7 @@ func erase(r *request) (any, error) {
 
 // mergeErase asks the groups whose logs may have the selected messages.
 func mergeErase(r *request) (any, error) {
-	e, err := readErase(r)
+	e, err := r.readErase()
 	if err != nil {
 		return nil, err
 	}
@@ -164,7 +164,7 @@ func unknownToBoth(these, those []api.UnknownName) (both []api.UnknownName) {
 func (e *eraseRequest) inGroups(_ context.Context, r *request, answer *api.Erase) error {
 	ask := func(part eraseRequest, group int) (found api.Erase, err error) {
 		r.partBody, _ = json.Marshal(part) // texts and numbers always encode
-		err = awaitAnswer(r, r.ask(group, url.Values{"group": {fmt.Sprint(group)}}, nil), &found)
+		err = r.awaitAnswer(r.ask(group, url.Values{"group": {fmt.Sprint(group)}}, nil), &found)
 		return found, err
 	}
 	counts, total, elsewhere := make([]*int64, len(e.groups)), 0, 0

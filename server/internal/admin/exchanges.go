@@ -40,7 +40,7 @@ var exchangeColumns = columns[exchange]{
 		_, applied := x.in.Policies.EffectiveExchange(x.Name, amqp.Table(x.Arguments))
 		return orNull(applied.Policy)
 	},
-	"messages_delayed": func(_ *request, x *exchange) any { return orAbsent(state.DelayedBy(x.host, x.Name)) },
+	"messages_delayed": func(_ *request, x *exchange) any { return orAbsent(x.host.DelayedBy(x.Name)) },
 	"message_stats": func(r *request, x *exchange) any {
 		a := &x.activity
 		if a.Now == (broker.ExchangeCounts{}) || r.statsDisabled() {
@@ -222,7 +222,7 @@ func (r *request) ends() (router.Binding, error) {
 		if _, ok := h.ExchangeNamed(b.Destination); !ok {
 			return b, r.api.Broker.In(h).NoExchange(b.Destination)
 		}
-	} else if h.QueueNamed(b.Destination) == nil && topology.FindRemotePartition(r.api.Broker.In(h), b.Destination) == nil {
+	} else if h.QueueNamed(b.Destination) == nil && r.api.Broker.In(h).FindRemotePartition(b.Destination) == nil {
 		return b, r.api.Broker.In(h).NoQueue(b.Destination)
 	}
 	return b, nil

@@ -183,7 +183,7 @@ func (f *fetch) take(c *connection) error {
 			return f.writeMessage(record, &d, object{"redelivered": d.Redelivered, "message_count": d.Remaining})
 		})
 		if errors.Is(err, segment.ErrErased) {
-			broker.SkipErased(c.Connection, &d)
+			c.Connection.SkipErased(&d)
 			out.Finish()
 			continue
 		}

@@ -38,7 +38,7 @@ func (r *request) localAlarms() (all []object) {
 	return all
 }
 
-func checkLocalAlarms(r *request) (any, error) { return reportAlarms(r, r.localAlarms()) }
+func checkLocalAlarms(r *request) (any, error) { return r.reportAlarms(r.localAlarms()) }
 
 func checkAlarms(r *request) (any, error) {
 	all, s := r.localAlarms(), r.cluster()
@@ -50,10 +50,10 @@ func checkAlarms(r *request) (any, error) {
 	if isPart(r.Request) {
 		return listOf(all), nil
 	}
-	return reportAlarms(r, all)
+	return r.reportAlarms(all)
 }
 
-func reportAlarms(r *request, all []object) (any, error) {
+func (r *request) reportAlarms(all []object) (any, error) {
 	if len(all) > 0 {
 		return unhealthy("There are alarms in effect in the cluster", object{"alarms": all})
 	}

@@ -255,11 +255,11 @@ func setHostLimit(r *request) (any, error) {
 		return nil, err
 	}
 	l := with(r.api.Broker.Access().VHostLimits(r.names["name"]), r.names["limit"], n)
-	return done{}, setHostLimits(r, r.names["name"], l)
+	return done{}, r.setHostLimits(r.names["name"], l)
 }
 
 // setHostLimits words a refusal like that of a parameter, which the limits are in RabbitMQ.
-func setHostLimits(r *request, vhost string, l access.Limits) error {
+func (r *request) setHostLimits(vhost string, l access.Limits) error {
 	change := access.SetVHostLimits{VHost: vhost, Limits: l}
 	if _, err := r.api.Broker.Access().ValidWith(change); err != nil {
 		return invalidParameter(errors.New(inWords(err)))

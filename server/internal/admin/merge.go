@@ -197,7 +197,7 @@ func mergeAlarms(r *request, all []answerFrom[[]object]) (any, error) {
 			}
 		}
 	}
-	return reportAlarms(r, alarms)
+	return r.reportAlarms(alarms)
 }
 
 // mergeChecks fails a health check if any group does.
@@ -277,7 +277,7 @@ func mergeTransactions(r *request) (any, error) {
 
 func mergeCharts(r *request) (any, error) {
 	if r.URL.Query().Get("at") != "" {
-		return mergeDeepest(r)
+		return r.mergeDeepest()
 	}
 	all, err := gather[api.Chart](r, r.wholeQuery())
 	if err != nil {
@@ -300,7 +300,7 @@ func mergeCharts(r *request) (any, error) {
 	return c, nil
 }
 
-func mergeDeepest(r *request) (any, error) {
+func (r *request) mergeDeepest() (any, error) {
 	all, err := gather[struct {
 		At     int64
 		Queues []api.QueueDepth

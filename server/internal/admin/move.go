@@ -78,7 +78,7 @@ func moveMessages(r *request) (any, error) {
 		return nil, err
 	}
 	count := min(b.number("count", math.MaxInt), math.MaxInt)
-	limits, dryRun := broker.MoveLimits{Most: int(count), UpTo: b.record("up_to", math.MaxInt64)}, isDryRun(r, b)
+	limits, dryRun := broker.MoveLimits{Most: int(count), UpTo: b.record("up_to", math.MaxInt64)}, r.isDryRun(b)
 	r.warnings = b.ignored("to_queue", "to_exchange", "routing_key", "to_origin", "count", "up_to", "dry_run")
 	if b.has("routing_key") && !b.has("to_exchange") {
 		r.warnings = append(r.warnings, "the routing key is ignored, because the destination is no exchange")

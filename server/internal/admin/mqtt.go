@@ -46,18 +46,18 @@ func listMQTTSubscriptions(r *request) (any, error) {
 }
 
 func deleteMQTTSessions(r *request) (any, error) {
-	return deleteFromMQTT(r, "client_id", "sessions", schema.DeletedSessions, (*mqtt.Server).DeleteSessions)
+	return r.deleteFromMQTT("client_id", "sessions", schema.DeletedSessions, (*mqtt.Server).DeleteSessions)
 }
 
 func deleteMQTTRetained(r *request) (any, error) {
 	r.user.ClientID = access.NoClientID
-	return deleteFromMQTT(r, "filter", "retained messages", schema.DeletedRetained, (*mqtt.Server).DeleteRetained)
+	return r.deleteFromMQTT("filter", "retained messages", schema.DeletedRetained, (*mqtt.Server).DeleteRetained)
 }
 
 type mqttRemover func(*mqtt.Server, *state.Host, mqtt.Deletion) (mqtt.Deleted, error)
 
 // deleteFromMQTT deletes what the query selects, by the given parameter or by prefix. It fails if the user may delete none of that.
-func deleteFromMQTT(r *request, parameter, what string, how schema.Removal, remove mqttRemover) (any, error) {
+func (r *request) deleteFromMQTT(parameter, what string, how schema.Removal, remove mqttRemover) (any, error) {
 	c, err := r.caller()
 	if err != nil || r.api.MQTT == nil {
 		return nil, notFound

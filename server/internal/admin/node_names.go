@@ -44,7 +44,7 @@ func isThisMachine(host string) bool {
 }
 
 // resolveNode turns rabbit@HOST into the name of the node on that host. It returns other names as they are.
-func resolveNode(r *request, name string) string {
+func (r *request) resolveNode(name string) string {
 	host, ok := strings.CutPrefix(name, rabbitPrefix)
 	if !ok {
 		return name

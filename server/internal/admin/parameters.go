@@ -80,7 +80,7 @@ func (r *request) parameterBody() (*body, error) {
 
 func putParameter(r *request) (any, error) {
 	if spec.IsComponent(r.names["component"]) {
-		return putBridgeParameter(r)
+		return r.putBridgeParameter()
 	}
 	if failed := r.mayChangeParameters(); failed != nil {
 		return nil, failed
@@ -103,12 +103,12 @@ func putParameter(r *request) (any, error) {
 	if value.fault != nil {
 		return nil, value.fault
 	}
-	return done{created: missing != nil}, setHostLimits(r, r.names["vhost"], limits)
+	return done{created: missing != nil}, r.setHostLimits(r.names["vhost"], limits)
 }
 
 func clearParameter(r *request) (any, error) {
 	if spec.IsComponent(r.names["component"]) {
-		return clearBridgeParameter(r)
+		return r.clearBridgeParameter()
 	}
 	if _, err := showParameter(r); err != nil {
 		return nil, err

@@ -102,10 +102,10 @@ func (r *request) dropPolicy(operator bool) (any, error) {
 	return done{}, c.DeletePolicy(r.names["policy"], operator)
 }
 
-func predictPolicy(r *request) (any, error)         { return policyLosses(r, false) }
-func predictOperatorPolicy(r *request) (any, error) { return policyLosses(r, true) }
+func predictPolicy(r *request) (any, error)         { return r.policyLosses(false) }
+func predictOperatorPolicy(r *request) (any, error) { return r.policyLosses(true) }
 
-func policyLosses(r *request, operator bool) (any, error) {
+func (r *request) policyLosses(operator bool) (any, error) {
 	b, err := r.body()
 	if err != nil {
 		return nil, err

@@ -36,10 +36,10 @@ func undo(r *request) (any, error) {
 	if lost, err := c.LostSuperStream(query, exchange); err != nil {
 		return nil, err
 	} else if lost != nil {
-		return undoSuperStream(r, lost, dryRun, b.flag("force", false))
+		return r.undoSuperStream(lost, dryRun, b.flag("force", false))
 	}
 	if record > 0 && exchange == "" && query.Queue == "" && query.Kind == "" {
-		if u, err := topology.UndoMQTT(c, query.Record, dryRun, b.flag("force", false)); u != nil || err != nil {
+		if u, err := c.UndoMQTT(query.Record, dryRun, b.flag("force", false)); u != nil || err != nil {
 			return u, err
 		}
 		exchange, err = c.ExchangeOf(query.Record)
@@ -48,7 +48,7 @@ func undo(r *request) (any, error) {
 	case err != nil:
 		return nil, err
 	case exchange != "" && record >= 0 && query.Queue == "":
-		return undoRoutes(r, c, exchange, query.Record, dryRun, b.flag("force", false))
+		return r.undoRoutes(c, exchange, query.Record, dryRun, b.flag("force", false))
 	case record < 0 || record == 0 && query.Queue == "":
 		return nil, badRequest("specify a queue or a record number")
 	case query.Kind != "" && !query.Kind.Valid():
@@ -60,7 +60,7 @@ func undo(r *request) (any, error) {
 	}
 	answer := undoAnswer(&u, dryRun)
 	if len(u.Bindings) > 0 {
-		answer.Misses = missesAnswer(&u.Misses, gapAfter(r, c, u.Records.From))
+		answer.Misses = missesAnswer(&u.Misses, r.gapAfter(c, u.Records.From))
 	}
 	return objectOf(answer), nil
 }
@@ -99,7 +99,7 @@ func (b *body) lossQuery(queue string) past.Query {
 }
 
 // gapAfter returns nil if the history is complete from a record on.
-func gapAfter(r *request, c *topology.Caller, record segment.LSN) *api.HistoryGap {
+func (r *request) gapAfter(c *topology.Caller, record segment.LSN) *api.HistoryGap {
 	if complete, since := past.Complete(r.api.Broker.Log(), c.Host.History().Floor); record < complete {
 		return api.NewHistoryGap(complete, since)
 	}
@@ -128,7 +128,7 @@ func (b *body) record(name string, otherwise segment.LSN) segment.LSN {
 	return segment.LSN(n)
 }
 
-func undoRoutes(r *request, c *topology.Caller, exchange string, record segment.LSN, dryRun, force bool) (any, error) {
+func (r *request) undoRoutes(c *topology.Caller, exchange string, record segment.LSN, dryRun, force bool) (any, error) {
 	const shown = 20
 	u, err := c.UndoRoutes(exchange, record, dryRun, force)
 	if err != nil {
@@ -138,7 +138,7 @@ func undoRoutes(r *request, c *topology.Caller, exchange string, record segment.
 		Loss:   api.Loss{Kind: string(u.Kind), Record: uint64(u.Record), Time: timeText(u.Time)},
 		DryRun: dryRun, Exchange: exchange, Declares: u.Declared, Bindings: len(u.Bound), BindingsLeftOut: u.Unbound, BindingsWithheld: u.Withheld,
 	}
-	answer.Misses = missesAnswer(&u.Misses, gapAfter(r, c, u.Record))
+	answer.Misses = missesAnswer(&u.Misses, r.gapAfter(c, u.Record))
 	for _, b := range u.Bound[:min(len(u.Bound), shown)] {
 		answer.Shown = append(answer.Shown, fmt.Sprintf("%s to %s %s with key %q", b.Source, b.DestinationKind, b.Destination, b.Key))
 	}
@@ -226,7 +226,7 @@ func rescue(r *request) (any, error) {
 	rescued()
 	answer := api.Rescue{Queues: map[string]int{}, Left: found.Left, Forbidden: found.Forbidden, Withheld: found.Withheld}
 	answer.DryRun, answer.NoDryRun, answer.BeforeSubscription = asked.DryRun, found.NoDryRun, found.BeforeSubscription
-	answer.Gap = gapAfter(r, c, asked.From)
+	answer.Gap = r.gapAfter(c, asked.From)
 	for q, f := range found.Forecasts {
 		addSideEffects(&answer.Restore, f)
 		answer.Queues[q.Name] = f.Staying

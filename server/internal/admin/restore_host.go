@@ -7,20 +7,19 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/server/internal/access"
-	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/broker/topology"
 )
 
 // undoHost brings back a deleted virtual host. The directory answers the client, and asks each group of the host for its part.
 func undoHost(r *request) (any, error) {
-	name, registry := r.names["name"], broker.RegistryOf(r.api.Broker)
+	name, registry := r.names["name"], r.api.Broker.Registry()
 	if query := r.URL.Query(); isPart(r.Request) && query.Has("id") {
 		id, err := wholeNumber(query, "id", 0)
 		undos, undosErr := wholeNumber(query, "undos", 0)
 		if err != nil || undosErr != nil {
 			return nil, badRequest("id and undos must be numbers")
 		}
-		return topology.UndoInGroup(registry, &access.VHost{Name: name, ID: uint32(id), Undos: int(undos)}, r.author(), isTrue(query, "dry_run"))
+		return registry.UndoInGroup(&access.VHost{Name: name, ID: uint32(id), Undos: int(undos)}, r.author(), isTrue(query, "dry_run"))
 	}
 	b, err := r.body()
 	if err != nil {
@@ -37,18 +36,18 @@ func undoHost(r *request) (any, error) {
 	}
 	asked.InGroup = func(group int, deleted *access.VHost, dryRun bool) (*api.UndoneBulk, error) {
 		if group == 0 {
-			return topology.UndoInGroup(registry, deleted, asked.By, dryRun)
+			return registry.UndoInGroup(deleted, asked.By, dryRun)
 		}
 		part := new(api.UndoneBulk)
-		return part, awaitAnswer(r, r.ask(group, url.Values{
+		return part, r.awaitAnswer(r.ask(group, url.Values{
 			"group": {fmt.Sprint(group)}, "id": {fmt.Sprint(deleted.ID)}, "undos": {fmt.Sprint(deleted.Undos)}, "dry_run": {fmt.Sprint(dryRun)},
 		}, nil), part)
 	}
-	return topology.UndoHost(registry, asked)
+	return registry.UndoHost(asked)
 }
 
 // awaitAnswer decodes the whole answer of a group, or returns its failure.
-func awaitAnswer(r *request, p *part, answer any) error {
+func (r *request) awaitAnswer(p *part, answer any) error {
 	if !p.await(r.Context()) {
 		r.lose(p)
 		return r.errMissing()

@@ -15,16 +15,16 @@ import (
 const superStreamParameter = "super_stream"
 
 // undoSuperStream restores a sharded super stream. It changes nothing unless the dry runs of all shards succeed.
-func undoSuperStream(r *request, l *past.LostSuperStream, dryRun, force bool) (any, error) {
-	answer, err := undoInShards(r, l, true, force)
+func (r *request) undoSuperStream(l *past.LostSuperStream, dryRun, force bool) (any, error) {
+	answer, err := r.undoInShards(l, true, force)
 	if err == nil && !dryRun {
-		answer, err = undoInShards(r, l, false, force)
+		answer, err = r.undoInShards(l, false, force)
 	}
 	return objectOf(answer), err
 }
 
 // undoInShards asks the shards in turn, the first one last, and adds up their answers.
-func undoInShards(r *request, l *past.LostSuperStream, dryRun, force bool) (api.Undo, error) {
+func (r *request) undoInShards(l *past.LostSuperStream, dryRun, force bool) (api.Undo, error) {
 	total := api.Undo{Loss: api.Loss{Kind: string(past.Deletion), Record: uint64(l.Record), Time: timeText(l.Time)}, OtherLosses: []api.Loss{}}
 	total.Queue, total.DryRun, total.DeclaresQueue, total.Partitions, total.Bindings = l.Name, dryRun, true, len(l.Partitions), len(l.Partitions)
 	shards := *r
@@ -36,7 +36,7 @@ func undoInShards(r *request, l *past.LostSuperStream, dryRun, force bool) (api.
 		}, nil)
 		r.parts = append(r.parts, p)
 		var one api.Undo
-		if err := awaitAnswer(r, p, &one); err != nil {
+		if err := r.awaitAnswer(p, &one); err != nil {
 			return total, err
 		}
 		total.Messages += one.Messages

@@ -16,7 +16,7 @@ const (
 	ofConsumerTag  = "amqp"
 )
 
-func trackingOf(r *request) (topology.Tracking, error) {
+func (r *request) trackingOf() (topology.Tracking, error) {
 	c, err := r.caller()
 	if err != nil {
 		return topology.Tracking{}, err
@@ -39,7 +39,7 @@ func checkOffsetProtocol(protocol string) error {
 }
 
 func listOffsets(r *request) (any, error) {
-	t, err := trackingOf(r)
+	t, err := r.trackingOf()
 	if err != nil {
 		return nil, err
 	}
@@ -60,7 +60,7 @@ func listOffsets(r *request) (any, error) {
 }
 
 func setOffset(r *request) (any, error) {
-	t, err := trackingOf(r)
+	t, err := r.trackingOf()
 	if err != nil {
 		return nil, err
 	}
@@ -90,7 +90,7 @@ func setOffset(r *request) (any, error) {
 }
 
 func deleteOffsets(r *request) (any, error) {
-	t, err := trackingOf(r)
+	t, err := r.trackingOf()
 	query := r.URL.Query()
 	protocol := query.Get("protocol")
 	if err := cmp.Or(err, checkOffsetProtocol(protocol)); err != nil {
@@ -107,7 +107,7 @@ func deleteOffsets(r *request) (any, error) {
 }
 
 func forgetPublishers(r *request) (any, error) {
-	t, err := trackingOf(r)
+	t, err := r.trackingOf()
 	if err != nil {
 		return nil, err
 	}

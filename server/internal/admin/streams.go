@@ -43,7 +43,7 @@ func (r *request) listStreamLinks(publishers bool, own columns[streamLink]) (any
 	stream, named := r.names["queue"]
 	var all []streamLink
 	for i := range connections {
-		for _, l := range broker.StreamLinks(connections[i].Connection) {
+		for _, l := range connections[i].Connection.StreamLinks() {
 			if l.Publishes == publishers && (!named || l.Queue.Name == stream) {
 				all = append(all, streamLink{l, &connections[i]})
 			}

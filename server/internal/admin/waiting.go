@@ -160,7 +160,7 @@ func (r *request) changeWaiting(outcome string, change func(waitingChanger, cont
 	}
 	ids, records, all := b.list("message_ids"), b.list("records"), b.flag("all", false)
 	query, err := waitingQuery(b.text("state"), ids, records)
-	dryRun := isDryRun(r, b)
+	dryRun := r.isDryRun(b)
 	query.UpTo, r.warnings = b.record("up_to", math.MaxInt64), b.ignored("message_ids", "records", "all", "state", "up_to", "dry_run")
 	if err := cmp.Or(b.fault, err); err != nil {
 		return nil, err

@@ -42,7 +42,7 @@ func (c *Connection) noteMoveAway(name string, consumer *queue.Consumer) {
 }
 
 // noteDecision adds the audit trail's record to the batch of an operator's decision. Compaction keeps it, unlike the decision's own record.
-func noteDecision(vh *VHost, batch *state.Batch, d *state.Decision, messages int) {
+func (vh *VHost) noteDecision(batch *state.Batch, d *state.Decision, messages int) {
 	if d.By.Operator == "" || !vh.broker.registry.HasLevel(group.LevelPins) {
 		return
 	}

@@ -124,7 +124,7 @@ func (vh *VHost) Decide(id BranchID, commit bool, by Decider) (info BranchInfo, 
 			}
 			return info, err
 		}
-		noteDecision(vh, &batch, &d, before.Messages)
+		vh.noteDecision(&batch, &d, before.Messages)
 		if err = vh.storeDecision(&batch, d.Now); errors.Is(err, state.ErrBranchChanged) {
 			continue
 		} else if err != nil {

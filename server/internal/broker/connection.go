@@ -237,7 +237,7 @@ func (c *Connection) endRationsLocked() {
 }
 
 // SkipErased ends a delivery whose message has been erased since it left its queue.
-func SkipErased(c *Connection, d *queue.Delivery) {
+func (c *Connection) SkipErased(d *queue.Delivery) {
 	c.vhost.LockQueues()
 	defer c.vhost.UnlockAndDispatch()
 	if !d.StillQueued { // otherwise it leaves as if it had been sent

@@ -74,7 +74,7 @@ func (e *Eraser) EraseWithCold(ctx context.Context, listed []segment.Erased, col
 	}
 	b, search := e.broker, newCopySearch(e.broker, (*erasure.Set)(nil).With(listed), searchedTo+1)
 	search.coldHosts = coldHosts
-	if err := checkListed(b, search.found.All()); err != nil {
+	if err := b.checkListed(search.found.All()); err != nil {
 		return 0, err
 	}
 	record, err := e.commit(search, by)
@@ -155,7 +155,7 @@ func (e *Eraser) removeFromQueues(record segment.LSN) error {
 	}
 	inFlight := 0
 	for vh := range e.broker.hosts {
-		n, err := state.RemoveErased(vh.Host.Host, j.listed.All())
+		n, err := vh.Host.Host.RemoveErased(j.listed.All())
 		if inFlight += n; err != nil {
 			return err
 		}
@@ -210,7 +210,7 @@ func (e *Eraser) advance(ctx context.Context, record segment.LSN) (finished bool
 	}
 	if slices.ContainsFunc(e.Others(), func(m group.MemberErasing) bool { return m.Up && m.NeedsRecord }) {
 		defer b.log.SyncSoon()
-		return false, state.AppendNoOp(b.state, b.term)
+		return false, b.state.AppendNoOp(b.term)
 	}
 	e.working.Lock()
 	defer e.working.Unlock()

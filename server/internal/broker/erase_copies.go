@@ -67,7 +67,7 @@ func (s *copySearch) advance() error {
 
 // checkListed refuses a list that a record could not hold, or that does not fit this log: the node that has searched may have had a batch
 // that a new leader has replaced.
-func checkListed(b *Broker, listed []segment.Erased) error {
+func (b *Broker) checkListed(listed []segment.Erased) error {
 	for i, e := range listed {
 		if e.LSN == 0 || e.LSN > b.log.Last() || i > 0 && e.LSN == listed[i-1].LSN {
 			return errChanged(e.LSN)

@@ -22,8 +22,8 @@ func (b *Broker) Hosts() []*state.Host { return b.state.Hosts() }
 // In returns a handle for changing the topology of a virtual host.
 func (b *Broker) In(h *state.Host) *topology.Host { return b.registry.In(h) }
 
-// RegistryOf returns the broker's virtual hosts, for changes that no existing host can make.
-func RegistryOf(b *Broker) *topology.Registry { return b.registry }
+// Registry returns the broker's virtual hosts, for changes that no existing host can make.
+func (b *Broker) Registry() *topology.Registry { return b.registry }
 
 // Control authenticates users and checks their permissions.
 func (b *Broker) Control() *access.Control { return b.state.Control }
@@ -112,8 +112,8 @@ func (b *Broker) SerialTimes() SerialTimes {
 	return SerialTimes{held, waited, b.confirms.timeSpent()}
 }
 
-// Filling calls [store.FillingOf].
-func (b *Broker) Filling(period time.Duration) store.Filling { return store.FillingOf(b.store, period) }
+// Filling calls [store.Store.Filling].
+func (b *Broker) Filling(period time.Duration) store.Filling { return b.store.Filling(period) }
 
-// RoomForPublishers calls [store.RoomForPublishers].
-func (b *Broker) RoomForPublishers() int64 { return store.RoomForPublishers(b.store) }
+// RoomForPublishers calls [store.Store.RoomForPublishers].
+func (b *Broker) RoomForPublishers() int64 { return b.store.RoomForPublishers() }

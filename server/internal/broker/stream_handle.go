@@ -245,7 +245,7 @@ type StreamLink struct {
 }
 
 // StreamLinks returns the publishers and subscriptions of a connection. Other protocols have none.
-func StreamLinks(c *Connection) []StreamLink {
+func (c *Connection) StreamLinks() []StreamLink {
 	sink, ok := c.sink.(interface{ StreamLinks() []StreamLink })
 	if !ok {
 		return nil

@@ -99,7 +99,7 @@ func (vh *VHost) ReleaseUnchecked(by Decider) (messages int, err error) {
 			}
 			continue
 		}
-		noteDecision(vh, &batch, &d, info.Messages)
+		vh.noteDecision(&batch, &d, info.Messages)
 		if _, err := vh.commitDecisions(&batch); errors.Is(err, state.ErrBranchChanged) { // likewise
 			continue
 		} else if err != nil {

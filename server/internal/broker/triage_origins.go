@@ -30,7 +30,7 @@ func FailureOrigins(h *state.Host, q *queue.Queue) triage.Origins {
 }
 
 // RecentOrigins returns the origins of a few ready messages near the end of a queue. It skips those that cannot be read.
-func RecentOrigins(b *Broker, h *state.Host, q *queue.Queue) (found []triage.Origin) {
+func (b *Broker) RecentOrigins(h *state.Host, q *queue.Queue) (found []triage.Origin) {
 	const mostMessages, mostBytes = 32, 1 << 20
 	var ready []queue.Previewed
 	last := b.log.Barrier()

@@ -29,8 +29,8 @@ func limitUsages(of string, open openCounts, queues int, limit func(access.Limit
 	return all
 }
 
-// BrokerUsage returns the usage of the limits of the broker and its users.
-func BrokerUsage(b *Broker) []Usage {
+// Usage returns the usage of the limits of the broker and its users.
+func (b *Broker) Usage() []Usage {
 	queues, exchanges := 0, 0
 	for _, h := range b.Hosts() {
 		queues, exchanges = queues+int(h.QueueCount.Load()), exchanges+int(h.ExchangeCount.Load())

@@ -128,7 +128,7 @@ func (vh *VHost) unlockAndSend(now int64, free bool) {
 	}
 	journal, deaths, untimed := s.Agenda.HasJournal(), s.Agenda.HasDeaths(), s.Agenda.HasUntimed()
 	reading, shedding, urgent := s.Agenda.HasReading(), s.Agenda.HasShedding(), s.Agenda.TakeUrgent()
-	tiering := queue.HasTiering(s.Agenda)
+	tiering := s.Agenda.HasTiering()
 	next, timed := s.Agenda.NextTime()
 	if s.Agenda.TakeSooner() {
 		vh.broker.clock.wakeAt(s.Agenda.NextTimeoutCheck())

@@ -45,7 +45,7 @@ func newWindDown(ctx context.Context, b *Broker, relayed bool) *windDown {
 }
 
 // handoverWindDown returns the wind-down of all clients, and begins it if necessary.
-func handoverWindDown(ctx context.Context, b *Broker) *windDown {
+func (b *Broker) handoverWindDown(ctx context.Context) *windDown {
 	b.handover.windDown.CompareAndSwap(nil, newWindDown(ctx, b, false))
 	return b.handover.windDown.Load()
 }
@@ -53,7 +53,7 @@ func handoverWindDown(ctx context.Context, b *Broker) *windDown {
 // HoldLongJobs keeps new jobs from slow consumers, and serves the quick ones until ctx or the term ends. It is for a leader that will call
 // FinishDeliveries, but must first wait for something else. The deadline of ctx is that of both waits.
 func (b *Broker) HoldLongJobs(ctx context.Context) {
-	w := handoverWindDown(ctx, b)
+	w := b.handoverWindDown(ctx)
 	for !b.term.Ended() && !b.handover.finishing.Load() {
 		w.review(queue.WindDown{ServesQuick: true})
 		if !chans.Sleep(ctx, windDownInterval) {
@@ -66,7 +66,7 @@ func (b *Broker) HoldLongJobs(ctx context.Context) {
 // otherwise served as usual. Only a cluster's leader may call it, and must call Drain next.
 func (b *Broker) FinishDeliveries(ctx context.Context) {
 	b.handover.finishing.Store(true)
-	handoverWindDown(ctx, b).awaitJobs(ctx)
+	b.handoverWindDown(ctx).awaitJobs(ctx)
 }
 
 // awaitJobs returns when no job is running and none can begin, or when ctx or the term ends.

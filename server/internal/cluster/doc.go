@@ -13,7 +13,7 @@
 // headers of the segments a table of terms. An uncommitted suffix is cut while the log is closed. The index's database stays open, which
 // saves most of the syncs: see store.Carryover. No page of the older log files is read: see wal.Heads.
 //
-// An elected follower cuts nothing, so its broker takes over the state in memory: see store.CloseToLead. That is still a start, but
+// An elected follower cuts nothing, so its broker takes over the state in memory: see store.Store.CloseToLead. That is still a start, but
 // it loads no queue, and does not wait for a long topology snapshot: see wal.SnapshotAhead.
 //
 // Both roles apply a batch when they write it, and store a checkpoint only once all that it reflects is committed. Before a cut the state

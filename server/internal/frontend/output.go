@@ -143,7 +143,7 @@ func (o *Output) Trace(d *queue.Delivery, record segment.Record) {
 func (o *Output) Undeliverable(d *queue.Delivery, err error) {
 	c := o.conn
 	if errors.Is(err, segment.ErrErased) {
-		broker.SkipErased(c.Client, d)
+		c.Client.SkipErased(d)
 		return
 	}
 	_, hasOffset := d.Offset()

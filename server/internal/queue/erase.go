@@ -12,13 +12,13 @@ import (
 type erased map[segment.LSN]struct{}
 
 // Erase removes an erased message, if the queue has it. It reports false if the message is still in flight.
-func Erase(q *Queue, lsn segment.LSN) (gone bool) {
+func (q *Queue) Erase(lsn segment.LSN) (gone bool) {
 	l, e, state := q.lanes.lookup(lsn)
 	switch {
 	case l == nil || q.deleted || q.stream != nil:
 		return true
 	case state == index.StateTaken:
-		noteErased(q, lsn)
+		q.noteErased(lsn)
 		return false
 	}
 	q.waits.retractDue(l)
@@ -27,7 +27,7 @@ func Erase(q *Queue, lsn segment.LSN) (gone bool) {
 	return true
 }
 
-func noteErased(q *Queue, lsn segment.LSN) {
+func (q *Queue) noteErased(lsn segment.LSN) {
 	if q.erased == nil {
 		q.erased = make(erased)
 	}
@@ -35,7 +35,7 @@ func noteErased(q *Queue, lsn segment.LSN) {
 }
 
 // dropIfErased is called for an entry that returns from flight, and reports whether it has removed it.
-func dropIfErased(q *Queue, e entry) bool {
+func (q *Queue) dropIfErased(e entry) bool {
 	_, found := q.erased[e.lsn]
 	if found {
 		q.remove(e, segment.RemovedErased, nil)
@@ -43,7 +43,7 @@ func dropIfErased(q *Queue, e entry) bool {
 	return found
 }
 
-func forgetErased(q *Queue, lsn segment.LSN) {
+func (q *Queue) forgetErased(lsn segment.LSN) {
 	delete(q.erased, lsn)
 	if len(q.erased) == 0 {
 		q.erased = nil

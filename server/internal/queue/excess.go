@@ -34,10 +34,10 @@ func (r *Rules) AgeLimit(stream bool) int64 {
 
 // ExcessUnder returns what a queue would lose under other rules. firstYounger is the first record of the log within their AgeLimit,
 // and now is in ms. The caller must hold the state lock.
-func ExcessUnder(q *Queue, next *Rules, firstYounger segment.LSN, now int64) Excess {
-	e := localExcessUnder(q, next, firstYounger)
-	parts := PartsOf(q)
-	if e.Messages += ColdMessages(q); !parts.BeginsCold() || !e.Limits {
+func (q *Queue) ExcessUnder(next *Rules, firstYounger segment.LSN, now int64) Excess {
+	e := q.localExcessUnder(next, firstYounger)
+	parts := q.Parts()
+	if e.Messages += q.ColdMessages(); !parts.BeginsCold() || !e.Limits {
 		return e
 	}
 	var expired, most, dropped int
@@ -56,7 +56,7 @@ func ExcessUnder(q *Queue, next *Rules, firstYounger segment.LSN, now int64) Exc
 }
 
 // localExcessUnder is ExcessUnder for the messages on the disks.
-func localExcessUnder(q *Queue, next *Rules, firstYounger segment.LSN) (e Excess) {
+func (q *Queue) localExcessUnder(next *Rules, firstYounger segment.LSN) (e Excess) {
 	now := q.rules
 	ages := isLower(next.AgeLimit(q.Stream), now.AgeLimit(q.Stream))
 	shortens := next.limited() && (now.Rejects || !q.Stream && isLower(next.MaxLength, now.MaxLength) || isLower(next.MaxBytes, now.MaxBytes))

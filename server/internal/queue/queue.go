@@ -243,7 +243,7 @@ func (q *Queue) Push(m Message) { q.push(&m) }
 
 // Backlogged reports whether a new message is likely to wait long: others wait and the queue has no consumer, or more wait than a
 // consumer that keeps up ever leaves.
-func Backlogged(q *Queue) bool {
+func (q *Queue) Backlogged() bool {
 	const farBehind = 64 << 20 // bytes
 	if q.deleted {             // a commit may name one
 		return false
@@ -396,7 +396,7 @@ func (q *Queue) wake() {
 
 // makeReady returns an entry that is in flight, waits or is due to its place. seen sets its redelivered flag.
 func (q *Queue) makeReady(e entry, seen bool) {
-	if q.erased != nil && dropIfErased(q, e) {
+	if q.erased != nil && q.dropIfErased(e) {
 		return
 	}
 	lane := q.lanes.of(e.level)

@@ -103,7 +103,7 @@ func (q *Queue) removeReady() {
 // removeAll forgets the messages of a queue that has been deleted.
 func (q *Queue) removeAll() {
 	if q.agenda.dispatched != 0 { // a replay never dispatches
-		q.stats.countRemoved(q.lanes.live()+q.stream.bundled()+ColdMessages(q), segment.RemovedWithQueue)
+		q.stats.countRemoved(q.lanes.live()+q.stream.bundled()+q.ColdMessages(), segment.RemovedWithQueue)
 	}
 	q.removedRange(1, lastLSN)
 	if !q.allowsScheduling() || q.Exclusive || !q.journal.hasLoss() {
@@ -122,7 +122,7 @@ func (q *Queue) removed(e entry) {
 		q.forgetLateAck(e.lsn)
 	}
 	if q.erased != nil {
-		forgetErased(q, e.lsn)
+		q.forgetErased(e.lsn)
 	}
 	if q.annotated.inUse() {
 		q.annotated.forget(q.agenda, e.lsn)
@@ -144,7 +144,7 @@ func (q *Queue) removedRange(from, to segment.LSN) {
 		eachRemoved(q, q.ackedLate, from, to, q.forgetLateAck)
 	}
 	if q.erased != nil {
-		eachRemoved(q, q.erased, from, to, func(lsn segment.LSN) { forgetErased(q, lsn) })
+		eachRemoved(q, q.erased, from, to, func(lsn segment.LSN) { q.forgetErased(lsn) })
 	}
 	if q.annotated.inUse() {
 		q.annotated.forgetRange(q, from, to)

@@ -16,8 +16,8 @@ type Parts struct {
 	ColdSince                   int64 // no cold message is older, in ms
 }
 
-// PartsOf returns nil unless a queue is a stream with local-bytes or a cold part. The state lock is held.
-func PartsOf(q *Queue) *Parts {
+// Parts returns nil unless a queue is a stream with local-bytes or a cold part. The state lock is held.
+func (q *Queue) Parts() *Parts {
 	t := Tiering{q.stream}
 	if q.stream == nil || !t.inUse() {
 		return nil
@@ -45,8 +45,8 @@ func (p *Parts) Cold() (messages int, bytes int64) {
 func (p *Parts) BeginsCold() bool { return p != nil && p.ColdMessages > 0 }
 
 // CountColdRemoved counts the cold messages that retention has removed since the stream had a number of them. The state lock is held.
-func CountColdRemoved(q *Queue, before int, cause segment.RemovalCause) {
-	if n := before - ColdMessages(q); n > 0 {
+func (q *Queue) CountColdRemoved(before int, cause segment.RemovalCause) {
+	if n := before - q.ColdMessages(); n > 0 {
 		q.stats.changing()
 		q.stats.countRemoved(n, cause)
 	}

@@ -160,7 +160,7 @@ func (s *Stream) subscribe(c *Consumer) error {
 
 // start positions a reading where it asks to begin.
 func (s *Stream) start(r *Reading) error {
-	if startsCold(s, r) {
+	if s.startsCold(r) {
 		return nil
 	}
 	state, from, inside := s.State(), s.entries.Last()+1, false
@@ -281,7 +281,7 @@ func (s *Stream) awaitMore(c *Consumer, end segment.LSN) {
 	switch r := c.Reading; {
 	case r.choosing:
 		r.listed = false // Choose resumes it
-	case r.isCold && !(r.filters() && hasColdLeft(s, r)):
+	case r.isCold && !(r.filters() && s.hasColdLeft(r)):
 		s.runnable = append(s.runnable, c) // it needs another fragment, or the index
 	case r.isCold, r.filters() && r.place.Next() <= end && s.entries.Err() == nil:
 		r.choosing, r.listed = true, false

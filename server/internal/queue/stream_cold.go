@@ -11,7 +11,7 @@ import (
 
 // ColdSource gets fragments for one consumer. Its methods run under the state lock, and must not block.
 type ColdSource interface {
-	// Want asks for the fragment at a place. [SupplyCold] follows, unless Want or Stop is called first.
+	// Want asks for the fragment at a place. [Consumer.SupplyCold] follows, unless Want or Stop is called first.
 	Want(ColdPlace)
 	// Stop says that the consumer needs no fragment any more.
 	Stop()
@@ -56,7 +56,7 @@ func (s *StreamState) IsCold(offset uint64) bool {
 func (s *StreamState) DoubtsCold() bool { return s.ColdDoubts%2 == 1 }
 
 // ColdMessages returns how many of a queue's messages are only in its cold part. It needs no lock.
-func ColdMessages(q *Queue) int {
+func (q *Queue) ColdMessages() int {
 	if q.stream == nil {
 		return 0
 	}
@@ -65,7 +65,7 @@ func ColdMessages(q *Queue) int {
 }
 
 // startsCold positions a reading that begins in the cold part, and reports whether it does.
-func startsCold(s *Stream, r *Reading) bool {
+func (s *Stream) startsCold(r *Reading) bool {
 	state := s.State()
 	offset, seeks := state.Oldest(), false
 	switch r.Start {
@@ -90,7 +90,7 @@ func startsCold(s *Stream, r *Reading) bool {
 }
 
 // findSide moves a consumer into or out of the cold part if it must. It reports false if the consumer has to wait, and will be woken.
-func findSide(s *Stream, c *Consumer) (ready bool, err error) {
+func (s *Stream) findSide(c *Consumer) (ready bool, err error) {
 	r, state := c.Reading, s.State()
 	next := r.nextOffset()
 	isCold := state.IsCold(next)
@@ -134,7 +134,7 @@ func (r *Reading) stopCold() {
 
 // SupplyCold answers [ColdSource.Want]. No message lies between the wanted place and offset. f is nil if the stream has changed so that the
 // consumer must ask again. The state lock is held.
-func SupplyCold(c *Consumer, wanted ColdPlace, f *cold.Fragment, offset uint64) {
+func (c *Consumer) SupplyCold(wanted ColdPlace, f *cold.Fragment, offset uint64) {
 	r := c.Reading
 	if c.queue == nil || !r.isCold || r.nextOffset() != wanted.Offset {
 		return
@@ -148,16 +148,16 @@ func SupplyCold(c *Consumer, wanted ColdPlace, f *cold.Fragment, offset uint64) 
 }
 
 // TakeBackCold takes a consumer's fragment. It asks again when it can take another message. The state lock is held.
-func TakeBackCold(c *Consumer) { c.Reading.cold.fragment = nil }
+func (c *Consumer) TakeBackCold() { c.Reading.cold.fragment = nil }
 
 // hasColdLeft reports whether a reading's fragment has further offsets that the index lacks.
-func hasColdLeft(s *Stream, r *Reading) bool {
+func (s *Stream) hasColdLeft(r *Reading) bool {
 	return r.cold.fragment.Covers(r.offset) && r.offset < s.State().First
 }
 
 // stepCold is [Stream.step] in the cold part. lsn is 0 at the end of the fragment, or of that part.
-func stepCold(s *Stream, r *Reading) (lsn segment.LSN, size uint32, at offsetRange) {
-	if !hasColdLeft(s, r) {
+func (s *Stream) stepCold(r *Reading) (lsn segment.LSN, size uint32, at offsetRange) {
+	if !s.hasColdLeft(r) {
 		return 0, 0, at
 	}
 	f, local := r.cold.fragment, s.State().First

@@ -35,7 +35,7 @@ func (r *Reading) resumesAt() (offset uint64, ok bool) {
 }
 
 // StreamName returns the name by which operators know a stream's consumer.
-func StreamName(c *Consumer) string {
+func (c *Consumer) StreamName() string {
 	if c.Chunks {
 		return cmp.Or(c.Link.(ChunkLink).Name(), c.Tag)
 	}
@@ -47,7 +47,7 @@ func StreamName(c *Consumer) string {
 func (s *Stream) passRemoved(c *Consumer, now int64) (ready bool, err error) {
 	r, state := c.Reading, s.State()
 	if from := r.missesFrom(); from < state.First && from < state.Oldest() && !r.cold.seeks {
-		m := Missed{StreamName(c), from, now}
+		m := Missed{c.StreamName(), from, now}
 		if i := slices.IndexFunc(s.missed, func(old Missed) bool { return old.Consumer == m.Consumer }); i >= 0 {
 			if now-s.missed[i].at < missedFor {
 				m.From = min(from, s.missed[i].From)
@@ -57,7 +57,7 @@ func (s *Stream) passRemoved(c *Consumer, now int64) (ready bool, err error) {
 		s.missed, r.startsLate = append(s.missed[max(len(s.missed)+1-maxMissed, 0):], m), false
 	}
 	if state.Cold != nil {
-		if ready, err = findSide(s, c); !ready || err != nil || r.isCold {
+		if ready, err = s.findSide(c); !ready || err != nil || r.isCold {
 			return ready, err
 		}
 	}
@@ -81,7 +81,7 @@ func (s *Stream) Missed(now int64) []Missed {
 	all := slices.DeleteFunc(slices.Clone(s.missed), func(m Missed) bool { return now-m.at >= missedFor })
 	for c := range s.q.consumers.each {
 		if from := c.Reading.missesFrom(); from < s.State().Oldest() && !c.Reading.cold.seeks {
-			all = append(all, Missed{Consumer: StreamName(c), From: from})
+			all = append(all, Missed{Consumer: c.StreamName(), From: from})
 		}
 	}
 	return all

@@ -73,7 +73,7 @@ func (s *Stream) recordAt(offset uint64) (segment.LSN, error) {
 // step passes the next message in the index, or the next record if the reading takes whole ones. lsn is 0 if there is none up to end.
 func (s *Stream) step(r *Reading, end segment.LSN) (lsn segment.LSN, size uint32, at offsetRange) {
 	if r.isCold {
-		return stepCold(s, r)
+		return s.stepCold(r)
 	}
 	lsn, size, messages := s.entries.ReadMessages(&r.place, end, r.whole)
 	if state := s.State(); len(state.Marks) > 0 && messages > 0 {

@@ -1,7 +1,6 @@
 package queue
 
 import (
-	"github.com/millrace-mq/millrace/index"
 	"github.com/millrace-mq/millrace/internal/cold"
 	"github.com/millrace-mq/millrace/segment"
 )
@@ -26,7 +25,7 @@ type TieringWait struct {
 }
 
 // TakeTiering returns a stream that needs the worker, or nil. [Tiering.Examined] must follow.
-func TakeTiering(a *Agenda) *Queue {
+func (a *Agenda) TakeTiering() *Queue {
 	if len(a.tiering) == 0 {
 		return nil
 	}
@@ -36,7 +35,7 @@ func TakeTiering(a *Agenda) *Queue {
 }
 
 // HasTiering reports whether TakeTiering has a stream.
-func HasTiering(a *Agenda) bool { return len(a.tiering) > 0 }
+func (a *Agenda) HasTiering() bool { return len(a.tiering) > 0 }
 
 // inUse reports whether the stream has the policy key, or a cold part.
 func (t Tiering) inUse() bool {
@@ -165,7 +164,7 @@ func (t Tiering) noteShed(shed *Shed) error {
 	if !t.inUse() {
 		return nil
 	}
-	messages, bytes, err := index.SizeUpTo(s.entries, shed.After.After)
+	messages, bytes, err := s.entries.SizeUpTo(shed.After.After)
 	p = cold.Point{Offset: shed.After.First, Record: shed.After.After, Time: p.Time, Messages: p.Messages + messages, Bytes: p.Bytes + bytes}
 	if run := s.State().Cold.Last(); run != nil && run.End.Record == p.Record { // an erasure may have changed the size of a bundle
 		p.Messages, p.Bytes = run.End.Messages, run.End.Bytes

@@ -1,14 +1,14 @@
 package queue
 
 // NoteRoute notes that a message may be on its way to the stream. It needs no lock.
-func NoteRoute(s *Stream) {
+func (s *Stream) NoteRoute() {
 	if !s.routed.Load() {
 		s.routed.Store(true)
 	}
 }
 
 // NeverUsed reports whether a new stream with the same declaration could replace this one, and no client would notice.
-func NeverUsed(s *Stream) bool {
+func (s *Stream) NeverUsed() bool {
 	q, logged := s.q, s.State()
 	return !s.routed.Load() && s.tail.First == 0 && q.Promised() == 0 && q.Unused() && !q.Paused() && !logged.Extended &&
 		len(s.watchers)+len(s.enrolled)+len(s.logging)+len(logged.Places) == 0

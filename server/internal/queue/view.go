@@ -18,7 +18,7 @@ type View struct {
 	DeliveryLimit               int64       // see [Rules]
 	Deduplicated                uint64      // the duplicates that it has dropped since the broker started
 	ExclusiveTo                 Owner       // see [Queue.ExclusiveTo]
-	Parts                       *Parts      // see [PartsOf]; Ready and both sizes include the cold part
+	Parts                       *Parts      // see [Queue.Parts]; Ready and both sizes include the cold part
 	// The exclusive consumer and the single active consumer, or nil. Only their immutable fields may be read.
 	ExclusiveConsumer, ActiveConsumer *Consumer
 }
@@ -34,7 +34,7 @@ func (q *Queue) View(now int64) View {
 		v.ActiveConsumer = q.consumers.singleActive()
 	}
 	v.Bytes, v.ReadyBytes = q.Bytes()
-	v.Parts = PartsOf(q)
+	v.Parts = q.Parts()
 	messages, bytes := v.Parts.Cold()
 	v.Ready, v.Bytes, v.ReadyBytes = v.Ready+messages, v.Bytes+bytes, v.ReadyBytes+bytes
 	return v

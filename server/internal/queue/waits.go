@@ -118,7 +118,7 @@ func (q *Queue) allowsScheduling() bool { return q.stream == nil && q.rules.Hold
 
 // start begins the wait of an entry in flight. If the index cannot be read, the entry is ready as soon as it can.
 func (ws *Waits) start(e entry, w segment.Wait) {
-	if dropIfErased(ws.q, e) {
+	if ws.q.dropIfErased(e) {
 		return
 	}
 	l := ws.q.lanes.of(e.level)

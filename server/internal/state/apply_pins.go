@@ -90,6 +90,6 @@ func (s *State) HistoryTimes() (queues []pins.Queue) {
 }
 
 // ArrivalsIn calls [Arrivals.Within].
-func ArrivalsIn(h *Host, r segment.Range, queues []pins.Queue) []segment.Range {
+func (h *Host) ArrivalsIn(r segment.Range, queues []pins.Queue) []segment.Range {
 	return h.of.Arrivals.Within(r, queues)
 }

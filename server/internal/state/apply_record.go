@@ -86,7 +86,7 @@ func (r *Replayer) applyEntry(payload []byte, lsn segment.LSN, at int64) error {
 		return r.state.applyKeeping(t, lsn)
 	}
 	if op == schema.FinishErasure {
-		return applyFinish(r.state, t)
+		return r.state.applyFinish(t)
 	}
 	if op == schema.RaiseFloor {
 		return r.state.applyFloor(t, lsn)

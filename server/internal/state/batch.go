@@ -291,7 +291,7 @@ func (m *backlogMeter) add(p *publish) {
 		return
 	}
 	if m.route != &p.queues[0] {
-		m.route, m.waits = &p.queues[0], slices.ContainsFunc(p.queues, queue.Backlogged)
+		m.route, m.waits = &p.queues[0], slices.ContainsFunc(p.queues, (*queue.Queue).Backlogged)
 	}
 	if m.waits {
 		m.bytes, m.copies = m.bytes+int64(p.message.Size), m.copies+len(p.queues)-1

@@ -194,12 +194,12 @@ func (b *Batch) inBranchStep(place int) bool {
 // addRepeat adds a void record for a decision that has been made before. A confirm that waits for that record waits for the decision too.
 func (b *Batch) addRepeat(h *Host, c *branchChange) {
 	place := len(b.publishes)
-	b.publishes = append(b.publishes, voidPublish(h))
+	b.publishes = append(b.publishes, h.voidPublish())
 	b.writeVoid(h, c.at)
 	b.branches.steps = append(b.branches.steps, branchStep{branchChange: *c, from: place, place: place, void: true})
 }
 
-func voidPublish(h *Host) publish {
+func (h *Host) voidPublish() publish {
 	return publish{h.Branches.route.Load().Queues, queue.Message{Transient: true, Expiration: -1}}
 }
 
@@ -288,7 +288,7 @@ func (b *Batch) dropLosers(h *Host) bool {
 		return false
 	}
 	for place := range s.voiding {
-		b.publishes[place] = voidPublish(h)
+		b.publishes[place] = h.voidPublish()
 	}
 	if cs := b.claims; cs != nil {
 		cs.undecide()

@@ -20,8 +20,8 @@ func (h *Host) Commit(log Log, may func() error, changes ...*Change) (last segme
 		changes = append(slices.Clip(changes), purge)
 	}
 	for _, c := range changes {
-		c.VHost, c.Routine = h.ID, isRoutine(h, c)
-		c.Definition = definitionOf(h, c)
+		c.VHost, c.Routine = h.ID, h.isRoutine(c)
+		c.Definition = h.definitionOf(c)
 		h.prepare(c)
 		s.encoded = c.AppendTo(s.encoded[:0])
 		s.batch.Append(segment.KindTopology, 0, h.ID, now, s.encoded)

@@ -15,7 +15,7 @@ import (
 const maxDefinedBindings = 10_000
 
 // isRoutine returns [Change.Routine] for a change that is about to be logged. The caller must hold the topology lock.
-func isRoutine(h *Host, c *Change) bool {
+func (h *Host) isRoutine(c *Change) bool {
 	isTemporary := func(d *queue.Declaration) bool { return d.Exclusive || d.ServerNamed || schema.IsMQTTQueue(d.Name) }
 	switch {
 	case c.Op == schema.DeleteQueue:
@@ -29,7 +29,7 @@ func isRoutine(h *Host, c *Change) bool {
 }
 
 // definitionOf returns [Change.Definition] for a change that is about to be logged. The caller must hold the topology lock.
-func definitionOf(h *Host, c *Change) (entries []byte) {
+func (h *Host) definitionOf(c *Change) (entries []byte) {
 	routes, byUser := h.Topology.Router, c.By.User != ""
 	put := func(entry Change) {
 		entry.VHost = h.ID

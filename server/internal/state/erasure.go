@@ -82,9 +82,9 @@ func (s *State) FinishErasure(log Log, record segment.LSN) error {
 
 // AppendNoOp logs a record that changes nothing, for a member that waits for the log to grow. The record is the end of erasure 0, which
 // never exists. Only a leader calls it.
-func AppendNoOp(s *State, log Log) error { return s.FinishErasure(log, 0) }
+func (s *State) AppendNoOp(log Log) error { return s.FinishErasure(log, 0) }
 
-func applyFinish(s *State, t amqp.Table) error {
+func (s *State) applyFinish(t amqp.Table) error {
 	f := schema.Fields{Table: t}
 	if record := f.Int("record"); f.Err == nil {
 		s.finishErasure(segment.LSN(record))
@@ -130,7 +130,7 @@ func (r *Replayer) applyErased(record segment.Record, queues []segment.QueueID) 
 const erasedAtOnce = 1024
 
 // RemoveErased removes erased messages from the host's queues, and returns how many are still in flight. Only a leader calls it.
-func RemoveErased(h *Host, listed []segment.Erased) (inFlight int, err error) {
+func (h *Host) RemoveErased(listed []segment.Erased) (inFlight int, err error) {
 	var records []segment.LSN
 	for _, e := range listed {
 		if e.Keep == 0 && len(e.Offsets) == 0 { // the others stay, without the message
@@ -144,7 +144,7 @@ func RemoveErased(h *Host, listed []segment.Erased) (inFlight int, err error) {
 		}
 		for some := range slices.Chunk(queuedAmong(q, records), erasedAtOnce) {
 			for _, lsn := range some {
-				if !queue.Erase(q, lsn) {
+				if !q.Erase(lsn) {
 					inFlight++
 				}
 			}

@@ -111,7 +111,7 @@ func (r *Replayer) applyStart(lsn segment.LSN) (err error) {
 	for _, h := range r.state.Hosts() {
 		h.LockQueues()
 		h.Queues.Agenda.NoteStart()
-		for q := range queuesByAge(h) {
+		for q := range h.queuesByAge() {
 			if lsn < r.snapshotLSN { // the horizons are those of a later time
 				q.DropTransient()
 			} else {
@@ -131,7 +131,7 @@ func (r *Replayer) applyStart(lsn segment.LSN) (err error) {
 func (s *State) Recovered() error {
 	for _, h := range s.Hosts() {
 		h.Queues.Agenda.Rewound = s.Used.rewound
-		for q := range queuesByAge(h) {
+		for q := range h.queuesByAge() {
 			var err error
 			if s.cfg.Follows {
 				q.DropTransient()
@@ -149,7 +149,7 @@ func (s *State) Recovered() error {
 
 // queuesByAge yields a host's queues in the order of their ids. That is roughly their order in memory, so a visit to very many takes far
 // less time than in the map's order.
-func queuesByAge(h *Host) iter.Seq[*queue.Queue] {
+func (h *Host) queuesByAge() iter.Seq[*queue.Queue] {
 	type entry struct {
 		id    segment.QueueID // sorting by the queue's own field would touch each queue
 		queue *queue.Queue

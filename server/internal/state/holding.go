@@ -161,7 +161,7 @@ func (h *Host) deleteHolding(key HoldingKey, q *queue.Queue) {
 }
 
 // DelayedBy returns the number of messages that wait in an exchange. delays is false unless it is a delayed exchange.
-func DelayedBy(h *Host, exchange string) (messages int, delays bool) {
+func (h *Host) DelayedBy(exchange string) (messages int, delays bool) {
 	h.Topology.RLock()
 	defer h.Topology.RUnlock()
 	q := h.Topology.Holding[HoldingKey{exchange, queue.ForLater}]

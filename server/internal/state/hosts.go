@@ -43,7 +43,7 @@ func (s *State) ApplyHost(c access.Change) {
 }
 
 // DeletedHost returns an empty stand-in for a deleted virtual host, with which its history can be searched. It must not be changed.
-func DeletedHost(s *State, v *access.VHost) *Host {
+func (s *State) DeletedHost(v *access.VHost) *Host {
 	h := newHost(s, v.ID, v.Name)
 	h.Memory.close()
 	h.WasDeleted.Store(true)

@@ -107,7 +107,7 @@ func (h *Host) newRoute(queues []*queue.Queue, delaying, remembering int) *Route
 		r.durable = r.durable || q.Durable
 		r.replicated = r.replicated || q.Quorum || q.Stream
 		if q.Stream {
-			queue.NoteRoute(q.AsStream())
+			q.AsStream().NoteRoute()
 			r.streams, r.streamIDs = append(r.streams, q), append(r.streamIDs, q.ID)
 		}
 	}

@@ -14,7 +14,7 @@ import (
 const FewPublishers = 1000
 
 // SequencesPayload returns the sequences of a stream's state for a checkpoint, encoded as a snapshot entry.
-func SequencesPayload(h *Host, q *queue.Queue, s *queue.StreamState) []byte {
+func (h *Host) SequencesPayload(q *queue.Queue, s *queue.StreamState) []byte {
 	c := Change{Op: schema.NoteStream, VHost: h.ID, Queue: queue.Declaration{ID: q.ID}, Stream: &queue.StreamState{Extended: true, Sequences: s.Sequences}}
 	return appendEntry(nil, c.AppendTo)
 }

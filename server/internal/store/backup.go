@@ -78,7 +78,7 @@ func (s *Store) Backup(ctx context.Context, to string) (Backup, error) {
 	if err != nil {
 		s.Scrubber.findMissing()
 	}
-	done.ColdBytes = ColdBytes(s)
+	done.ColdBytes = s.ColdBytes()
 	if err == nil && filepath.Base(filepath.Dir(to)) != groupdir.Outgoing {
 		s.cfg.Logger.Info("backup complete", "in", to, "first", uint64(done.First), "last", uint64(done.Last), "duration", time.Since(done.Time))
 	}

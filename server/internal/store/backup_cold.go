@@ -6,7 +6,7 @@ import (
 )
 
 // ColdBytes returns the size of the streams' messages that only the target of the continuous backup has.
-func ColdBytes(s *Store) (total int64) {
+func (s *Store) ColdBytes() (total int64) {
 	for _, h := range s.Hosts() {
 		for q := range h.QueuesInTurn {
 			if q.Stream {

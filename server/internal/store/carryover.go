@@ -14,7 +14,7 @@ import (
 
 // Carryover passes a data folder from a store that closes to the next one that opens it. Clients wait while a cluster's node changes
 // its role, and a full close and open take over a dozen more syncs. A follower that is about to lead also passes on its state: see
-// [CloseToLead]. Otherwise the next store recovers the state as usual.
+// [Store.CloseToLead]. Otherwise the next store recovers the state as usual.
 //
 // In between the folder stays locked, and only [wal.Cut] may change it. The zero value is empty. One goroutine may use it at a time.
 type Carryover struct {

@@ -212,7 +212,7 @@ func (c *Checkpointer) Write() error {
 	c.last.Store(uint64(mark))
 	// The holds for what the scan missed are applied only now. A floor that the compactor has logged meanwhile may not be synced.
 	after := s.protected(unlogged)
-	all := slices.Concat(promisedClaims(s, &before), claimsOn(s, &after), []claims.Claim{claims.From(claims.Queue, needed)})
+	all := slices.Concat(s.promisedClaims(&before), s.allClaims(&after), []claims.Claim{claims.From(claims.Queue, needed)})
 	if err := s.Log.Retire(claims.BoundsOf(all).RetireBelow); err != nil && !errors.Is(err, wal.ErrStopped) {
 		s.cfg.Logger.Warn("log files could not be recycled", "error", err)
 		s.Scrubber.findMissing()

@@ -27,7 +27,7 @@ func (c *Checkpointer) copyStream(ck *index.Checkpoint, h *state.Host, q *queue.
 	}
 	if changed > max(state.FewPublishers, now.Sequences.Len()/8) {
 		c.streams[q.ID|sequencesBit], since = now, now.Sequences.Version()
-		ck.PutObject(streamKey(q.ID|sequencesBit), state.SequencesPayload(h, q, now))
+		ck.PutObject(streamKey(q.ID|sequencesBit), h.SequencesPayload(q, now))
 	}
 	c.streams[q.ID] = now
 	ck.PutObject(streamKey(q.ID), h.StreamPayload(q, since))

@@ -42,16 +42,16 @@ func (r *Compactor) beginPass() *pass {
 	s.checkPeers()
 	p := &pass{Compactor: r}
 	p.unlogged, _ = s.raiseFloor()
-	p.files, p.kept, p.disk, p.pressure, p.short = s.logFiles(), s.protected(p.unlogged), ownDisk(s), s.pressure(), mustYield(s)
+	p.files, p.kept, p.disk, p.pressure, p.short = s.logFiles(), s.protected(p.unlogged), s.ownDisk(), s.pressure(), s.mustYield()
 	r.maxLive.Store(p.pressure.maxLive())
-	p.bounds = claims.BoundsOf(claimsOn(s, &p.kept))
+	p.bounds = claims.BoundsOf(s.allClaims(&p.kept))
 	for i := range p.files {
 		p.files[i].kept = !p.bounds.MayCompact(p.files[i].records())
 	}
 	if before := r.pinCosts.Load(); before != nil {
 		p.accounts = before.accounts
 	}
-	p.accounts = accountsOf(s, &p.kept.Pins, p.accounts)
+	p.accounts = s.accountsOf(&p.kept.Pins, p.accounts)
 	p.reach = reachOf(&p.kept.Pins, p.accounts)
 	p.picker = filePicker{
 		below: p.bounds.CompactBelow, snapshot: s.Log.SnapshotLSN(), target: s.cfg.SegmentSize, maxInput: segmentsPerGroup * s.cfg.SegmentSize,

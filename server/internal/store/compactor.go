@@ -35,7 +35,7 @@ import (
 //  6. Wait until the settlements are synced and safe, and rename. A sync alone is not enough in a cluster, where the next leader may
 //     cut an uncommitted acknowledgement.
 //
-// Files that a claim keeps whole are not compacted: see claimsOn.
+// Files that a claim keeps whole are not compacted: see allClaims.
 type Compactor struct {
 	store *Store
 	kick  chan struct{} // capacity 1; requests a pass
@@ -88,7 +88,7 @@ func (r *Compactor) wake() { chans.Signal(r.kick) }
 // fill the disk while this log is idle.
 func (r *Compactor) CheckPressure() {
 	s := r.store
-	if p := s.pressure(); p.urgent() && p.maxLive() > r.maxLive.Load() || mustYield(s) && !s.yielding.exhausted.Load() {
+	if p := s.pressure(); p.urgent() && p.maxLive() > r.maxLive.Load() || s.mustYield() && !s.yielding.exhausted.Load() {
 		r.wake()
 	}
 }

@@ -46,10 +46,10 @@ func WorkingSpace(free, limit uint64) int64 { return disk{room: roomAbove(limit,
 func (d disk) workingSpace() int64 { return max(d.room, 0) / 2 }
 
 // WorkingSpace calls the function of that name for the store's disk.
-func (s *Store) WorkingSpace() int64 { return ownDisk(s).workingSpace() }
+func (s *Store) WorkingSpace() int64 { return s.ownDisk().workingSpace() }
 
 // ownDisk measures this node's disk. One that cannot be measured counts as empty, and the alarm reports the error.
-func ownDisk(s *Store) disk {
+func (s *Store) ownDisk() disk {
 	d := disk{log: s.Log.TotalsFrom(0).Bytes, room: unlimited, segment: s.cfg.SegmentSize}
 	if free, err := s.cfg.Free(s.cfg.logDir()); err == nil {
 		d.room = roomAbove(s.cfg.DiskFree(), free)
@@ -64,8 +64,8 @@ type voterDisk struct {
 }
 
 // voterDisks returns the leader's own disk and those of the other voters that are up, and the number of all voters.
-func voterDisks(s *Store) (up []voterDisk, voters int) {
-	own, others := ownDisk(s), group.Disks{}
+func (s *Store) voterDisks() (up []voterDisk, voters int) {
+	own, others := s.ownDisk(), group.Disks{}
 	if cluster := s.cfg.Term.Cluster(); cluster != nil {
 		others = cluster.Disks()
 	}
@@ -126,8 +126,8 @@ func (c *diskChooser) choose(up []voterDisk, voters int, logSize int64, now time
 }
 
 // decidingDisk calls choose for the store's cluster, or for its own disk.
-func decidingDisk(s *Store, logSize int64) disk {
-	up, voters := voterDisks(s)
+func (s *Store) decidingDisk(logSize int64) disk {
+	up, voters := s.voterDisks()
 	return s.yielding.disks.choose(up, voters, logSize, time.UnixMilli(s.cfg.Now()))
 }
 

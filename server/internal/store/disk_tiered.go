@@ -62,8 +62,8 @@ func (f *Filling) Add(o Filling) {
 	f.Yields, f.Pending, f.Recent = f.Yields+o.Yields, f.Pending+o.Pending, f.Recent+o.Recent
 }
 
-// FillingOf surveys a store, in any role. It may read the log to find the start of the period.
-func FillingOf(s *Store, period time.Duration) (f Filling) {
+// Filling surveys a store, in any role. It may read the log to find the start of the period.
+func (s *Store) Filling(period time.Duration) (f Filling) {
 	ends := []segment.LSN{max(s.Log.Find(time.UnixMilli(s.cfg.Now()).Add(-period)), 1) - 1, claims.End}
 	f.Yields = s.Log.TotalsFrom(0).Bytes
 	for _, h := range s.Hosts() {
@@ -87,4 +87,4 @@ func FillingOf(s *Store, period time.Duration) (f Filling) {
 }
 
 // RoomForPublishers returns the free bytes that publishers may still take. In a cluster they are those of the disk that limits the history.
-func RoomForPublishers(s *Store) int64 { return decidingDisk(s, unlimited).usable() }
+func (s *Store) RoomForPublishers() int64 { return s.decidingDisk(unlimited).usable() }

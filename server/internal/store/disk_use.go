@@ -42,11 +42,11 @@ var pinOwners = map[pinPurpose]claims.Owner{forAudit: claims.Audit, forUndo: cla
 // NewDiskUse surveys a store. It reads nothing from the disk.
 func NewDiskUse(s *Store) DiskUse {
 	files, kept := s.logFiles(), s.Protected()
-	all := claimsOn(s, &kept)
+	all := s.allClaims(&kept)
 	if s.Log.HoldWanted() {
 		all = append(all, claims.From(claims.Copy, 0))
 	}
-	use, names := DiskUse{Lacks: decidingDisk(s, unlimited).lacks()}, pinnedNames(s, &kept.Pins)
+	use, names := DiskUse{Lacks: s.decidingDisk(unlimited).lacks()}, s.pinnedNames(&kept.Pins)
 	ends, shares, tiered := endsOf(files), make([]index.Share, len(files)), newTieredUse(files)
 	s.scanQueues(claims.End, func(h *state.Host, q *queue.Queue) {
 		own := OwnerUse{Owner: claims.Queue, VHost: h.Name, Queue: q.Name}
@@ -81,7 +81,7 @@ func NewDiskUse(s *Store) DiskUse {
 		use.Owners = append(use.Owners, OwnerUse{Owner: owner, Bytes: bytes})
 	}
 	totals := make(map[pinOwner]int64)
-	for _, share := range beginPinDecision(s, &kept).costs {
+	for _, share := range s.beginPinDecision(&kept).costs {
 		totals[share.pinOwner] += share.bytes
 	}
 	for owner, bytes := range totals {
@@ -99,7 +99,7 @@ func liveBytesOf(level *index.Queue) int64 {
 }
 
 // pinnedNames returns the names that a set has for its queues. A purge has none.
-func pinnedNames(s *Store, set *pins.Set) map[segment.QueueID]OwnerUse {
+func (s *Store) pinnedNames(set *pins.Set) map[segment.QueueID]OwnerUse {
 	hosts, names := make(map[uint32]string), make(map[segment.QueueID]OwnerUse)
 	for _, h := range s.Hosts() {
 		hosts[h.ID] = h.Name

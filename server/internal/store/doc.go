@@ -26,7 +26,7 @@
 //
 // # Why a file stays
 //
-// A record stays while a claim covers it: see package claims, and claimsOn for the list. [Checkpointer.Write] retires the unclaimed files at
+// A record stays while a claim covers it: see package claims, and allClaims for the list. [Checkpointer.Write] retires the unclaimed files at
 // the start of the log. The [Compactor] replaces others once that frees enough: see filePicker and pressure. [NewDiskUse] lists each
 // file's claims. When room is short, the history and the pins yield: see yield.go.
 //

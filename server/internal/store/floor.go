@@ -39,7 +39,7 @@ func (s *Store) raiseFloor() (unlogged state.Floor, gave bool) {
 	s.deciding.Lock()
 	defer s.deciding.Unlock()
 	s.freeDue.Store(false)
-	d := demandOn(s)
+	d := s.demand()
 	f, gave, err := s.logFloor(d)
 	if errors.Is(err, state.ErrHeldAgain) {
 		clear(s.deadSince) // so that no file is overdue
@@ -81,7 +81,7 @@ func (s *Store) Term() *group.Term { return s.cfg.Term }
 // of a file, so logging one does not call for the next. The caller must hold s.deciding.
 func (s *Store) decideFloor(d demand) (f state.Floor, due bool) {
 	kept, r, now := s.History(), s.retention(), time.UnixMilli(s.cfg.Now())
-	pinned := beginPinDecision(s, &kept)
+	pinned := s.beginPinDecision(&kept)
 	r.maxLive = s.pressure().maxLive()
 	if s.cfg.Uploads {
 		r.from = s.uploads.from()
@@ -103,7 +103,7 @@ func (s *Store) decideFloor(d demand) (f state.Floor, due bool) {
 	if len(files) == 0 {
 		return f, false
 	}
-	if bound := decideBound(s, &kept); bound != kept.Bound {
+	if bound := s.decideBound(&kept); bound != kept.Bound {
 		f.Bound, floor = &bound, max(floor, bound.Expired)
 	}
 	f.Record = floor

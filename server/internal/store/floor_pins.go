@@ -20,7 +20,7 @@ type pinDecision struct {
 	budget   int64
 }
 
-func beginPinDecision(s *Store, kept *state.History) *pinDecision {
+func (s *Store) beginPinDecision(kept *state.History) *pinDecision {
 	d := &pinDecision{store: s, before: kept.Pins, budget: unlimited}
 	if measured := s.Compactor.pinCosts.Load(); measured != nil {
 		d.accounts = measured.accounts

@@ -32,7 +32,7 @@ const (
 func BoundRound(bound time.Duration) time.Duration { return max(bound/boundRounds, leastRound) }
 
 // decideBound returns the bound that the settings call for now.
-func decideBound(s *Store, kept *state.History) state.Bound {
+func (s *Store) decideBound(kept *state.History) state.Bound {
 	switch {
 	case s.cfg.Offline: // the settings are not known
 		return kept.Bound
@@ -67,7 +67,7 @@ func (r *Compactor) keepBound(ctx context.Context, logged state.Bound) (next tim
 		return time.Until(b.due), false
 	}
 	p := r.beginPass()
-	endOldSegment(s, bound/boundSpans)
+	s.endOldSegment(bound / boundSpans)
 	err := p.compactExpired(ctx, bound/boundSpans)
 	err = errors.Join(err, (&scouring{store: s}).run(ctx))
 	wait := BoundRound(bound)
@@ -81,10 +81,10 @@ func (r *Compactor) keepBound(ctx context.Context, logged state.Bound) (next tim
 }
 
 // endOldSegment ends the active segment if it has begun longer ago than a span, unless it only has what an idle leader writes.
-func endOldSegment(s *Store, span time.Duration) {
+func (s *Store) endOldSegment(span time.Duration) {
 	active := fileEdge(s.Log, s.Log.Last())
 	for file := range s.Log.SegmentsFrom(active.Record) {
-		if !file.Sealed && !s.Follows() && !s.handingOver() && s.cfg.Now()-active.Time > span.Milliseconds() && hasHistoryFrom(s, file.Base) {
+		if !file.Sealed && !s.Follows() && !s.handingOver() && s.cfg.Now()-active.Time > span.Milliseconds() && s.hasHistoryFrom(file.Base) {
 			_ = s.Log.EndSegment(file.Base) // a log that cannot begin a segment tells its appenders
 			s.Log.SyncSoon()
 		}
@@ -92,7 +92,7 @@ func endOldSegment(s *Store, span time.Duration) {
 }
 
 // hasHistoryFrom reports whether a record from one on has a message, or may pin or hold one.
-func hasHistoryFrom(s *Store, from segment.LSN) (found bool) {
+func (s *Store) hasHistoryFrom(from segment.LSN) (found bool) {
 	cursor := s.Log.Cursor(from)
 	defer cursor.Close()
 	for !found && cursor.Next() {
@@ -119,7 +119,7 @@ func (p *pass) compactExpired(ctx context.Context, rest time.Duration) (failure 
 		c.GiveUpBelow(expired)
 	}
 	if s.Index.Mark()+1 < expired {
-		wantCheckpoint(s)
+		s.wantCheckpoint()
 	}
 	if p.files[0].notes == nil {
 		p.estimate()

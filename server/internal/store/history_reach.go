@@ -30,7 +30,7 @@ type HistoryReach struct {
 
 // NewHistoryReach returns the reach that the logged floor guarantees. Older records may remain until they are compacted.
 func NewHistoryReach(s *Store) *HistoryReach {
-	kept, d := s.History(), decidingDisk(s, unlimited)
+	kept, d := s.History(), s.decidingDisk(unlimited)
 	r := &HistoryReach{pins: kept.Pins, now: s.cfg.Now(), complete: fileEdge(s.Log, max(kept.Floor, s.Log.TotalsFrom(0).LastCompacted+1))}
 	if r.complete.Time <= 0 { // its file has no record yet
 		r.complete.Time = r.now
@@ -42,7 +42,7 @@ func NewHistoryReach(s *Store) *HistoryReach {
 		r.Undo.Short = r.Undo.Short || r.pins.UndoCut != 0 && r.now-r.pins.UndoCut < s.cfg.UndoTime.Milliseconds()
 	}
 	r.Lacks = d.lacks()
-	if up, voters := voterDisks(s); voters > 1 && r.Lacks == 0 && !s.yielding.exhausted.Load() {
+	if up, voters := s.voterDisks(); voters > 1 && r.Lacks == 0 && !s.yielding.exhausted.Load() {
 		r.ShortVoters = s.yielding.disks.shortVoters(up)
 	}
 	return r

@@ -26,7 +26,7 @@ func (a accounts) of(owner pinOwner) account {
 }
 
 // accountsOf returns the accounts for a set. It reads the record of each deletion that known lacks.
-func accountsOf(s *Store, set *pins.Set, known accounts) accounts {
+func (s *Store) accountsOf(set *pins.Set, known accounts) accounts {
 	all, hosts, deletions := make(accounts, len(known)), make(map[uint32]*state.Host), make(map[segment.QueueID]segment.LSN)
 	for _, h := range s.Hosts() {
 		hosts[h.ID] = h
@@ -42,7 +42,7 @@ func accountsOf(s *Store, set *pins.Set, known accounts) accounts {
 		}
 		a, ok := known[id]
 		if !ok {
-			a = account{vhost, crc32.ChecksumIEEE([]byte(declarerOf(s, hosts[vhost], id, deletions[id])))}
+			a = account{vhost, crc32.ChecksumIEEE([]byte(s.declarerOf(hosts[vhost], id, deletions[id])))}
 		}
 		all[id] = a
 	}
@@ -56,7 +56,7 @@ func accountsOf(s *Store, set *pins.Set, known accounts) accounts {
 }
 
 // declarerOf returns the user who declared a queue, or "". h may be nil, and deletion is 0 unless that record has deleted the queue.
-func declarerOf(s *Store, h *state.Host, id segment.QueueID, deletion segment.LSN) (user string) {
+func (s *Store) declarerOf(h *state.Host, id segment.QueueID, deletion segment.LSN) (user string) {
 	if deletion == 0 && h != nil {
 		if q := h.QueueWithID(id); q != nil {
 			return q.User

@@ -42,8 +42,8 @@ func (p pressure) maxLive() int64 { return p[len(p)-1] }
 func (p pressure) urgent() bool { return p.maxLive() > maxLivePercentTight }
 
 // DiskIsShort reports whether the disk that decides for a leader's group is so full that streams must give up their local copies.
-func DiskIsShort(s *Store) bool {
-	d := decidingDisk(s, unlimited)
+func (s *Store) DiskIsShort() bool {
+	d := s.decidingDisk(unlimited)
 	return d.isShort() || pressureOf(d, s.cfg.RetainBytes).urgent()
 }
 
@@ -52,5 +52,5 @@ func (s *Store) pressure() pressure {
 	if s.cfg.Offline { // there are no other writes, so write amplification does not matter
 		return pressure{anyPercent}
 	}
-	return pressureOf(ownDisk(s), s.cfg.RetainBytes)
+	return pressureOf(s.ownDisk(), s.cfg.RetainBytes)
 }

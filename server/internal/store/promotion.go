@@ -20,7 +20,7 @@ type followed struct {
 	timeline *timeline.Recorder
 }
 
-// NewState returns the state for a leader's store: the one that a follower has left with [CloseToLead], or else an empty one.
+// NewState returns the state for a leader's store: the one that a follower has left with [Store.CloseToLead], or else an empty one.
 // cluster may be nil.
 func NewState(cluster group.Cluster, cfg state.Config) *state.State {
 	carrier, ok := cluster.(Carrier)
@@ -34,11 +34,11 @@ func NewState(cluster group.Cluster, cfg state.Config) *state.State {
 
 // CloseToLead is [Store.Close] for a follower that has applied its whole log and is about to lead. It also leaves the state in the [Carryover], if
 // it can. The log must not be cut before the leader opens it.
-func CloseToLead(s *Store) error {
+func (s *Store) CloseToLead() error {
 	if !s.CanLead() {
 		return s.Close()
 	}
-	return closeLeaving(s, &followed{s.State, s.Log.Last(), s.Checkpoints.topology, s.Checkpoints.streams, s.Timeline})
+	return s.closeLeaving(&followed{s.State, s.Log.Last(), s.Checkpoints.topology, s.Checkpoints.streams, s.Timeline})
 }
 
 // promote takes the place of a replay.
@@ -47,7 +47,7 @@ func (f *followed) promote(s *Store) error {
 		return fmt.Errorf("%s ends with record %d, and had %d before it was reopened: %w", s.cfg.logDir(), last, f.last, segment.ErrCorrupt)
 	}
 	s.Timeline = f.timeline
-	s.Timeline.Reconfigure(timelineConfig(s))
+	s.Timeline.Reconfigure(s.timelineConfig())
 	defer s.EndFollowing().Close()
 	if err := s.Recovered(); err != nil {
 		return err
@@ -59,7 +59,7 @@ func (f *followed) promote(s *Store) error {
 
 // postponedSnapshot implements [wal.SnapshotAhead.Postponed]. A promotion reserves no id, so its snapshot would tell the
 // other nodes nothing new.
-func postponedSnapshot(s *Store) (bytes int64) {
+func (s *Store) postponedSnapshot() (bytes int64) {
 	if !s.Recovery.Promoted {
 		return 0
 	}

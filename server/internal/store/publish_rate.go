@@ -58,7 +58,7 @@ func (r *Compactor) PublishRate() int64 {
 		r.freeing.until.CompareAndSwap(until, 0)
 		return 0
 	}
-	up, _ := voterDisks(s)
+	up, _ := s.voterDisks()
 	if !pressureOf(up[0].disk, s.cfg.RetainBytes).urgent() {
 		return 0
 	}

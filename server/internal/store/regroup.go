@@ -76,7 +76,7 @@ func (p *pass) regroupScattered(ctx context.Context) time.Duration {
 		now: time.UnixMilli(s.cfg.Now()), retainTime: s.cfg.RetainTime, floorRested: time.Since(p.cold.floorRose), follows: s.Follows(),
 		compactable: func(f *logFile) bool { return !f.kept && f.last < p.picker.below },
 	}
-	wait, below, checks := never, regroupableBelow(s), 0
+	wait, below, checks := never, s.regroupableBelow(), 0
 	for _, f := range files {
 		f.noteGrowth(picker.now)
 		if pending := picker.wait(f); pending > 0 {
@@ -132,7 +132,7 @@ func (p *pass) mayRegroup() bool {
 
 // regroupableBelow returns the first record whose file must keep its batches. Followers and a continuous backup are sent batches, and a
 // follower may become the leader that sends them. A member's start reads the batch headers after the checkpoint.
-func regroupableBelow(s *Store) segment.LSN {
+func (s *Store) regroupableBelow() segment.LSN {
 	below := min(s.Index.Mark()+1, s.Log.KeptFrom())
 	if c := s.cfg.Term.Cluster(); c != nil && s.Follows() {
 		return min(below, c.LeaderSendsFrom())

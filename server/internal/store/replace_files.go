@@ -32,11 +32,11 @@ func (p *pass) replace(ctx context.Context, v fileGroup, onRecord func()) error 
 	}
 	// Messages may have been removed since the group was picked. Those that live lacks have their holds and pins by now.
 	kept := s.protected(p.unlogged)
-	if bounds := claims.BoundsOf(claimsOn(s, &kept)); !bounds.MayCompact(segment.Range{From: v.from, To: v.to}) {
+	if bounds := claims.BoundsOf(s.allClaims(&kept)); !bounds.MayCompact(segment.Range{From: v.from, To: v.to}) {
 		return nil
 	}
 	settled := s.Log.Last() // includes the floor that has ended any pins
-	pinned := findPinned(s, &kept.Pins, segment.Range{From: v.from, To: v.to})
+	pinned := s.findPinned(&kept.Pins, segment.Range{From: v.from, To: v.to})
 	c := pinned.compaction(live)
 	if p.isAllLive(group, live, &c) { // its records may still name queues that the messages have left, so it is no cleaner than before
 		p.noteCompacted(group, live, pinned, group[0].size, group[0].notes.cleanAsOf)

@@ -31,7 +31,7 @@ type scouring struct {
 }
 
 // Scour removes the bytes of all messages that the log no longer has. It waits for the files that are being sealed.
-func Scour(ctx context.Context, s *Store) error {
+func (s *Store) Scour(ctx context.Context) error {
 	return retryDelays(ctx, (&scouring{store: s}).run)
 }
 
@@ -103,7 +103,7 @@ func (c *scouring) rewrite(ctx context.Context, f wal.SegmentInfo) error {
 		s.Log.SyncSoon()
 		return delay("the newest is being ended")
 	}
-	if err := awaitedBy(s, f); err != nil {
+	if err := s.awaitedBy(f); err != nil {
 		return err
 	}
 	if s.WorkingSpace() < f.End {
@@ -127,7 +127,7 @@ func (c *scouring) rewrite(ctx context.Context, f wal.SegmentInfo) error {
 }
 
 // awaitedBy says what still needs the batches of a sealed file, and asks it to let go where that is possible.
-func awaitedBy(s *Store, f wal.SegmentInfo) error {
+func (s *Store) awaitedBy(f wal.SegmentInfo) error {
 	if c := s.cfg.Term.Cluster(); c != nil {
 		c.GiveUpBelow(f.Last + 1)
 	}
@@ -136,10 +136,10 @@ func awaitedBy(s *Store, f wal.SegmentInfo) error {
 		return nil
 	case s.Follows() && f.Last == s.Log.Last(): // a start has sealed it, but the leader's next batch may continue it
 		return errNeedsRecord
-	case f.Last < regroupableBelow(s):
+	case f.Last < s.regroupableBelow():
 		return nil
 	case f.Last > s.Index.Mark():
-		wantCheckpoint(s)
+		s.wantCheckpoint()
 		return delay("a checkpoint must come first")
 	case f.Last >= s.uploads.from():
 		return delay("the continuous backup must catch up first")
@@ -157,7 +157,7 @@ func retryDelays(ctx context.Context, attempt func(context.Context) error) error
 	}
 }
 
-func wantCheckpoint(s *Store) {
+func (s *Store) wantCheckpoint() {
 	s.CheckpointWanted.Store(true)
 	s.Checkpoints.Notice()
 }

@@ -127,11 +127,11 @@ func New(st *state.State, cfg Config) *Store {
 	s.Scrubber = &Scrubber{store: s, grown: make(chan struct{}, 1), damaged: make(map[string]bool)}
 	s.Filters = &FilterBuilder{store: s, changed: make(chan struct{}, 1)}
 	s.Erasures = newErasures(s)
-	s.Timeline = timeline.New(timelineConfig(s))
+	s.Timeline = timeline.New(s.timelineConfig())
 	return s
 }
 
-func timelineConfig(s *Store) timeline.Config {
+func (s *Store) timelineConfig() timeline.Config {
 	return timeline.Config{State: s.State, Now: s.cfg.Now, Publishes: s.cfg.Publishes}
 }
 
@@ -161,7 +161,7 @@ func (s *Store) openLog() (err error) {
 	cfg := s.cfg.Log
 	cfg.Dir, cfg.SegmentSize, cfg.Repair, cfg.Now, cfg.Logger = s.cfg.logDir(), s.cfg.SegmentSize, s.cfg.Repair, s.cfg.Now, s.cfg.Logger
 	cfg.Catalogue, cfg.SnapshotAhead = s.TopologySnapshot, wal.SnapshotAhead{Long: s.SnapshotIsLong, Make: s.SnapshotAhead}
-	cfg.SnapshotAhead.Postponed = func() int64 { return postponedSnapshot(s) }
+	cfg.SnapshotAhead.Postponed = func() int64 { return s.postponedSnapshot() }
 	cfg.Follows = s.Follows()
 	if c := s.cfg.Term.Cluster(); c != nil {
 		cfg.Member = c.Member()
@@ -208,10 +208,10 @@ func errDamaged(dir string, records int) error {
 
 // Close closes the log and the index, and unlocks the folder, except for what it leaves in a [Carryover]. It writes no checkpoint. The
 // goroutines must have ended.
-func (s *Store) Close() error { return closeLeaving(s, nil) }
+func (s *Store) Close() error { return s.closeLeaving(nil) }
 
 // closeLeaving is Close, and adds f to the Carryover unless it is nil.
-func closeLeaving(s *Store, f *followed) error {
+func (s *Store) closeLeaving(f *followed) error {
 	var errs []error
 	if s.Log != nil {
 		errs = append(errs, s.Log.Close())

@@ -50,7 +50,7 @@ func (p *pass) guess(f *logFile) bool {
 func (p *pass) weigh(ctx context.Context, f *logFile) error {
 	s := p.store
 	f.weighed = true
-	pinned := findPinned(s, &p.kept.Pins, f.records())
+	pinned := s.findPinned(&p.kept.Pins, f.records())
 	if !pinned.candidates.Overlaps(pinned.Range) {
 		return nil
 	}

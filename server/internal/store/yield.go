@@ -53,14 +53,14 @@ type demand struct {
 	immediate int64
 }
 
-// demandOn returns the demand on the next decision. The caller must hold s.deciding.
-func demandOn(s *Store) demand {
+// demand returns the demand on the next decision. The caller must hold s.deciding.
+func (s *Store) demand() demand {
 	y, written := &s.yielding, s.Log.Written()
 	if s.cfg.Offline {
 		return demand{}
 	}
-	d := demand{disk: decidingDisk(s, unlimited), immediate: y.asked.Load()}
-	if isStuck(s) {
+	d := demand{disk: s.decidingDisk(unlimited), immediate: y.asked.Load()}
+	if s.isStuck() {
 		d.immediate = unlimited
 	}
 	lacking := d.disk.comfortable() - d.disk.room
@@ -78,13 +78,13 @@ func (d demand) leaves(have keptBytes) keptBytes {
 }
 
 // mustYield reports whether the store decides on the history, and the deciding disk is short of room at present.
-func mustYield(s *Store) bool {
-	return s.cfg.DecidesFloor && !s.cfg.Offline && decidingDisk(s, unlimited).isShort()
+func (s *Store) mustYield() bool {
+	return s.cfg.DecidesFloor && !s.cfg.Offline && s.decidingDisk(unlimited).isShort()
 }
 
 // isStuck reports whether the disk is so full that neither acknowledgements nor a compaction can be written. Only retiring files helps then.
-func isStuck(s *Store) bool {
-	return (s.Compactor.lacksSpace.Load() || s.cfg.Journal.Full()) && ownDisk(s).room <= 0
+func (s *Store) isStuck() bool {
+	return (s.Compactor.lacksSpace.Load() || s.cfg.Journal.Full()) && s.ownDisk().room <= 0
 }
 
 // DiskIsLow asks for a checkpoint if that can free space, and for a compaction pass. Call it after each check that finds the disk alarm on:
@@ -100,8 +100,8 @@ func (s *Store) DiskIsLow() {
 	}
 	s.lowDiskScan = time.Now()
 	kept := s.Protected()
-	bounds := claims.BoundsOf(append(promisedClaims(s, &kept), claims.From(claims.Queue, s.neededFrom())))
-	if isStuck(s) || s.Log.CanRetire(bounds.RetireBelow) {
+	bounds := claims.BoundsOf(append(s.promisedClaims(&kept), claims.From(claims.Queue, s.neededFrom())))
+	if s.isStuck() || s.Log.CanRetire(bounds.RetireBelow) {
 		s.freeDue.Store(true)
 	}
 	s.Compactor.wake()
@@ -154,7 +154,7 @@ func (p *pass) yieldIfShort() bool {
 	if len(p.faults) == 0 && !y.isOverdue(s.cfg.Now()) {
 		logSize = p.disk.log - p.reclaimable()
 	}
-	d := decidingDisk(s, logSize)
+	d := s.decidingDisk(logSize)
 	if !d.isShort() {
 		if s.Log.CanRetire(p.picker.from) {
 			s.freeDue.Store(true)

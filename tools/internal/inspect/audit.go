@@ -141,7 +141,7 @@ func auditGroup(c *cobra.Command, logs *logscan.Logs, group int, since string, y
 	var pending auditEntry // the next record may add to it
 	scan := logscan.Scan{Reader: l.Reader, Filter: filter}
 	l.Begin(filter.Start(l.Log.Find))
-	logscan.SkimMessages(l.Reader, true)
+	l.Reader.SkimMessages(true)
 	for l.Next() {
 		if kind := l.Record().Kind(); kind == segment.KindTopology || kind == segment.KindTopologySnapshot {
 			l.noteTransactions()
@@ -193,7 +193,7 @@ type auditLog struct {
 // noteTransactions has the reader read all messages from the first queue for prepared transactions on. Decisions are stored as its messages.
 func (l *auditLog) noteTransactions() {
 	if bytes.Contains(l.Record(), []byte(schema.BranchPurpose)) {
-		logscan.SkimMessages(l.Reader, false)
+		l.Reader.SkimMessages(false)
 	}
 }
 

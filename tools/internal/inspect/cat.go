@@ -92,7 +92,7 @@ func newRecordPrinter(c *cobra.Command, reader *logscan.Reader, selected *select
 		return nil, err
 	}
 	if withCold {
-		if err := logscan.IncludeCold(reader, logscan.ColdChoice{Selected: selected, Filter: s.filter}); err != nil {
+		if err := reader.IncludeCold(logscan.ColdChoice{Selected: selected, Filter: s.filter}); err != nil {
 			return nil, err
 		}
 	}

@@ -65,7 +65,7 @@ func ErasableCommand() *cobra.Command {
 			return err
 		}
 		if *withCold {
-			if err := logscan.IncludeCold(e.log, logscan.ColdChoice{Selected: selected, Filter: e.filter, All: true, Failed: e.noteColdFault}); err != nil {
+			if err := e.log.IncludeCold(logscan.ColdChoice{Selected: selected, Filter: e.filter, All: true, Failed: e.noteColdFault}); err != nil {
 				return err
 			}
 		}
@@ -118,7 +118,7 @@ func (e *erasable) search() (result api.EraseSearch, err error) {
 	list := newEraseList(e.log)
 	if len(e.found.selected) > 0 {
 		e.found.addOriginals(e.log)
-		if err := logscan.WidenCold(e.log); err != nil { // copies may be in any stream
+		if err := e.log.WidenCold(); err != nil { // copies may be in any stream
 			return result, err
 		}
 		if err := e.each(e.found.first(), last, nil, func(m *storedMessage) error { return list.add(m, &e.found) }); err != nil {
@@ -199,11 +199,11 @@ func (e *erasable) each(from, last segment.LSN, scan *logscan.Scan, visit func(*
 	if scan != nil {
 		coldRange.From = 1
 	}
-	switch coldEnd := logscan.ColdEnd(e.log); {
+	switch coldEnd := e.log.ColdEnd(); {
 	case e.id != nil:
 		if coldEnd >= coldRange.From { // a trail cannot skip there
 			e.log.Begin(max(from, e.log.Log.First()))
-			logscan.MergeCold(e.log, coldRange)
+			e.log.MergeCold(coldRange)
 			if err := e.visitAll(e.log.NextMessage, from, coldEnd, visit); err != nil {
 				return err
 			}
@@ -217,7 +217,7 @@ func (e *erasable) each(from, last segment.LSN, scan *logscan.Scan, visit func(*
 		return e.visitAll(scan.Next, from, last, visit)
 	}
 	e.log.Begin(from)
-	logscan.MergeCold(e.log, coldRange)
+	e.log.MergeCold(coldRange)
 	return e.visitAll(e.log.NextMessage, from, last, visit)
 }
 

@@ -291,7 +291,7 @@ func (x *explainer) explainOne(ref messageRef) (*explanation, error) {
 	}
 	end := history.Moment{LSN: e.last, Time: e.end}
 	if slices.ContainsFunc(e.story.Holding(), func(id segment.QueueID) bool { q := reader.Topology.Queue(id); return q != nil && q.Stream }) {
-		e.story.EndInCold(logscan.ColdStreamsAround(reader, lsn), end)
+		e.story.EndInCold(reader.ColdStreamsAround(lsn), end)
 	}
 	e.story.EndIn(former, end)
 	e.names = reader.Topology
@@ -314,7 +314,7 @@ var errRemoved = errors.New("in the log")
 
 // errMayBeCold returns the error for a removed record that the cold part of a stream may have, and otherwise nil.
 func errMayBeCold(reader *logscan.Reader, lsn segment.LSN) error {
-	streams, name := logscan.ColdStreamsAround(reader, lsn), "NAME"
+	streams, name := reader.ColdStreamsAround(lsn), "NAME"
 	if len(streams) == 0 {
 		return nil
 	} else if len(streams) == 1 {

@@ -102,7 +102,7 @@ func searchFolder(c *cobra.Command, data, text string, selected selection.Select
 	if s.filter, err = s.log.Filter(&selected, time.Now()); err != nil {
 		return err
 	}
-	if err := logscan.IncludeCold(s.log, logscan.ColdChoice{Selected: &selected, Filter: s.filter}); err != nil {
+	if err := s.log.IncludeCold(logscan.ColdChoice{Selected: &selected, Filter: s.filter}); err != nil {
 		return err
 	}
 	if err := s.log.CheckNames(&selected); err != nil {

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/tools/internal/logscan"
 )
 
 // runCold searches the records up to last, for which it needs the cold parts of streams. It takes windows from the newest to the oldest,
@@ -14,7 +13,7 @@ import (
 func (s *searcher) runCold(start, last segment.LSN) error {
 	s.reached = cmp.Or(s.reached, time.Now())
 	for last > 0 {
-		window, hasCold := logscan.ColdWindow(s.log, last)
+		window, hasCold := s.log.ColdWindow(last)
 		if !hasCold { // the log may have older messages, of other queues
 			window = segment.Range{From: max(start, s.log.Log.First()), To: last}
 		}
@@ -51,7 +50,7 @@ func (s *searcher) chooseIn(window segment.Range) (hits []searchHit, more bool, 
 	} else {
 		reader.Begin(first)
 	}
-	logscan.MergeCold(reader, window)
+	reader.MergeCold(window)
 	var offsets []uint64
 	for !s.filter.Done() && reader.Next() && reader.LSN() <= window.To && !s.filter.Past(reader.LSN(), reader.Time) {
 		if err := s.report(); err != nil {

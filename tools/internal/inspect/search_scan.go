@@ -47,7 +47,7 @@ type searcher struct {
 const progressBytes = 64 << 10
 
 func (s *searcher) run() error {
-	start, coldEnd := s.filter.Start(s.log.Log.Find), logscan.ColdEnd(s.log)
+	start, coldEnd := s.filter.Start(s.log.Log.Find), s.log.ColdEnd()
 	from := max(start, coldEnd+1)
 	scan := logscan.Scan{
 		Reader: s.log, Filter: s.filter, Known: s.log.Topology, Only: s.published,
@@ -57,7 +57,7 @@ func (s *searcher) run() error {
 	files := slices.DeleteFunc(s.log.Log.Files(), func(f wal.SegmentInfo) bool {
 		return f.Last < from || s.filter.Past(f.Base, f.MinTime)
 	})
-	s.total = logscan.ColdBytes(s.log)
+	s.total = s.log.ColdBytes()
 	for _, file := range files {
 		s.total += logscan.RecordBytes(file)
 	}
@@ -179,7 +179,7 @@ func (s *searcher) choose(file wal.SegmentInfo, found candidates) (hits []search
 	} else {
 		reader.Begin(found.lsns[0]) // in a backup, file may span several
 	}
-	logscan.SkimTo(reader, file, found.lsns)
+	reader.SkimTo(file, found.lsns)
 	var offsets []uint64
 	oldest := 0 // once hits is full, it is a ring
 	for !s.filter.Done() && reader.Next() && reader.LSN() <= last {

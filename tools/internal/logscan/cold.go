@@ -45,8 +45,8 @@ type coldParts struct {
 	merge   *coldMerge // nil unless Next yields cold messages
 }
 
-// IncludeCold chooses cold parts for [Scan], [MergeCold] and [Reader.Gap]. It downloads nothing, and the reader stays where it is.
-func IncludeCold(r *Reader, choice ColdChoice) error {
+// IncludeCold chooses cold parts for [Scan], [Reader.MergeCold] and [Reader.Gap]. It downloads nothing, and the reader stays where it is.
+func (r *Reader) IncludeCold(choice ColdChoice) error {
 	if len(choice.Selected.Queues) == 0 && !choice.All {
 		return nil
 	}
@@ -56,9 +56,9 @@ func IncludeCold(r *Reader, choice ColdChoice) error {
 }
 
 // WidenCold chooses all streams of the selected virtual hosts, and all records, from now on, if IncludeCold has chosen any.
-func WidenCold(r *Reader) (err error) {
+func (r *Reader) WidenCold() (err error) {
 	if p := r.cold; p != nil {
-		endMerge(r)
+		r.endMerge()
 		p.Selected = &selection.Selection{VHosts: p.Selected.VHosts}
 		if p.Filter, err = r.Filter(p.Selected, time.Now()); err == nil {
 			p.choose(r)
@@ -70,11 +70,11 @@ func WidenCold(r *Reader) (err error) {
 // choose finds the streams whose cold messages are needed. The log's complete history needs no download.
 func (p *coldParts) choose(r *Reader) {
 	p.asOf, p.streams = r.Log.Last(), nil
-	complete := completeEdge(r)
+	complete := r.completeEdge()
 	if p.Held == nil && !r.Restricted() && gapBefore(p.Filter, complete) == nil {
 		return
 	}
-	p.names = newestTopology(r)
+	p.names = r.newestTopology()
 	if r.backup != nil && p.mayHaveStream() { // its log may end with the range, before the messages have left the disks
 		if newest, err := r.backup.Newest(); newest != nil && err == nil {
 			p.names = newest.Topology
@@ -111,7 +111,7 @@ func (p *coldParts) mayHaveStream() bool {
 func (p *coldParts) open(r *Reader) {
 	var err error
 	p.opened = true
-	switch p.store, err = openCold(r); {
+	switch p.store, err = r.openCold(); {
 	case errors.Is(err, errNoTarget) && p.Failed == nil: // the gap says that they are left out
 		display.Warn(r.command, "warning: %s", err)
 	case err != nil:
@@ -122,7 +122,7 @@ func (p *coldParts) open(r *Reader) {
 // chosen returns the chosen streams that have a cold part.
 func (p *coldParts) chosen(r *Reader) (streams []*history.Queue) {
 	if p.Held == nil {
-		return coldStreamsOf(r, p.names, p.Selected)
+		return r.coldStreamsOf(p.names, p.Selected)
 	}
 	for _, q := range p.Held {
 		then := *q
@@ -143,7 +143,7 @@ func (p *coldParts) chosen(r *Reader) (streams []*history.Queue) {
 
 // coldStreamsOf returns the streams with a cold part that a selection names, or all if it names none. It includes the deleted ones that an
 // undo can bring back.
-func coldStreamsOf(r *Reader, t *history.Topology, selected *selection.Selection) (streams []*history.Queue) {
+func (r *Reader) coldStreamsOf(t *history.Topology, selected *selection.Selection) (streams []*history.Queue) {
 	isSelected := func(q *history.Queue) bool {
 		return r.MayRead(q.ID) && (len(selected.Queues) == 0 || slices.Contains(selected.Queues, q.Name)) &&
 			(len(selected.VHosts) == 0 || slices.Contains(selected.VHosts, q.Host))
@@ -188,7 +188,7 @@ func (p *coldParts) fail(r *Reader, s *coldStream, err error) {
 }
 
 // ColdEnd returns the last record that may have to come from a cold part, or 0.
-func ColdEnd(r *Reader) (last segment.LSN) {
+func (r *Reader) ColdEnd() (last segment.LSN) {
 	if p := r.cold; p != nil && p.store != nil {
 		for _, s := range p.streams {
 			last = max(last, s.last)
@@ -198,8 +198,8 @@ func ColdEnd(r *Reader) (last segment.LSN) {
 }
 
 // ColdBytes returns the size of the cold parts that the reader may have to download.
-func ColdBytes(r *Reader) (total int64) {
-	if ColdEnd(r) != 0 {
+func (r *Reader) ColdBytes() (total int64) {
+	if r.ColdEnd() != 0 {
 		for _, s := range r.cold.streams {
 			_, bytes := s.Cold.Size()
 			total += bytes
@@ -210,7 +210,7 @@ func ColdBytes(r *Reader) (total int64) {
 
 // ColdWindow returns the newest records up to last in which each stream has a few fragments, for a caller that reads backwards. ok is
 // false if the range has no more cold messages, and after an error: see [Reader.Interrupted].
-func ColdWindow(r *Reader, last segment.LSN) (window segment.Range, ok bool) {
+func (r *Reader) ColdWindow(last segment.LSN) (window segment.Range, ok bool) {
 	p := r.cold
 	for _, s := range p.streams {
 		first, err := s.windowStart(r.command.Context(), p, last)
@@ -224,6 +224,6 @@ func ColdWindow(r *Reader, last segment.LSN) (window segment.Range, ok bool) {
 }
 
 // ColdStreamsAround returns the streams whose cold parts may have a record now.
-func ColdStreamsAround(r *Reader, lsn segment.LSN) []*history.Queue {
-	return slices.DeleteFunc(coldStreamsOf(r, newestTopology(r), new(selection.Selection)), func(q *history.Queue) bool { return !q.SpansCold(lsn) })
+func (r *Reader) ColdStreamsAround(lsn segment.LSN) []*history.Queue {
+	return slices.DeleteFunc(r.coldStreamsOf(r.newestTopology(), new(selection.Selection)), func(q *history.Queue) bool { return !q.SpansCold(lsn) })
 }

@@ -43,7 +43,7 @@ type coldMerge struct {
 
 // MergeCold makes a reader that has just begun yield the chosen cold messages of a range too. They name only their streams, have the time
 // at which they were published, and come with the newest topology.
-func MergeCold(r *Reader, records segment.Range) {
+func (r *Reader) MergeCold(records segment.Range) {
 	if r.cold != nil {
 		r.cold.merge = &coldMerge{left: records}
 		r.cold.merge.start(r)
@@ -51,7 +51,7 @@ func MergeCold(r *Reader, records segment.Range) {
 }
 
 // MergeAllCold is MergeCold for the range of the filter.
-func MergeAllCold(r *Reader) { MergeCold(r, segment.Range{From: 1, To: lastRecord}) }
+func (r *Reader) MergeAllCold() { r.MergeCold(segment.Range{From: 1, To: lastRecord}) }
 
 func (m *coldMerge) start(r *Reader) {
 	m.ctx, m.cancel = context.WithCancel(r.command.Context())
@@ -72,7 +72,7 @@ func (m *coldMerge) stop() {
 }
 
 // endMerge ends the downloads, if there are any.
-func endMerge(r *Reader) {
+func (r *Reader) endMerge() {
 	if r.cold != nil && r.cold.merge != nil {
 		r.cold.merge.leave(r)
 		r.cold.merge.stop()
@@ -81,7 +81,7 @@ func endMerge(r *Reader) {
 }
 
 // coldRecord returns the current record if it comes from a cold part, and otherwise nil.
-func coldRecord(r *Reader) segment.Record {
+func (r *Reader) coldRecord() segment.Record {
 	if r.cold == nil || r.cold.merge == nil {
 		return nil
 	}
@@ -89,7 +89,7 @@ func coldRecord(r *Reader) segment.Record {
 }
 
 // ColdObject returns the fragment from which the current record was read. InCold must not be empty.
-func ColdObject(r *Reader) cold.Object { return r.cold.merge.object }
+func (r *Reader) ColdObject() cold.Object { return r.cold.merge.object }
 
 func (m *coldMerge) insert(c *coldCursor) {
 	i, _ := slices.BinarySearchFunc(m.cursors, c.next, func(other *coldCursor, next segment.LSN) int { return cmp.Compare(other.next, next) })

@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// windowBytes is about how much of a stream a window has: see [ColdWindow].
+	// windowBytes is about how much of a stream a window has: see [Reader.ColdWindow].
 	windowBytes = 32 << 20
 	// listedWindows is how many windows one listing finds.
 	listedWindows = 64

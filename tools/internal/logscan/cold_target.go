@@ -19,7 +19,7 @@ type Opener = func(restoring.Config) (restoring.Source, error)
 
 type openerKey struct{}
 
-// AllowCold lets a command's readers reach the cold parts of streams: see [IncludeCold]. open may be nil.
+// AllowCold lets a command's readers reach the cold parts of streams: see [Reader.IncludeCold]. open may be nil.
 func AllowCold(c *cobra.Command, open Opener) {
 	run := c.RunE
 	c.RunE = func(c *cobra.Command, args []string) error {
@@ -52,7 +52,7 @@ func AcceptCold(c *cobra.Command, open Opener) {
 var errNoTarget = errors.New("no target is known for the cold parts of streams; give it with --cold-from")
 
 // openCold returns where the cold parts of the reader's streams are, or nil if the command does not read them. It sends no request.
-func openCold(r *Reader) (_ cold.Store, err error) {
+func (r *Reader) openCold() (_ cold.Store, err error) {
 	c := r.command
 	open, _ := c.Context().Value(openerKey{}).(Opener)
 	if open == nil {

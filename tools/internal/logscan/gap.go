@@ -20,18 +20,18 @@ import (
 // Gap says where the history begins if a filter's range begins earlier, and otherwise returns nil. A nil filter stands for the whole
 // log. The selected queues may have a longer history than others. The reader stays where it is.
 func (r *Reader) Gap(filter *selection.Filter, selected *selection.Selection) *api.HistoryGap {
-	complete := completeEdge(r)
+	complete := r.completeEdge()
 	if gapBefore(filter, complete) == nil {
 		return nil
 	}
-	t := newestTopology(r)
+	t := r.newestTopology()
 	if r.cold != nil && r.cold.names != nil {
 		t = r.cold.names
 	}
-	leftOut := slices.ContainsFunc(coldStreamsOf(r, t, selected), func(q *history.Queue) bool {
-		return hasColdIn(q, filter, complete.Record-1) && !readsCold(r, q)
+	leftOut := slices.ContainsFunc(r.coldStreamsOf(t, selected), func(q *history.Queue) bool {
+		return hasColdIn(q, filter, complete.Record-1) && !r.readsCold(q)
 	})
-	gap := gapOfQueues(r, t, filter, selected, complete)
+	gap := r.gapOfQueues(t, filter, selected, complete)
 	if gap != nil {
 		gap.ColdLeftOut = leftOut
 	}
@@ -39,11 +39,11 @@ func (r *Reader) Gap(filter *selection.Filter, selected *selection.Selection) *a
 }
 
 // HeldGap returns a gap if the contents of queues lack cold messages, and otherwise nil. held is as of that time.
-func HeldGap(r *Reader, held []*history.Queue) *api.HistoryGap {
+func (r *Reader) HeldGap(held []*history.Queue) *api.HistoryGap {
 	for _, q := range held {
 		if messages, _ := q.Cold.Size(); messages > 0 && (r.cold == nil || r.cold.opened && r.cold.store == nil) {
 			first := q.Cold.Local.Record + 1
-			gap := api.NewHistoryGap(first, cmp.Or(timeOf(r, first), time.UnixMilli(q.Cold.Last().End.Time)))
+			gap := api.NewHistoryGap(first, cmp.Or(r.timeOf(first), time.UnixMilli(q.Cold.Last().End.Time)))
 			gap.ColdLeftOut = true
 			return gap
 		}
@@ -52,7 +52,7 @@ func HeldGap(r *Reader, held []*history.Queue) *api.HistoryGap {
 }
 
 // timeOf returns the time of the log's first record from one on, or zero.
-func timeOf(r *Reader, lsn segment.LSN) time.Time {
+func (r *Reader) timeOf(lsn segment.LSN) time.Time {
 	cursor := r.Log.Cursor(lsn)
 	defer cursor.Close()
 	cursor.Next()
@@ -60,12 +60,12 @@ func timeOf(r *Reader, lsn segment.LSN) time.Time {
 }
 
 // readsCold reports whether the reader includes a stream's cold part.
-func readsCold(r *Reader, q *history.Queue) bool {
-	return ColdEnd(r) != 0 && slices.ContainsFunc(r.cold.streams, func(s *coldStream) bool { return s.ID == q.ID })
+func (r *Reader) readsCold(q *history.Queue) bool {
+	return r.ColdEnd() != 0 && slices.ContainsFunc(r.cold.streams, func(s *coldStream) bool { return s.ID == q.ID })
 }
 
 // gapOfQueues is Gap for a range that begins before the complete history.
-func gapOfQueues(r *Reader, t *history.Topology, filter *selection.Filter, selected *selection.Selection, complete pins.Edge) (gap *api.HistoryGap) {
+func (r *Reader) gapOfQueues(t *history.Topology, filter *selection.Filter, selected *selection.Selection, complete pins.Edge) (gap *api.HistoryGap) {
 	if len(selected.Queues) == 0 {
 		return gapBefore(filter, complete)
 	}
@@ -75,7 +75,7 @@ func gapOfQueues(r *Reader, t *history.Topology, filter *selection.Filter, selec
 			named := slices.DeleteFunc(t.Find(host, name), func(q *history.Queue) bool { return !r.MayRead(q.ID) })
 			if len(named) > 0 && (len(selected.VHosts) == 0 || slices.Contains(selected.VHosts, host)) {
 				edge := edgeOf(t.Pins(), named, complete)
-				if newest := named[len(named)-1]; readsCold(r, newest) {
+				if newest := named[len(named)-1]; r.readsCold(newest) {
 					edge = coldEdge(named, edge)
 				}
 				gap, known = gap.Later(gapBefore(filter, edge)), true
@@ -119,34 +119,34 @@ func coldEdge(named []*history.Queue, edge pins.Edge) pins.Edge {
 
 // AuditGap is Gap for the audit trail.
 func (r *Reader) AuditGap(filter *selection.Filter) *api.HistoryGap {
-	complete := completeEdge(r)
+	complete := r.completeEdge()
 	gap := gapBefore(filter, complete)
 	if gap == nil {
 		return nil
 	}
-	if trail := newestTopology(r).Pins().Audit; trail.Covers(complete.Record) && trail.Record >= r.Log.First() {
+	if trail := r.newestTopology().Pins().Audit; trail.Covers(complete.Record) && trail.Record >= r.Log.First() {
 		return gapBefore(filter, trail)
 	}
 	return gap
 }
 
-func completeEdge(r *Reader) pins.Edge {
+func (r *Reader) completeEdge() pins.Edge {
 	from := r.CompleteFrom()
 	since := cmp.Or(r.File(from).MinTime, r.File(from-1).MaxTime) // the newest file may be empty
 	return pins.Edge{Record: from, Time: since.UnixMilli()}
 }
 
 // newestTopology is GoToEnd without moving the reader. The result has the deleted queues whose messages are kept.
-func newestTopology(r *Reader) *history.Topology {
+func (r *Reader) newestTopology() *history.Topology {
 	other := &Reader{Log: r.Log, command: r.command, progress: new(terminal.Progress)}
 	other.GoToEnd()
 	other.cursor.Close()
-	addPinnedQueues(other)
+	other.addPinnedQueues()
 	return other.Topology
 }
 
 // addPinnedQueues adds the deleted queues whose messages are kept to a reader's topology.
-func addPinnedQueues(r *Reader) {
+func (r *Reader) addPinnedQueues() {
 	r.Topology.NameDeletedHosts(r.payloadOf)
 	r.Topology.AddPinnedQueues()
 }

@@ -143,7 +143,7 @@ func (r *Reader) CheckNamesFromEnd(s *selection.Selection) error {
 	defer func() { r.faults = faults }() // as in GoToEnd
 	k := NewNames()
 	k.addTopology(r.Topology)
-	if ColdEnd(r) != 0 { // a backup's log may end before it names the stream
+	if r.ColdEnd() != 0 { // a backup's log may end before it names the stream
 		k.addTopology(r.cold.names)
 	}
 	if k.Check(s) == nil {

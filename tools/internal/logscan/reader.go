@@ -35,7 +35,7 @@ type Reader struct {
 	Queues        []segment.QueueID // to which a publish was routed
 	Holders       []segment.QueueID // the first of Queues: without those for which compaction has kept it only as history
 	Restored      []*Restored       // the queues that received it later, according to Restores
-	InCold        []segment.QueueID // the streams from whose cold parts it was read: see [MergeCold]
+	InCold        []segment.QueueID // the streams from whose cold parts it was read: see [Reader.MergeCold]
 	LaterSnapshot segment.LSN       // the snapshot that supplies the topology if compaction has removed the record's own, or 0
 
 	command  *cobra.Command // supplies the context, and takes progress and warnings
@@ -83,7 +83,7 @@ func Open(c *cobra.Command, data string) (*Reader, error) {
 
 // Close releases the log and erases the progress bar.
 func (r *Reader) Close() {
-	endMerge(r)
+	r.endMerge()
 	if r.cursor != nil {
 		r.cursor.Close()
 	}
@@ -96,7 +96,7 @@ func (r *Reader) Begin(at segment.LSN) { r.BeginAt(r.SnapshotBefore(at)) }
 
 // BeginAt goes to exactly this record, and forgets the topology.
 func (r *Reader) BeginAt(lsn segment.LSN) {
-	endMerge(r)
+	r.endMerge()
 	if r.cursor != nil {
 		r.cursor.Close()
 	}
@@ -205,7 +205,7 @@ func (r *Reader) applyLaterSnapshot() {
 		}
 	}
 	r.Topology.Missed()
-	addPinnedQueues(r)
+	r.addPinnedQueues()
 	if !r.File(r.LSN()).MessagesOnly { // the file was empty, and the cursor has passed it
 		r.LaterSnapshot = 0
 	}
@@ -215,7 +215,7 @@ func (r *Reader) applyLaterSnapshot() {
 // mayPrecedeHost reports whether the current record may belong to a deleted virtual host whose id a newer one has. Only an older queue
 // proves that the host of a later snapshot existed at the record.
 func (r *Reader) mayPrecedeHost(id uint32) bool {
-	return r.LaterSnapshot != 0 && r.reusedIDs && !r.OnlyHeld && coldRecord(r) == nil && !r.Topology.HadQueue(id, r.LSN())
+	return r.LaterSnapshot != 0 && r.reusedIDs && !r.OnlyHeld && r.coldRecord() == nil && !r.Topology.HadQueue(id, r.LSN())
 }
 
 // Record returns the current record, which is valid until the reader moves.
@@ -231,7 +231,7 @@ func (r *Reader) Record() segment.Record {
 
 // stored returns the current record as the log or a cold part has it.
 func (r *Reader) stored() segment.Record {
-	if record := coldRecord(r); record != nil {
+	if record := r.coldRecord(); record != nil {
 		return record
 	}
 	return r.cursor.Record()
@@ -239,7 +239,7 @@ func (r *Reader) stored() segment.Record {
 
 // LSN returns the number of the current record.
 func (r *Reader) LSN() segment.LSN {
-	if record := coldRecord(r); record != nil {
+	if record := r.coldRecord(); record != nil {
 		return record.LSN()
 	}
 	return r.cursor.LSN()
@@ -368,7 +368,7 @@ func (r *Reader) Fault(err error) {
 func (r *Reader) ShowProgress(what string, from segment.LSN) {
 	total := int64(0)
 	if r.cold != nil && r.cold.merge != nil {
-		total = ColdBytes(r)
+		total = r.ColdBytes()
 	}
 	for _, info := range r.Log.Files() {
 		if info.Last >= from {

@@ -71,7 +71,7 @@ func (s *Scan) Begin(from segment.LSN) {
 		r.cursor.Omit(s.filesBeforeQueues(start, to))
 		r.cursor.Sift(to, sieves...)
 	}
-	MergeAllCold(r)
+	r.MergeAllCold()
 }
 
 // Next moves the Reader to the next record, or message of a bundle, that may match.
@@ -83,7 +83,7 @@ func (s *Scan) Next() bool {
 // Match reports whether the Reader's current record is selected.
 func (s *Scan) Match() bool {
 	r := s.Reader
-	return s.Filter.MatchTested(r.Record(), r.Time, r.Queues, coldRecord(r) == nil && r.cursor.Verdict().Matches)
+	return s.Filter.MatchTested(r.Record(), r.Time, r.Queues, r.coldRecord() == nil && r.cursor.Verdict().Matches)
 }
 
 // Sieves returns a sieve for each worker. They drop the messages before a record too.
@@ -150,11 +150,11 @@ func (s *Scan) filesBeforeQueues(start, to segment.LSN) (none segment.Range) {
 		return none
 	}
 	// The first file is read all the same, because it may have late records of a queue that was deleted just before.
-	return segment.Range{From: first.Last + 1, To: r.SnapshotBefore(firstMention(r, names, first.Base, to)) - 1}
+	return segment.Range{From: first.Last + 1, To: r.SnapshotBefore(r.firstMention(names, first.Base, to)) - 1}
 }
 
 // firstMention returns a record of a range before which no topology record or snapshot contains one of the names.
-func firstMention(r *Reader, names [][]byte, from, to segment.LSN) segment.LSN {
+func (r *Reader) firstMention(names [][]byte, from, to segment.LSN) segment.LSN {
 	cursor := r.Log.Cursor(from)
 	defer cursor.Close()
 	cursor.Skim(segment.Range{From: from, To: r.Log.Last()}, []segment.LSN{to})
@@ -172,17 +172,17 @@ func firstMention(r *Reader, names [][]byte, from, to segment.LSN) segment.LSN {
 
 // SkimTo lets a reader that has just begun pass the messages of a file unread, except for some, which are ascending. In a log with known
 // damage it does nothing, so that all consequences are reported.
-func SkimTo(r *Reader, file wal.SegmentInfo, messages []segment.LSN) {
+func (r *Reader) SkimTo(file wal.SegmentInfo, messages []segment.LSN) {
 	if Workers(r.command.Context()) > 0 && len(r.Log.Faults()) == 0 {
 		r.cursor.Skim(segment.Range{From: file.Base, To: file.Last}, messages)
 	}
 }
 
 // SkimMessages says whether a reader passes the messages of all sealed files unread from now on. It is like SkimTo otherwise.
-func SkimMessages(r *Reader, skim bool) {
+func (r *Reader) SkimMessages(skim bool) {
 	var files wal.SegmentInfo
 	if skim {
 		files.Last = r.Log.Last()
 	}
-	SkimTo(r, files, nil)
+	r.SkimTo(files, nil)
 }

@@ -114,10 +114,10 @@ func (l *planListing) list(m api.PlannedMessage) error {
 // listFragment names the fragment of the current message, if that is cold and the first of it.
 func (l *planListing) listFragment() error {
 	r := l.source.reader
-	if len(r.InCold) == 0 || logscan.ColdObject(r) == l.fragment {
+	if len(r.InCold) == 0 || r.ColdObject() == l.fragment {
 		return nil
 	}
-	l.fragment = logscan.ColdObject(r)
+	l.fragment = r.ColdObject()
 	return l.lines.Encode(api.PlanLine{Kind: "fragment", Fragment: l.fragment.Name()})
 }
 

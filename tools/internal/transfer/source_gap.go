@@ -10,7 +10,7 @@ func (s *logSource) noteGap() {
 	var gap *api.HistoryGap
 	selected := s.selected
 	if s.held { // past contents need the complete history
-		gap, selected.Queues = logscan.HeldGap(s.reader, s.found.streams), nil
+		gap, selected.Queues = s.reader.HeldGap(s.found.streams), nil
 	}
 	if !s.held || s.command.Flags().Changed("at") { // the log has all that queues hold now
 		past := s.reader.Gap(s.filter, &selected)

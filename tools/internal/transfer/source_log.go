@@ -122,14 +122,14 @@ func (s *logSource) open() (err error) {
 	}
 	choice := logscan.ColdChoice{Selected: &s.selected, Filter: s.filter}
 	if !s.held {
-		err = logscan.IncludeCold(s.reader, choice)
+		err = s.reader.IncludeCold(choice)
 	}
 	if s.restores == nil && err == nil {
 		err = s.survey()
 	}
 	if s.held && err == nil && len(s.found.streams) > 0 {
 		choice.Held, choice.At = s.found.streams, s.found.last
-		err = logscan.IncludeCold(s.reader, choice)
+		err = s.reader.IncludeCold(choice)
 	}
 	if err != nil {
 		return err
@@ -220,14 +220,14 @@ func (s *logSource) each(ctx context.Context, fn func(*archive.Message) error) e
 
 // eachHeld is each for the contents of queues.
 func (s *logSource) eachHeld(ctx context.Context, found *heldMessages, fn func(*archive.Message) error) error {
-	all, first, last := found.all, found.last, logscan.ColdEnd(s.reader)
+	all, first, last := found.all, found.last, s.reader.ColdEnd()
 	if !all.IsEmpty() {
 		first, last = segment.LSN(all.Minimum()), max(last, segment.LSN(all.Maximum()))
 	} else if last == 0 {
 		return nil
 	}
 	s.reader.Begin(first)
-	logscan.MergeAllCold(s.reader)
+	s.reader.MergeAllCold()
 	s.reader.OnlyHeld = true
 	if s.progressLabel != "" {
 		s.reader.ShowProgress(s.progressLabel, first)

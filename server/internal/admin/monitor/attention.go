@@ -113,7 +113,7 @@ func (m *Monitor) Attention(ctx context.Context, pass func(vhost string) bool, m
 	all = append(all, m.droppedLetters(pass)...)
 	all = append(all, m.held(pass)...)
 	all = append(all, m.fullAccounts(pass)...)
-	all = append(all, limitFindings(m, queues, pass, machine)...)
+	all = append(all, m.limitFindings(queues, pass, machine)...)
 	all = append(all, shortHistory(m.Reach(pass), machine)...)
 	if machine {
 		all = append(all, m.machine(certificates)...)

@@ -71,7 +71,7 @@ func (t *ColdTier) Outage(n Node) *Outage {
 		f.Add(t.otherGroups(period))
 	}
 	rate := float64(f.Recent) / period.Seconds()
-	if left, ok := sampledDiskLeft(t.m, n); ok && left > 0 { // something else may fill the disk faster
+	if left, ok := t.m.sampledDiskLeft(n); ok && left > 0 { // something else may fill the disk faster
 		rate = max(rate, float64(n.DiskFree-n.DiskFreeLimit)/left.Seconds())
 	}
 	o, room := &Outage{Pending: f.Pending}, float64(max(t.m.broker.RoomForPublishers()+f.Yields, 0))

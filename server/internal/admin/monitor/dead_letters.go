@@ -8,7 +8,6 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/rules/triage"
 )
@@ -38,7 +37,7 @@ func (m *Monitor) droppedLetters(pass func(string) bool) (found []Finding) {
 // their source, and unbinding this queue would lose them.
 func (m *Monitor) explainDeadLetters(f *Finding, q *Queue) {
 	const namedSources = 3
-	origins := broker.RecentOrigins(m.broker, q.host, q.live)
+	origins := m.broker.RecentOrigins(q.host, q.live)
 	counts, causes, failed := map[string]int{}, map[string]string{}, 0
 	for _, o := range origins {
 		// A queue with consumers may be the work queue to which expired or retried messages return.

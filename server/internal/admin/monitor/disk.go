@@ -45,11 +45,11 @@ func (m *Monitor) DiskLeft(n Node) (time.Duration, bool) {
 	if o := m.Cold.Outage(n); o != nil {
 		return o.Left, o.Fills
 	}
-	return sampledDiskLeft(m, n)
+	return m.sampledDiskLeft(n)
 }
 
 // sampledDiskLeft goes by the free space of the last hour.
-func sampledDiskLeft(m *Monitor, n Node) (time.Duration, bool) {
+func (m *Monitor) sampledDiskLeft(n Node) (time.Duration, bool) {
 	m.samples.Lock()
 	defer m.samples.Unlock()
 	return m.samples.disk.left(time.Now(), n.DiskFree, n.DiskFreeLimit)
@@ -64,7 +64,7 @@ func (m *Monitor) diskFills(n Node) (Finding, bool) {
 		}
 		return Finding{Kind: DiskFills, Urgent: true, Advice: advice, Text: text}, true
 	}
-	left, fills := sampledDiskLeft(m, n)
+	left, fills := m.sampledDiskLeft(n)
 	if !fills || left > fillsWithin || len(m.Cold.Problems(everyHost).Storing) > 0 { // the finding of an outage has a better forecast
 		return Finding{}, false
 	}

@@ -14,7 +14,7 @@ const (
 )
 
 // limitFindings finds limits that are nearly used up, and those that have made the broker forget something.
-func limitFindings(m *Monitor, queues []Queue, pass func(string) bool, machine bool) []Finding {
+func (m *Monitor) limitFindings(queues []Queue, pass func(string) bool, machine bool) []Finding {
 	var near, evicted []Finding
 	check := func(vhost, queue string, all ...broker.Usage) {
 		for _, u := range all {
@@ -25,7 +25,7 @@ func limitFindings(m *Monitor, queues []Queue, pass func(string) bool, machine b
 		}
 	}
 	if machine {
-		check("", "", broker.BrokerUsage(m.broker)...)
+		check("", "", m.broker.Usage()...)
 	}
 	for _, h := range m.Hosts(pass) {
 		check(h.Name, "", broker.HostUsage(h)...)

@@ -32,7 +32,7 @@ func onlyFor(h History, q *queue.Queue) History {
 	}
 	set, lineage := h.Host.History().Pins, q.Lineage()
 	own := slices.DeleteFunc(slices.Clone(set.Queues), func(pin pins.Queue) bool { return !slices.Contains(lineage, pin.ID) })
-	wanted := pins.Spans(state.ArrivalsIn(h.Host, within, own))
+	wanted := pins.Spans(h.Host.ArrivalsIn(within, own))
 	for l := range set.Active {
 		if l.Kind == pins.Restored && slices.Contains(lineage, l.Queue) { // the records of these messages need not name the queue
 			wanted = append(wanted, l.Span)

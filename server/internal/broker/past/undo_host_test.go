@@ -13,7 +13,6 @@ import (
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
-	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/broker/past"
 	"github.com/millrace-mq/millrace/server/internal/broker/topology"
 	"github.com/millrace-mq/millrace/server/internal/queue"
@@ -29,11 +28,11 @@ func deleteHost(f *coretest.Fixture) {
 
 // tryUndoHost brings the host shop back. afterGroup, unless nil, can fail the undo once the group has done its part.
 func tryUndoHost(f *coretest.Fixture, record segment.LSN, dryRun bool, afterGroup error) (*api.UndoneBulk, error) {
-	r := broker.RegistryOf(f.Broker)
-	return topology.UndoHost(r, topology.HostUndo{
+	r := f.Broker.Registry()
+	return r.UndoHost(topology.HostUndo{
 		Name: "shop", Record: record, DryRun: dryRun, By: operator,
 		InGroup: func(_ int, deleted *access.VHost, dryRun bool) (*api.UndoneBulk, error) {
-			part, err := topology.UndoInGroup(r, deleted, operator, dryRun)
+			part, err := r.UndoInGroup(deleted, operator, dryRun)
 			if err == nil && !dryRun {
 				err = afterGroup
 			}

@@ -39,14 +39,14 @@ func (s *stream) expire(ctx context.Context, rules *queue.Rules) (_ queue.Tierin
 		more, err = e.advance(ctx)
 	}
 	if e.first != e.part.First {
-		before, cause := queue.ColdMessages(s.queue), segment.RemovedExpired
+		before, cause := s.queue.ColdMessages(), segment.RemovedExpired
 		if e.excess >= e.first.Bytes-e.part.First.Bytes {
 			cause = segment.RemovedMaxLength
 		}
 		if err := s.log(&cold.Part{First: e.first}); err != nil {
 			return queue.TieringWait{}, err
 		}
-		s.locked(func() { queue.CountColdRemoved(s.queue, before, cause) })
+		s.locked(func() { s.queue.CountColdRemoved(before, cause) })
 	}
 	if err != nil {
 		return queue.TieringWait{}, err

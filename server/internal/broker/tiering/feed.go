@@ -44,7 +44,7 @@ func (f *Feed) Want(place queue.ColdPlace) {
 		ctx, cancel := context.WithCancel(f.tier.ctx)
 		f.wants, f.cancel = make(chan queue.ColdPlace, 1), cancel
 		r := &reader{Feed: *f, finder: cold.Finder{Store: f.tier.cfg.Pool}}
-		r.problem = Problem{Kind: Reading, VHost: f.host.Name, Queue: f.queue.Name, Consumer: queue.StreamName(f.consumer)}
+		r.problem = Problem{Kind: Reading, VHost: f.host.Name, Queue: f.queue.Name, Consumer: f.consumer.StreamName()}
 		f.reader = r
 		f.tier.start(func() { r.run(ctx) })
 	}
@@ -146,7 +146,7 @@ func (r *reader) await(ctx context.Context) (place queue.ColdPlace, ok bool) {
 			}
 			r.host.LockQueues()
 			if ctx.Err() == nil {
-				queue.TakeBackCold(r.consumer)
+				r.consumer.TakeBackCold()
 			}
 			r.host.UnlockQuiet()
 			r.dropAll()
@@ -167,7 +167,7 @@ func (r *reader) supply(ctx context.Context, place queue.ColdPlace) (err error) 
 	r.host.LockQueues()
 	defer r.host.UnlockAndDispatch()
 	if ctx.Err() == nil {
-		queue.SupplyCold(r.consumer, place, f, offset)
+		r.consumer.SupplyCold(place, f, offset)
 	}
 	return nil
 }

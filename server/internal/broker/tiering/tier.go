@@ -77,7 +77,7 @@ func New(cfg Config) *Tier {
 
 func (t *Tier) term() *group.Term { return t.cfg.Store.Term() }
 
-// Wake says that [queue.TakeTiering] has a stream.
+// Wake says that [queue.Agenda.TakeTiering] has a stream.
 func (t *Tier) Wake() { chans.Signal(t.kick) }
 
 // Run works on the streams until stop is closed, and waits for all goroutines of the tier. It has no timer.
@@ -110,7 +110,7 @@ func (t *Tier) start(run func()) {
 // startStep reports false if no stream of the host needs one.
 func (t *Tier) startStep(ctx context.Context, h *state.Host) bool {
 	h.LockQueues()
-	q := queue.TakeTiering(h.Queues.Agenda)
+	q := h.Queues.Agenda.TakeTiering()
 	var s *stream
 	if q != nil {
 		s = t.streamOf(h, q)
@@ -120,7 +120,7 @@ func (t *Tier) startStep(ctx context.Context, h *state.Host) bool {
 		return false
 	}
 	if !t.inUse.Swap(true) {
-		t.diskShort.Store(store.DiskIsShort(t.cfg.Store))
+		t.diskShort.Store(t.cfg.Store.DiskIsShort())
 	}
 	t.start(func() {
 		defer t.steps.Release(1)
@@ -134,7 +134,7 @@ func (t *Tier) CheckDisk() {
 	if !t.inUse.Load() {
 		return
 	}
-	if short := store.DiskIsShort(t.cfg.Store); t.diskShort.Swap(short) == short {
+	if short := t.cfg.Store.DiskIsShort(); t.diskShort.Swap(short) == short {
 		return
 	}
 	for _, h := range t.cfg.Store.Hosts() {

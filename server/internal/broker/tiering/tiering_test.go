@@ -364,7 +364,7 @@ func TestColdMessagesExpireByAgeWhileTheBrokerIsIdle(t *testing.T) {
 			s.Fatalf("the stream begins at offset %d, want up to 64", oldest)
 		}
 		pass(time.Hour)
-		coretest.Want(s, "cold messages in the end", queue.ColdMessages(s.Host().QueueNamed("s")), 0)
+		coretest.Want(s, "cold messages in the end", s.Host().QueueNamed("s").ColdMessages(), 0)
 	})
 }
 

@@ -120,7 +120,7 @@ func (r *Registry) logAccessLocked(author access.Author, changes []access.Change
 			r.cfg.State.Control.Publish(next)
 		})
 	}
-	kept, err := keepForUndoLocked(r, changes, author)
+	kept, err := r.keepForUndoLocked(changes, author)
 	if err == nil {
 		if err = commit(kept); errors.Is(err, wal.ErrFull) && len(kept) > 0 { // the deletion frees space, so it matters more than its undo
 			err = commit(nil)

@@ -275,11 +275,11 @@ func (r *Registry) define(defs *hostDefinitions, unlimited bool) (shared int, er
 			return 0, err
 		}
 	}
-	partitions := takePartitions(h, defs)
+	partitions := h.takePartitions(defs)
 	done, lsn, bound, err := h.defineAll(defs)
 	if err == nil && len(partitions) > 0 {
 		var added int
-		added, err = definePartitions(h, partitions)
+		added, err = h.definePartitions(partitions)
 		done, lsn = done+added, r.cfg.Log().Last()
 	}
 	if refused, ok := errors.AsType[*refusal.Error](err); ok && refused.Limit {

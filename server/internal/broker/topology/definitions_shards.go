@@ -44,7 +44,7 @@ func (h *Host) defineShared(defs *hostDefinitions) (int, error) {
 	}
 	defs.policies, defs.dropped = nil, nil
 	defs.queues = slices.DeleteFunc(defs.queues, func(q definitions.Queue) bool {
-		if p := FindRemotePartition(h, q.Name); p != nil {
+		if p := h.FindRemotePartition(q.Name); p != nil {
 			if err := h.checkEquivalent(&p.Queue, new(definedQueue(&q))); err != nil {
 				h.warnOfMismatch("queue", q.Name, q.Where, err)
 			}
@@ -53,7 +53,7 @@ func (h *Host) defineShared(defs *hostDefinitions) (int, error) {
 	})
 	for i := range defs.bindings {
 		b := definedBinding(&defs.bindings[i])
-		if !mayBePartition(h, &b) && h.checkShardBinding(&b) != nil ||
+		if !h.mayBePartition(&b) && h.checkShardBinding(&b) != nil ||
 			b.DestinationKind == router.ToQueue && h.otherShard(b.Destination) != nil && h.sharedSuperStream(b.Source) == nil {
 			return 0, refusal.Errorf(refusal.Precondition, "%s: a binding cannot lead to another shard; the import is incomplete", defs.bindings[i].Where)
 		}
@@ -62,14 +62,14 @@ func (h *Host) defineShared(defs *hostDefinitions) (int, error) {
 }
 
 // takePartitions removes from defs the bindings that may be those of partitions, and returns them by exchange.
-func takePartitions(h *Host, defs *hostDefinitions) map[string][]router.Binding {
+func (h *Host) takePartitions(defs *hostDefinitions) map[string][]router.Binding {
 	if !h.Sharded() {
 		return nil
 	}
 	taken := make(map[string][]router.Binding)
 	defs.bindings = slices.DeleteFunc(defs.bindings, func(defined definitions.Binding) bool {
 		b := definedBinding(&defined)
-		if !mayBePartition(h, &b) {
+		if !h.mayBePartition(&b) {
 			return false
 		}
 		taken[b.Source] = append(taken[b.Source], b)
@@ -79,9 +79,9 @@ func takePartitions(h *Host, defs *hostDefinitions) map[string][]router.Binding 
 }
 
 // definePartitions makes those bindings once their streams exist, and returns the number of changes.
-func definePartitions(h *Host, byExchange map[string][]router.Binding) (done int, _ error) {
+func (h *Host) definePartitions(byExchange map[string][]router.Binding) (done int, _ error) {
 	for _, exchange := range slices.Sorted(maps.Keys(byExchange)) {
-		added, others, err := bindPartitions(h, access.Author{}, byExchange[exchange]...)
+		added, others, err := h.bindPartitions(access.Author{}, byExchange[exchange]...)
 		h.Topology.Lock()
 		for i := 0; i < len(others) && err == nil; i++ {
 			if exists, missing := h.Topology.Router.CheckBind(others[i]); exists || missing != nil {

@@ -47,15 +47,15 @@ func (h *Host) DeleteUnused(queues []*queue.Queue) {
 // DeleteIf deletes a queue unless that has happened already, or the condition, asked under the state
 // lock, does not hold any more.
 func (h *Host) DeleteIf(q *queue.Queue, condition func() bool) {
-	awaitDeletion(h, h.deleteIf(q, access.Author{}, condition))
+	h.awaitDeletion(h.deleteIf(q, access.Author{}, condition))
 }
 
 // DeleteBy deletes a queue unless that has happened already. by is zero unless an operator has asked for it.
-func DeleteBy(h *Host, q *queue.Queue, by access.Author) {
-	awaitDeletion(h, h.deleteIf(q, by, func() bool { return true }))
+func (h *Host) DeleteBy(q *queue.Queue, by access.Author) {
+	h.awaitDeletion(h.deleteIf(q, by, func() bool { return true }))
 }
 
-func awaitDeletion(h *Host, done <-chan struct{}) {
+func (h *Host) awaitDeletion(done <-chan struct{}) {
 	if done != nil {
 		select {
 		case <-done:

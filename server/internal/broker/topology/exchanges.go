@@ -127,8 +127,8 @@ func (c *Caller) bind(b router.Binding) error {
 	if err := c.mayBind(&b); err != nil {
 		return err
 	}
-	if mayBePartition(h, &b) {
-		if _, others, err := bindPartitions(h, c.author(), b); len(others) == 0 {
+	if h.mayBePartition(&b) {
+		if _, others, err := h.bindPartitions(c.author(), b); len(others) == 0 {
 			return cmp.Or(err, c.settle(err == nil, 0))
 		}
 	}

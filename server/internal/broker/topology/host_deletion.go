@@ -19,7 +19,7 @@ import (
 
 // keepForUndoLocked prepares the deletions of virtual hosts among some changes, and returns what their records must keep, by name.
 // The caller must hold the write lock, and the topology locks of those hosts.
-func keepForUndoLocked(r *Registry, changes []access.Change, by access.Author) (map[string]*state.HostDeletion, error) {
+func (r *Registry) keepForUndoLocked(changes []access.Change, by access.Author) (map[string]*state.HostDeletion, error) {
 	if by.User == "" { // this group copies the directory
 		by.User = "(" + schema.DeleteVHost + ")"
 	}
@@ -40,7 +40,7 @@ func keepForUndoLocked(r *Registry, changes []access.Change, by access.Author) (
 		}
 		if h := r.host(c.Name); h != nil {
 			d.Define(h.Host)
-			if err := deleteBacklogsLocked(h, d, by); err != nil {
+			if err := h.deleteBacklogsLocked(d, by); err != nil {
 				return nil, err
 			}
 		}
@@ -49,9 +49,9 @@ func keepForUndoLocked(r *Registry, changes []access.Change, by access.Author) (
 }
 
 // deleteBacklogsLocked logs the deletions that precede that of a host, and counts their messages in d.
-func deleteBacklogsLocked(h *Host, d *state.HostDeletion, by access.Author) error {
+func (h *Host) deleteBacklogsLocked(d *state.HostDeletion, by access.Author) error {
 	d.First = h.of.cfg.Log().Last() + 1
-	for some := range slices.Chunk(backlogsLocked(h), changesAtOnce) {
+	for some := range slices.Chunk(h.backlogsLocked(), changesAtOnce) {
 		var changes []*state.Change
 		listed := 0
 		for _, b := range some {
@@ -84,7 +84,7 @@ type backlog struct {
 }
 
 // backlogsLocked returns the retained messages, the delayed exchanges and the queues. Exchanges come before queues, which might take them along.
-func backlogsLocked(h *Host) (all []backlog) {
+func (h *Host) backlogsLocked() (all []backlog) {
 	var retained []segment.LSN
 	for _, key := range h.ClientKeys.Stored(func(p schema.KeyPrefix) bool { return p == schema.MQTTRetained }) {
 		retained = append(retained, key.Record)
@@ -95,13 +95,13 @@ func backlogsLocked(h *Host) (all []backlog) {
 		all = append(all, backlog{len(retained), func() *state.Change { return note }})
 	}
 	for key, q := range h.Topology.Holding {
-		if n := state.MessagesIn(h.Host, q); key.Purpose == queue.ForLater && n > 0 {
+		if n := h.Host.MessagesIn(q); key.Purpose == queue.ForLater && n > 0 {
 			x, _ := h.Topology.Router.Exchange(key.Exchange)
 			all = append(all, backlog{n, func() *state.Change { return &state.Change{Op: schema.DeleteExchange, Exchange: x} }})
 		}
 	}
 	for _, q := range h.Topology.Router.Queues() {
-		n, isTemporary := state.MessagesIn(h.Host, q), q.ServerNamed || schema.IsMQTTQueue(q.Name)
+		n, isTemporary := h.Host.MessagesIn(q), q.ServerNamed || schema.IsMQTTQueue(q.Name)
 		if !q.Exclusive && (n > 0 || !isTemporary) { // an empty queue comes back with its history
 			all = append(all, backlog{n, func() *state.Change { return h.deletion(q, access.Author{}) }})
 		}

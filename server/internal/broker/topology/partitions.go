@@ -41,7 +41,7 @@ type movingStreams struct {
 }
 
 // moveOf returns a channel that is closed when a stream has moved, or nil if it is not moving.
-func moveOf(h *Host, name string) <-chan struct{} {
+func (h *Host) moveOf(name string) <-chan struct{} {
 	m := h.of.partitioning.moving.Load()
 	if m == nil || m.host != h.Host || !slices.ContainsFunc(m.streams, func(q *queue.Queue) bool { return q.Name == name }) {
 		return nil
@@ -50,9 +50,9 @@ func moveOf(h *Host, name string) <-chan struct{} {
 }
 
 // lockUnlessMoving takes the topology lock at a time when the queue with a name is not between two shards.
-func lockUnlessMoving(h *Host, name string) {
+func (h *Host) lockUnlessMoving(name string) {
 	h.Topology.Lock()
-	for done := moveOf(h, name); done != nil; done = moveOf(h, name) {
+	for done := h.moveOf(name); done != nil; done = h.moveOf(name) {
 		h.Topology.Unlock()
 		<-done
 		h.Topology.Lock()
@@ -60,13 +60,13 @@ func lockUnlessMoving(h *Host, name string) {
 }
 
 // mayBePartition reports whether a binding must pass bindPartitions.
-func mayBePartition(h *Host, b *router.Binding) bool {
+func (h *Host) mayBePartition(b *router.Binding) bool {
 	return h.Sharded() && b.DestinationKind == router.ToQueue && (b.Arguments[argPartitionOrder] != nil || h.sharedSuperStream(b.Source) != nil)
 }
 
 // bindPartitions takes bindings from one exchange. It adds those of new partitions to the sharded super stream, which it creates if necessary,
 // and skips those of present partitions. It returns the others, which are ordinary bindings. No lock may be held.
-func bindPartitions(h *Host, by access.Author, bindings ...router.Binding) (added int, others []router.Binding, err error) {
+func (h *Host) bindPartitions(by access.Author, bindings ...router.Binding) (added int, others []router.Binding, err error) {
 	h.of.partitioning.Lock()
 	defer h.of.partitioning.Unlock()
 	g := growth{host: h, tooOld: needLevel(h, group.LevelPartitions, "adding a partition to a sharded super stream")}
@@ -110,7 +110,7 @@ func (g *growth) planLocked(bindings []router.Binding) (others []router.Binding,
 		s = h.newShared(access.SuperStream, name, ofStream(nil))
 	}
 	wanted, others, err := g.classifyLocked(s, bindings)
-	if isNew && (err != nil || len(wanted) > 0 && !maySpreadLocked(h, s)) {
+	if isNew && (err != nil || len(wanted) > 0 && !h.maySpreadLocked(s)) {
 		if slices.ContainsFunc(bindings, func(b router.Binding) bool { return !h.Topology.Router.HasBinding(b) }) {
 			h.of.cfg.Logger.Warn("a super stream stays in the first shard; it needs a durable direct exchange without earlier streams, "+
 				"to which nothing is forwarded, and one key for each partition", "name", name, "vhost", h.Name, "error", err)
@@ -120,7 +120,7 @@ func (g *growth) planLocked(bindings []router.Binding) (others []router.Binding,
 	if err != nil || len(wanted) == 0 {
 		return others, err
 	}
-	g.next = withLayout(h, s)
+	g.next = h.withLayout(s)
 	for _, b := range wanted {
 		g.addLocked(b)
 	}
@@ -147,7 +147,7 @@ func (g *growth) classifyLocked(s *access.Shared, bindings []router.Binding) (wa
 		case !ordered:
 			return nil, nil, refusal.Errorf(refusal.Precondition, "a new partition of the sharded super stream '%s' needs the binding argument %s", s.Name, argPartitionOrder)
 		default:
-			if err := cmp.Or(g.tooOld, checkPartitionLocked(h, q, &b, len(all))); err != nil {
+			if err := cmp.Or(g.tooOld, h.checkPartitionLocked(q, &b, len(all))); err != nil {
 				return nil, nil, err
 			}
 			wanted, all = append(wanted, b), append(all, p)
@@ -156,7 +156,7 @@ func (g *growth) classifyLocked(s *access.Shared, bindings []router.Binding) (wa
 	return wanted, others, nil
 }
 
-func checkPartitionLocked(h *Host, q *queue.Queue, b *router.Binding, present int) error {
+func (h *Host) checkPartitionLocked(q *queue.Queue, b *router.Binding, present int) error {
 	if present >= MaxPartitions || len(amqp.Table(q.Arguments).Raw())+len(amqp.Table(b.Arguments).Raw()) > maxPartitionArguments {
 		return refusal.AtLimit(refusal.Precondition, "a sharded super stream can have %d partitions, each with %d bytes of arguments", MaxPartitions, maxPartitionArguments)
 	}
@@ -171,7 +171,7 @@ func checkPartitionLocked(h *Host, q *queue.Queue, b *router.Binding, present in
 }
 
 // maySpreadLocked reports whether an ordinary exchange can become that of the new super stream s.
-func maySpreadLocked(h *Host, s *access.Shared) bool {
+func (h *Host) maySpreadLocked(s *access.Shared) bool {
 	x, _ := h.Topology.Router.Exchange(s.Name)
 	for argument := range x.Arguments {
 		if argument != argSuperStream {
@@ -189,7 +189,7 @@ func maySpreadLocked(h *Host, s *access.Shared) bool {
 const allBindings = 1<<31 - 1
 
 // withLayout returns a copy of s that states each partition's placement, and may be changed.
-func withLayout(h *Host, s *access.Shared) *access.Shared {
+func (h *Host) withLayout(s *access.Shared) *access.Shared {
 	_, shards := h.Shard()
 	next := *s
 	next.Partitions, next.Layout = slices.Clone(s.Partitions), make([]access.Placement, len(s.Partitions))
@@ -211,7 +211,7 @@ func (g *growth) addLocked(b router.Binding) {
 	}
 	switch {
 	case place.Shard == 0:
-	case g.mayLeaveLocked(q, &b, place.Shard) && deleteUnusedLocked(h, q) == nil:
+	case g.mayLeaveLocked(q, &b, place.Shard) && h.deleteUnusedLocked(q) == nil:
 		g.left = append(g.left, q)
 	default:
 		place.Shard = 0
@@ -248,11 +248,11 @@ func (g *growth) mayLeaveLocked(q *queue.Queue, b *router.Binding, shard int) bo
 var errUsed = errors.New("the stream has been used")
 
 // deleteUnusedLocked deletes a stream that has never been used. Nothing is lost, so the record offers no undo.
-func deleteUnusedLocked(h *Host, q *queue.Queue) error {
+func (h *Host) deleteUnusedLocked(q *queue.Queue) error {
 	_, err := h.commitIf(func() error {
 		h.LockQueues()
 		defer h.UnlockQuiet()
-		if !queue.NeverUsed(q.AsStream()) {
+		if !q.AsStream().NeverUsed() {
 			return errUsed
 		}
 		return nil
@@ -276,10 +276,10 @@ func (g *growth) declareAgain() {
 
 // dropStraysLocked deletes unused streams that have the name of a partition in another shard. They remain if the directory accepts a change
 // after its sender has given up.
-func dropStraysLocked(h *Host, s *access.Shared) {
+func (h *Host) dropStraysLocked(s *access.Shared) {
 	own, shards := h.Shard()
 	for i, p := range s.Partitions {
-		if q, exists := h.Topology.Router.Queue(p.Stream); exists && s.ShardOf(i, shards) != own && (!q.Stream || deleteUnusedLocked(h, q) != nil) {
+		if q, exists := h.Topology.Router.Queue(p.Stream); exists && s.ShardOf(i, shards) != own && (!q.Stream || h.deleteUnusedLocked(q) != nil) {
 			h.of.cfg.Logger.Warn("a queue has the name of a partition in another shard, so only AMQP clients of this shard can read it",
 				"queue", q.Name, "vhost", schema.ShardName(h.Name, own))
 		}

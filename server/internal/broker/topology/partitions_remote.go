@@ -20,8 +20,8 @@ type RemotePartition struct {
 }
 
 // FindRemotePartition returns nil unless a name is that of a partition in another shard. No lock may be held.
-func FindRemotePartition(h *Host, name string) *RemotePartition {
-	if done := moveOf(h, name); done != nil {
+func (h *Host) FindRemotePartition(name string) *RemotePartition {
+	if done := h.moveOf(name); done != nil {
 		<-done
 	}
 	own, _ := h.Shard()
@@ -52,9 +52,9 @@ func (p *RemotePartition) Info() (QueueInfo, error) {
 
 // RedeclareRemote answers a declaration that [Caller.EnsureQueue] has refused with an error, if it names a partition in another shard.
 // Otherwise it returns that error.
-func RedeclareRemote(c *Caller, d QueueDeclaration, refused error) (*RemotePartition, QueueInfo, error) {
+func (c *Caller) RedeclareRemote(d QueueDeclaration, refused error) (*RemotePartition, QueueInfo, error) {
 	d.Name = router.CleanName(d.Name)
-	p := FindRemotePartition(c.Host, d.Name)
+	p := c.Host.FindRemotePartition(d.Name)
 	if p == nil || d.Exclusive || d.Holder != nil || d.InOwnShard || c.mayDeclareQueue(&d) != nil {
 		return nil, QueueInfo{}, refused
 	}

@@ -43,7 +43,7 @@ type QueueInfo struct {
 func (c *Caller) DeclareQueue(d QueueDeclaration) (QueueInfo, error) {
 	q, _, err := c.EnsureQueue(d)
 	if err != nil {
-		_, info, err := RedeclareRemote(c, d, err)
+		_, info, err := c.RedeclareRemote(d, err)
 		return info, err
 	}
 	return c.Host.InfoOf(q), nil
@@ -64,7 +64,7 @@ func (c *Caller) EnsureQueue(d QueueDeclaration) (q *queue.Queue, created bool, 
 	if d.Exclusive {
 		d.Durable = false // it ends with its connection (QUEUE-10)
 	}
-	lockUnlessMoving(h, d.Name)
+	h.lockUnlessMoving(d.Name)
 	q, exists := h.Topology.Router.Queue(d.Name)
 	var lsn segment.LSN
 	switch {
@@ -94,7 +94,7 @@ func (c *Caller) EnsureQueue(d QueueDeclaration) (q *queue.Queue, created bool, 
 func (h *Host) InfoOf(q *queue.Queue) QueueInfo {
 	h.lockSettled(q)
 	defer h.UnlockQuiet()
-	return QueueInfo{Name: q.Name, Ready: q.Ready() + queue.ColdMessages(q), Consumers: q.Consumers()}
+	return QueueInfo{Name: q.Name, Ready: q.Ready() + q.ColdMessages(), Consumers: q.Consumers()}
 }
 
 // lockSettled takes the state lock when the queue has given up all messages that it should: many may have expired at
@@ -318,7 +318,7 @@ func (c *Caller) DeleteQueue(name string, ifUnused, ifEmpty bool) (int, error) {
 		lsn, err = h.commitIf(func() error {
 			h.LockQueues()
 			defer h.UnlockQuiet()
-			n = q.Ready() + queue.ColdMessages(q) + q.Waiting().Total()
+			n = q.Ready() + q.ColdMessages() + q.Waiting().Total()
 			switch {
 			case ifUnused && q.Consumers() > 0:
 				return h.queueInUse(name)

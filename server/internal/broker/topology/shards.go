@@ -74,7 +74,7 @@ func (h *Host) checkShardBinding(b *router.Binding) error {
 // a queue in this shard. No lock may be held.
 func (h *Host) CheckShardRoute(exchange, key string, routed bool) error {
 	if exchange == "" {
-		if moveOf(h, key) != nil {
+		if h.moveOf(key) != nil {
 			return refusal.Errorf(refusal.NotFound, "queue '%s' is moving to another shard", key)
 		}
 		if why := h.otherShard(key); why != nil {

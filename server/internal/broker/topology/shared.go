@@ -112,7 +112,7 @@ func (h *Host) follow(directory *access.State) (last segment.LSN, err error) {
 	var policies, streams []*state.Change
 	for _, s := range directory.AllShared(h.Name) {
 		if s.Kind == access.SuperStream {
-			dropStraysLocked(h, s)
+			h.dropStraysLocked(s)
 			streams = append(streams, h.superStreamChangesLocked(s, access.Author{User: s.Declarer.Name})...)
 			continue
 		}

@@ -72,7 +72,7 @@ func (c *Caller) CreateSuperStream(name string, partitions []Partition, argument
 	mayStay := h.Sharded() && h.of.HasLevel(group.LevelPartitions)
 	h.Topology.Lock()
 	if mayStay {
-		s = keepPresentLocked(h, s)
+		s = h.keepPresentLocked(s)
 	}
 	changes, err := c.planSuperStreamLocked(s)
 	if err == nil && !h.Sharded() {
@@ -89,11 +89,11 @@ func (c *Caller) CreateSuperStream(name string, partitions []Partition, argument
 }
 
 // keepPresentLocked returns a new super stream in which the partitions that the first shard has already stay there.
-func keepPresentLocked(h *Host, s *access.Shared) *access.Shared {
+func (h *Host) keepPresentLocked(s *access.Shared) *access.Shared {
 	_, shards := h.Shard()
 	for i, p := range s.Partitions {
 		if _, exists := h.Topology.Router.Queue(p.Stream); exists && s.ShardOf(i, shards) != 0 {
-			s = withLayout(h, s)
+			s = h.withLayout(s)
 			s.Layout[i].Shard = 0
 		}
 	}

@@ -43,7 +43,7 @@ func lossOf(l *past.BulkLoss) api.Loss {
 
 // UndoMQTT brings back the MQTT sessions or retained messages whose deletion a record stands for. It returns nil for any other record.
 // Errors are *refusal.Error unless the log fails.
-func UndoMQTT(c *Caller, record segment.LSN, dryRun, force bool) (*api.UndoneBulk, error) {
+func (c *Caller) UndoMQTT(record segment.LSN, dryRun, force bool) (*api.UndoneBulk, error) {
 	h := c.Host
 	defer h.of.cfg.KeepHistory()()
 	l, err := past.BulkLossAt(h.history(), record)

@@ -28,17 +28,17 @@ type HostUndo struct {
 	Record segment.LSN // of the deletion in the directory; 0 is the latest
 	DryRun bool
 	By     access.Author
-	// InGroup has the leader of a group call [UndoInGroup] for the host as it was deleted.
+	// InGroup has the leader of a group call [Registry.UndoInGroup] for the host as it was deleted.
 	InGroup func(group int, deleted *access.VHost, dryRun bool) (*api.UndoneBulk, error)
 }
 
 // UndoHost brings back a virtual host. r must be the directory. It changes nothing unless the dry runs of all groups succeed.
-func UndoHost(r *Registry, asked HostUndo) (*api.UndoneBulk, error) {
+func (r *Registry) UndoHost(asked HostUndo) (*api.UndoneBulk, error) {
 	if !r.HasLevel(group.LevelHostUndo) {
 		return nil, refusal.Errorf(refusal.Precondition,
 			"restoring a virtual host needs the cluster's feature level %d; upgrade and start all nodes", group.LevelHostUndo)
 	}
-	l, others, err := findLostHost(r, asked.Name, asked.Record)
+	l, others, err := r.findLostHost(asked.Name, asked.Record)
 	if err != nil {
 		return nil, err
 	}
@@ -82,10 +82,10 @@ func isUndoOf(v, deleted *access.VHost) bool {
 }
 
 // findLostHost returns the deletion in a record, or else the one whose undo is unfinished, or else the latest. It also returns the others.
-func findLostHost(r *Registry, name string, record segment.LSN) (*past.LostHost, []api.Loss, error) {
+func (r *Registry) findLostHost(name string, record segment.LSN) (*past.LostHost, []api.Loss, error) {
 	defer r.cfg.KeepHistory()()
 	now, exists := r.Access().VHost(name)
-	all, err := past.LostHosts(r.In(state.DeletedHost(r.cfg.State, &access.VHost{Name: name})).history(), func(l *past.LostHost) bool {
+	all, err := past.LostHosts(r.In(r.cfg.State.DeletedHost(&access.VHost{Name: name})).history(), func(l *past.LostHost) bool {
 		isBack := exists && l.VHost.ID == now.ID && !isUndoOf(&now, &l.VHost)
 		return !isBack && (record == 0 || l.Records.To == record)
 	})
@@ -152,16 +152,16 @@ func accessOfHost(s *access.State, l *past.LostHost, counts *api.UndoneBulk) (ch
 }
 
 // UndoInGroup takes this group's step in the undo of a virtual host's deletion. deleted needs only Name, ID and Undos.
-func UndoInGroup(r *Registry, deleted *access.VHost, by access.Author, dryRun bool) (*api.UndoneBulk, error) {
+func (r *Registry) UndoInGroup(deleted *access.VHost, by access.Author, dryRun bool) (*api.UndoneBulk, error) {
 	h := r.host(deleted.Name)
 	if v, _ := r.Access().VHost(deleted.Name); h == nil || !isUndoOf(&v, deleted) {
-		if h = r.In(state.DeletedHost(r.cfg.State, deleted)); !dryRun {
+		if h = r.In(r.cfg.State.DeletedHost(deleted)); !dryRun {
 			return nil, refusal.Errorf(refusal.Precondition, "a group has not yet heard that virtual host '%s' is being restored; try again", deleted.Name)
 		}
 	}
 	h.unlimited = true // all of it has fitted before
 	c := &Caller{Host: h, Permits: access.NewUnlimited(h.Control(), access.Subject{User: by.User, VHost: h.Name}), Peer: by.From}
-	u, record, err := restoreHost(c, deleted, dryRun)
+	u, record, err := c.restoreHost(deleted, dryRun)
 	if err != nil {
 		return nil, err
 	}
@@ -180,7 +180,7 @@ func UndoInGroup(r *Registry, deleted *access.VHost, by access.Author, dryRun bo
 }
 
 // restoreHost restores all but the delayed messages. It also returns the record of the deletion in this group.
-func restoreHost(c *Caller, deleted *access.VHost, dryRun bool) (*bulkUndo, segment.LSN, error) {
+func (c *Caller) restoreHost(deleted *access.VHost, dryRun bool) (*bulkUndo, segment.LSN, error) {
 	h := c.Host
 	defer h.of.cfg.KeepHistory()()
 	all, err := past.LostHosts(h.history(), func(l *past.LostHost) bool { return l.VHost.ID == deleted.ID && l.VHost.Undos == deleted.Undos })
@@ -204,7 +204,7 @@ func restoreHost(c *Caller, deleted *access.VHost, dryRun bool) (*bulkUndo, segm
 		}
 	}
 	if u.Policies = len(policies); !dryRun {
-		err = prepareHost(h, policies)
+		err = h.prepareHost(policies)
 	}
 	if err == nil {
 		err = u.find(&l.BulkLoss)
@@ -217,13 +217,13 @@ func restoreHost(c *Caller, deleted *access.VHost, dryRun bool) (*bulkUndo, segm
 }
 
 // prepareHost sets the policies. It deletes the empty streams that a failed undo has left, because only a new stream can take old offsets.
-func prepareHost(h *Host, policies []*state.Change) error {
+func (h *Host) prepareHost(policies []*state.Change) error {
 	h.Topology.Lock()
 	defer h.Topology.Unlock()
 	all := h.Inventory()
 	for _, q := range all.Queues() {
 		if q.Stream && q.Restores().Last() == 0 {
-			_ = deleteUnusedLocked(h, q) // one that stays is withheld
+			_ = h.deleteUnusedLocked(q) // one that stays is withheld
 		}
 	}
 	_, err := h.commitPolicies(policies...)

@@ -54,7 +54,7 @@ func (c *Caller) UndoInShard(number uint64, dryRun, force bool) (partitions []Un
 		return nil, routes, cmp.Or[error](err, refusal.Errorf(refusal.Precondition,
 			"the super stream cannot be restored: its deletion is not in the history of shard %d", own))
 	}
-	if err := cmp.Or(c.checkSuperStream(l.Name, l.Partitions), checkNamesAreFree(h, l)); err != nil {
+	if err := cmp.Or(c.checkSuperStream(l.Name, l.Partitions), h.checkNamesAreFree(l)); err != nil {
 		return nil, routes, err
 	}
 	for _, p := range l.In(own, count) {
@@ -78,7 +78,7 @@ func (c *Caller) UndoInShard(number uint64, dryRun, force bool) (partitions []Un
 }
 
 // checkNamesAreFree refuses to restore a super stream if other objects have taken its names, or forward messages to it.
-func checkNamesAreFree(h *Host, l *past.LostSuperStream) error {
+func (h *Host) checkNamesAreFree(l *past.LostSuperStream) error {
 	taken := func(kind, name string) error {
 		return refusal.Errorf(refusal.Precondition, "super stream '%s' cannot be restored: there is another %s '%s' now; delete it first", l.Name, kind, name)
 	}

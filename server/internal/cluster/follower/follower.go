@@ -223,14 +223,14 @@ func (f *Follower) Digest() (state.Digest, error) {
 	return d, err
 }
 
-// Filling calls [store.FillingOf], unless the follower has ended. Take waits meanwhile.
+// Filling calls [store.Store.Filling], unless the follower has ended. Take waits meanwhile.
 func (f *Follower) Filling(period time.Duration) store.Filling {
 	f.taking.Lock()
 	defer f.taking.Unlock()
 	if f.usable() != nil {
 		return store.Filling{}
 	}
-	return store.FillingOf(f.store, period)
+	return f.store.Filling(period)
 }
 
 func (f *Follower) usable() error {
@@ -297,8 +297,8 @@ func (f *Follower) Backup(ctx context.Context, to string) (store.Backup, error) 
 	return f.store.Backup(ctx, to)
 }
 
-// ColdBytes returns [store.ColdBytes].
-func (f *Follower) ColdBytes() int64 { return store.ColdBytes(f.store) }
+// ColdBytes returns [store.Store.ColdBytes].
+func (f *Follower) ColdBytes() int64 { return f.store.ColdBytes() }
 
 // CopyIndex calls [store.Store.CopyIndex].
 func (f *Follower) CopyIndex(name string) error { return f.store.CopyIndex(name) }
@@ -306,14 +306,14 @@ func (f *Follower) CopyIndex(name string) error { return f.store.CopyIndex(name)
 // Close writes a checkpoint, unless the follower has failed or its term has ended, and closes the data folder. Later calls do nothing.
 func (f *Follower) Close() error { return f.close(f.store.Close) }
 
-// CloseToLead is like Close, but leaves the state to the broker that opens the folder next: see [store.CloseToLead]. No call of
+// CloseToLead is like Close, but leaves the state to the broker that opens the folder next: see [store.Store.CloseToLead]. No call of
 // another method may be under way, or follow.
 func (f *Follower) CloseToLead() error {
 	return f.close(func() error {
 		if f.Err() != nil { // the state may be between two batches
 			return f.store.Close()
 		}
-		return store.CloseToLead(f.store)
+		return f.store.CloseToLead()
 	})
 }
 

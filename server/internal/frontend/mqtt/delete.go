@@ -144,7 +144,7 @@ func (s *Server) DeleteSessions(h *state.Host, d Deletion) (result Deleted, err 
 func messagesOf(vh *broker.VHost, id string) (n int) {
 	for _, suffix := range queueSuffixes {
 		if q := storedQueue(vh, queueName(id, suffix)); q != nil {
-			n += state.MessagesIn(vh.Host.Host, q)
+			n += vh.Host.Host.MessagesIn(q)
 		}
 	}
 	return n

@@ -10,7 +10,6 @@ import (
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
-	"github.com/millrace-mq/millrace/server/internal/broker/topology"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
@@ -286,7 +285,7 @@ func (s *Server) end(one *session, by access.Author) error {
 			if q == nil {
 				continue
 			}
-			topology.DeleteBy(vh.Host, q, by)
+			vh.Host.DeleteBy(q, by)
 			if storedQueue(vh, q.Name) == q {
 				return fmt.Errorf("queue %q has not been deleted yet", q.Name)
 			}

@@ -173,7 +173,7 @@ func (c *conn) send(key wire.Key, fields ...any) {
 	c.Out.AddEncoded(wire.Append(nil, key, fields...))
 }
 
-// StreamLinks is for [broker.StreamLinks].
+// StreamLinks is for [broker.Connection.StreamLinks].
 func (c *conn) StreamLinks() (all []broker.StreamLink) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -17,7 +17,6 @@ import (
 	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/server/internal/access"
-	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/broker/topology"
 	"github.com/millrace-mq/millrace/server/internal/rigs/coretest"
 	"github.com/millrace-mq/millrace/tools/restoring"
@@ -277,11 +276,11 @@ func (m *model) startAfresh(b *member) {
 var operator = access.Author{User: "ann"}
 
 func (n *node) undoHost() {
-	r := broker.RegistryOf(n.broker)
+	r := n.broker.Registry()
 	inGroup := func(_ int, deleted *access.VHost, dryRun bool) (*api.UndoneBulk, error) {
-		return topology.UndoInGroup(r, deleted, operator, dryRun)
+		return r.UndoInGroup(deleted, operator, dryRun)
 	}
-	must(n.t, coretest.ErrorOf(topology.UndoHost(r, topology.HostUndo{Name: shop, By: operator, InGroup: inGroup})))
+	must(n.t, coretest.ErrorOf(r.UndoHost(topology.HostUndo{Name: shop, By: operator, InGroup: inGroup})))
 }
 
 // add starts another broker. It makes room by retiring one other than from.

@@ -29,7 +29,7 @@ func (s *Session) declareQueue(m *amqp010.QueueDeclare) error {
 	q, _, err := s.conn.EnsureQueue(d)
 	switch {
 	case q == nil && !m.Exclusive:
-		_, _, err = topology.RedeclareRemote(&s.conn.Caller, d, err)
+		_, _, err = s.conn.Caller.RedeclareRemote(d, err)
 	case q == nil || !m.Exclusive:
 	case q.Holder() == s.holder:
 		s.remember(q)

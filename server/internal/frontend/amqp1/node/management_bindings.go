@@ -111,7 +111,7 @@ func (c *Client) getBindings(r *request) (int, any, error) {
 // argumentsOf returns the arguments of each binding that has the given ends and key.
 func (c *Client) argumentsOf(like *router.Binding) (all []amqp.Table) {
 	between := c.vhost.BindingsBetween(like.Source, like.DestinationKind, like.Destination)
-	if p := topology.FindRemotePartition(c.conn.Host, like.Destination); p != nil && p.Binding.Source == like.Source && like.DestinationKind == router.ToQueue {
+	if p := c.conn.Host.FindRemotePartition(like.Destination); p != nil && p.Binding.Source == like.Source && like.DestinationKind == router.ToQueue {
 		between = append(between, p.Binding)
 	}
 	for _, b := range between {

@@ -58,7 +58,7 @@ func (c *Client) putQueue(r *request) (status int, body any, err error) {
 
 // describeRemote answers a refused declaration if it is that of a partition in another shard.
 func (c *Client) describeRemote(d topology.QueueDeclaration, refused error) (int, any, error) {
-	p, info, err := topology.RedeclareRemote(&c.conn.Caller, d, refused)
+	p, info, err := c.conn.Caller.RedeclareRemote(d, refused)
 	if err != nil {
 		return 0, nil, err
 	}
