@@ -79,8 +79,8 @@ func (b *bodyFlags) read(room int) (bodies [][]byte, err error) {
 		return nil, err
 	}
 	text := textfile.Decode(data)
-	if bytes.IndexByte(text, 0) >= 0 {
-		return nil, fmt.Errorf("%s is not text; unpack it if it is compressed, or send it whole with --body", b.lines)
+	if bytes.ContainsAny(text, "\x00\x1a") {
+		return nil, fmt.Errorf("%s is not text in UTF-8; unpack it if it is compressed, or send it whole with --body", b.lines)
 	}
 	for line := range bytes.FieldsFuncSeq(text, func(r rune) bool { return r == '\n' || r == '\r' }) {
 		line = bytes.TrimPrefix(line, []byte("\ufeff")) // joined files have byte-order marks in the middle

@@ -12,7 +12,9 @@ func TestBodyLinesAreReadAsEditorsSaveThem(t *testing.T) {
 	const both = `["a" "b c"]`
 	for text, want := range map[string]string{
 		"a\nb c":                             both,
-		"\ufeffa\r\n \r\n\ufeffb c\r\n\x1a":  both,
+		"\ufeffa\r\n \r\n\ufeffb c\r\n":      both,
+		"a\r\n\x1a":                          "is not text in UTF-8",
+		"a\x00\n\x00b\x00":                   "is not text in UTF-8",
 		"a\rb c\r":                           both,
 		"\xff\xfea\x00\n\x00b\x00 \x00c\x00": both,
 		"":                                   "is empty",

@@ -3,7 +3,6 @@ package server
 import (
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"os"
@@ -96,17 +95,13 @@ func loadAuthorities(file string) (*x509.CertPool, error) {
 }
 
 func loadKeyPair(certificateFile, keyFile string) (tls.Certificate, error) {
-	certificates, err := loadFile(certificateFile, certfile.Certificates)
+	chain, err := loadFile(certificateFile, certfile.Chain)
 	if err != nil {
 		return tls.Certificate{}, fmt.Errorf("tls certificate: %w", err)
 	}
 	key, err := loadFile(keyFile, certfile.Key)
 	if err != nil {
 		return tls.Certificate{}, fmt.Errorf("tls key: %w", err)
-	}
-	var chain []byte
-	for _, c := range certificates {
-		chain = append(chain, pem.EncodeToMemory(&pem.Block{Type: certfile.Certificate, Bytes: c.Raw})...)
 	}
 	pair, err := tls.X509KeyPair(chain, key)
 	if err != nil {

@@ -231,7 +231,7 @@ func TestTLSErrorsNameTheFileInOneLine(t *testing.T) {
 		{"empty certificate", func(c *server.TLSConfig) string {
 			c.CertificateFile = writeFile(t, "empty.pem", "")
 			return c.CertificateFile
-		}, "tls certificate: FILE holds no certificate in PEM, but no PEM at all"},
+		}, "tls certificate: FILE holds no valid certificate in PEM or DER"},
 		{"exchanged", func(c *server.TLSConfig) string {
 			c.CertificateFile, c.KeyFile = c.KeyFile, c.CertificateFile
 			return c.CertificateFile

@@ -5,13 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
-	"unicode"
 
 	"github.com/minio/minio-go/v7/pkg/credentials"
+	"gopkg.in/ini.v1"
 
 	"github.com/millrace-mq/millrace/internal/sys/textfile"
 )
@@ -60,7 +61,7 @@ func awsFile(variable, name string) string {
 
 // A profile provides the keys in AWS's files. They are read for each request, so keys can be rotated without a restart.
 //
-// The library only handles profiles that name a program or a single sign-on. Its parser cuts a value at # or ;, and its errors quote
+// The S3 library only handles profiles that name a program or a single sign-on. Its parser cuts a value at # or ;, and its errors quote
 // lines of the file.
 type profile struct {
 	credentials.FileAWSCredentials
@@ -99,10 +100,13 @@ func readKeys(file, profile string) (credentials.Value, error) {
 	if err != nil {
 		return credentials.Value{}, err
 	}
-	settings := parseProfile(string(textfile.Decode(data)), profile)
+	settings, ok := profileSettings(textfile.Decode(data), profile)
+	if !ok {
+		return credentials.Value{}, fmt.Errorf("%s is not an INI file in UTF-8: each line must be a [profile], a name = value or a comment", file)
+	}
 	keys := credentials.Value{
-		AccessKeyID: settings["aws_access_key_id"], SecretAccessKey: settings["aws_secret_access_key"],
-		SessionToken: settings["aws_session_token"], SignerType: credentials.SignatureV4,
+		AccessKeyID: unquote(settings["aws_access_key_id"]), SecretAccessKey: unquote(settings["aws_secret_access_key"]),
+		SessionToken: unquote(settings["aws_session_token"]), SignerType: credentials.SignatureV4,
 	}
 	switch {
 	case keys.AccessKeyID == "" && keys.SecretAccessKey == "":
@@ -113,36 +117,34 @@ func readKeys(file, profile string) (credentials.Value, error) {
 	return keys, err
 }
 
-var (
-	sectionLine = regexp.MustCompile(`^\[\s*(?:profile\s+)?"?([^\]]*?)"?\s*\]`)
-	settingLine = regexp.MustCompile(`^(?:export\s+)?(\w+)[\s\pZ]*[=:](.*)`)
-	// A comment after a value needs a space before it, because a password may have # and ;.
-	quotedValue  = regexp.MustCompile(`^(?:"(.*?)"|'(.*?)'|“(.*?)”)(?:\s+[#;].*)?$`)
-	valueComment = regexp.MustCompile(`\s[#;].*`)
-)
+// misread matches the lines in which ini would find no keys, and report no error. The next file's keys would then be used.
+var misread = regexp.MustCompile(`(?m)\x00|\r[^\r\n]|^\s*export\s`)
 
-// parseProfile returns a profile's settings by their lower-case names. Those before the first section belong to the default profile.
-func parseProfile(text, profile string) map[string]string {
-	settings, wanted := map[string]string{}, profile == "default"
-	for line := range strings.FieldsFuncSeq(text, func(r rune) bool { return r == '\n' || r == '\r' }) {
-		line = trimBlanks(line)
-		if section := sectionLine.FindStringSubmatch(line); section != nil {
-			wanted = section[1] == profile || profile == "default" && strings.EqualFold(section[1], profile)
-		} else if setting := settingLine.FindStringSubmatch(line); setting != nil && wanted {
-			settings[strings.ToLower(setting[1])] = parseValue(trimBlanks(setting[2]))
+// profileSettings returns a profile's settings by their lower-case names. Those before the first section belong to the default profile.
+// It hides ini's errors, which quote secrets.
+func profileSettings(text []byte, profile string) (settings map[string]string, ok bool) {
+	file, err := ini.LoadSources(ini.LoadOptions{
+		InsensitiveKeys: true, IgnoreContinuation: true, IgnoreInlineComment: true, PreserveSurroundedQuote: true,
+	}, text)
+	if err != nil || misread.Match(text) {
+		return nil, false
+	}
+	settings = map[string]string{}
+	for _, section := range file.Sections() {
+		name := strings.Trim(strings.TrimPrefix(strings.TrimSpace(section.Name()), "profile "), ` "`)
+		if name == profile || profile == "default" && strings.EqualFold(name, profile) {
+			maps.Copy(settings, section.KeysHash())
 		}
 	}
-	return settings
+	return settings, true
 }
 
-func parseValue(text string) string {
-	if quoted := quotedValue.FindStringSubmatch(text); quoted != nil {
-		return cmp.Or(quoted[1:]...)
+var commentedValue = regexp.MustCompile(`^(?:"(.*?)"|'(.*?)'|(.*?))(?:\s+[#;].*)?$`)
+
+// unquote removes a value's quotes and comment. ini would cut a password at a # in quotes.
+func unquote(value string) string {
+	if parts := commentedValue.FindStringSubmatch(value); parts != nil {
+		return cmp.Or(parts[1:]...)
 	}
-	return trimBlanks(valueComment.ReplaceAllString(text, ""))
-}
-
-// trimBlanks also removes the invisible characters of text that was copied from a web page, or joined from several files.
-func trimBlanks(text string) string {
-	return strings.TrimFunc(text, func(r rune) bool { return unicode.IsSpace(r) || unicode.Is(unicode.Cf, r) })
+	return value
 }

@@ -27,14 +27,11 @@ func TestCredentialsFilesAreReadAsPeopleSaveThem(t *testing.T) {
 		"plain":               {text: plain},
 		"Notepad":             {text: "\ufeff" + strings.ReplaceAll(plain, "\n", "\r\n")},
 		"PowerShell":          {text: "\xff\xfe" + strings.Join(strings.Split(plain, ""), "\x00") + "\x00"},
-		"carriage returns":    {text: strings.ReplaceAll(plain, "\n", "\r")},
-		"copied from a page":  {text: strings.ReplaceAll(strings.ReplaceAll(plain, " ", "\u00a0"), "\n", "\u200b\n")},
 		"indented":            {text: strings.ReplaceAll(plain, "\n", " \n\t")},
 		"comments":            {text: "# aws_access_key_id = old\n; more\n" + key + "s#e;c= # since May\n#aws_secret_access_key = old"},
 		"quoted":              {text: key + `"a #b" ; note`, secret: "a #b"},
+		"single quotes":       {text: key + "'a #b'\t# note", secret: "a #b"},
 		"special characters":  {text: key + "#`%(x)s'\"\\\n[other]", secret: "#`%(x)s'\"\\"},
-		"shell variables":     {text: "export AWS_ACCESS_KEY_ID=key\nexport AWS_SECRET_ACCESS_KEY='s#e;c='"},
-		"a title":             {text: "Keys for the backup\n" + plain},
 		"another profile":     {text: key + "wrong\n" + strings.Replace(plain, "[default]", "[ mq ] # ours", 1), profile: "mq"},
 		"as in a config file": {text: strings.Replace(plain, "default", "profile mq", 1) + key + "wrong", profile: "mq"},
 	} {
@@ -57,6 +54,26 @@ func TestAnUnusableCredentialsFileIsNamed(t *testing.T) {
 	config := mock(t, refuse(403, "SignatureDoesNotMatch"))
 	config.AccessKey, config.SecretKey = "", ""
 	wantError(t, Check(t.Context(), open(t, "s3://backups", config)), `the secret key (of profile "default" in /`)
+}
+
+func TestAMalformedCredentialsFileIsRefusedWithoutShowingIt(t *testing.T) {
+	const plain = "[default]\naws_access_key_id = key\naws_secret_access_key = " + secret
+	config := filepath.Join(t.TempDir(), "config")
+	must(t, os.WriteFile(config, []byte(plain), 0o600))
+	t.Setenv("AWS_CONFIG_FILE", config) // its keys must not be used instead
+	for name, text := range map[string]string{
+		"no equals sign":        strings.ReplaceAll(plain, "=", ""),
+		"an open section":       "[" + secret,
+		"an open quote":         strings.Replace(plain, secret, "`"+secret, 1),
+		"carriage returns":      strings.ReplaceAll(plain, "\n", "\r"),
+		"shell variables":       "export AWS_ACCESS_KEY_ID=key\nexport AWS_SECRET_ACCESS_KEY=" + secret,
+		"UTF-16 without a mark": strings.Join(strings.Split(plain, ""), "\x00") + "\x00",
+	} {
+		_, err := keysFrom(t, text, "")
+		if err == nil || !strings.Contains(err.Error(), "credentials is not an INI file in UTF-8") || strings.Contains(err.Error(), secret) {
+			t.Errorf("%s: got %v", name, err)
+		}
+	}
 }
 
 func TestAProfileMayNameAProgram(t *testing.T) {

@@ -3,34 +3,29 @@ package terminal
 import (
 	"strings"
 
-	"github.com/rivo/uniseg"
+	"github.com/charmbracelet/x/ansi"
 )
 
-// narrowest is the width that any character has room in, indented.
+// narrowest is the smallest width that has room for an indent and any character.
 const narrowest = 10
 
-// Fold returns text with lines that fit on the terminal: longer ones are cut between words, and go on a little further in.
-// For a pipe the text stays as it is, and so does one that has lines for programs, which must not be given to it.
+// Fold wraps text to the terminal's width, and leaves it unchanged for a pipe. Do not pass it lines that programs parse.
 func (t Terminal) Fold(text string) string { return Fold(text, t.Width()) }
 
-// Fold is that for a width, 0 for none.
+// Fold wraps text to a width, and indents continuation lines; 0 disables wrapping.
 func Fold(text string, width int) string {
 	if width < narrowest {
 		return text
 	}
-	var b strings.Builder
-	for line := range strings.Lines(text) {
-		line, end := strings.TrimSuffix(line, "\n"), strings.HasSuffix(line, "\n")
+	lines := strings.Split(text, "\n")
+	for i, line := range lines {
 		indent := len(line) - len(strings.TrimLeft(line, " ")) + 2
-		foldLine(&b, line, width, min(indent, width/2))
-		if end {
-			b.WriteByte('\n')
-		}
+		lines[i] = foldLine(line, width, min(indent, width/2))
 	}
-	return b.String()
+	return strings.Join(lines, "\n")
 }
 
-// FoldTable is Fold for a table, whose last column begins at one of the terminal's columns.
+// FoldTable is Fold for a table. Continuation lines start at last, the position of its last column.
 func FoldTable(text string, width, last int) string {
 	if width < narrowest {
 		return text
@@ -40,55 +35,24 @@ func FoldTable(text string, width, last int) string {
 	}
 	var b strings.Builder
 	for line := range strings.Lines(text) {
-		foldLine(&b, strings.TrimSuffix(line, "\n"), width, last)
-		b.WriteByte('\n')
+		b.WriteString(foldLine(strings.TrimSuffix(line, "\n"), width, last) + "\n")
 	}
 	return b.String()
 }
 
-// foldLine writes a line in pieces that fit, those behind the first indented. A word that is longer than a line is cut.
-func foldLine(b *strings.Builder, line string, width, indent int) {
-	for {
-		cut, next := cutAt(line, width)
-		b.WriteString(line[:cut])
-		if next >= len(line) {
-			return
-		}
-		line = strings.Repeat(" ", indent) + line[next:]
-		b.WriteByte('\n')
-	}
-}
+// hiddenHyphen replaces hyphens during ansi.Wrap, which would otherwise break flags and names at them.
+const hiddenHyphen = "\x1f"
 
-// cutAt returns where a line ends that has no more than so many columns, and where the next begins: behind the blanks
-// between two words, or in the midst of a word that does not fit alone. Escape sequences take no room.
-func cutAt(line string, width int) (cut, next int) {
-	columns, begun := 0, false
-	for at := 0; at < len(line); {
-		if line[at] == '\x1b' {
-			end := strings.IndexByte(line[at:], 'm')
-			if end < 0 {
-				break
-			}
-			at += end + 1
-			continue
-		}
-		char, _, wide, _ := uniseg.FirstGraphemeClusterInString(line[at:], -1)
-		if char == "\t" {
-			wide = 8 - columns%8
-		}
-		if char == " " && begun {
-			cut, next = at, at+len(line[at:])-len(strings.TrimLeft(line[at:], " "))
-			begun = false
-		} else if char != " " {
-			begun = true
-		}
-		if columns += wide; columns > width && char != " " {
-			if cut == 0 {
-				cut, next = at, at
-			}
-			return cut, next
-		}
-		at += len(char)
+// foldLine wraps one line with a hanging indent.
+func foldLine(line string, width, indent int) string {
+	hidden := strings.ReplaceAll(line, "-", hiddenHyphen)
+	first, _, wrapped := strings.Cut(ansi.Wrap(hidden, width, ""), "\n")
+	if !wrapped {
+		return line
 	}
-	return len(line), len(line)
+	if first == "" { // the line is indented, and its first word does not fit
+		first, _, _ = strings.Cut(ansi.Hardwrap(line, width, true), "\n")
+	}
+	rest := "\n" + ansi.Wrap(strings.TrimLeft(hidden[len(first):], " "), width-indent, "")
+	return line[:len(first)] + strings.NewReplacer("\n", "\n"+strings.Repeat(" ", indent), hiddenHyphen, "-").Replace(rest)
 }

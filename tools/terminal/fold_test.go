@@ -11,6 +11,8 @@ func TestLinesAreFoldedBetweenWords(t *testing.T) {
 		"a long word behind some": {"a 0123456789ab\n", "a\n  01234567\n  89ab\n"},
 		"colours take no room":    {Cyan.on("one") + " " + Cyan.on("two") + " six\n", Cyan.on("one") + " " + Cyan.on("two") + "\n  six\n"},
 		"wide characters":         {"漢字漢字漢字\n", "漢字漢字漢\n  字\n"},
+		"a flag stays whole":      {"to use --a-b\n", "to use\n  --a-b\n"},
+		"an indented long word":   {"  0123456789ab\n", "  01234567\n    89ab\n"},
 		"no end of line":          {"one two three", "one two\n  three"},
 		"blanks at the end":       {"0123456789   \n", "0123456789   \n"},
 	} {

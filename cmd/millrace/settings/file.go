@@ -40,7 +40,8 @@ func parse(name string, data []byte) (lines []line) {
 	rest := strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(textfile.Decode(data)))
 	for number := 1; rest != "" && len(lines) <= maxLines; number++ {
 		text, after, _ := strings.Cut(rest, "\n")
-		if text = strings.TrimSpace(text); text != "" && text[0] != '#' {
+		// Each of several joined files may have a byte-order mark.
+		if text = strings.TrimSpace(strings.TrimLeft(text, "\ufeff")); text != "" && text[0] != '#' {
 			l := line{file: name, number: number}
 			used := l.parse(text, after)
 			number += strings.Count(after[:used], "\n")
@@ -58,7 +59,7 @@ func (l *line) parse(text, following string) (used int) {
 		return 0
 	}
 	if strings.ContainsFunc(text, func(c rune) bool { return c != '\t' && unicode.IsControl(c) }) {
-		l.err = errors.New("contains control characters; this is not a text file")
+		l.err = errors.New("contains control characters; save the file as UTF-8 text")
 		return 0
 	}
 	uncommented, _, _ := strings.Cut(text, "#")

@@ -90,6 +90,7 @@ func TestAFileReadsTheSameHoweverItWasSaved(t *testing.T) {
 		"byte-order mark":      "\ufeff" + text,
 		"UTF-16":               wide(binary.LittleEndian, "\ufeff"+text),
 		"UTF-16, big-endian":   wide(binary.BigEndian, "\ufeff"+text),
+		"joined, with marks":   "\ufeff" + strings.Replace(text, "\n", "\n\ufeff", 2),
 		"CRLF":                 strings.ReplaceAll(text, "\n", "\r\n"),
 		"CR":                   strings.ReplaceAll(text, "\n", "\r"),
 		"no newline at end":    strings.TrimSuffix(text, "\n"),
@@ -110,6 +111,45 @@ func TestAFileReadsTheSameHoweverItWasSaved(t *testing.T) {
 				t.Errorf("%q, want %q; notes %q, error %v", got, want, notes, err)
 			}
 		})
+	}
+}
+
+// unreadable returns ASCII text in the forms that no parser accepts.
+func unreadable(text string) map[string]string {
+	pad := func(zeros string) string { return strings.Join(strings.Split(text, ""), zeros) + zeros }
+	return map[string]string{
+		"UTF-16LE without a mark": pad("\x00"),
+		"UTF-16BE without a mark": "\x00" + strings.TrimSuffix(pad("\x00"), "\x00"),
+		"UTF-32":                  "\xff\xfe\x00\x00" + pad("\x00\x00\x00"),
+		"Ctrl-Z":                  text + "\x1a",
+	}
+}
+
+func TestAFileInAnotherEncodingIsRefused(t *testing.T) {
+	for name, saved := range unreadable("# ours\nconnection_max = 7\n") {
+		if got, _, err := read(saved, nil); err == nil || !strings.Contains(err.Error(), "save the file as UTF-8") {
+			t.Errorf("%s: got %q and error %v", name, got, err)
+		}
+	}
+}
+
+func TestAPasswordFileIsReadExactlyOrRefused(t *testing.T) {
+	passwordOf := func(saved string) ([]settings.Setting, error) {
+		on := environment{"MILLRACE_DEFAULT_PASS_FILE": "password"}.machine()
+		on.Read = func(string) ([]byte, error) { return []byte(saved), nil }
+		return settings.FromSecretFiles(on)
+	}
+	for saved, want := range map[string]string{"\xfcb\n": "\xfcb", "\ufeff\xfcb": "\xfcb", "\xff\xfe\xfc\x00b\x00\r\x00\n\x00": "üb"} {
+		if got, err := passwordOf(saved); err != nil || len(got) != 1 || got[0].Value != want {
+			t.Errorf("%q: got %v and error %v", saved, got, err)
+		}
+	}
+	refused := unreadable("secret")
+	refused["half a character"], refused["two marks"] = "\xff\xfea\x00b", "\ufeff\ufeffsecret"
+	for name, saved := range refused {
+		if got, err := passwordOf(saved); err == nil || !strings.Contains(err.Error(), "save it as UTF-8") {
+			t.Errorf("%s: got %v and error %v", name, got, err)
+		}
 	}
 }
 

@@ -90,5 +90,9 @@ func (m Machine) readValue(name string) (string, error) {
 	if len(data) > longestValue {
 		return "", fmt.Errorf("%s is longer than %d bytes", name, longestValue)
 	}
-	return strings.TrimRight(string(textfile.Decode(data)), "\r\n"), err
+	value := strings.TrimRight(string(textfile.Decode(data)), "\r\n")
+	if strings.ContainsAny(value, "\x00\x1a\ufeff") || strings.Contains(value, "\ufffd") { // nobody could type such a password
+		return "", fmt.Errorf("%s contains control characters or damaged text; save it as UTF-8", name)
+	}
+	return value, err
 }

@@ -1,17 +1,60 @@
 package certfile
 
 import (
+	"bytes"
 	"crypto/x509"
 	"encoding/pem"
+	"errors"
 	"fmt"
+	"regexp"
 	"strings"
+
+	"github.com/millrace-mq/millrace/internal/sys/textfile"
 )
 
-// Certificates returns all certificates of a file, which are at least one. Its name is for errors, which are one line.
+// The types of PEM blocks.
+const (
+	Certificate = "CERTIFICATE"
+	privateKey  = "PRIVATE KEY"
+)
+
+// These patterns also match the boundaries of damaged blocks, which pem.Decode would skip without an error.
+var (
+	blockBegin = regexp.MustCompile(`-{0,5}BEGIN [A-Z0-9 ]*(?:CERTIFICATE|KEY|PKCS7)`)
+	blockEnd   = regexp.MustCompile(`END [A-Z0-9 ]*(?:CERTIFICATE|KEY|PKCS7)`)
+)
+
+// Blocks returns the PEM blocks of a file's certificates and keys, or none if the file is not PEM. Errors never quote the file.
+func Blocks(data []byte) ([]*pem.Block, error) {
+	text := textfile.Decode(data)
+	var blocks []*pem.Block
+	begins := append(blockBegin.FindAllIndex(text, -1), []int{len(text)})
+	for i, begin := range begins[:len(begins)-1] {
+		block, _ := pem.Decode(text[begin[0]:begins[i+1][0]])
+		if block == nil {
+			return nil, fmt.Errorf("line %d: the PEM block is damaged or incomplete; export it again", 1+bytes.Count(text[:begin[0]], []byte("\n")))
+		}
+		blocks = append(blocks, block)
+	}
+	// Without NUL bytes, the count includes blocks that were appended in another encoding, as by PowerShell's >>.
+	ends := len(blockEnd.FindAllIndex(bytes.ReplaceAll(data, []byte{0}, nil), -1))
+	if ends > len(blocks) || ends > 0 && bytes.IndexByte(text, 0) >= 0 {
+		return nil, errors.New("some of the file is not PEM in UTF-8, or lacks its BEGIN line; export it again")
+	}
+	return blocks, nil
+}
+
+// Certificates returns all certificates of a file, and fails if it has none.
 func Certificates(name string, data []byte) ([]*x509.Certificate, error) {
-	blocks, err := read(name, data)
+	blocks, err := Blocks(data)
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("%s: %w", name, err)
+	}
+	if len(blocks) == 0 {
+		if certificates, _ := x509.ParseCertificates(data); len(certificates) > 0 {
+			return certificates, nil
+		}
+		return nil, fmt.Errorf("%s holds no valid certificate in PEM or DER; convert a .pfx, .p12 or .p7b file with openssl pkcs12 or pkcs7", name)
 	}
 	var certificates []*x509.Certificate
 	for _, block := range blocks {
@@ -23,15 +66,25 @@ func Certificates(name string, data []byte) ([]*x509.Certificate, error) {
 			}
 			certificates = append(certificates, certificate)
 		case "TRUSTED CERTIFICATE":
-			return nil, fmt.Errorf("%s holds what only OpenSSL reads, a TRUSTED CERTIFICATE; convert it with openssl x509 -in %s", name, name)
-		case PKCS7:
-			return nil, fmt.Errorf("%s is PKCS #7, not PEM; convert it with openssl pkcs7 -print_certs -in %s, and -inform DER if it is no text", name, name)
+			return nil, fmt.Errorf("%s holds a TRUSTED CERTIFICATE, which only OpenSSL reads; convert it with openssl x509 -in %s", name, name)
+		case "PKCS7":
+			return nil, fmt.Errorf("%s is PKCS #7; convert it with openssl pkcs7 -print_certs -in %s", name, name)
 		}
 	}
 	if len(certificates) == 0 {
-		return nil, fmt.Errorf("%s holds no certificate in PEM, but %s", name, Named(blocks))
+		return nil, fmt.Errorf("%s holds no certificate in PEM, but %s", name, blocks[0].Type)
 	}
 	return certificates, nil
+}
+
+// Chain returns all certificates of a file as plain PEM, for tls.X509KeyPair.
+func Chain(name string, data []byte) ([]byte, error) {
+	certificates, err := Certificates(name, data)
+	var chain []byte
+	for _, c := range certificates {
+		chain = append(chain, pem.EncodeToMemory(&pem.Block{Type: Certificate, Bytes: c.Raw})...)
+	}
+	return chain, err
 }
 
 // Pool returns a pool of the given certificates.
@@ -43,30 +96,32 @@ func Pool(certificates []*x509.Certificate) *x509.CertPool {
 	return pool
 }
 
-// Key returns the first private key in a file, in PEM.
+// Key returns the first private key of a file as plain PEM, for tls.X509KeyPair.
 func Key(name string, data []byte) ([]byte, error) {
-	blocks, err := read(name, data)
-	if err != nil {
-		return nil, err
+	if isDERKey(data) {
+		return pem.EncodeToMemory(&pem.Block{Type: privateKey, Bytes: data}), nil
 	}
-	for _, block := range blocks {
-		switch {
-		case block.Type == EncryptedPrivateKey, strings.Contains(block.Headers["Proc-Type"], "ENCRYPTED"):
-			return nil, fmt.Errorf("%s is encrypted; decrypt it with openssl pkey -in %s", name, name)
-		case strings.HasSuffix(block.Type, PrivateKey):
-			return pem.EncodeToMemory(&pem.Block{Type: block.Type, Bytes: block.Bytes}), nil
-		}
-	}
-	return nil, fmt.Errorf("%s holds no private key in PEM, but %s", name, Named(blocks))
-}
-
-func read(name string, data []byte) ([]*pem.Block, error) {
-	blocks, err := Read(data)
+	blocks, err := Blocks(data)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
-	if len(blocks) == 1 && blocks[0].Type == PKCS12 {
-		return nil, fmt.Errorf("%s is PKCS #12 (.pfx, .p12), not PEM; convert it with openssl pkcs12 -nodes -in %s", name, name)
+	if len(blocks) == 0 {
+		return nil, fmt.Errorf("%s holds no unencrypted private key in PEM or DER; convert it with openssl pkey, or a .pfx or .p12 file with openssl pkcs12 -nodes", name)
 	}
-	return blocks, nil
+	for _, block := range blocks {
+		switch {
+		case block.Type == "ENCRYPTED "+privateKey, strings.Contains(block.Headers["Proc-Type"], "ENCRYPTED"):
+			return nil, fmt.Errorf("%s is encrypted; decrypt it with openssl pkey -in %s", name, name)
+		case strings.HasSuffix(block.Type, privateKey):
+			return pem.EncodeToMemory(&pem.Block{Type: block.Type, Bytes: block.Bytes}), nil
+		}
+	}
+	return nil, fmt.Errorf("%s holds no private key in PEM, but %s", name, blocks[0].Type)
+}
+
+func isDERKey(data []byte) bool {
+	_, pkcs8 := x509.ParsePKCS8PrivateKey(data)
+	_, pkcs1 := x509.ParsePKCS1PrivateKey(data)
+	_, sec1 := x509.ParseECPrivateKey(data)
+	return pkcs8 == nil || pkcs1 == nil || sec1 == nil
 }

@@ -2,7 +2,10 @@ package textfile_test
 
 import (
 	"encoding/binary"
+	"io"
+	"strings"
 	"testing"
+	"testing/iotest"
 	"unicode/utf16"
 
 	"github.com/millrace-mq/millrace/internal/sys/textfile"
@@ -16,41 +19,26 @@ func inUTF16(order binary.AppendByteOrder, text string) string {
 	return string(data)
 }
 
-func inUTF32(order binary.AppendByteOrder, text string) string {
-	var data []byte
-	for _, c := range text {
-		data = order.AppendUint32(data, uint32(c))
+func wantText(t *testing.T, data, want string) {
+	t.Helper()
+	if got := string(textfile.Decode([]byte(data))); got != want {
+		t.Errorf("Decode(%q) = %q, want %q", data, got, want)
 	}
-	return string(data)
+	if got, err := io.ReadAll(textfile.NewReader(iotest.OneByteReader(strings.NewReader(data)))); err != nil || string(got) != want {
+		t.Errorf("NewReader(%q) gives %q and error %v, want %q", data, got, err, want)
+	}
 }
 
-func TestTextIsReadHoweverItWasSaved(t *testing.T) {
+func TestMarkedTextIsConverted(t *testing.T) {
 	const text = "{\"name\": \"münchen ☂ 🐇\"}\r\n"
-	for name, data := range map[string]string{
-		"plain":                   text,
-		"with a mark":             "\ufeff" + text,
-		"with two marks":          "\ufeff\ufeff" + text,
-		"ended by copy":           text + "\x1a",
-		"UTF-16":                  inUTF16(binary.LittleEndian, "\ufeff"+text),
-		"UTF-16, big-endian":      inUTF16(binary.BigEndian, "\ufeff"+text),
-		"UTF-16 without a mark":   inUTF16(binary.LittleEndian, text),
-		"UTF-16BE without a mark": inUTF16(binary.BigEndian, text),
-		"UTF-8 with a wrong mark": "\xfe\xff" + text,
-		"UTF-16 and an odd byte":  inUTF16(binary.LittleEndian, "\ufeff"+text) + "\x1a",
-		"UTF-32":                  inUTF32(binary.LittleEndian, "\ufeff"+text),
-		"UTF-32BE":                inUTF32(binary.BigEndian, "\ufeff"+text),
-		"UTF-32 without a mark":   inUTF32(binary.LittleEndian, text),
-	} {
-		if got := string(textfile.Decode([]byte(data))); got != text {
-			t.Errorf("%s: got %q", name, got)
-		}
+	for _, data := range []string{"\ufeff" + text, inUTF16(binary.LittleEndian, "\ufeff"+text), inUTF16(binary.BigEndian, "\ufeff"+text)} {
+		wantText(t, data, text)
 	}
 }
 
-func TestWhatIsNotMarkedIsNotGuessed(t *testing.T) {
-	for _, data := range []string{"", "{", "{}", "{\"a\":\"\xfc\"}", "\x00", "\x00\x00\x00\x00{"} {
-		if got := string(textfile.Decode([]byte(data))); got != data && data != "\x00" {
-			t.Errorf("%q became %q", data, got)
-		}
+func TestOtherBytesReachTheParserUnchanged(t *testing.T) {
+	for _, data := range []string{"", "{", "{}", "{\"a\":\"\xfc\"}", "{\x00}\x00", "\x00\x00\xfe\xff\x00\x00\x00{", "a\x1a"} {
+		wantText(t, data, data)
+		wantText(t, "\ufeff"+data, data)
 	}
 }

@@ -57,7 +57,7 @@ func verifyChain(chain []*x509.Certificate, roots *x509.CertPool) error {
 }
 
 func readKeyPair(certFile, keyFile string) (tls.Certificate, error) {
-	chain, err := readPEM(certFile, func(_ string, data []byte) ([]byte, error) { return data, nil })
+	chain, err := readPEM(certFile, certfile.Chain)
 	if err != nil {
 		return tls.Certificate{}, err
 	}

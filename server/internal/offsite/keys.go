@@ -57,7 +57,7 @@ func ReadKeys(path string) (Keys, error) {
 		}
 		secret := decodeKey(line)
 		if secret == nil {
-			return nil, fmt.Errorf("key file %s: line %d is not a key of %d bytes in hex or base64; %s", path, i+1, keyBytes, keyAdvice)
+			return nil, fmt.Errorf("key file %s: line %d is not a key of %d bytes in hex or base64, saved as UTF-8; %s", path, i+1, keyBytes, keyAdvice)
 		}
 		k, err := newKey(secret)
 		if err != nil {

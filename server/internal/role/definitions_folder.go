@@ -41,7 +41,7 @@ func (r *fileVersion) load(path string, logger *slog.Logger) (err error) {
 			return err
 		}
 		if filepath.Ext(name) != ".json" && !bytes.HasPrefix(bytes.TrimSpace(textfile.Decode(text)), []byte("{")) {
-			logger.Warn("definitions: skipped a file that is not JSON", "file", name)
+			logger.Warn("definitions: skipped a file that is not JSON in UTF-8", "file", name)
 			continue
 		}
 		r.Files = append(r.Files, definitionsText{entry.Name(), text})

@@ -82,13 +82,15 @@ func (r *JSON) object() (node, error) {
 			return object, r.explain(err)
 		}
 		_, err := p.ReadToken()
-		_, malformed := errors.AsType[*jsontext.SyntacticError](err)
+		bad, malformed := errors.AsType[*jsontext.SyntacticError](err)
 		switch {
 		case err == io.EOF:
 			return node{}, err
 		case err != nil && (!malformed || p.StackDepth() > 0):
 			return node{}, r.explain(err)
-		case err != nil || kind != '[' && kind != ']':
+		case err != nil:
+			return node{}, At(r.message.Line, fmt.Errorf("%w: %w", bad.Err, ErrNotJSON))
+		case kind != '[' && kind != ']':
 			return node{}, At(r.message.Line, ErrNotJSON)
 		}
 	}

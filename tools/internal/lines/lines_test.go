@@ -224,14 +224,38 @@ func TestLayoutsGiveTheSameMessages(t *testing.T) {
 		}
 	}
 	for _, text := range []string{
-		"\ufeff{\"body\":\"a\"}\r\n\r\n{\"body\":\"b\"}\r\n\x1a",
+		"\ufeff{\"body\":\"a\"}\r\n\r\n{\"body\":\"b\"}\r\n",
 		`[{"body":"a","json":null}, {"payload":"Yg==","payload_encoding":"base64"}]`,
 		`{"kind":"queue"}{"body":"a"}{"lsn":1,"kind":"settle","body":"edited"}{"lsn":2,"kind":"transaction","size":4,"body":"held"}{"body":"b"}{"kind":"end"}`,
 	} {
 		want(text, NewJSON(strings.NewReader(text)))
 	}
-	for _, text := range []string{"a\n \t\nb", "\ufeffa\r\n\r\n\ufeffb\r\n\x1a", "a\rb\r", "\xff\xfea\x00\r\x00\n\x00b\x00"} {
+	for _, text := range []string{"a\n \t\nb", "\ufeffa\r\n\r\n\ufeffb\r\n", "a\rb\r", "\xff\xfea\x00\r\x00\n\x00b\x00"} {
 		want(text, NewPlain(strings.NewReader(text)))
+	}
+}
+
+func TestOtherEncodingsAreRefused(t *testing.T) {
+	for text, want := range map[string]struct{ json, plain string }{
+		"{\x00}\x00":                    {`'\x00'`, "line 1: it has a NUL"},
+		"\x00{\x00}":                    {`'\x00'`, "line 1: it has a NUL"},
+		"\xff\xfe\x00\x00{\x00\x00\x00": {`'\x00'`, "line 1: it has a NUL"},
+		"{\"body\":\"a\"}\r\n\x1a":      {`line 2: invalid character '\x1a'`, "line 2: it has a NUL or Ctrl-Z"},
+		"\xff\xfe{\x00}":                {"malformed JSON", "line 1: the input ends in the middle of a character"},
+	} {
+		if _, err := bodiesOf(NewJSON(strings.NewReader(text))); !strings.Contains(err.Error(), want.json) {
+			t.Errorf("%q as JSON: %v", text, err)
+		}
+		if _, err := bodiesOf(NewPlain(strings.NewReader(text))); !strings.Contains(err.Error(), want.plain) {
+			t.Errorf("%q as plain lines: %v", text, err)
+		}
+	}
+}
+
+func TestALongFirstLineKeepsItsCR(t *testing.T) {
+	line := "a\r" + strings.Repeat("b", 10_000)
+	if got, err := bodiesOf(NewPlain(strings.NewReader(line + "\n"))); err != io.EOF || !slices.Equal(got, []string{line}) {
+		t.Errorf("got %d bodies, %v", len(got), err)
 	}
 }
 

@@ -41,10 +41,11 @@ func TestKeyFilesAreReadAsPeopleSaveThem(t *testing.T) {
 		{"JWK set with a mark and space", "\ufeff\r\n " + set, ""},
 		{"one JWK", set[len(`{"keys":[`) : len(set)-len("]}")], ""},
 		{"keys of other kinds among them", strings.Replace(set, "[", `[{"kty":"new"},`+symmetric+",", 1), ""},
-		{"symmetric keys only", `{"keys":[` + symmetric + `]}`, "no public key found; expected PEM or a JWK set"},
+		{"symmetric keys only", `{"keys":[` + symmetric + `]}`, "no public key found; expected PEM or a JWK set in UTF-8"},
 		{"private key", string(pem.EncodeToMemory(&pem.Block{Type: "EC PRIVATE KEY", Bytes: private})), "contains a private key; use the public key instead"},
-		{"half a set", set[:len(set)/2], "not a JWK set"},
-		{"nothing", "", "no public key found; expected PEM or a JWK set"},
+		{"a damaged second key", public + public[:60], "line 5: the PEM block is damaged or incomplete; export it again"},
+		{"half a set", set[:len(set)/2], "not a JWK set in UTF-8"},
+		{"nothing", "", "no public key found; expected PEM or a JWK set in UTF-8"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			file := write(t, []byte(test.text))

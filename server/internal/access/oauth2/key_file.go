@@ -7,7 +7,6 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"io"
@@ -124,14 +123,13 @@ func parseKeys(from string, data []byte) ([]jose.JSONWebKey, error) {
 	if len(data) > maxKeyBytes {
 		return nil, fmt.Errorf("%s: larger than %d MiB", from, maxKeyBytes>>20)
 	}
-	data = bytes.TrimSpace(textfile.Decode(data))
 	read := parsePEM
-	if bytes.HasPrefix(data, []byte("{")) {
-		read = parseSet
+	if text := bytes.TrimSpace(textfile.Decode(data)); bytes.HasPrefix(text, []byte("{")) {
+		read, data = parseSet, text
 	}
 	keys, err := read(data)
 	if err == nil && len(keys) == 0 {
-		err = errors.New("no public key found; expected PEM or a JWK set")
+		err = errors.New("no public key found; expected PEM or a JWK set in UTF-8")
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", from, err)
@@ -140,11 +138,11 @@ func parseKeys(from string, data []byte) ([]jose.JSONWebKey, error) {
 }
 
 func parsePEM(data []byte) (keys []jose.JSONWebKey, err error) {
-	for {
-		var block *pem.Block
-		if block, data = pem.Decode(data); block == nil {
-			return keys, nil
-		}
+	blocks, err := certfile.Blocks(data)
+	if err != nil {
+		return nil, err
+	}
+	for _, block := range blocks {
 		var key any
 		switch {
 		case block.Type == "PUBLIC KEY":
@@ -168,6 +166,7 @@ func parsePEM(data []byte) (keys []jose.JSONWebKey, err error) {
 			keys = append(keys, one)
 		}
 	}
+	return keys, nil
 }
 
 // parseSet skips symmetric keys and unknown key types.
@@ -176,7 +175,7 @@ func parseSet(data []byte) (keys []jose.JSONWebKey, err error) {
 		Keys []json.RawMessage `json:"keys"`
 	}
 	if err := json.Unmarshal(data, &set); err != nil {
-		return nil, errors.New("not a JWK set")
+		return nil, errors.New("not a JWK set in UTF-8")
 	}
 	if set.Keys == nil { // a single key, not a set
 		set.Keys = []json.RawMessage{data}

@@ -58,7 +58,7 @@ func parseSecrets(data []byte) ([][]byte, error) {
 		}
 		// Random bytes may contain line ends, which would split them into short secrets.
 		if !utf8.Valid(line) || bytes.ContainsFunc(line, unicode.IsControl) {
-			return nil, errors.New("a secret must be printable text")
+			return nil, errors.New("a secret must be printable text in UTF-8")
 		}
 		secrets = append(secrets, bytes.Trim(line, `"'`))
 	}

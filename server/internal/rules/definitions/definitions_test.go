@@ -129,12 +129,22 @@ func TestFilesAreReadHoweverTheyWereSaved(t *testing.T) {
 	for _, c := range text {
 		wide += string([]byte{byte(c), byte(c >> 8)})
 	}
-	for _, file := range []string{text, "\ufeff" + text, text + "\x1a", wide, wide[2:]} {
+	for _, file := range []string{text, "\ufeff" + text, wide} {
 		d, err := definitions.Parse("d.json", []byte(file))
 		if err != nil {
 			t.Errorf("%.20q: %v", file, err)
 		} else if u := d.Users[0]; u.Name != "zoë" || u.Password != "☂" {
 			t.Errorf("%.20q: got user %q with password %q", file, u.Name, u.Password)
+		}
+	}
+	for file, want := range map[string]string{
+		text + "\x1a": `d.json:3:1: invalid JSON: invalid character '\x1a'`,
+		wide[2:]:      "the file is not UTF-8",
+		"{\x00}\x00":  `d.json:1:2: invalid JSON: invalid character '\x00'`,
+		"\xff\xfe\x00\x00{\x00\x00\x00}\x00\x00\x00": `d.json:1:1: invalid JSON: invalid character '\x00'`,
+	} {
+		if _, err := definitions.Parse("d.json", []byte(file)); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%.20q: got %v, want %s", file, err, want)
 		}
 	}
 }

@@ -9,7 +9,7 @@
 //	if err != nil { … } // *Faults: definitions.json:12:7: queues[3].arguments.x-message-ttl: …
 //	err = b.ApplyDefinitions(d, previous)
 //
-// A file may use any Unicode encoding, with or without a byte-order mark. As in RabbitMQ, whole numbers become longs and
+// A file is UTF-8, or UTF-16 with a byte-order mark. As in RabbitMQ, whole numbers become longs and
 // other numbers doubles. A null means the key is absent, except in arguments, where it is not allowed. Missing flags
 // default to durable, not auto-delete and not internal.
 //
