@@ -125,7 +125,7 @@ func TestContradictionsInTheStoreAreDamage(t *testing.T) {
 			}
 			put(appendMetaKey(nil, levelID{queue: 1}), appendMeta(nil, v.meta))
 			put(appendChunkKey(nil, levelID{queue: 1}, kindDirectory, 1), appendDirectory(nil, &v.dir))
-			put(appendChunkKey(nil, levelID{queue: 1}, kindEntries, 1), appendEntries(nil, v.entries, true))
+			put(appendChunkKey(nil, levelID{queue: 1}, kindEntries, 1), appendEntries(nil, v.entries))
 			put(appendChunkKey(nil, levelID{queue: 1}, kindBitmaps, 1), appendBitmaps(nil, v.bits))
 			q, err := s.LoadQueue(1)
 			if err == nil {
@@ -163,7 +163,7 @@ func TestKeysThatBelongToNothingAreReported(t *testing.T) {
 		if faults := s.Check(); len(faults) > 0 {
 			t.Fatal(faults)
 		}
-		value := sealValue(key, append(beginValue(nil), appendEntries(nil, slots{base: 1, entries: []entry{{0, 1}}}, true)...))
+		value := sealValue(key, append(beginValue(nil), appendEntries(nil, slots{base: 1, entries: []entry{{0, 1}}})...))
 		if err := pebbleOf(s).Set(key, value, pebble.NoSync); err != nil {
 			t.Fatal(err)
 		}

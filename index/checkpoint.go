@@ -16,10 +16,6 @@ import (
 // It must visit every queue for which Dirty reports true. A failed Commit does no
 // harm: the next checkpoint stores the same changes. One goroutine uses it at a time.
 type Checkpoint struct {
-	// Compact lets the checkpoint append to stored chunks, and use a shorter encoding. Set it before the first Queue, unless a version
-	// that cannot read those may get a copy of the view.
-	Compact bool
-
 	store      *Store
 	generation uint64
 	dropped    []segment.QueueID
@@ -187,7 +183,7 @@ func (c *Checkpoint) chunk(from *chunk, committed uint64) {
 	}
 	if p.entries != nil && (again || from.savedN != from.n) {
 		to.entries = p.entries[:from.n:from.n]
-		if c.Compact && !again && from.n > leastAppendedTo && from.n < chunkSlots { // a full chunk is written once more, in one piece
+		if !again && from.n > leastAppendedTo && from.n < chunkSlots { // a full chunk is written once more, in one piece
 			to.storedBefore = from.savedN
 		}
 		if from.leastDeadline != noDeadline {
@@ -388,10 +384,10 @@ func (c *Checkpoint) encodeChunk(batch batchWriter, put func([]byte), id levelID
 		c.key = appendChunkKey(c.key[:0], id, kindEntries, from.number)
 		all := slots{from.base, from.entries, from.deadlines, from.waits, from.keys, from.keyRule, from.bundles}
 		if from.storedBefore > 0 {
-			c.value = sealTail(appendEntries(c.value[:0], all.from(int(from.storedBefore)), true))
+			c.value = sealTail(appendEntries(c.value[:0], all.from(int(from.storedBefore))))
 			err = batch.Merge(c.key, c.value, nil)
 		} else {
-			c.value = appendEntries(beginValue(c.value), all, c.Compact)
+			c.value = appendEntries(beginValue(c.value), all)
 			put(c.key)
 		}
 	}

@@ -94,10 +94,10 @@ func joined[T any](column []T, n int, tail []T, more int) []T {
 	return column
 }
 
-// appendEntries encodes the entries of a chunk. Versions before [Checkpoint.Compact] cannot read the compact form.
-func appendEntries(dst []byte, s slots, compact bool) []byte {
+// appendEntries encodes the entries of a chunk.
+func appendEntries(dst []byte, s slots) []byte {
 	flags := uint64(0)
-	if n := len(s.entries); compact && int(s.entries[n-1].delta) == n-1 {
+	if n := len(s.entries); int(s.entries[n-1].delta) == n-1 {
 		flags |= flagConsecutive
 	}
 	if s.deadlines != nil {

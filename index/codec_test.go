@@ -36,18 +36,27 @@ func TestEntriesSurviveEncoding(t *testing.T) {
 		"extreme deadlines": {entries: three, deadlines: []int64{noDeadline - 1, 1, noDeadline - 1}},
 	} {
 		s.base = 5
-		got, err := decodeEntries(testKey, appendEntries(nil, s, true))
+		got, err := decodeEntries(testKey, appendEntries(nil, s))
 		if err != nil || !got.equal(s) {
 			t.Errorf("%s: got %+v, %v", name, got, err)
 		}
 		if n := len(s.entries) / 2; n > 0 {
 			head := slots{base: s.base, entries: s.entries[:n], deadlines: s.deadlines[:min(n, len(s.deadlines))]}
-			value := sealValue(testKey, appendEntries(beginValue(nil), head, false))
-			payload, err := openValue(testKey, append(value, sealTail(appendEntries(nil, s.from(n), true))...))
+			value := sealValue(testKey, appendEntries(beginValue(nil), head))
+			payload, err := openValue(testKey, append(value, sealTail(appendEntries(nil, s.from(n)))...))
 			if got, decodeErr := decodeEntries(testKey, payload); err != nil || decodeErr != nil || !got.equal(s) {
 				t.Errorf("%s in two parts: got %+v, %v, %v", name, got, err, decodeErr)
 			}
 		}
+	}
+}
+
+// Older releases stored the distances of consecutive entries too.
+func TestConsecutiveEntriesWithDistancesAreRead(t *testing.T) {
+	t.Parallel()
+	want := slots{base: 5, entries: []entry{{0, 10}, {1, 10}, {2, 11}}}
+	if got, err := decodeEntries(testKey, []byte{5, 3, 0, 10, 1, 0, 1, 2}); err != nil || !got.equal(want) {
+		t.Errorf("got %+v, %v", got, err)
 	}
 }
 
@@ -58,7 +67,7 @@ func TestEqualTimesToLiveTakeOneByteAnEntry(t *testing.T) {
 		s.entries[i] = entry{delta: uint32(i), size: 1000}
 		s.deadlines[i] = 1_700_000_000_000 + int64(i/10)
 	}
-	if n := len(appendEntries(nil, s, true)); n > 2*chunkSlots+24 {
+	if n := len(appendEntries(nil, s)); n > 2*chunkSlots+24 {
 		t.Errorf("%d bytes for %d entries", n, chunkSlots)
 	}
 }
@@ -95,7 +104,7 @@ func TestEqualSizesInSequenceTakeTwoBytesAnEntry(t *testing.T) {
 	for i := range entries {
 		entries[i] = entry{delta: uint32(i), size: 1000}
 	}
-	if n := len(appendEntries(nil, slots{base: 1 << 40, entries: entries}, true)); n > 2*chunkSlots+16 {
+	if n := len(appendEntries(nil, slots{base: 1 << 40, entries: entries})); n > 2*chunkSlots+16 {
 		t.Errorf("%d bytes for %d entries", n, chunkSlots)
 	}
 }
@@ -151,8 +160,8 @@ func TestKeysSortByNumberAndParse(t *testing.T) {
 }
 
 func FuzzEntries(f *testing.F) {
-	f.Add(appendEntries(nil, slots{base: 1, entries: []entry{{0, 10}, {1, 10}, {500, 0}}}, true))
-	f.Add(appendEntries(nil, slots{base: 1, entries: []entry{{0, 1}, {1, 1}}, deadlines: []int64{0, 99}}, true))
+	f.Add(appendEntries(nil, slots{base: 1, entries: []entry{{0, 10}, {1, 10}, {500, 0}}}))
+	f.Add(appendEntries(nil, slots{base: 1, entries: []entry{{0, 1}, {1, 1}}, deadlines: []int64{0, 99}}))
 	f.Add([]byte{1, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1, 0}) // 2^64-1 entries
 	f.Add([]byte{1, 0x80, 0x20, 1, 1, 1, 1})                                     // 4096 entries, three bytes
 	f.Add([]byte{1, 2, 0, 0, 0, 0})                                              // LSN does not grow
@@ -164,7 +173,7 @@ func FuzzEntries(f *testing.F) {
 			}
 			return
 		}
-		again, err := decodeEntries(testKey, appendEntries(nil, got, true))
+		again, err := decodeEntries(testKey, appendEntries(nil, got))
 		if err != nil || !again.equal(got) {
 			t.Errorf("round trip: %v", err)
 		}
@@ -242,7 +251,7 @@ func FuzzValue(f *testing.F) {
 // FuzzStoredQueue gives a queue values whose checksums are right and whose contents
 // are anything: what loads must be sound, what is not must be reported.
 func FuzzStoredQueue(f *testing.F) {
-	entries := appendEntries(nil, slots{base: 10, entries: []entry{{0, 5}, {1, 6}, {2, 7}}, deadlines: []int64{3, 0, 9}}, true)
+	entries := appendEntries(nil, slots{base: 10, entries: []entry{{0, 5}, {1, 6}, {2, 7}}, deadlines: []int64{3, 0, 9}})
 	bits := appendBitmaps(nil, bitmaps{n: 3, live: []uint64{6}, transient: []uint64{2}, returns: []returned{{2, 4}}})
 	dir := appendDirectory(nil, &chunkImage{
 		base: 10, last: 12, lowest: 11, n: 3, live: 2, transient: 1, liveBytes: 13, leastDeadline: 9, hasBitmaps: true,

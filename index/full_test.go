@@ -42,7 +42,6 @@ func (b *busy) checkpoint() error {
 		}
 	}
 	c := b.store.Checkpoint()
-	c.Compact = true
 	c.Queue(b.queue)
 	if err := c.Commit(b.next); err != nil {
 		return err

@@ -69,7 +69,6 @@ func (m *insertModel) settle() {
 func (m *insertModel) checkpoint() (err error) {
 	for range 2 { // the second pages everything out
 		c := m.store.Checkpoint()
-		c.Compact = true
 		c.Queue(m.q)
 		err = errors.Join(err, c.Commit(m.q.Last()))
 	}

@@ -364,7 +364,6 @@ func (m *machine) Horizon(t *rapid.T) {
 // Checkpoint is fuzzy: queues work on after one was copied.
 func (m *machine) Checkpoint(t *rapid.T) {
 	c, mark := m.store.Checkpoint(), m.last
-	c.Compact = rapid.IntRange(0, 7).Draw(t, "layout") > 0
 	abandon := rapid.IntRange(0, 3).Draw(t, "abandon") == 0
 	for i, q := range m.queues {
 		c.Queue(q)
@@ -392,7 +391,6 @@ func (m *machine) Checkpoint(t *rapid.T) {
 
 func (m *machine) CleanRestart(t *rapid.T) {
 	c := m.store.Checkpoint()
-	c.Compact = true
 	for i, q := range m.queues {
 		c.Queue(q)
 		m.models[i].stored = m.models[i].pasts()

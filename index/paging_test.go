@@ -296,7 +296,7 @@ func TestUnreadableChunkStopsTheQueueWithItsError(t *testing.T) {
 			}
 		},
 		"of another chunk": func(t *testing.T, s *Store, key []byte) {
-			value := sealValue(key, append(beginValue(nil), appendEntries(nil, slots{base: 9, entries: []entry{{0, 1}}}, true)...))
+			value := sealValue(key, append(beginValue(nil), appendEntries(nil, slots{base: 9, entries: []entry{{0, 1}}})...))
 			if err := pebbleOf(s).Set(key, value, pebble.NoSync); err != nil {
 				t.Fatal(err)
 			}

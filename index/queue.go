@@ -443,20 +443,6 @@ func (q *Queue) Find(lsn segment.LSN) (Position, bool) {
 	return c.position(slot), true
 }
 
-// FindReady returns the entry with the given LSN if it is ready, and leaves it so.
-func (q *Queue) FindReady(lsn segment.LSN) (e Entry, ok bool) {
-	p, ok := q.Find(lsn)
-	if !ok {
-		return e, false
-	}
-	c, slot := q.locate(p)
-	if c == nil || !testBit(c.page.ready, slot) {
-		return e, false
-	}
-	q.read(&e, c, slot)
-	return e, true
-}
-
 // locate returns the loaded chunk and the slot of a position, or nil.
 func (q *Queue) locate(p Position) (*chunk, int) {
 	number, slot := uint64(p)>>chunkShift, int(p&chunkMask)

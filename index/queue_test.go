@@ -49,7 +49,6 @@ func fill(q *Queue, from, n int) {
 func checkpoint(t testing.TB, s *Store, mark segment.LSN, queues ...*Queue) {
 	t.Helper()
 	c := s.Checkpoint()
-	c.Compact = true
 	for _, q := range queues {
 		c.Queue(q)
 	}

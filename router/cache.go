@@ -2,7 +2,6 @@ package router
 
 import (
 	"hash/maphash"
-	"math/rand/v2"
 	"slices"
 )
 
@@ -89,9 +88,6 @@ type slot[Q comparable] struct {
 func NewCache[Q comparable](r *Router[Q]) *Cache[Q] {
 	return &Cache[Q]{router: r, seed: maphash.MakeSeed()}
 }
-
-// SetRandom gives the source that the cache's Scratch draws from; it is the cache's from then on.
-func (c *Cache[Q]) SetRandom(source rand.Source) { c.scratch.Random = source }
 
 // Lookup answers from memory, without any lock. If it cannot, Route can.
 func (c *Cache[Q]) Lookup(m *Message) (Decision[Q], bool) {

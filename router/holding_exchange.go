@@ -13,11 +13,6 @@ type HoldingExchange struct {
 	fingerprint uint64
 }
 
-// Keeper is an exchange that keeps messages.
-//
-// Deprecated: use [HoldingExchange].
-type Keeper = HoldingExchange
-
 // Kept lists the exchanges on a message's way that hold it.
 type Kept struct {
 	// Delayed are the x-delayed-message exchanges that hold the message until it is due. They have not routed it yet. When

@@ -2,7 +2,6 @@ package router
 
 import (
 	"iter"
-	"maps"
 	"slices"
 )
 
@@ -38,15 +37,6 @@ func (r *Router[Q]) Queues() iter.Seq2[string, Q] { return r.listed.Queues() }
 // several from an x-consistent-hash exchange to one destination, the one that counts comes first. A
 // router that is given them in this order routes as this one.
 func (r *Router[Q]) Bindings() iter.Seq[Binding] { return r.listed.Bindings() }
-
-// BindingsFrom lists the bindings with this exchange as source, in the order of Bindings.
-func (r *Router[Q]) BindingsFrom(exchange string) iter.Seq[Binding] {
-	x, ok := r.exchanges[exchange]
-	if !ok {
-		return func(func(Binding) bool) {}
-	}
-	return sorted(maps.Values(x.bindings))
-}
 
 // BindingsTo lists the bindings that lead to a queue or an exchange, in the order of Bindings.
 func (r *Router[Q]) BindingsTo(kind Kind, name string) iter.Seq[Binding] {

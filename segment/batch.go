@@ -179,14 +179,6 @@ func (b *Batch) EndPublish() {
 	b.end()
 }
 
-// AbortPublish takes the open publish back as if it had never begun (its set may stay in Sets,
-// which is harmless).
-func (b *Batch) AbortPublish() {
-	if b.open != 0 {
-		b.buf, b.open = b.buf[:b.open], 0
-	}
-}
-
 // AppendSettle adds a settle record: the entries of q within ranges are gone. Ranges keep their
 // order; each needs 1 <= From <= To.
 func (b *Batch) AppendSettle(time int64, vhost uint32, q QueueID, reason SettleReason, ranges []Range) {

@@ -115,20 +115,6 @@ func TestBuilderRefusesWhatCannotBeWritten(t *testing.T) {
 	}
 }
 
-func TestAbortedPublishLeavesNoTrace(t *testing.T) {
-	var with, without Batch
-	publish(&with, "kept", 1)
-	with.BeginPublish(PublishHead{Keys: testKeys, BodySize: 100})
-	with.AppendBody([]byte("part"))
-	with.AbortPublish()
-	publish(&with, "too", 1)
-	publish(&without, "kept", 1)
-	publish(&without, "too", 1)
-	if with.Err() != nil || !bytes.Equal(with.Seal(1, 2, 3, 0), without.Seal(1, 2, 3, 0)) {
-		t.Fatalf("aborted publish changed the batch: %v", with.Err())
-	}
-}
-
 func TestABatchCanBeSealedAgain(t *testing.T) {
 	b := batchOf("one", "two")
 	b.Seal(5, 6, 7, 0)

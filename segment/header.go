@@ -21,11 +21,6 @@ const FeatureOld uint64 = 1 << 0
 // messages for removed.
 const FeatureSettleReferences uint64 = 1 << 1
 
-// FeatureTakers is the feature bit of settles with references.
-//
-// Deprecated: use [FeatureSettleReferences].
-const FeatureTakers = FeatureSettleReferences
-
 // FeatureContinues is the required feature bit of a file, of either kind, that does not begin with a topology snapshot although the log
 // has them. It needs the snapshot of an older file, which must not be removed before this one. A writer that does not know the bit
 // would remove it.

@@ -148,29 +148,9 @@ func (m *Mapping) Release() {
 	}
 }
 
-// ReleaseLast gives the caller's lease back only when it is the last, and unmaps then; true means that no goroutine can read
-// the memory any more, so the file's bytes may be reused. It is not for a Mapping in a cache.
-func (m *Mapping) ReleaseLast() bool {
-	if !m.leases.CompareAndSwap(1, 0) {
-		return false
-	}
-	m.unmap()
-	return true
-}
-
 // ReleasePages gives pages that were read back to the kernel, so that they no longer count as the process's memory. They stay in the
 // kernel's cache while it has room, and are mapped again when they are read. The caller has a lease; others may read meanwhile.
 func (m *Mapping) ReleasePages() error { return unix.Madvise(m.data, unix.MADV_DONTNEED) }
-
-// BringIn reads a part from the disk unless the kernel has all of it, and reports whether it had to. from is a multiple of the page size.
-// What fails here shows when the bytes are read, and before Linux 5.14 it reads nothing. The caller has a lease.
-func (m *Mapping) BringIn(from, to int64) (missed bool) {
-	if m.Cached(from, to) {
-		return false
-	}
-	m.Populate(from, to)
-	return true
-}
 
 // Populate waits for the pages of a part, and maps them. from is a multiple of the page size. The caller must hold a lease.
 func (m *Mapping) Populate(from, to int64) { populate(m.part(from, to)) }
@@ -182,11 +162,6 @@ func (m *Mapping) part(from, to int64) []byte {
 	size := int64(len(m.data))
 	return m.data[min(from, size):min(to, size)]
 }
-
-// Cool releases pages.
-//
-// Deprecated: use [Mapping.ReleasePages].
-func (m *Mapping) Cool() error { return m.ReleasePages() }
 
 // ReadAhead turns the kernel's read-ahead for this mapping on or off. It is on by default, and affects all readers.
 func (m *Mapping) ReadAhead(on bool) error {

@@ -30,11 +30,6 @@ const (
 	KindErased           Kind = 13
 )
 
-// KindCatalogue is the kind of topology snapshots.
-//
-// Deprecated: use [KindTopologySnapshot].
-const KindCatalogue = KindTopologySnapshot
-
 // String returns the kind's name as the tools print it.
 func (k Kind) String() string {
 	switch k {

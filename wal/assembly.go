@@ -36,14 +36,9 @@ type assemblySlot struct {
 	minSynced, maxSynced segment.LSN
 }
 
-// Assemble begins a log in dir that will have the named files, which are sorted. The files that dir has already must have the [Fingerprint]
-// of their originals. Assemble reads them, and removes those that are damaged or out of order.
-func Assemble(ctx context.Context, dir string, names []string) (*Assembly, error) {
-	return (*Heads)(nil).Assemble(ctx, dir, names)
-}
-
-// Assemble is like [Assemble], but does not read the files that h knows. They were part of the member's log, and the scrubber goes on
-// checking them.
+// Assemble begins a log in dir that will have the named files, which are sorted. The files that dir has already must have the
+// [Contents.Fingerprint] of their originals. Assemble reads them, and removes those that are damaged or out of order. It does not read
+// the files that h knows: they were part of the member's log, and the scrubber goes on checking them.
 func (h *Heads) Assemble(ctx context.Context, dir string, names []string) (*Assembly, error) {
 	a := &Assembly{heads: h, dir: dir, names: names, slots: make([]assemblySlot, len(names))}
 	generation, synced := uint64(0), segment.LSN(0)

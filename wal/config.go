@@ -69,9 +69,6 @@ type Config struct {
 	Follows bool
 	// Member is nil unless the log belongs to a cluster.
 	Member *Member
-	// HasOlderPeers, if set, reports whether the files may be sent to a version that lacks [segment.FeatureSelective]. It must not block,
-	// and once it has returned false it must always do so.
-	HasOlderPeers func() bool
 	// After is the [Log.CleanClose] of the last log that was started in Dir, or nil. Only Cut may have changed the files since.
 	After *CleanClose
 
@@ -148,12 +145,4 @@ func (c Config) withDefaults() Config {
 	}
 	c.Disk = c.Disk.withDefaults()
 	return c
-}
-
-// layout returns the feature bit of the layout in which files are written now, or 0 for the first one.
-func (c *Config) layout() uint64 {
-	if c.HasOlderPeers != nil && c.HasOlderPeers() {
-		return 0
-	}
-	return segment.FeatureSelective
 }

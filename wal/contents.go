@@ -8,8 +8,13 @@ import (
 
 // Contents identifies the records of a sealed file among the members of a cluster.
 type Contents struct {
-	Name        string // without a directory
-	Fingerprint string // see [Fingerprint]
+	Name string // without a directory
+	// Fingerprint identifies the records of a sealed file. Files of two members of a cluster that have the same name and fingerprint can
+	// replace each other. It is "" if the file is not sealed or cannot be read.
+	//
+	// A segment belongs to one term, so its term and its range determine its records. Members compact independently, so compacted files match
+	// only if they have kept exactly the same: a message in one member's file may have lost its acknowledgement in the other's later files.
+	Fingerprint string
 	// Digest is a sum over the records of a compacted file, and does not depend on how files were grouped. 0 means unknown.
 	Digest uint64
 }

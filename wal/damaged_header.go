@@ -41,7 +41,7 @@ func (l *Log) rewriteHeader(c *candidate) error {
 	}
 	defer file.Close()
 	header := segment.AppendHeader(nil, segment.Header{
-		Shard: l.cfg.Shard, Required: segment.RequiredInSegments | l.cfg.layout() | c.header.Required&(segment.FeatureContinues|segment.FeatureReplicated),
+		Shard: l.cfg.Shard, Required: segment.RequiredInSegments | segment.FeatureSelective | c.header.Required&(segment.FeatureContinues|segment.FeatureReplicated),
 		Epoch: c.header.Epoch, Base: c.base,
 		Created: time.Now().UnixMilli(), FileSize: c.size,
 	})

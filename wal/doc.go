@@ -103,7 +103,7 @@
 //
 // In a cluster (Config.Member) each batch also has a raft term and index. [Cut] removes an uncommitted suffix while the log is
 // closed, and no file is retired or compacted on the strength of a record that may still be cut. [RepairFile] replaces damaged records by
-// those of other members, [Refill] fetches missing files, and an [Assembly] builds one log from the files of two. [Heads]
+// those of other members, [Heads.Refill] fetches missing files, and an [Assembly] builds one log from the files of two. [Heads]
 // lets a member open its log without reading the older files.
 //
 // # A full disk

@@ -125,7 +125,7 @@ func (h *Heads) load(path string) *fileHead {
 	return readHead(path)
 }
 
-// readHead returns nil if the file has no [Fingerprint].
+// readHead returns nil if the file has no [Contents.Fingerprint].
 func readHead(path string) (head *fileHead) {
 	_ = inspect(path, func(c *candidate, _ *segment.OldDecoder) error { // head stays nil
 		_ = c.mapping.ReadAhead(false) // it only saves reads

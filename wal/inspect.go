@@ -44,13 +44,6 @@ func FileOf(dir string, lsn segment.LSN) (path string) {
 	return path
 }
 
-// Fingerprint identifies the records of a sealed file, without reading them. Files of two members of a cluster that have the same name and
-// fingerprint can replace each other. It returns "" if the file is not sealed or cannot be read.
-//
-// A segment belongs to one term, so its term and its range determine its records. Members compact independently, so compacted files match
-// only if they have kept exactly the same: a message in one member's file may have lost its acknowledgement in the other's later files.
-func Fingerprint(path string) string { return (*Heads)(nil).Contents(path).Fingerprint }
-
 // fingerprintSize is the number of a hash's bytes in a fingerprint.
 const fingerprintSize = 12
 

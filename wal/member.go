@@ -25,7 +25,7 @@ type Member struct {
 	// Retiring, if set, is called by one Retire at a time, before it removes anything. first is where the log will begin, and reached is
 	// the first record of the newest file that no crash or cut can remove. An error fails Retire.
 	Retiring func(first, reached segment.LSN) error
-	// Inventory, if set, is the path of a file in which the log lists its older files, for [Refill].
+	// Inventory, if set, is the path of a file in which the log lists its older files, for [Heads.Refill].
 	Inventory string
 	// Heads, if set, spares Open the reading of sealed files. The log keeps it up to date.
 	Heads *Heads
@@ -99,7 +99,7 @@ func (l *Log) announceRetiring(n int) error {
 
 // requiredFeatures returns the feature bits of a new segment.
 func (l *Log) requiredFeatures(continues bool) uint64 {
-	required := segment.RequiredInSegments | l.cfg.layout()
+	required := segment.RequiredInSegments | segment.FeatureSelective
 	if continues {
 		required |= segment.FeatureContinues
 	}

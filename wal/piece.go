@@ -8,7 +8,7 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 )
 
-// Piece names bytes of another member's log that [RepairFile] or [Refill] needs: a record, the header or batch at an offset of a segment,
+// Piece names bytes of another member's log that [RepairFile] or [Heads.Refill] needs: a record, the header or batch at an offset of a segment,
 // the whole segment before a batch, or a whole file by its name.
 type Piece struct {
 	Record  segment.LSN `json:"record,omitempty"`

@@ -15,11 +15,8 @@ import (
 //
 // Two logs that have a batch with the same term and number agree in all earlier ones, so the segment after a gap proves what was in it.
 // Before a compacted file that is not enough, and only the files in the inventory are accepted.
-func Refill(dir, inventory string, first segment.LSN, source PieceSource, store func(path string, data []byte) error) error {
-	return (*Heads)(nil).Refill(dir, inventory, first, source, store)
-}
-
-// Refill is like [Refill], but does not read the files that h knows.
+//
+// Refill does not read the files that h knows.
 func (h *Heads) Refill(dir, inventory string, first segment.LSN, source PieceSource, store func(path string, data []byte) error) error {
 	files, _, err := logFiles(dir)
 	if err != nil || len(files) == 0 {

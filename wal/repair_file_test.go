@@ -11,6 +11,9 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 )
 
+// noHeads knows no file, so every file is read.
+var noHeads *Heads
+
 func succeed(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
@@ -106,11 +109,11 @@ func TestAssemblyOfTwoMembersFilesIsASoundLog(t *testing.T) {
 		dir, names := t.TempDir(), []string{}
 		for _, f := range files {
 			name := filepath.Base(f.path)
-			if names = append(names, name); Fingerprint(f.path) == Fingerprint(filepath.Join(own, name)) {
+			if names = append(names, name); noHeads.Contents(f.path).Fingerprint == noHeads.Contents(filepath.Join(own, name)).Fingerprint {
 				succeed(t, os.Link(filepath.Join(own, name), filepath.Join(dir, name)))
 			}
 		}
-		a, err := Assemble(t.Context(), dir, names)
+		a, err := noHeads.Assemble(t.Context(), dir, names)
 		succeed(t, err)
 		if own == follower.cfg.Dir && len(a.Kept()) == 0 {
 			t.Error("no file was kept")
@@ -153,16 +156,16 @@ func TestRefillBeforeACompactedFileTakesOnlyTheSameFiles(t *testing.T) {
 		succeed(t, os.Remove(filepath.Join(own, filepath.Base(f.Path))))
 	}
 	for _, other := range []string{uncompacted, l.cfg.Dir} {
-		if Refill(own, list, 1, piecesOf(t, other), ReplaceFile) == nil {
+		if noHeads.Refill(own, list, 1, piecesOf(t, other), ReplaceFile) == nil {
 			t.Error("a compacted file was replaced by other records")
 		}
 	}
-	succeed(t, Refill(own, list, 1, piecesOf(t, same), ReplaceFile))
+	succeed(t, noHeads.Refill(own, list, 1, piecesOf(t, same), ReplaceFile))
 	if got, want := verify(t, own).Records, verify(t, same).Records; got != want {
 		t.Errorf("%d of %d records", got, want)
 	}
 	succeed(t, os.Remove(files[0].Path))
-	succeed(t, Refill(l.cfg.Dir, list, 1, piecesOf(t, same), func(path string, _ []byte) error {
+	succeed(t, noHeads.Refill(l.cfg.Dir, list, 1, piecesOf(t, same), func(path string, _ []byte) error {
 		t.Errorf("%s was fetched by an outdated inventory", path)
 		return nil
 	}))

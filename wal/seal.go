@@ -106,11 +106,7 @@ func (se *sealer) writeFooter(s *segmentFile, mapped []byte, at int64, closed bo
 	if known := s.sets.Load(); known != nil {
 		sets = *known
 	}
-	appendFooter := segment.AppendFooter
-	if se.log.cfg.layout() == segment.FeatureSelective {
-		appendFooter = segment.AppendFlaggedFooter
-	}
-	bytes := appendFooter(nil, summary, s.places.Load().offsets, sets, at)
+	bytes := segment.AppendFlaggedFooter(nil, summary, s.places.Load().offsets, sets, at)
 	if err := se.write(s.file, bytes, at); err != nil {
 		return err
 	}

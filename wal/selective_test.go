@@ -5,7 +5,6 @@ import (
 	"errors"
 	"os"
 	"slices"
-	"sync/atomic"
 	"testing"
 
 	"github.com/millrace-mq/millrace/segment"
@@ -132,29 +131,6 @@ func TestSelectiveCompactionStopsAtDamageToNeededRecords(t *testing.T) {
 	damage(footer.EntryOffset(5) + 3)
 	if done, err := keepOnly(t, l, first[3:]); err != nil || done.Survivors != len(first[3:]) {
 		t.Errorf("with damage only to dead records: %+v, %v", done, err)
-	}
-}
-
-func TestOlderPeersGetTheFirstLayouts(t *testing.T) {
-	t.Parallel()
-	var older atomic.Bool
-	older.Store(true)
-	l, _ := fillInterleaved(t, Config{SegmentSize: 1 << 20, HasOlderPeers: older.Load}, 1000)
-	data, err := os.ReadFile(l.list()[0].path)
-	must(t, err)
-	if h, _ := segment.ParseHeader(data); h.Required&segment.FeatureSelective != 0 || l.list()[0].places.Load().footer.HasFlags() {
-		t.Error("a segment has the new layout")
-	}
-	for _, want := range []bool{false, true} {
-		older.Store(!want)
-		compactFiles(t, l, 0, 0, every(1))
-		data, err := os.ReadFile(l.list()[0].path)
-		must(t, err)
-		h, _ := segment.ParseOldHeader(data)
-		footer, _ := segment.ParseOldFooter(data, h.Epoch)
-		if marked, grouped := h.Required&segment.FeatureSelective != 0, footer.Window(2) < 2; marked != want || grouped != want {
-			t.Errorf("marked %t, grouped %t, want %t", marked, grouped, want)
-		}
 	}
 }
 

@@ -254,7 +254,8 @@ func TestColdFilesComeOutEqualOnAFollowerThatWasDown(t *testing.T) {
 		for _, file := range files[:len(files)-1] {
 			name := filepath.Base(file.Path)
 			coretest.Want(f, name+" is compressed", file.Old, true)
-			coretest.Want(f, name, wal.Fingerprint(filepath.Join(r.cfg.Data, "log", name)), wal.Fingerprint(file.Path))
+			var heads *wal.Heads
+			coretest.Want(f, name, heads.Contents(filepath.Join(r.cfg.Data, "log", name)).Fingerprint, heads.Contents(file.Path).Fingerprint)
 		}
 		r.compare()
 		r.wantRepairOf("*.old", func(file []byte) int { return len(file) / 3 })

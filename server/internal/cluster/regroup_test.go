@@ -11,7 +11,6 @@ import (
 	"github.com/millrace-mq/millrace/internal/cold"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/broker/topology"
-	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/rigs/simtest"
 	"github.com/millrace-mq/millrace/server/internal/store"
 	"github.com/millrace-mq/millrace/wal"
@@ -40,7 +39,7 @@ func regrouped(m *simtest.Machine) map[string]string {
 	files := make(map[string]string)
 	for _, path := range paths {
 		if wal.IsComplete(path) {
-			files[filepath.Base(path)] = wal.Fingerprint(path)
+			files[filepath.Base(path)] = (*wal.Heads)(nil).Contents(path).Fingerprint
 		}
 	}
 	return files
@@ -148,26 +147,6 @@ func wantNothingRegrouped(s *simtest.Sim, when string) {
 			s.Fatalf("%s has regrouped %v %s", m.Name, files, when)
 		}
 	}
-}
-
-func TestNothingIsRegroupedBeforeTheLastUpgrade(t *testing.T) {
-	simtest.Run(t, func(s *simtest.Sim) {
-		for _, m := range s.Machines {
-			m.Level, m.SegmentSize = group.LevelRegrouping-1, 32<<10
-		}
-		s.StartAll()
-		s.Leader().Declare()
-		sendInterleaved(s.Leader(), 4)
-		for _, m := range s.Machines {
-			wantNothingRegrouped(s, "before the upgrade of "+m.Name)
-			m.Stop()
-			m.Level = group.LevelRegrouping
-			m.Start()
-			s.AwaitHealthy()
-		}
-		simtest.Pass(time.Minute)
-		wantSameRegrouped(s, 4)
-	})
 }
 
 // idleUploader stands for a continuous backup whose progress the test reports.

@@ -179,7 +179,6 @@ func (c *Checkpointer) Write() error {
 	}
 	unlogged, _ := s.raiseFloor() // before the mark, so that its record does not call for another checkpoint
 	ck := s.Index.Checkpoint()
-	ck.Compact = hasLevel(s, group.LevelCompactIndex)
 	mark := c.copyTopology(ck)
 
 	dropped := s.TakeDropped()

@@ -39,7 +39,6 @@ type pass struct {
 // beginPass lists the files. The caller must hold r.passing.
 func (r *Compactor) beginPass() *pass {
 	s := r.store
-	s.checkPeers()
 	p := &pass{Compactor: r}
 	p.unlogged, _ = s.raiseFloor()
 	p.files, p.kept, p.disk, p.pressure, p.short = s.logFiles(), s.protected(p.unlogged), s.ownDisk(), s.pressure(), s.mustYield()

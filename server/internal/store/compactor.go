@@ -9,7 +9,6 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/chans"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/wal"
 )
 
@@ -211,19 +210,6 @@ func (r *Compactor) Compact(ctx context.Context) error {
 			return err
 		}
 	}
-}
-
-// checkPeers lets the log use its newest layouts once all members of its cluster can read them.
-func (s *Store) checkPeers() {
-	if hasLevel(s, group.LevelLayouts) {
-		s.peersUpgraded.Store(true)
-	}
-}
-
-// hasLevel reports whether the store is alone, or all members of its cluster have a feature level.
-func hasLevel(s *Store, level int) bool {
-	c := s.cfg.Term.Cluster()
-	return c == nil || c.Level() >= level
 }
 
 // isOutdatedGroup reports whether a compaction met retired files, a newer topology snapshot or a follower that has returned. Those are not

@@ -72,8 +72,6 @@ func (p *pass) compressCold(ctx context.Context) time.Duration {
 		return never
 	case end > 0 && p.files[0].notes == nil: // the survey has failed
 		return coldRetry
-	case !s.peersUpgraded.Load(): // the older layout would make interleaved queues slow to drain
-		return never
 	}
 	picker := p.newColdPicker()
 	group, wait := picker.pick(within(p.files[:end], p.picker.from, below))

@@ -6,7 +6,6 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/pins"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/state"
 	"github.com/millrace-mq/millrace/wal"
 )
@@ -33,9 +32,6 @@ func (s *Store) beginPinDecision(kept *state.History) *pinDecision {
 // gains or loses its pin. The rest can wait, because nothing is compacted until the floor rises.
 func (d *pinDecision) decide(oldFloor, floor segment.LSN) (c *pins.Change, due bool) {
 	s := d.store
-	if !hasLevel(s, group.LevelPins) {
-		return nil, false
-	}
 	p := pinPicker{
 		now: s.cfg.Now(), wanted: s.HistoryTimes(), erases: s.cfg.Offline, costs: d.costs, accounts: d.accounts, budget: d.budget, last: s.Log.Last(),
 		oldest: fileEdge(s.Log, 0), complete: fileEdge(s.Log, max(oldFloor, s.Log.TotalsFrom(0).LastCompacted+1)), floor: fileEdge(s.Log, floor),

@@ -8,7 +8,6 @@ import (
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
@@ -36,7 +35,7 @@ func (s *Store) decideBound(kept *state.History) state.Bound {
 	switch {
 	case s.cfg.Offline: // the settings are not known
 		return kept.Bound
-	case s.cfg.MaxHistoryTime == 0 || !hasLevel(s, group.LevelErasure):
+	case s.cfg.MaxHistoryTime == 0:
 		return state.Bound{}
 	}
 	b := state.Bound{MaxAge: s.cfg.MaxHistoryTime.Milliseconds(), Expired: kept.Bound.Expired}
@@ -59,8 +58,6 @@ type boundState struct {
 func (r *Compactor) keepBound(ctx context.Context, logged state.Bound) (next time.Duration, replaced bool) {
 	s, b, bound := r.store, &r.bound, time.Duration(logged.MaxAge)*time.Millisecond
 	switch {
-	case bound == 0 && s.cfg.MaxHistoryTime > 0: // the cluster has an older member
-		return time.Minute, false
 	case bound == 0:
 		return never, false
 	case time.Now().Before(b.due):

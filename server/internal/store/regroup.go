@@ -12,7 +12,6 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/chans"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/wal"
 )
 
@@ -124,10 +123,7 @@ func (p *pass) regroupCandidates() (files []*logFile) {
 
 // mayRegroup reports whether the log's files may be regrouped at all. A restore leaves that to the broker that opens its folder.
 func (p *pass) mayRegroup() bool {
-	if c := p.store.cfg.Term.Cluster(); c != nil {
-		return c.Level() >= group.LevelRegrouping
-	}
-	return !p.store.Follows()
+	return p.store.cfg.Term.Cluster() != nil || !p.store.Follows()
 }
 
 // regroupableBelow returns the first record whose file must keep its batches. Followers and a continuous backup are sent batches, and a

@@ -42,12 +42,11 @@ type Store struct {
 	Erasures    *Erasures
 	Timeline    *timeline.Recorder
 
-	followed      *followed     // from the Carryover, until the recovery
-	carriedOver   bool          // set by Close: the lock now belongs to the next store
-	keepsAll      atomic.Bool   // see KeepAll
-	peersUpgraded atomic.Bool   // see checkPeers
-	indexDamaged  atomic.Bool   // see MarkIndexDamaged
-	backup        chan struct{} // allows one Backup at a time
+	followed     *followed     // from the Carryover, until the recovery
+	carriedOver  bool          // set by Close: the lock now belongs to the next store
+	keepsAll     atomic.Bool   // see KeepAll
+	indexDamaged atomic.Bool   // see MarkIndexDamaged
+	backup       chan struct{} // allows one Backup at a time
 
 	// Each is held from finding the needed records until the others are removed. See KeepHistory.
 	compacting, checkpointing sync.Mutex
@@ -166,9 +165,7 @@ func (s *Store) openLog() (err error) {
 	if c := s.cfg.Term.Cluster(); c != nil {
 		cfg.Member = c.Member()
 	}
-	s.checkPeers()
 	s.uploads.begin(s)
-	cfg.HasOlderPeers = func() bool { return !s.peersUpgraded.Load() }
 	cfg.NeededFrom, cfg.GiveRoom = s.neededFrom, func() bool { return s.Index.GiveRoom() }
 	cfg.Backlog = s.Backlog.Load
 	cfg.OnSegment = func() {
