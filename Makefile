@@ -248,23 +248,26 @@ backups: ## chaos for CHAOS with a backup folder that is emptied, swapped and un
 	$(STRICT_TEST) -count=1 -timeout 20m -run SeaweedFS ./internal/bucket ./internal/e2e -args -seaweedfs
 	go run ./server/internal/rigs/chaos -backup -duration $(CHAOS) $(ARGS)
 
-RELEASE     = 2a4105cf
-RELEASE_DIR = $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/millrace/$(RELEASE)
-FROM        = $(RELEASE_DIR)/millrace
+# A cluster of RELEASE is upgraded node by node. The running nodes of OLD_RELEASE are refused.
+RELEASE     = 40f479cc
+OLD_RELEASE = 2a4105cf
+RELEASE_DIR = $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/millrace
+FROM        = $(RELEASE_DIR)/$(RELEASE)/millrace
+FROM_OLD    = $(RELEASE_DIR)/$(OLD_RELEASE)/millrace
 
 .PHONY: upgrade
-upgrade: $(FROM) ## upgrade a running cluster of commit RELEASE node by node under load; FROM=path uses that binary instead of building one
-	$(STRICT_TEST) -count=1 -timeout 10m -run '^TestClusterIsUpgraded' ./internal/e2e $(ARGS) -args -upgrade.from $(abspath $(FROM))
+upgrade: $(FROM) $(FROM_OLD) ## upgrade running clusters of the last two releases under load; FROM=path and FROM_OLD=path use those binaries instead of building them
+	$(STRICT_TEST) -count=1 -timeout 15m -run '^TestClusterIsUpgraded' ./internal/e2e $(ARGS) -args -upgrade.from $(abspath $(FROM)) -upgrade.old $(abspath $(FROM_OLD))
 
 # The release is compiled as the tests are, so the packages that have not changed since are in Go's build cache already.
-$(RELEASE_DIR)/millrace:
-	@git cat-file -e '$(RELEASE)^{commit}' 2>/dev/null || { \
-		echo "this clone lacks commit $(RELEASE): run 'git fetch --unshallow', or name its binary with 'make upgrade FROM=path'" >&2; \
+$(RELEASE_DIR)/%/millrace:
+	@git cat-file -e '$*^{commit}' 2>/dev/null || { \
+		echo "this clone lacks commit $*: run 'git fetch --unshallow', or name its binary in FROM or FROM_OLD" >&2; \
 		exit 2; \
 	}; \
 	mkdir -p $(@D)/source; \
 	trap 'rm -r $(@D)/source' EXIT; \
-	git archive $(RELEASE) | tar -x -C $(@D)/source; \
+	git archive $* | tar -x -C $(@D)/source; \
 	go build -C $(@D)/source -pgo=off -buildvcs=false -o $@ ./cmd/millrace
 
 .PHONY: soak

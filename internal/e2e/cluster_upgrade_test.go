@@ -15,7 +15,10 @@ import (
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 )
 
-var upgradeFrom = flag.String("upgrade.from", "", "path of a released binary, from which a running cluster is upgraded")
+var (
+	upgradeFrom = flag.String("upgrade.from", "", "path of the last release's binary, from which a running cluster is upgraded")
+	upgradeOld  = flag.String("upgrade.old", "", "path of an older release's binary, whose running nodes must be refused")
+)
 
 func TestClusterIsUpgradedNodeByNodeUnderLoad(t *testing.T) {
 	if *upgradeFrom == "" {
@@ -27,7 +30,7 @@ func TestClusterIsUpgradedNodeByNodeUnderLoad(t *testing.T) {
 	for _, groups := range []int{1, 3} {
 		t.Run(fmt.Sprint("groups=", groups), func(t *testing.T) {
 			t.Parallel()
-			u := startReleasedCluster(t, groups)
+			u := startReleasedCluster(t, *upgradeFrom, groups)
 			first, second, last := u.Nodes[0], u.Nodes[1], u.Nodes[2]
 			u.lead(last)
 			oldLevel := last.Status(t).FeatureLevel
@@ -51,6 +54,61 @@ func TestClusterIsUpgradedNodeByNodeUnderLoad(t *testing.T) {
 	}
 }
 
+func TestClusterIsUpgradedFromAnOlderReleaseAsItsRefusalSays(t *testing.T) {
+	if *upgradeFrom == "" || *upgradeOld == "" {
+		t.Skip("needs two released binaries; run make upgrade")
+	}
+	for name, remedy := range map[string]func(*upgradingCluster){
+		"stop all nodes": func(u *upgradingCluster) {
+			u.Stop(u.t)
+			for _, n := range u.Nodes {
+				n.Binary = brokertest.Binary(u.t)
+				n.Launch(u.t)
+			}
+		},
+		"go through the last release": func(u *upgradingCluster) {
+			for _, n := range u.Nodes {
+				n.Binary = *upgradeFrom
+				n.Restart(u.t)
+				u.leader(0)
+			}
+			u.awaitBaseLevel()
+			for _, n := range u.Nodes {
+				u.upgrade(n)
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			u := startReleasedCluster(t, *upgradeOld, 3)
+			u.awaitClients()
+			first := u.Nodes[0]
+			first.Stop()
+			first.Binary = brokertest.Binary(t)
+			first.Launch(t)
+			for _, old := range u.Others(first) {
+				first.AwaitLog(t, "node "+old.Name+" runs at feature level 8, and this version needs level 11; ")
+				storeInHost(t, old, "/")
+			}
+			if first.Probe("ready") == nil {
+				t.Error("the new node is ready among old ones")
+			}
+			remedy(u)
+			u.leader(0)
+			u.awaitBaseLevel()
+			u.awaitClients()
+			u.wantNothingLost()
+		})
+	}
+}
+
+func (u *upgradingCluster) awaitBaseLevel() {
+	u.t.Helper()
+	for _, n := range u.Nodes {
+		u.await("feature level 11 on node "+n.Name, func() bool { return n.Status(u.t).FeatureLevel >= 11 })
+	}
+}
+
 // upgradingCluster is three nodes with a client for each group on each node.
 type upgradingCluster struct {
 	*brokertest.Cluster
@@ -60,11 +118,11 @@ type upgradingCluster struct {
 }
 
 // startReleasedCluster starts the nodes and the clients. Each group's queue q has one persistent message.
-func startReleasedCluster(t *testing.T, groups int) *upgradingCluster {
+func startReleasedCluster(t *testing.T, binary string, groups int) *upgradingCluster {
 	c := brokertest.NewCluster(t, "--cluster-groups", fmt.Sprint(groups), "--cluster-rebalance-after", "0")
 	u := &upgradingCluster{Cluster: c, t: t, groups: groups}
 	for _, n := range u.Nodes {
-		n.Binary = *upgradeFrom
+		n.Binary = binary
 		n.Launch(t)
 	}
 	u.leader(0)

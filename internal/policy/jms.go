@@ -23,11 +23,8 @@ func isJMSDestination(name string, args amqp.Table) bool {
 	return args[ArgJMSDestination] == true || slices.ContainsFunc(jmsPrefixes, func(p string) bool { return strings.HasPrefix(name, p) })
 }
 
-// CoverJMS sets CoversJMS for a policy that is about to be logged. Every node of the cluster must know that field.
+// CoverJMS sets CoversJMS for a policy that is about to be logged.
 func (p *Policy) CoverJMS() { p.CoversJMS = p.Definition[keyDeliveryLimit] != nil }
-
-// NamesJMS reports whether the policy has the key jms-destination, which earlier versions do not know.
-func (p *Policy) NamesJMS() bool { return p.Definition[keyJMSDestination] != nil }
 
 // backlogKeys remove messages that no consumer has seen.
 var backlogKeys = []string{"message-ttl", "expires", "max-length", "max-length-bytes", "last-value-key"}

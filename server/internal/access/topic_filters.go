@@ -2,7 +2,6 @@ package access
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 )
 
@@ -94,18 +93,6 @@ func (filters topicFilters) matches(who Subject, o Operation, key string) (bool,
 		}
 	}
 	return false, nil
-}
-
-// HasNewFilters reports whether a change has deny entries or mixed levels, which release c7c9e271 cannot read.
-func HasNewFilters(c Change) bool {
-	set, _ := c.(SetTopicPermission)
-	return slices.ContainsFunc([]string{set.Permission.Write, set.Permission.Read}, func(source string) bool {
-		list, ok := strings.CutPrefix(source, filtersPrefix)
-		filters, _ := parseFilters(list) // an invalid list is refused later
-		return ok && slices.ContainsFunc(filters, func(f topicFilter) bool {
-			return f.deny || slices.ContainsFunc(f.levels, func(l filterLevel) bool { return l.kind == mixedLevel })
-		})
-	})
 }
 
 // isTopicKey reports whether an exact key stands for an MQTT topic or, if it is read, a filter. AMQP allows other keys too.

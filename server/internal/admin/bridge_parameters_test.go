@@ -10,8 +10,6 @@ import (
 
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/bridge/spec"
-	"github.com/millrace-mq/millrace/server/internal/broker"
-	"github.com/millrace-mq/millrace/server/internal/group/grouptest"
 	"github.com/millrace-mq/millrace/server/internal/rules/definitions"
 )
 
@@ -182,10 +180,4 @@ func TestADefinitionsFileOwnsTheBridgesThatItNames(t *testing.T) {
 	if left := get[[]struct{ Name string }](f, "/api/parameters"); len(left) != 1 || left[0].Name != "up2" {
 		t.Errorf("left are %s", left)
 	}
-}
-
-func TestBridgesWaitForTheClustersFeatureLevel(t *testing.T) {
-	f := newFixtureWith(t, broker.Config{Cluster: &grouptest.Cluster{Outdated: true}})
-	f.wantAnswer(400, "PUT", upstreamPath, upstreamBody, "feature level 3")
-	f.wantAnswer(400, "POST", "/api/definitions/%2F", `{"parameters":[{"component":"federation-upstream-set","name":"s","value":[]}]}`, "feature level 3")
 }

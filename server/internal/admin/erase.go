@@ -88,7 +88,7 @@ func erase(r *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return e, r.api.Broker.Eraser.Check()
+	return e, nil
 }
 
 // mergeErase asks the groups whose logs may have the selected messages.

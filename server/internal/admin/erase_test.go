@@ -10,8 +10,6 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/internal/broker"
-	"github.com/millrace-mq/millrace/server/internal/group/grouptest"
 )
 
 // findsMessages makes each search find some messages of one record, and returns the number of searches.
@@ -101,12 +99,4 @@ func TestASmallSelectionNeedsNoCountButRefusesAWrongOne(t *testing.T) {
 	findsMessages(f, api.EraseWithoutCount)
 	f.want(http.StatusBadRequest, "POST", api.ErasePath, `{"text": "a", "dry_run": false, "count": 2}`)
 	f.want(http.StatusOK, "POST", api.ErasePath, `{"text": "a", "dry_run": false}`)
-}
-
-func TestAnOlderNodeMakesEvenTheDryRunOfAnErasureFail(t *testing.T) {
-	f := newFixtureWith(t, broker.Config{Cluster: &grouptest.Cluster{Outdated: true}})
-	findsMessages(f, 1)
-	if text := f.want(http.StatusBadRequest, "POST", api.ErasePath, `{"text": "a"}`); !strings.Contains(text, "feature level 10") {
-		t.Errorf("the refusal is %s", text)
-	}
 }

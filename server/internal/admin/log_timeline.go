@@ -94,12 +94,12 @@ func (q timelineQuery) run(ctx context.Context, r *request) (*api.Timeline, erro
 	return nil, badRequest(err.Error())
 }
 
-// mergeTimelines names the groups that have not answered, including those whose leader is too old for this route.
+// mergeTimelines names the groups that have not answered.
 func mergeTimelines(r *request, all []answerFrom[api.Timeline]) (any, error) {
 	t := &api.Timeline{Entries: []api.TimelineEntry{}}
 	for group := range r.api.groupCount() {
 		one := new(api.Timeline)
-		one.Incomplete = "its leader did not answer in time, or has an older version"
+		one.Incomplete = "its leader did not answer in time"
 		if i := slices.IndexFunc(all, func(a answerFrom[api.Timeline]) bool { return a.group == group }); i >= 0 {
 			one = &all[i].body
 		}

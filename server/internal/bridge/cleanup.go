@@ -194,7 +194,7 @@ func (r *runner) retryCleanup(ctx context.Context, j *job, began time.Time, try 
 		}
 		return failure
 	})
-	if failure != nil && (ctx.Err() == nil || r.supervisor.serving.Err() != nil && !r.supervisor.cfg.Broker.KeepsShovelQueues()) {
+	if failure != nil && ctx.Err() == nil {
 		j.log.logger.Warn("a bridge's queue at its former source is not removed", "error", failure)
 	}
 	return failure == nil || ctx.Err() == nil

@@ -33,8 +33,7 @@ type cleanupRecord struct {
 // encode returns the record of a job, or nil if it needs none. The link must not be running.
 func (r *runner) encode(j *job, since time.Time, source *int) []byte {
 	link, ok := j.Link.(Leaver)
-	// An older leader would not update the records, and its API would show them.
-	if !ok || len(link.Sources()) == 0 || j.Transient && since.IsZero() || !r.supervisor.cfg.Broker.KeepsShovelQueues() {
+	if !ok || len(link.Sources()) == 0 || j.Transient && since.IsZero() {
 		return nil
 	}
 	record := cleanupRecord{

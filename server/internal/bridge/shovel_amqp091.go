@@ -41,20 +41,18 @@ func (s *shovel) consume(ctx context.Context, a *Attempt, progress *progress, co
 		return nil, err
 	}
 	var queue *amqp.QueueDeclareOk
-	keeps := from.Queue == "" && s.broker.KeepsShovelQueues()
-	if keeps {
+	if from.Queue == "" {
 		queue, err = s.bindSourceQueue(a, conn, uri, from.Exchange, from.Key)
 	} else {
 		queue, err = declare(conn, &from.End, from.DeleteAfter.QueueLength)
 	}
 	s.fromExchange.Store(from.Queue == "")
-	s.volatile.Store(from.Queue == "" && !keeps)
 	// Millrace itself stores the offset of a consumer that names none.
 	peeker, isStream := streamPeeker{a, uri, from.Queue}, s.namesOffset() && !config.NoAck
 	if err == nil && !isStream && from.Queue != "" && !conn.Transfers() && hasRabbitMQStreams(conn.Server()["product"], conn.Server()["version"]) {
 		isStream, err = peeker.isStream(ctx)
 	}
-	if err == nil && !isStream && config.Transfer && !config.NoAck && !s.volatile.Load() && (!from.URIs[0].IsLocal() || a.remoteHost(from.URIs[0]) != nil) {
+	if err == nil && !isStream && config.Transfer && !config.NoAck && (!from.URIs[0].IsLocal() || a.remoteHost(from.URIs[0]) != nil) {
 		err = a.Meter().AwaitOldConsumer(ctx, conn, queue.Queue)
 	}
 	if err != nil {

@@ -71,7 +71,7 @@ func (s *shovel) receive(ctx context.Context, a *Attempt, u spec.URI, config amq
 	subscription, subscribed := amqp10.SubscriptionOf(source)
 	s.fromExchange.Store(subscribed)
 	s.volatile.Store(subscribed)
-	if !subscribed || !s.broker.KeepsShovelQueues() {
+	if !subscribed {
 		return source, nil
 	}
 	queue, err := s.replaceSubscription(ctx, a, u, subscription)

@@ -7,7 +7,6 @@ import (
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/server/internal/access"
-	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
@@ -43,7 +42,7 @@ func (c *Connection) noteMoveAway(name string, consumer *queue.Consumer) {
 
 // noteDecision adds the audit trail's record to the batch of an operator's decision. Compaction keeps it, unlike the decision's own record.
 func (vh *VHost) noteDecision(batch *state.Batch, d *state.Decision, messages int) {
-	if d.By.Operator == "" || !vh.broker.registry.HasLevel(group.LevelPins) {
+	if d.By.Operator == "" {
 		return
 	}
 	note := &state.RemovalNote{How: schema.RolledBackBranch, Name: d.ID.Text(), Count: messages}

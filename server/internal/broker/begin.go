@@ -53,7 +53,6 @@ func (b *Broker) begin() error {
 		}
 		b.recovery.Queues += len(vh.Queues.ByID) - len(vh.Topology.Holding)
 	}
-	b.hasBegun.Store(true)
 	return nil
 }
 

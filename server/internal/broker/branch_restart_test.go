@@ -17,7 +17,6 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/broker/topology"
-	"github.com/millrace-mq/millrace/server/internal/group/grouptest"
 	"github.com/millrace-mq/millrace/server/internal/rigs/coretest"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
@@ -333,14 +332,4 @@ func TestOnlyAFolderThatHasHadBranchesNamesThem(t *testing.T) {
 	coretest.Want(t, "named before", named(), false)
 	c.HoldEach("q", "m")
 	coretest.Want(t, "named afterwards", named(), true)
-}
-
-func TestBranchesWaitForTheClustersFeatureLevel(t *testing.T) {
-	t.Parallel()
-	f := coretest.OpenWith(t, broker.Config{Cluster: &grouptest.Cluster{Outdated: true}})
-	c := f.Client()
-	const text = "prepared transactions need the cluster's feature level 2; upgrade and start all nodes"
-	coretest.WantError(t, c.StageHeldAs("m", "", c.Durable("q"), coretest.Persistent, "m"), refusal.Precondition, text)
-	coretest.WantError(t, c.WorkOf("q", "m").Prepare(coretest.BranchID("x"), coretest.BranchOwner), refusal.Precondition, text)
-	coretest.Want(t, "declared", c.VHost().Branches.InUse(), false)
 }

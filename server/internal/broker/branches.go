@@ -8,7 +8,6 @@ import (
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
-	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/state"
 	"github.com/millrace-mq/millrace/wal"
 )
@@ -57,9 +56,6 @@ func (vh *VHost) holdBranches() error {
 		return nil
 	}
 	b := vh.broker
-	if b.cfg.Cluster != nil && b.cfg.Cluster.Level() < group.LevelBranches {
-		return refusal.Errorf(refusal.Precondition, "prepared transactions need the cluster's feature level %d; upgrade and start all nodes", group.LevelBranches)
-	}
 	if err := vh.Branches.Hold(b.term); err != nil || vh.Branches.InUse() {
 		return err
 	}

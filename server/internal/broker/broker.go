@@ -198,7 +198,6 @@ type Broker struct {
 	publishLog  state.Log // for clients' publishes: the term, or in a cluster a publishGate
 	handover    handover
 	clusterNews chan struct{} // capacity 1; wakes watchCluster
-	hasBegun    atomic.Bool   // begin has finished, so watchCluster may append
 
 	limits  atomic.Pointer[access.NodeLimits] // replaced as a whole
 	alarms  *alarm.Watch
@@ -366,7 +365,7 @@ func newBroker(cfg Config) *Broker {
 	b.streamReader, b.retention = newStreamReader(b), newRetentionWorker(b)
 	b.Tier = tiering.New(tiering.Config{
 		Target: cfg.Cold, Store: b.store, Now: b.Now, Logger: cfg.Logger, MaxHistoryTime: cfg.MaxHistoryTime, AwaitsRepair: b.AwaitsRepair,
-		MayAppend: func() bool { return !cfg.offline && !b.handover.begun.Load() && b.registry.HasLevel(group.LevelCold) },
+		MayAppend: func() bool { return !cfg.offline && !b.handover.begun.Load() },
 	})
 	return b
 }

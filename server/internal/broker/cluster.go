@@ -27,15 +27,12 @@ func (b *Broker) clusterChanged() {
 	chans.Signal(b.clusterNews)
 }
 
-// watchCluster connects the disk alarm and the cluster, and follows the feature level. It stops the broker when the term ends, which ends
+// watchCluster connects the disk alarm and the cluster. It stops the broker when the term ends, which ends
 // every wait for the broker's goroutines.
 func (b *Broker) watchCluster() {
 	for {
 		_, alarmsChanged := b.alarms.Look()
 		b.reportDiskSpace()
-		if b.hasBegun.Load() {
-			_ = b.logKeeping() // a full disk changes the alarms, so it is tried again; other errors end the term
-		}
 		select {
 		case <-b.stop:
 			return
@@ -49,11 +46,11 @@ func (b *Broker) watchCluster() {
 	}
 }
 
-// logKeeping makes a cluster keep transient messages and exchanges once all its nodes can. A single node that has a cluster's folder ends that.
+// logKeeping makes a cluster keep transient messages and exchanges. A single node that has a cluster's folder ends that.
 // An offline tool does not, because a cluster may yet start from a restored folder.
 func (b *Broker) logKeeping() error {
 	clustered := b.cfg.Cluster != nil
-	if b.cfg.offline || b.state.KeepsTransient() == clustered || !b.registry.HasLevel(group.LevelUpkeep) {
+	if b.cfg.offline || b.state.KeepsTransient() == clustered {
 		return nil
 	}
 	return b.state.CommitKeeping(b.term, clustered)
@@ -156,7 +153,3 @@ func (b *Broker) reportDiskSpace() {
 		b.cfg.Cluster.OutOfSpace()
 	}
 }
-
-// KeepsShovelQueues reports whether a shovel from an exchange may have a durable queue. A leader of an earlier version would bind a second
-// queue beside it, and messages would be forwarded from both.
-func (b *Broker) KeepsShovelQueues() bool { return b.registry.HasLevel(group.LevelConservation) }

@@ -13,7 +13,8 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/rigs/coretest"
 )
 
-// eachTakeover runs a test with fake time on an outdated cluster, once for each way in which the next leader gets its state.
+// eachTakeover runs a test with fake time on a cluster whose log begins as those of the first clusters do, without transient messages. It
+// runs it once for each way in which the next leader gets its state.
 func eachTakeover(t *testing.T, test func(t *testing.T, f *coretest.Fixture, upgrade, takeOver func())) {
 	t.Parallel()
 	for name, reopen := range map[string]func(*coretest.Fixture){
@@ -23,9 +24,9 @@ func eachTakeover(t *testing.T, test func(t *testing.T, f *coretest.Fixture, upg
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				cluster := &grouptest.Cluster{Outdated: true}
-				f := coretest.OpenWith(t, broker.Config{Cluster: cluster})
-				test(t, f, func() { cluster.Upgrade(); synctest.Wait() }, func() { reopen(f) })
+				f := coretest.OpenWith(t, broker.Config{Cluster: new(grouptest.Cluster)})
+				f.Succeeds(f.KeepTransient(false))
+				test(t, f, func() { f.Succeeds(f.KeepTransient(true)) }, func() { reopen(f) })
 			})
 		})
 	}
@@ -80,27 +81,6 @@ func TestConfirmOfATransientMessageWaitsForTheMajority(t *testing.T) {
 		release()
 		passTime()
 		coretest.Want(t, "confirms", len(c.Sink.Confirms()), 1)
-	})
-}
-
-func TestTransientMessageStagedBeforeAnUpgradeWaitsForTheMajority(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		cluster := &grouptest.Cluster{Outdated: true}
-		c := coretest.OpenWith(t, broker.Config{Cluster: cluster}).Client()
-		coretest.SelectConfirms(t, c.Ch)
-		c.Stage(c.Ch, "", c.Durable("q"), amqp.Properties{}, "m")
-		cluster.Upgrade()
-		passTime()
-		release := cluster.Hold(t)
-		c.MustFlush()
-		passTime()
-		coretest.Want(t, "early confirms", len(c.Sink.Confirms()), 0)
-		release()
-		passTime()
-		coretest.Want(t, "confirms", len(c.Sink.Confirms()), 1)
-		c.F.Crash(coretest.LoseIndex)
-		coretest.Want(t, "messages on the next leader", c.F.Client().Ready("q"), 1)
 	})
 }
 

@@ -9,7 +9,6 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/chans"
 	"github.com/millrace-mq/millrace/internal/erasure"
-	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/group"
@@ -53,14 +52,6 @@ func newEraser(b *Broker) *Eraser {
 	return e
 }
 
-// Check returns a *refusal.Error if the broker cannot erase messages.
-func (e *Eraser) Check() error {
-	if !e.broker.registry.HasLevel(group.LevelErasure) {
-		return refusal.Errorf(refusal.Precondition, "erasing needs the cluster's feature level %d; upgrade and start all nodes", group.LevelErasure)
-	}
-	return nil
-}
-
 // Erase erases messages, and the copies that were made of them after the record searchedTo. It returns the erasure's record once that is
 // safe, and no queue has the messages ready. Their bytes leave the disks later: see [Eraser.Unfinished].
 func (e *Eraser) Erase(ctx context.Context, listed []segment.Erased, searchedTo segment.LSN, by access.Author) (segment.LSN, error) {
@@ -69,9 +60,6 @@ func (e *Eraser) Erase(ctx context.Context, listed []segment.Erased, searchedTo 
 
 // EraseWithCold is Erase for a list with records that only cold parts have. coldHosts has the ids of their virtual hosts, by record.
 func (e *Eraser) EraseWithCold(ctx context.Context, listed []segment.Erased, coldHosts map[uint64]uint32, searchedTo segment.LSN, by access.Author) (segment.LSN, error) {
-	if err := e.Check(); err != nil {
-		return 0, err
-	}
 	b, search := e.broker, newCopySearch(e.broker, (*erasure.Set)(nil).With(listed), searchedTo+1)
 	search.coldHosts = coldHosts
 	if err := b.checkListed(search.found.All()); err != nil {

@@ -22,7 +22,6 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/broker/topology"
-	"github.com/millrace-mq/millrace/server/internal/group/grouptest"
 	"github.com/millrace-mq/millrace/server/internal/rigs/coretest"
 	"github.com/millrace-mq/millrace/server/internal/rigs/powercut"
 	"github.com/millrace-mq/millrace/wal"
@@ -139,16 +138,6 @@ func TestAnErasedTransientMessageDoesNotReturnToAClassicQueue(t *testing.T) {
 			coretest.Want(t, "ready", []int{c.Ready("waiting"), c.Ready("consumed")}, []int{0, 0})
 		})
 	}
-}
-
-func TestErasingNeedsAllNodesToBeUpgraded(t *testing.T) {
-	t.Parallel()
-	f := coretest.OpenWith(t, broker.Config{Cluster: &grouptest.Cluster{Outdated: true}})
-	c := f.Client()
-	c.Send(c.Durable("q"), leaked)
-	_, err := f.Broker.Eraser.Erase(t.Context(), firstWithBody(f, leaked), f.Broker.Log().Last(), access.Author{})
-	coretest.WantError(t, err, refusal.Precondition, "erasing needs the cluster's feature level 10; upgrade and start all nodes")
-	coretest.Want(t, "queue", c.InOrder("q"), leaked)
 }
 
 func TestAListFromAnotherHistoryErasesNothing(t *testing.T) {

@@ -51,7 +51,6 @@ type journalWriter struct {
 	places   []places
 	starts   []*queue.ConsumerRef
 	names    state.ConsumerNames // in the batch
-	logsGaps bool                // the cluster has reached group.LevelGaps
 }
 
 type raise struct {
@@ -226,9 +225,7 @@ func isPermanent(err error) bool {
 func (w *journalWriter) gather(vh *VHost) {
 	w.host = vh
 	now := w.broker.Now()
-	w.logsGaps = w.logsGaps || w.broker.registry.HasLevel(group.LevelGaps)
 	vh.LockQueues()
-	vh.Queues.Agenda.LogsGaps = w.logsGaps
 	vh.Queues.Agenda.DiskIsLow = w.broker.alarms.Active()&alarm.Disk != 0
 	w.starts = vh.Queues.Agenda.TakeStarts(w.starts[:0], state.StartsAtOnce)
 	for _, t := range w.starts {
@@ -259,10 +256,8 @@ func (w *journalWriter) gather(vh *VHost) {
 	}
 	publishers := vh.publishers.takeLocked()
 	vh.UnlockQuiet()
-	if len(publishers) > 0 && w.broker.registry.HasLevel(group.LevelAudit) {
-		for some := range slices.Chunk(publishers, maxNotedRanges) {
-			w.batch.AppendPublishers(now, vh.ID, some)
-		}
+	for some := range slices.Chunk(publishers, maxNotedRanges) {
+		w.batch.AppendPublishers(now, vh.ID, some)
 	}
 	clear(some)
 	clear(w.starts)

@@ -115,7 +115,7 @@ type mover struct {
 	session *Session
 	source  *queue.Queue  // nil in a replay
 	address Addresser     // nil discards the messages
-	audit   *state.Change // nil in a replay, and while the cluster cannot log it
+	audit   *state.Change // nil in a replay
 	result  MoveResult
 	first   segment.LSN // the first record that removed messages from the source
 	// full are the queues that have refused a message. They get no later ones, which would overtake it.

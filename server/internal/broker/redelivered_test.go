@@ -8,9 +8,6 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
-	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/internal/broker"
-	"github.com/millrace-mq/millrace/server/internal/group/grouptest"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/rigs/coretest"
 )
@@ -110,14 +107,4 @@ func TestBacklogBehindAWaitingSelectorIsNotFlagged(t *testing.T) {
 		f.Crash()
 		coretest.Want(t, "messages", f.Client().Drain("q"), "a b urgent+ c")
 	})
-}
-
-func TestOlderNodesGetHorizonsWithoutGaps(t *testing.T) {
-	f := coretest.OpenWith(t, broker.Config{Cluster: &grouptest.Cluster{Outdated: true}})
-	overtakings["priority"].run(f.Client())
-	f.Succeeds(f.EachRecord(func(r segment.Record, _ []segment.QueueID) {
-		if r.Kind() == segment.KindHorizon && r.HorizonGaps() != "" {
-			t.Errorf("record %d has gaps", r.LSN())
-		}
-	}))
 }

@@ -11,7 +11,6 @@ import (
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker/topology"
-	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
@@ -91,9 +90,8 @@ func (s Stream) StoreOffset(name string, offset uint64) error {
 			return err
 		}
 	}
-	mayEvict := !logged && vh.broker.registry.HasLevel(group.LevelTracking)
 	err := s.locked(func(stream *queue.Stream) error {
-		if e := (queue.PositionEditor{Stream: stream}); mayEvict && e.IsFull(name) {
+		if e := (queue.PositionEditor{Stream: stream}); !logged && e.IsFull(name) {
 			e.MakeRoom()
 			vh.Evictions.Note(state.EvictedOffsets, s.Queue.Name)
 		}

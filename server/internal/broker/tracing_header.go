@@ -8,7 +8,6 @@ import (
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
-	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/state"
 	"github.com/millrace-mq/millrace/wal"
 )
@@ -23,7 +22,7 @@ func (vh *VHost) ignoresID(p *message.Message) bool {
 // keepOldHeaders makes the virtual hosts ignore x-transaction-id if the folder comes from a version without transactional messages. It must
 // log the first records of a start: any other record shows that a newer version has served the folder, even after a crash.
 func (b *Broker) keepOldHeaders() error {
-	if old, err := predatesTransactions(b.log); !old || err != nil || !b.registry.HasLevel(group.LevelConservation) {
+	if old, err := predatesTransactions(b.log); !old || err != nil {
 		return err
 	}
 	if slices.ContainsFunc(b.Hosts(), func(h *state.Host) bool { return h.Branches.InUse() }) { // a file with a damaged header looks old too

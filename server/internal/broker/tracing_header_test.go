@@ -7,10 +7,8 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
-	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
-	"github.com/millrace-mq/millrace/server/internal/group/grouptest"
 	"github.com/millrace-mq/millrace/server/internal/rigs/coretest"
 )
 
@@ -51,11 +49,4 @@ func TestHostWithDecisionsSuspectsNoTracingHeader(t *testing.T) {
 		n, _ := f.Host().Branches.HeldByTracing(nil, f.Broker.Now())
 		coretest.Want(t, "suspected", n, 0)
 	})
-}
-
-func TestIgnoredHeadersWaitForTheClustersFeatureLevel(t *testing.T) {
-	t.Parallel()
-	f := coretest.OpenWith(t, broker.Config{Cluster: &grouptest.Cluster{Outdated: true}})
-	coretest.WantError(t, ignoreHeaders(f, access.IgnoredHeaders{Sequence: true}), refusal.Precondition,
-		"ignoring a header needs the cluster's feature level 5; upgrade and start all nodes")
 }

@@ -53,6 +53,11 @@ func (n *Node) ServeIncoming(in *Incoming) {
 		in.conn.Close()
 		return
 	}
+	if n.checkVersion(in.peer, &in.theirs) != nil {
+		in.answer(n.ctx, new(n.greeting(""))) // a node that wants to join learns from this that it must be upgraded
+		in.conn.close()
+		return
+	}
 	n.cfg.Peers.learn(in.peer, &in.theirs, n.ClusterID())
 	if in.theirs.For == forTrunk {
 		n.cfg.Hub.serveTrunk(n.ctx, in)

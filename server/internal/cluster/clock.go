@@ -74,7 +74,7 @@ func (r *replica) timeForLocked(p *peer, m *pb.Message) (ms int64, inherited boo
 	return r.nowLocked()
 }
 
-// noteWallLocked takes a follower's time of day from its answer to a heartbeat. Older versions answer with the cluster's time.
+// noteWallLocked takes a follower's time of day from its answer to a heartbeat.
 func (r *replica) noteWallLocked(p *peer, env envelope) {
 	if roundTrip := p.heardAt.Sub(r.started) - env.stamp; !env.inherited && roundTrip < r.cfg.ElectionTimeout {
 		p.wall = clock{ms: env.now, at: p.heardAt.Add(-roundTrip / 2)}

@@ -20,8 +20,7 @@ import (
 
 // A follower that needs entries which the leader no longer has as segments gets a copy of the leader's folder. Raft calls that a snapshot.
 // The copy is a backup, made of hard links, that is cut after the last committed entry. It must not wait for a commit, which may need that
-// very follower. It is sent as a copyHead and the bytes of each file that the follower lacks. An older leader states no fingerprints, and
-// an older follower names no files, so all files are sent then.
+// very follower. It is sent as a copyHead and the bytes of each file that the follower lacks.
 
 type copyHead struct {
 	Term       uint64      `json:"term"`
@@ -68,7 +67,7 @@ func copyJob(dir string) *pace.Job {
 // sendCopy makes a copy, sends it, and waits until the follower has installed it.
 func (s *sender) sendCopy() (head copyHead, err error) {
 	r := s.opening.replica
-	c, _, err := r.dial(s.ctx, s.link.id, s.link.name, forCopy)
+	c, err := r.dial(s.ctx, s.link.id, s.link.name, forCopy)
 	if err != nil {
 		return head, err
 	}

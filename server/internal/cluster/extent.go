@@ -7,10 +7,12 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/sys/crcfile"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/internal/group"
 )
 
 const extentName = "extent"
+
+// extentLevel is the stored feature level from which on no version can have retired files without moving the extent.
+const extentLevel = 6
 
 // extent says which records the log's files must cover. A log that has lost files at either end looks complete, and the index, which
 // could tell, may be deleted at any time. So the extent has a file of its own. It is overwritten in place before the
@@ -24,13 +26,12 @@ type extent struct {
 	Reached segment.LSN // and ends here or later
 }
 
-// loadExtent returns the extent of a member's log, or zero if the file has none. It is binding only from the feature level on at which
-// no earlier version can have retired files.
+// loadExtent returns the extent of a member's log, or zero if the file has none. It is binding from extentLevel on.
 func (f folder) loadExtent(s *memberState) (e extent, binding bool) {
 	if e = crcfile.Read[extent](f.join(extentName)); e.ID != s.ID || e.Copied != s.Copied {
 		return extent{}, false
 	}
-	return e, s.Membership.Level >= group.LevelUpkeep
+	return e, s.Membership.Level >= extentLevel
 }
 
 // saveExtent removes the file if it cannot be written: a full disk must not keep the log from retiring files.

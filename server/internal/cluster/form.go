@@ -50,7 +50,7 @@ func decide(name string, own *greeting, answers []answer) plan {
 			obstacles = append(obstacles, fmt.Sprintf("the peer lists differ: %s has %s, and this node has %s",
 				a.name, strings.Join(a.Peers, ","), strings.Join(own.Peers, ",")))
 		}
-		if a.Leads && listsAgree(a.Peers, own.Peers, a.Level) {
+		if a.Leads && listsAgree(a.Peers, own.Peers) {
 			leader = &answers[i]
 		}
 	}
@@ -143,7 +143,7 @@ func (n *Node) probeSome(names []string, cluster string) []answer {
 			if c, a.greeting, a.err = n.dial(ctx, name, forProbe); a.err == nil {
 				c.close()
 			}
-			if a.Leads && a.Cluster == cmp.Or(cluster, a.Cluster) && (n.cfg.Group > 0 || listsAgree(a.Peers, n.cfg.Peers.Listed(), a.Level)) {
+			if a.Leads && a.Cluster == cmp.Or(cluster, a.Cluster) && (n.cfg.Group > 0 || listsAgree(a.Peers, n.cfg.Peers.Listed())) {
 				cancel()
 			}
 		})
@@ -226,7 +226,7 @@ func (r *replica) mayBeAddedBy(a answer) bool {
 	if r.cfg.Group > 0 {
 		return slices.Contains(r.node.seats(), r.cfg.Name)
 	}
-	return listsAgree(a.Peers, r.cfg.Peers.Listed(), a.Level)
+	return listsAgree(a.Peers, r.cfg.Peers.Listed())
 }
 
 // explain finds out from the peers' answers why this replica has no leader.

@@ -122,7 +122,7 @@ func (in *Incoming) Decline(ctx context.Context, layout *Layout) {
 	in.conn.close()
 }
 
-// newsGroup is the group in the greeting of a connection for news. Versions that know one group close it.
+// newsGroup is the group in the greeting of a connection for news.
 const newsGroup = -1
 
 // News is a connection on which one node tells another of the groups that it leads.

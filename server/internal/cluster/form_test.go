@@ -178,11 +178,11 @@ func TestFeatureLevelRisesWithTheLastUpgrade(t *testing.T) {
 	simtest.Running(t, func(s *simtest.Sim) {
 		for _, m := range s.Machines {
 			simtest.Pass(2 * time.Second)
-			if s.Leader().Status().FeatureLevel != group.LevelCold {
+			if s.Leader().Status().FeatureLevel != group.BaseLevel {
 				t.Fatalf("the level has risen before the upgrade of %s", m.Name)
 			}
 			m.Stop()
-			m.Level = group.LevelCold + 1
+			m.Level = group.BaseLevel + 1
 			m.Start()
 			s.AwaitHealthy()
 			s.Leader().Send(m.Name)
@@ -190,8 +190,31 @@ func TestFeatureLevelRisesWithTheLastUpgrade(t *testing.T) {
 		m := s.Machines[0]
 		s.Await("the next level", func() bool { return m.Status().FeatureLevel == m.Level })
 		m.Stop()
-		m.Level = group.LevelCold
-		s.WantError(m.Launch(), fmt.Sprint("feature level ", group.LevelCold+1), "upgrade")
+		m.Level = group.BaseLevel
+		s.WantError(m.Launch(), fmt.Sprint("feature level ", group.BaseLevel+1), "upgrade")
 		s.WantContents("a", "b", "c")
+	})
+}
+
+func TestNodeBelowTheBaseLevelIsRefusedUntilItIsUpgraded(t *testing.T) {
+	simtest.Running(t, func(s *simtest.Sim) {
+		old := s.Others(s.Leader())[0]
+		id := old.ID()
+		old.Stop()
+		old.Empty()
+		old.Level = group.BaseLevel - 1
+		s.Must(old.Launch())
+		s.AwaitLogged(fmt.Sprintf("node %s runs at feature level %d, and this version needs level %d; upgrade", old.Name, old.Level, group.BaseLevel))
+		s.WantError(old.Failure(), "upgrade this node")
+		s.Leader().Send("without it")
+		for _, m := range s.Leader().Status().Members {
+			if m.Name == old.Name && m.ID != id {
+				t.Errorf("the old node has become member %s", m.ID)
+			}
+		}
+		old.Level = 0
+		old.Start()
+		s.AwaitHealthy()
+		s.WantContents("without it")
 	})
 }

@@ -8,7 +8,6 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/chans"
 	"github.com/millrace-mq/millrace/server/internal/cluster/consensus"
-	"github.com/millrace-mq/millrace/server/internal/group"
 )
 
 // Layout says which nodes keep each group. It is part of group 0's membership, so it is committed, every node has it in its member file,
@@ -143,10 +142,7 @@ func (n *Node) SetLayout(next *Layout) error {
 		return err
 	}
 	return o.change(func() (change, error) {
-		switch m := &o.replica.state.Membership; {
-		case m.Level < group.LevelGroups:
-			return change{}, refuse("not all nodes have a version that knows several groups")
-		case m.Layout.Version() != next.Index:
+		if o.replica.state.Membership.Layout.Version() != next.Index {
 			return change{}, refuse("the layout of groups has changed meanwhile; try again")
 		}
 		return change{Op: opLayout, layout: next}, nil

@@ -17,7 +17,10 @@ import (
 
 // featureLevel is the highest level that this build understands. A build that writes records which older ones would misread raises it,
 // and writes them only once the cluster has that level.
-const featureLevel = group.LevelCold
+const featureLevel = group.BaseLevel
+
+// level returns the feature level that all running members have. The stored one is lower until the first leader of this version raises it.
+func (m *membership) level() int { return max(m.Level, group.BaseLevel) }
 
 // memberID is a raft id.
 type memberID uint64
@@ -236,6 +239,6 @@ func (m *membership) nextChangeAmong(joining []member, of func(memberID) conditi
 		}
 	}
 	oldest := slices.MinFunc(m.Members, func(a, b member) int { return cmp.Compare(of(a.ID).level, of(b.ID).level) })
-	level := of(oldest.ID).level
+	level := max(of(oldest.ID).level, group.BaseLevel) // an absent member with a lower level cannot return until it is upgraded
 	return change{Op: opLevel, Level: level}, level > m.Level
 }

@@ -6,11 +6,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/millrace-mq/millrace/server/internal/group"
 )
 
 func TestSeatIsReplacedOneChangeAtATime(t *testing.T) {
-	m := membership{Level: 1, Members: []member{{1, "a", true}, {2, "b", true}, {3, "c", true}, {4, "c", false}}}
-	fine := condition{up: true, caughtUp: true, level: 1}
+	m := membership{Level: featureLevel, Members: []member{{1, "a", true}, {2, "b", true}, {3, "c", true}, {4, "c", false}}}
+	fine := condition{up: true, caughtUp: true, level: featureLevel}
 	conditions := map[memberID]condition{1: fine, 2: fine, 4: {up: true}}
 	play := func(want ...change) {
 		t.Helper()
@@ -111,5 +113,15 @@ func TestCopyNamesOnlyFilesOfADataFolder(t *testing.T) {
 		if path, err := (folder{path: "data"}).incomingPath(name); err == nil {
 			t.Errorf("%q would be written to %s", name, path)
 		}
+	}
+}
+
+func TestStoredLevelRisesToTheBaseWhileAMemberIsAbsent(t *testing.T) {
+	m := membership{Level: 1, Members: []member{{1, "a", true}, {2, "b", true}, {3, "c", true}}}
+	newer := condition{up: true, caughtUp: true, level: group.BaseLevel + 1}
+	conditions := map[memberID]condition{1: newer, 2: newer}
+	c, ok := m.nextChange(nil, func(id memberID) condition { return conditions[id] })
+	if want := (change{Op: opLevel, Level: group.BaseLevel}); !ok || c != want {
+		t.Errorf("the change is %+v, want %+v", c, want)
 	}
 }

@@ -302,7 +302,7 @@ func (n *Node) greeting(purpose string) greeting {
 		defer r.mu.Unlock()
 		g.Cluster, g.ID, g.Leads, g.Removed = r.cluster, r.id, r.leadsMajorityLocked(), r.state.Membership.removed()
 		if g.Member {
-			g.Level = r.state.Membership.Level
+			g.Level = r.state.Membership.level()
 		}
 		if m := &r.state.Membership; g.Layout != 0 { // changes are frequent enough for Removed to forget
 			g.Changed = m.index()
@@ -327,6 +327,10 @@ func (n *Node) dial(ctx context.Context, peer, purpose string) (c *conn, theirs 
 	if err != nil {
 		c.close()
 		return nil, theirs, fmt.Errorf("no greeting: %w", err)
+	}
+	if err := n.checkVersion(peer, &theirs); err != nil {
+		c.close()
+		return nil, greeting{}, err
 	}
 	n.cfg.Peers.learn(peer, &theirs, n.ClusterID())
 	return c, theirs, nil

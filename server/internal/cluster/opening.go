@@ -132,7 +132,7 @@ func (o *opening) Full() bool { return o.full.Load() }
 func (o *opening) Level() int {
 	o.replica.mu.Lock()
 	defer o.replica.mu.Unlock()
-	return o.replica.state.Membership.Level
+	return o.replica.state.Membership.level()
 }
 
 // UploadsFrom implements group.Cluster.

@@ -162,12 +162,12 @@ func (l *link) connect(ctx context.Context) error {
 	if time.Since(l.failedAt) < l.replica.tickLength() {
 		return errPause
 	}
-	c, hasHub, err := l.replica.dial(ctx, l.id, l.name, l.purpose)
+	c, err := l.replica.dial(ctx, l.id, l.name, l.purpose)
 	if err != nil {
 		l.failedAt = time.Now()
 		return err
 	}
-	if l.sharing != nil && hasHub {
+	if l.sharing != nil {
 		l.sharing.Store(c)
 	}
 	l.conn, l.broken = c, c.watchEnd(l.sharing)
@@ -198,11 +198,11 @@ func (l *link) close() {
 }
 
 // dial connects to a member. It fails if the name now belongs to another id, so that an emptied node gets nothing meant for its old one.
-func (r *replica) dial(ctx context.Context, id memberID, name, purpose string) (_ *conn, hasHub bool, _ error) {
+func (r *replica) dial(ctx context.Context, id memberID, name, purpose string) (*conn, error) {
 	c, theirs, err := r.node.dial(ctx, name, purpose)
 	switch {
 	case err != nil:
-		return nil, false, err
+		return nil, err
 	case theirs.Cluster == r.cluster && slices.Contains(theirs.Removed, r.id):
 		r.cancel(errRemoved)
 		err = errRemoved
@@ -214,9 +214,9 @@ func (r *replica) dial(ctx context.Context, id memberID, name, purpose string) (
 	}
 	if err != nil {
 		c.close()
-		return nil, false, err
+		return nil, err
 	}
-	return c, theirs.Hub, nil
+	return c, nil
 }
 
 // noteStranger logs, at most once a minute, that a peer belongs to another cluster.

@@ -17,7 +17,7 @@ import (
 // serve reads a connection from a node of the same cluster.
 func (r *replica) serve(name string, theirs *greeting, c *conn) {
 	r.mu.Lock()
-	admitted := r.cfg.Group > 0 || listsAgree(theirs.Peers, r.cfg.Peers.Listed(), r.state.Membership.Level) // the other groups go by their seats
+	admitted := r.cfg.Group > 0 || listsAgree(theirs.Peers, r.cfg.Peers.Listed()) // the other groups go by their seats
 	if o := r.leading; o != nil && theirs.For == forProbe && !theirs.Member && admitted {
 		o.joining[name] = member{ID: theirs.ID, Name: name}
 		chans.Signal(o.wakeManager)

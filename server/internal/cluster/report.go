@@ -23,15 +23,15 @@ type report struct {
 	Level    int               `json:"level"`
 	DiskFree uint64            `json:"disk_free"`
 	DiskFull bool              `json:"disk_full,omitempty"`
-	LogBytes int64             `json:"log_bytes,omitempty"` // when DiskFree was measured; older versions send none
+	LogBytes int64             `json:"log_bytes,omitempty"` // when DiskFree was measured
 	Unfit    bool              `json:"unfit,omitempty"`     // to lead, because it is stopping or damaged
 	Stopping bool              `json:"stopping,omitempty"`
 	Settings map[string]string `json:"settings,omitempty"`
-	// Started is when the replica started, in ms since 1970 by its machine's clock. Older versions send none.
+	// Started is when the replica started, in ms since 1970 by its machine's clock.
 	Started int64 `json:"started,omitempty"`
 	// Unreachable says why the sender cannot connect to some members.
 	Unreachable map[memberID]string `json:"unreachable,omitempty"`
-	// Up has the members that are up for the sender. Older versions send none.
+	// Up has the members that are up for the sender.
 	Up []memberID `json:"up,omitempty"`
 	// RelayFaults is the sender's [Config.RelayFaults].
 	RelayFaults map[string]string `json:"relay_faults,omitempty"`

@@ -4,8 +4,6 @@ import (
 	"maps"
 	"slices"
 	"sync"
-
-	"github.com/millrace-mq/millrace/server/internal/group"
 )
 
 // AddressBook holds the addresses that Config.Dial uses. Nodes pass them on in their greetings.
@@ -19,7 +17,8 @@ type AddressBook interface {
 // Roster has the names of the nodes that a process deals with: those in its list of peers, and the members of group 0. So a stale list
 // cuts no member off. All replicas of a process share one. The slices that it returns are sorted, and must not be changed.
 type Roster struct {
-	book AddressBook // immutable
+	book     AddressBook // immutable
+	refusals refusalLog
 
 	mu        sync.Mutex // a leaf lock
 	listed    []string
@@ -125,11 +124,11 @@ func union(a, b []string) []string {
 // cluster if they all lost their data at once and heard from no member. One or two lost disks must not be enough for that.
 const minStaleList = 3
 
-// listsAgree reports whether a leader admits a node, given their lists of peers and the cluster's feature level. One list may extend
-// the other once all members learn addresses from greetings.
-func listsAgree(a, b []string, level int) bool {
+// listsAgree reports whether a leader admits a node, given their lists of peers. One list may extend the other, because members
+// learn addresses from greetings.
+func listsAgree(a, b []string) bool {
 	nested := len(union(a, b)) == max(len(a), len(b))
-	return slices.Equal(a, b) || nested && level >= group.LevelUpkeep && min(len(a), len(b)) >= minStaleList
+	return slices.Equal(a, b) || nested && min(len(a), len(b)) >= minStaleList
 }
 
 // noteMembership publishes a committed membership to the rest of the process.

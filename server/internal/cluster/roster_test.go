@@ -3,24 +3,20 @@ package cluster
 import (
 	"strings"
 	"testing"
-
-	"github.com/millrace-mq/millrace/server/internal/group"
 )
 
 func TestUnequalListsMayJoinButNeverFound(t *testing.T) {
 	for _, c := range []struct {
 		own, theirs string
-		level       int
 		joins       bool
 	}{
-		{"abcde", "bcd", group.LevelUpkeep, true},
-		{"abc", "abcde", group.LevelUpkeep, true},
-		{"abcde", "bcd", group.LevelUpkeep - 1, false},
-		{"abc", "bcd", group.LevelUpkeep, false},
-		{"abc", "b", group.LevelUpkeep, false},
+		{"abcde", "bcd", true},
+		{"abc", "abcde", true},
+		{"abc", "bcd", false},
+		{"abc", "b", false},
 	} {
 		own := &greeting{Peers: strings.Split(c.own, ""), Level: featureLevel}
-		b := answer{name: "b", greeting: greeting{Peers: strings.Split(c.theirs, ""), Level: c.level}}
+		b := answer{name: "b", greeting: greeting{Peers: strings.Split(c.theirs, ""), Level: featureLevel}}
 		if decide("a", own, []answer{b}).found {
 			t.Errorf("%+v: a cluster is founded", c)
 		}

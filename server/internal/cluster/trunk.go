@@ -99,7 +99,7 @@ func (t *trunk) run(run *hubRun) {
 			continue
 		}
 		c := newConn(run.ctx, raw)
-		if theirs, err := c.greet(greeting{For: forTrunk}); err == nil && theirs.Hub {
+		if _, err := c.greet(greeting{For: forTrunk}); err == nil {
 			t.use(c)
 		} else {
 			c.close()

@@ -5,68 +5,9 @@ import (
 	"github.com/millrace-mq/millrace/wal"
 )
 
-// LevelBranches is the feature level from which on the log may have prepared transactions.
-const LevelBranches = 2
-
-// LevelBridges is the feature level from which on the log may have parameters of virtual hosts, and the records of bridges.
-const LevelBridges = 3
-
-// LevelGroups is the feature level from which on a cluster may have several raft groups.
-const LevelGroups = 4
-
-// LevelConservation is the feature level that adds header settings of virtual hosts, and further ways to keep or restore a message.
-const LevelConservation = 5
-
-// LevelUpkeep is the feature level from which on a change of leader keeps transient messages and exchanges.
-const LevelUpkeep = 6
-
-// LevelAudit is the feature level from which on the log notes who has moved or fetched messages, or deleted MQTT state.
-const LevelAudit = 7
-
-// LevelBundles is the feature level that adds the bundles, sequences and stored offsets of the stream protocol.
-const LevelBundles = 7
-
-// LevelShards is the feature level that adds virtual hosts with shards in several groups.
-const LevelShards = 7
-
-// LevelDenials is the feature level at which topic permissions can have deny entries, and variables within a level.
-const LevelDenials = 7
-
-// LevelGaps is the feature level from which on delivery horizons may have gaps.
-const LevelGaps = 8
-
-// LevelPeerOptions is the feature level at which bridges have ALPN, and MQTT bridges notifications and settings for older brokers.
-const LevelPeerOptions = 8
-
-// LevelLayouts is the feature level from which on log files have the layouts of segment.FeatureSelective.
-const LevelLayouts = 8
-
-// LevelPins is the feature level at which history floors have pins, and policies the key history-time.
-const LevelPins = 8
-
-// LevelTracking is the feature level at which streams remember many publishers, and their stored offsets can be deleted.
-const LevelTracking = 8
-
-// LevelPartitions is the feature level at which sharded super streams can gain partitions.
-const LevelPartitions = 8
-
-// LevelRegrouping is the feature level from which on the log may have files with segment.FeatureComplete.
-const LevelRegrouping = 9
-
-// LevelCompactIndex is the feature level from which on a copy of the index may have appended and consecutive entries.
-const LevelCompactIndex = 9
-
-// LevelLimits is the feature level from which on a policy pins the messages of the queues that it limits.
-const LevelLimits = 9
-
-// LevelHostUndo is the feature level from which on a deleted virtual host can be brought back.
-const LevelHostUndo = 9
-
-// LevelErasure is the feature level from which on messages can be erased, and the age of the history can be bounded.
-const LevelErasure = 10
-
-// LevelCold is the feature level from which on streams may have a cold part, and policies the key local-bytes.
-const LevelCold = 11
+// BaseLevel is the feature level of the last release. Every running member has it, because a node refuses older peers. So only a feature of
+// a higher level has to check [Cluster.Level].
+const BaseLevel = 11
 
 // Erasing is how far a node has got with the erasures of a group.
 type Erasing struct {
@@ -114,7 +55,8 @@ type Cluster interface {
 	Disks() Disks
 	// Full reports whether so many voters are short of disk space that the rest are no majority. It takes no lock.
 	Full() bool
-	// Level returns the feature level that all members understand. It never falls. The caller holds no lock.
+	// Level returns the feature level that all members understand. It is at least [BaseLevel], and never falls.
+	// The caller holds no lock.
 	Level() int
 	// UploadsFrom notes the first record that the leader's continuous backup still needs, which is above all records if there is none. It
 	// takes no lock.

@@ -66,7 +66,7 @@ func (b backup) upload(last segment.LSN, other []byte) Base {
 	must(b.t, os.Mkdir(filepath.Join(dir, "log"), 0o750))
 	must(b.t, os.WriteFile(filepath.Join(dir, "log", formatLSN(last)+".seg"), log, 0o600))
 	must(b.t, os.WriteFile(filepath.Join(dir, "other"), other, 0o600))
-	base, err := b.UploadFiles(b.t.Context(), dir, Member{})
+	base, err := b.UploadFiles(b.t.Context(), dir, nil)
 	must(b.t, err)
 	return base
 }

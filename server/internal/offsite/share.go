@@ -15,13 +15,6 @@ import (
 
 const logPrefix = "log/"
 
-// Member describes the cluster member whose folder is uploaded. A single node passes the zero value.
-type Member struct {
-	Heads *wal.Heads
-	// Mixes allows a base with files that other members have uploaded. Older versions do not restamp those when they restore it.
-	Mixes bool
-}
-
 // listFiles describes the files of a folder, in the order of their paths and without parts.
 func listFiles(dir string, heads *wal.Heads) (files []File, err error) {
 	err = fs.WalkDir(os.DirFS(dir), ".", func(name string, entry fs.DirEntry, err error) error {

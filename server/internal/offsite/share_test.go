@@ -84,12 +84,12 @@ func rot(t *testing.T, path string) {
 }
 
 // baseOf uploads a node's log, and also returns the number of new parts.
-func (b backup) baseOf(n node, member Member) (Base, int) {
+func (b backup) baseOf(n node, heads *wal.Heads) (Base, int) {
 	dir, before := b.t.TempDir(), b.count(partFolder)
 	must(b.t, os.Mkdir(filepath.Join(dir, "log"), 0o750))
 	_, err := n.CopyTo(b.t.Context(), filepath.Join(dir, "log"))
 	must(b.t, err)
-	base, err := b.UploadFiles(b.t.Context(), dir, member)
+	base, err := b.UploadFiles(b.t.Context(), dir, heads)
 	must(b.t, errors.Join(err, b.PutBase(b.t.Context(), base)))
 	return base, b.count(partFolder) - before
 }
@@ -115,9 +115,10 @@ func TestNextBaseReadsOnlyNewFiles(t *testing.T) {
 				leader.grow(files, follower)
 				leader.compact(2, 4)
 				follower.compact(3, 1, 2)
-				next, before, after := leader, Member{}, Member{}
+				var before, after *wal.Heads
+				next := leader
 				if leaderChanges {
-					next, before, after = follower, Member{leader.heads, true}, Member{follower.heads, true}
+					next, before, after = follower, leader.heads, follower.heads
 				}
 				b.baseOf(leader, before)
 				for _, f := range slices.DeleteFunc(next.Segments(), func(f wal.SegmentInfo) bool { return !f.Sealed }) {
@@ -135,7 +136,7 @@ func TestNextBaseReadsOnlyNewFiles(t *testing.T) {
 }
 
 func TestBaseSharesOnlyFilesThatARestoreCanUse(t *testing.T) {
-	for name, want := range map[string]int{"damaged": 3, "lost part": 3, "new key": 6, "older members": 6} {
+	for name, want := range map[string]int{"damaged": 3, "lost part": 3, "new key": 6} {
 		synctest.Test(t, func(t *testing.T) {
 			b := newBackup(t, "")
 			leader, follower := startNodes(t)
@@ -143,7 +144,7 @@ func TestBaseSharesOnlyFilesThatARestoreCanUse(t *testing.T) {
 			if name == "damaged" {
 				rot(t, leader.Segments()[1].Path)
 			}
-			base, _ := b.baseOf(leader, Member{leader.heads, true})
+			base, _ := b.baseOf(leader, leader.heads)
 			switch name {
 			case "lost part":
 				must(t, os.Remove(filepath.Join(b.root, b.partName(base.Files[1].Parts[0]))))
@@ -151,7 +152,7 @@ func TestBaseSharesOnlyFilesThatARestoreCanUse(t *testing.T) {
 				b.catalog.keys = keysOf(t, newerKey, oldKey)
 			}
 			leader.grow(1, follower)
-			base, added := b.baseOf(follower, Member{follower.heads, name != "older members"})
+			base, added := b.baseOf(follower, follower.heads)
 			if added != want {
 				t.Errorf("%s: %d new parts, want %d", name, added, want)
 			}
@@ -191,7 +192,7 @@ func TestPartsArePutTogetherUnlessTheLinkIsSlow(t *testing.T) {
 			b.catalog.bucket = far
 			leader, follower := startNodes(t)
 			leader.grow(20, follower)
-			base, _ := b.baseOf(leader, Member{})
+			base, _ := b.baseOf(leader, nil)
 			if far.most != want {
 				t.Errorf("at %v per put, %d ran at once; want %d", delay, far.most, want)
 			}

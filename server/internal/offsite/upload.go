@@ -20,16 +20,17 @@ import (
 const partBytes = 4 << 20
 
 // UploadFiles uploads a folder that Store.Backup has made. It does not read the files that the newest base has, and skips the parts
-// that this base or an unfinished attempt has uploaded.
+// that this base or an unfinished attempt has uploaded. A cluster member passes its heads, so that it can share the files that other
+// members have uploaded; a single node passes nil.
 //
 // The caller sets the result's Created, Groups and Whole, and passes it to [Group.PutBase], which does not need the folder.
-func (g *Group) UploadFiles(ctx context.Context, dir string, member Member) (Base, error) {
+func (g *Group) UploadFiles(ctx context.Context, dir string, heads *wal.Heads) (Base, error) {
 	base, err := describeLog(filepath.Join(dir, "log"))
 	if err != nil {
 		return Base{}, err
 	}
 	base.KeyID = fmt.Sprintf("%x", g.catalog.keys.sealing().id)
-	if base.Files, err = listFiles(dir, member.Heads); err != nil {
+	if base.Files, err = listFiles(dir, heads); err != nil {
 		return Base{}, err
 	}
 	u := upload{group: g, last: base.Last, parts: newPartWriter(g.catalog), job: pace.On(dir).NewJob()}
@@ -39,7 +40,7 @@ func (g *Group) UploadFiles(ctx context.Context, dir string, member Member) (Bas
 	}
 	if newest.KeyID == base.KeyID {
 		base.shareUnchanged(newest.Files)
-		if member.Mixes {
+		if heads != nil {
 			base.shareEqual(newest.Files)
 		}
 	}

@@ -27,8 +27,6 @@ type Agenda struct {
 	// DeferAutoAck, if set, is offered the auto-ack of a durable message just before the session's outlet gets the delivery. If it returns
 	// false, the message is removed at once.
 	DeferAutoAck func(*Session, AutoAck) bool
-	// LogsGaps says that all readers of the log know horizons with gaps. The journal writer sets it.
-	LogsGaps bool
 	// DiskIsLow keeps the horizons of queues with consumers open. The journal writer sets it before it calls [Horizon.Next].
 	DiskIsLow bool
 	// Rewound is the record to which a restore or recovery last took the log back, or 0. [Queue.Recovered] reads it.

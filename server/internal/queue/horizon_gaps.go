@@ -144,7 +144,7 @@ func (h *Horizon) moveGaps(moved, reviewed bool) (changed bool) {
 // findGaps returns the gaps that a lane should have, and about how many messages are in them.
 func (h *Horizon) findGaps(l *lane, lead int) (gaps []segment.Range, entries int) {
 	p, q := l.passing, h.q
-	if !q.agenda.LogsGaps || q.agenda.DiskIsLow && h.stored == openHorizon {
+	if q.agenda.DiskIsLow && h.stored == openHorizon {
 		return nil, 0
 	}
 	reach, reads := lead, idleGapReads

@@ -12,7 +12,6 @@ import (
 )
 
 func (f *fixture) queueWithGaps() *queue.Queue {
-	f.agenda.LogsGaps = true
 	q, rules := f.queue(queue.Declaration{Durable: true}), queue.NoRules
 	rules.MaxPriority = 9
 	q.SetRules(rules, f.now)
@@ -107,8 +106,7 @@ func TestGapsAddFewReadsToASelectorsSearch(t *testing.T) {
 	const matches, distance = 300, 1000
 	allocated := func(logsGaps bool) uint64 {
 		f, out := newFixture(t), newOutlet()
-		f.agenda.LogsGaps = logsGaps
-		q := f.queue(queue.Declaration{Durable: true})
+		q := f.queue(queue.Declaration{Durable: logsGaps}) // a queue that is not durable has no horizon
 		f.push(q, matches*distance)
 		f.checkpoint(q)
 		for level := range q.Levels() {

@@ -112,7 +112,7 @@ func (m *member) open(cfg *Settings) error {
 		n.logger.Warn("a cluster of fewer than three nodes stops if any node fails; add nodes to --cluster-peers",
 			"nodes", len(peers))
 	}
-	m.relay = relay.New(relay.Config{DialClient: m.dialer(peer.Clients), IsShared: peer.IsShared, DialHTTP: m.dialer(peer.HTTP), Logger: n.logger})
+	m.relay = relay.New(relay.Config{DialClient: m.dialer(peer.Clients), DialHTTP: m.dialer(peer.HTTP), Logger: n.logger})
 	m.openDirectory(cfg, logins)
 	m.nodeRequests.HandleFunc("POST "+callPath+"{group}", m.serveCall)
 	m.nodeRequests.HandleFunc("POST "+backupPath+"{group}", m.serveBackup)
@@ -174,8 +174,6 @@ func (m *member) servePeer(from string, service peer.Service, conn net.Conn) {
 		m.groups.Serve(from, conn)
 	case peer.Clients:
 		m.serveShared(from, conn)
-	case peer.Client:
-		m.serveRelayed(from, conn)
 	case peer.HTTP:
 		m.requests.add(conn)
 	default:

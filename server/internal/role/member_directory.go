@@ -38,7 +38,7 @@ func (m *member) openDirectory(cfg *Settings, logins []access.Step) {
 
 func (m *member) clusterID() string { return m.groups.Node(0).ClusterID() }
 
-// shareDirectory exchanges the directory with the other nodes once there are several groups. Before, they may be of a version without it.
+// shareDirectory exchanges the directory with the other nodes once there are several groups.
 func (m *member) shareDirectory() {
 	if m.groups.AwaitSeveral(m.running) {
 		m.directory.Run(m.running)

@@ -10,7 +10,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
-// FewPublishers is how many named publishers a stream remembers in any case. Versions before feature level 8 remember no more.
+// FewPublishers is how many named publishers a stream remembers in any case.
 const FewPublishers = 1000
 
 // SequencesPayload returns the sequences of a stream's state for a checkpoint, encoded as a snapshot entry.

@@ -27,14 +27,6 @@ func Check(component, vhost, name, value string) ([]URI, error) {
 	return uris, err
 }
 
-// HasPeerOptions reports whether a valid parameter uses alpn, or one of the MQTT keys that came with it. Older nodes cannot run its bridge.
-func HasPeerOptions(component, vhost, name, value string) bool {
-	uris, _ := urisOf(component, vhost, name, value)
-	f, err := parseFields(value)
-	return slices.ContainsFunc(uris, func(u URI) bool { return u.TLS != nil && u.TLS.ALPN != "" }) ||
-		err == nil && slices.ContainsFunc(peerKeys, f.has)
-}
-
 var peerKeys = []string{"mqtt-try-private", "mqtt-retain", "mqtt-max-packet-size", "mqtt-notifications", "mqtt-notification-topic"}
 
 func urisOf(component, vhost, name, value string) ([]URI, error) {

@@ -9,15 +9,12 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/cold"
 	"github.com/millrace-mq/millrace/internal/policy"
-	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/broker/past"
 	"github.com/millrace-mq/millrace/server/internal/broker/tiering"
-	"github.com/millrace-mq/millrace/server/internal/group"
-	"github.com/millrace-mq/millrace/server/internal/group/grouptest"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/rigs/coldtest"
 	"github.com/millrace-mq/millrace/server/internal/rigs/coretest"
@@ -484,11 +481,4 @@ func TestWithoutABackupTheKeyRemovesNothing(t *testing.T) {
 		coretest.Want(s, "without a target", s.read(from("first")).take(all), nil)
 		s.wantProblem(tiering.Reading, "--cold-from")
 	})
-}
-
-func TestTheKeyNeedsAllNodesToBeUpgraded(t *testing.T) {
-	t.Parallel()
-	f := coretest.OpenWith(t, broker.Config{Cluster: &grouptest.Cluster{Outdated: true}})
-	err := f.Host().SetPolicy(policy.Policy{Name: "p", Pattern: ".*", Definition: amqp.Table{"local-bytes": 0}})
-	coretest.WantError(t, err, refusal.Precondition, fmt.Sprintf("local-bytes needs the cluster's feature level %d; upgrade and start all nodes", group.LevelCold))
 }

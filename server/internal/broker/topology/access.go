@@ -61,9 +61,6 @@ func (r *Registry) ChangeAccessBy(author access.Author, changes ...access.Change
 	if !r.isDirectory() {
 		return r.cfg.Groups.Forward(author, changes)
 	}
-	if err := r.checkLevel(changes); err != nil {
-		return err
-	}
 	groups := r.countGroups(changes)
 	return r.changeDirectory(author, func() ([]access.Change, error) {
 		changes := slices.Clone(changes)

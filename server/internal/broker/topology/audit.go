@@ -28,12 +28,8 @@ func (c *Caller) LogWaiting(op string, q *queue.Queue, n int) {
 	c.audit(&state.Change{Op: op, Queue: q.Declaration, Messages: n}, q.Name, op+" not recorded in the audit trail")
 }
 
-// RemovalChange returns the change that records a removal by the caller. It is nil while a node of the cluster could not read it. No lock
-// may be held.
+// RemovalChange returns the change that records a removal by the caller.
 func (c *Caller) RemovalChange(note state.RemovalNote) *state.Change {
-	if !c.Host.of.HasLevel(group.LevelAudit) {
-		return nil
-	}
 	return &state.Change{Op: schema.NoteRemoval, Note: &note, By: c.author()}
 }
 
@@ -41,9 +37,6 @@ func (c *Caller) RemovalChange(note state.RemovalNote) *state.Change {
 // that are about to be deleted. No lock may be held.
 func (c *Caller) LogRemoval(note state.RemovalNote, retained ...segment.LSN) segment.LSN {
 	change := c.RemovalChange(note)
-	if change == nil {
-		return 0
-	}
 	if len(retained) > 0 {
 		c.Host.ClientKeys.List(change, retained)
 	}

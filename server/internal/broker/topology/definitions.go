@@ -12,7 +12,6 @@ import (
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
-	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/rules/definitions"
 	"github.com/millrace-mq/millrace/server/internal/state"
@@ -34,11 +33,6 @@ func (r *Registry) ApplyDefinitions(d, previous *definitions.Definitions) error 
 		return err
 	}
 	checkNames(&faults, d, next)
-	for _, p := range d.Policies {
-		if complaint := missingLevel(r, &p.Policy); complaint != "" {
-			faults.Add(p.Where, "%s", complaint)
-		}
-	}
 	hosts := hostsOf(d, previous)
 	for _, defs := range hosts {
 		if _, ok := next.VHost(defs.name); ok && !isRemote(before, defs.name) {
@@ -299,7 +293,6 @@ func (r *Registry) define(defs *hostDefinitions, unlimited bool) (shared int, er
 // defineAll is define without the wait for the sync. It returns the number of changes, the last record, and the new bindings.
 // It releases the topology lock between batches, so each batch checks again what is missing.
 func (h *Host) defineAll(defs *hostDefinitions) (done int, last segment.LSN, bound []*state.Change, err error) {
-	coverJMS := h.of.HasLevel(group.LevelConservation)
 	h.Topology.Lock()
 	defer h.Topology.Unlock()
 	commit := func(changes []*state.Change) error {
@@ -310,7 +303,7 @@ func (h *Host) defineAll(defs *hostDefinitions) (done int, last segment.LSN, bou
 		last, err = h.commitMany(changes)
 		return err
 	}
-	if changes := h.policyChangesLocked(defs, coverJMS); len(changes) > 0 {
+	if changes := h.policyChangesLocked(defs); len(changes) > 0 {
 		if err := h.noteLimitsLocked(changes); err != nil {
 			return 0, 0, nil, err
 		}
@@ -345,15 +338,13 @@ func (h *Host) defineAll(defs *hostDefinitions) (done int, last segment.LSN, bou
 	return done, last, bound, nil
 }
 
-func (h *Host) policyChangesLocked(defs *hostDefinitions, coverJMS bool) []*state.Change {
+func (h *Host) policyChangesLocked(defs *hostDefinitions) []*state.Change {
 	var changes []*state.Change
 	for i := range defs.policies {
 		defined := &defs.policies[i]
 		present, _ := h.Topology.Policies.Policy(defined.Name, defined.Operator)
 		if p, differs := defined.In(h.of.Access(), present); differs {
-			if coverJMS {
-				p.CoverJMS()
-			}
+			p.CoverJMS()
 			changes = append(changes, &state.Change{Op: schema.PutPolicy, Policy: p})
 			h.of.cfg.Logger.Info("definitions: policy set", "policy", p.Name, "vhost", h.Name, "operator", p.Operator)
 		}

@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/millrace-mq/millrace/server/internal/access"
-	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/rules/definitions"
 )
 
@@ -15,7 +14,7 @@ import (
 // what only previous has, except virtual hosts, whose queues would be lost. A broker that would have no virtual host gets the default one
 // (CONN-15). Permissions for missing users or virtual hosts are skipped.
 func (r *Registry) planAccess(d, previous *definitions.Definitions, skipped *definitions.Faults) ([]access.Change, *access.State, error) {
-	a := &accessPlan{state: r.Access(), users: make(map[string]bool), canIgnoreHeaders: r.HasLevel(group.LevelConservation)}
+	a := &accessPlan{state: r.Access(), users: make(map[string]bool)}
 	a.hosts(d, r.cfg.FirstStart.VHost, r.groupsFor(d), skipped)
 	if err := a.putUsers(d); err != nil {
 		return nil, nil, err
@@ -42,8 +41,6 @@ type accessPlan struct {
 	state   *access.State
 	changes []access.Change
 	users   map[string]bool // of the file
-
-	canIgnoreHeaders bool
 }
 
 func (a *accessPlan) add(c access.Change) { a.changes = append(a.changes, c) }
@@ -57,11 +54,7 @@ func (a *accessPlan) hosts(d *definitions.Definitions, first access.VHost, group
 		present, ok := a.state.VHost(v.Name)
 		if !ok {
 			present.Group = access.AnyGroup
-			present.Ignores.TransactionID = v.FromRabbitMQ && a.canIgnoreHeaders
-			if v.FromRabbitMQ && !a.canIgnoreHeaders && v.IgnoreTransactionID == nil {
-				skipped.Add(v.Where, "virtual host %q will hold messages with the header x-transaction-id, because the cluster's feature level is below %d; "+
-					"upgrade all nodes, then run 'millrace vhost ignore-header'", v.Name, group.LevelConservation)
-			}
+			present.Ignores.TransactionID = v.FromRabbitMQ
 		}
 		switch { // only warnings, because an export must also fit a cluster with fewer groups
 		case v.Group == nil || *v.Group == present.Group:

@@ -22,7 +22,7 @@ func (h *Host) defineShared(defs *hostDefinitions) (int, error) {
 		return 0, err
 	}
 	h.Topology.Lock()
-	local := h.policyChangesLocked(defs, true)
+	local := h.policyChangesLocked(defs)
 	var changes []access.Change
 	for _, c := range local {
 		if c.Op == schema.PutPolicy {

@@ -7,7 +7,6 @@ import (
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
-	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
 	"github.com/millrace-mq/millrace/wal"
@@ -89,7 +88,7 @@ func (h *Host) backlogsLocked() (all []backlog) {
 	for _, key := range h.ClientKeys.Stored(func(p schema.KeyPrefix) bool { return p == schema.MQTTRetained }) {
 		retained = append(retained, key.Record)
 	}
-	if len(retained) > 0 && h.of.HasLevel(group.LevelAudit) {
+	if len(retained) > 0 {
 		note := &state.Change{Op: schema.NoteRemoval, Note: &state.RemovalNote{How: schema.DeletedRetained, Name: "*", Count: len(retained)}}
 		h.ClientKeys.List(note, retained)
 		all = append(all, backlog{len(retained), func() *state.Change { return note }})

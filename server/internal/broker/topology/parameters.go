@@ -1,16 +1,11 @@
 package topology
 
 import (
-	"cmp"
 	"errors"
 	"math"
 	"math/rand/v2"
-	"slices"
 
-	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/server/internal/access"
-	"github.com/millrace-mq/millrace/server/internal/bridge/spec"
-	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/rules/definitions"
 )
 
@@ -34,47 +29,6 @@ func (r *Registry) planParameters(changes []access.Change) {
 			deletedHosts[c.Name] = true
 		}
 	}
-}
-
-// HasLevel reports whether every node has a feature level. No lock may be held.
-func (r *Registry) HasLevel(level int) bool {
-	cluster := r.cfg.Term.Cluster()
-	return cluster == nil || cluster.Level() >= level
-}
-
-func ignoresHeaders(c access.Change) bool {
-	put, ok := c.(access.PutVHost)
-	return ok && put.VHost.Ignores != access.IgnoredHeaders{}
-}
-
-// checkLevel refuses parameters, shards and header settings of virtual hosts while a node of the cluster could not read their records. No lock may be held.
-func (r *Registry) checkLevel(changes []access.Change) error {
-	if slices.ContainsFunc(changes, ignoresHeaders) && !r.HasLevel(group.LevelConservation) {
-		return refusal.Errorf(refusal.Precondition,
-			"ignoring a header needs the cluster's feature level %d; upgrade and start all nodes", group.LevelConservation)
-	}
-	if slices.ContainsFunc(changes, isSharded) && !r.HasLevel(group.LevelShards) {
-		return refusal.Errorf(refusal.Precondition, "shards need the cluster's feature level %d; upgrade and start all nodes", group.LevelShards)
-	}
-	if slices.ContainsFunc(changes, access.HasNewFilters) && !r.HasLevel(group.LevelDenials) {
-		return refusal.Errorf(refusal.Precondition, "these topic filters need the cluster's feature level %d; upgrade and start all nodes", group.LevelDenials)
-	}
-	sets := slices.ContainsFunc(changes, func(c access.Change) bool { _, ok := c.(access.SetVHostParameter); return ok })
-	if sets && !r.HasLevel(group.LevelBridges) {
-		return refusal.Errorf(refusal.Precondition,
-			"shovels and federation need the cluster's feature level %d; upgrade and start all nodes", group.LevelBridges)
-	}
-	if slices.ContainsFunc(changes, hasPeerOptions) && !r.HasLevel(group.LevelPeerOptions) {
-		return refusal.Errorf(refusal.Precondition,
-			"these bridge settings need the cluster's feature level %d; upgrade and start all nodes", group.LevelPeerOptions)
-	}
-	return nil
-}
-
-func hasPeerOptions(c access.Change) bool {
-	set, ok := c.(access.SetVHostParameter)
-	p := set.Parameter
-	return ok && spec.HasPeerOptions(p.Component, p.VHost, p.Name, p.Value)
 }
 
 // planBridges returns the changes that give s the bridges of d, and remove those that only previous has.
@@ -115,7 +69,7 @@ func (r *Registry) checkBridges(faults, skipped *definitions.Faults, d, previous
 	}
 	changes := planBridges(next, d, previous)
 	_, err := next.ValidWith(changes...)
-	if err = cmp.Or(errors.Unwrap(err), r.checkLevel(changes)); err != nil {
+	if err = errors.Unwrap(err); err != nil {
 		faults.Add(d.Bridges[0].Where, "no shovel or upstream is changed: %s", textOf(err))
 	}
 	return err == nil

@@ -1,7 +1,6 @@
 package topology
 
 import (
-	"cmp"
 	"errors"
 	"slices"
 	"sync"
@@ -12,7 +11,6 @@ import (
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/internal/access"
-	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
@@ -69,7 +67,7 @@ func (h *Host) mayBePartition(b *router.Binding) bool {
 func (h *Host) bindPartitions(by access.Author, bindings ...router.Binding) (added int, others []router.Binding, err error) {
 	h.of.partitioning.Lock()
 	defer h.of.partitioning.Unlock()
-	g := growth{host: h, tooOld: needLevel(h, group.LevelPartitions, "adding a partition to a sharded super stream")}
+	g := growth{host: h}
 	h.Topology.Lock()
 	others, err = g.planLocked(bindings)
 	if err != nil || g.added == 0 {
@@ -94,11 +92,10 @@ func (h *Host) bindPartitions(by access.Author, bindings ...router.Binding) (add
 
 // growth is a change that adds partitions to a super stream.
 type growth struct {
-	host   *Host
-	tooOld error // set if a node could not read the change
-	next   *access.Shared
-	added  int
-	left   []*queue.Queue // were deleted in the first shard
+	host  *Host
+	next  *access.Shared
+	added int
+	left  []*queue.Queue // were deleted in the first shard
 }
 
 // planLocked builds g.next, and deletes the streams that move. It returns the bindings that are not those of partitions.
@@ -139,7 +136,7 @@ func (g *growth) classifyLocked(s *access.Shared, bindings []router.Binding) (wa
 		taken = taken || slices.ContainsFunc(all, func(other Partition) bool { return other.Stream == p.Stream })
 		switch {
 		case slices.Contains(all, p):
-		case (taken || !ordered || g.tooOld != nil) && h.Topology.Router.HasBinding(b): // a repeat is never refused
+		case (taken || !ordered) && h.Topology.Router.HasBinding(b): // a repeat is never refused
 		case taken:
 			return nil, nil, refusal.Errorf(refusal.Precondition, "stream '%s' is already a partition of a sharded super stream, and can have only one key", p.Stream)
 		case !exists || !q.Stream || own > 0, !ordered && slices.ContainsFunc(all, func(other Partition) bool { return other.Key == p.Key }):
@@ -147,7 +144,7 @@ func (g *growth) classifyLocked(s *access.Shared, bindings []router.Binding) (wa
 		case !ordered:
 			return nil, nil, refusal.Errorf(refusal.Precondition, "a new partition of the sharded super stream '%s' needs the binding argument %s", s.Name, argPartitionOrder)
 		default:
-			if err := cmp.Or(g.tooOld, h.checkPartitionLocked(q, &b, len(all))); err != nil {
+			if err := h.checkPartitionLocked(q, &b, len(all)); err != nil {
 				return nil, nil, err
 			}
 			wanted, all = append(wanted, b), append(all, p)

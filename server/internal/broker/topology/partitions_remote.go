@@ -6,7 +6,6 @@ import (
 	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/internal/access"
-	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
@@ -42,7 +41,7 @@ func (p *RemotePartition) Info() (QueueInfo, error) {
 	h, name := p.host, p.Queue.Name
 	directory := h.of.Access()
 	v, _ := directory.VHost(h.Name)
-	if shard, partition := directory.ShardOf(h.Name, name); partition && h.of.HasLevel(group.LevelPartitions) {
+	if shard, partition := directory.ShardOf(h.Name, name); partition {
 		if info, err := h.of.cfg.Groups.CountQueue(v.Shards[shard], h.Name, name); err == nil {
 			return info, nil
 		}

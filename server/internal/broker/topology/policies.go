@@ -6,31 +6,14 @@ import (
 	"reflect"
 
 	"github.com/millrace-mq/millrace/internal/policy"
-	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
-	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
 // ErrNoPolicy answers the deletion of a policy that does not exist.
 var ErrNoPolicy = errors.New("no such policy")
-
-// missingLevel returns a complaint if a node of the cluster would ignore a key of the policy, and otherwise "".
-func missingLevel(r *Registry, p *policy.Policy) string {
-	const format = "%s needs the cluster's feature level %d; upgrade and start all nodes"
-	if p.NamesJMS() && !r.HasLevel(group.LevelConservation) {
-		return fmt.Sprintf(format, "jms-destination", group.LevelConservation)
-	}
-	if _, has := p.Definition[policy.KeyHistoryTime]; has && !r.HasLevel(group.LevelPins) {
-		return fmt.Sprintf(format, policy.KeyHistoryTime, group.LevelPins)
-	}
-	if _, has := p.Definition[policy.KeyLocalBytes]; has && !r.HasLevel(group.LevelCold) {
-		return fmt.Sprintf(format, policy.KeyLocalBytes, group.LevelCold)
-	}
-	return ""
-}
 
 // SetPolicy adds a policy to the virtual host, or replaces the one of the same name in its list. It holds for
 // what exists and for what comes (POL-04), and is on disk when SetPolicy returns. A policy that is not valid
@@ -55,12 +38,7 @@ func (h *Host) completePolicy(p *policy.Policy) error {
 	if p.ApplyTo == "" {
 		p.ApplyTo = policy.ApplyToAll
 	}
-	if complaint := missingLevel(h.of, p); complaint != "" {
-		return refusal.Errorf(refusal.Precondition, "%s", complaint)
-	}
-	if h.of.HasLevel(group.LevelConservation) {
-		p.CoverJMS()
-	}
+	p.CoverJMS()
 	return nil
 }
 

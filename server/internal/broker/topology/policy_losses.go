@@ -9,7 +9,6 @@ import (
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
-	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
@@ -86,7 +85,7 @@ func (h *Host) policyLossesLocked(changes ...*state.Change) (losses []PolicyLoss
 
 // noteLimitsLocked logs the records that precede some changes of the policies. It releases the topology lock from time to time.
 func (h *Host) noteLimitsLocked(changes []*state.Change) error {
-	if len(changes) == 0 || !h.of.HasLevel(group.LevelLimits) {
+	if len(changes) == 0 {
 		return nil
 	}
 	by := changes[0].By

@@ -13,7 +13,6 @@ import (
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
-	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
@@ -69,9 +68,9 @@ func (c *Caller) CreateSuperStream(name string, partitions []Partition, argument
 	s := h.newShared(access.SuperStream, name, ofStream(arguments))
 	s.Partitions, s.Declarer = partitions, access.Identity{Name: who.User, Backend: who.Backend, ID: who.ID}
 	var lsn segment.LSN
-	mayStay := h.Sharded() && h.of.HasLevel(group.LevelPartitions)
+	sharded := h.Sharded()
 	h.Topology.Lock()
-	if mayStay {
+	if sharded {
 		s = h.keepPresentLocked(s)
 	}
 	changes, err := c.planSuperStreamLocked(s)

@@ -12,7 +12,6 @@ import (
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
-	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
@@ -33,20 +32,10 @@ func (t Tracking) log(change *queue.StreamState) error {
 	return h.of.cfg.Term.AppendIf(&batch, nil, func(segment.LSN) { h.ChangeStream(t.Stream, change) })
 }
 
-func needLevel(h *Host, level int, subject string) error {
-	if h.of.HasLevel(level) {
-		return nil
-	}
-	return refusal.Errorf(refusal.Precondition, "%s needs the cluster's feature level %d; upgrade and start all nodes", subject, level)
-}
-
 // Extend logs that the stream may have bundles and stored offsets from now on. Older versions refuse that record.
 func (t Tracking) Extend() error {
 	if t.logged().Extended {
 		return nil
-	}
-	if err := needLevel(t.Caller.Host, group.LevelBundles, "the stream protocol"); err != nil {
-		return err
 	}
 	return t.log(&queue.StreamState{Extended: true})
 }
@@ -57,7 +46,7 @@ func (t Tracking) AdmitPublisher(reference string) error {
 	h, known := t.Caller.Host, t.logged().Sequences
 	if keep := known.Len() - known.Len()/10; keep >= state.FewPublishers {
 		used, limit := h.Memory.Objects.Usage()
-		if known.Len() >= queue.MaxPublishers || used >= limit-limit/10 || !h.of.HasLevel(group.LevelTracking) {
+		if known.Len() >= queue.MaxPublishers || used >= limit-limit/10 {
 			if err := t.log(&queue.StreamState{Sequences: known.Keeping(keep)}); err != nil {
 				return err
 			}
@@ -85,7 +74,7 @@ func (t Tracking) ForgetPublishers(keep int, dryRun bool) (int, error) {
 }
 
 func (t Tracking) check(o access.Operation) error {
-	return cmp.Or(t.Caller.MayUse(o, access.Queue(t.Stream.Name)), needLevel(t.Caller.Host, group.LevelTracking, "this change"))
+	return t.Caller.MayUse(o, access.Queue(t.Stream.Name))
 }
 
 // edit calls change with the state lock held, and returns when its changes are safe.

@@ -5,7 +5,6 @@ import (
 	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/broker/past"
-	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
@@ -23,9 +22,6 @@ func (h *Host) fitUndo(u *Undone) (err error) {
 	case past.Seek: // all must fit, in place of those that leave: see checkRoom
 		t.Rules.MaxLength, t.Rules.MaxBytes = -1, -1
 	case past.Expiry, past.DroppedLetters:
-		if !h.of.HasLevel(group.LevelConservation) {
-			return refusal.Errorf(refusal.Precondition, "undoing an expiry needs the cluster's feature level %d; upgrade and start all nodes", group.LevelConservation)
-		}
 		u.Edit(func(m *segment.Restored) bool {
 			m.Time = t.Now
 			return true

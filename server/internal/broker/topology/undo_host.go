@@ -10,7 +10,6 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker/past"
-	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
@@ -34,10 +33,6 @@ type HostUndo struct {
 
 // UndoHost brings back a virtual host. r must be the directory. It changes nothing unless the dry runs of all groups succeed.
 func (r *Registry) UndoHost(asked HostUndo) (*api.UndoneBulk, error) {
-	if !r.HasLevel(group.LevelHostUndo) {
-		return nil, refusal.Errorf(refusal.Precondition,
-			"restoring a virtual host needs the cluster's feature level %d; upgrade and start all nodes", group.LevelHostUndo)
-	}
 	l, others, err := r.findLostHost(asked.Name, asked.Record)
 	if err != nil {
 		return nil, err

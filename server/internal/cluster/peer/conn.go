@@ -41,9 +41,9 @@ type readCall struct {
 // side is transport.Client or transport.Server.
 type side func(net.Conn, syscall.RawConn, *tls.Config) *transport.TLS
 
-// handOut returns the connection as its service uses it. The front ends and the relay do their own batching.
+// handOut returns the connection as its service uses it. net/http does its own batching.
 func (c *conn) handOut(service Service) net.Conn {
-	if service == Raft || c.isShared() {
+	if service == Raft || service == Clients {
 		return c
 	}
 	return c.tls

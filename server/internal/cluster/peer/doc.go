@@ -26,7 +26,7 @@
 //
 // # Dead connections
 //
-// A connection fails about five seconds after the other machine has stopped answering; a relayed one may take ten, and that
+// A connection fails about five seconds after the other machine has stopped answering; one of [HTTP] may take ten, and that
 // of [Clients] fifteen.
 //
 // TCP_USER_TIMEOUT alone cannot do that: Linux also applies it to a peer that answers but does not read, such as a leader that blocks a

@@ -17,8 +17,7 @@ type Service string
 // The services of a node.
 const (
 	Raft    Service = "raft"    // elections and the log
-	Client  Service = "client"  // a relayed AMQP or MQTT connection
-	Clients Service = "clients" // all of those from one node, multiplexed; see [IsShared]
+	Clients Service = "clients" // the relayed clients of one node, multiplexed
 	HTTP    Service = "http"    // relayed API and control requests
 )
 
@@ -26,24 +25,6 @@ const (
 const protocolPrefix = "millrace/1/"
 
 func (s Service) protocol() string { return protocolPrefix + string(s) }
-
-// offers returns the ALPN names with which a service is dialed. A node that does not know Clients chooses Client.
-func (s Service) offers() []string {
-	if s == Clients {
-		return []string{Clients.protocol(), Client.protocol()}
-	}
-	return []string{s.protocol()}
-}
-
-// IsShared reports whether a connection that was dialed for [Clients] has that service. Otherwise it has the service [Client].
-func IsShared(nc net.Conn) bool {
-	c, ok := nc.(*conn)
-	return ok && c.isShared()
-}
-
-func (c *conn) isShared() bool {
-	return c.tls.ConnectionState().NegotiatedProtocol == Clients.protocol()
-}
 
 // handshakeTimeout limits TLS and the exchange of names together.
 const handshakeTimeout = 5 * time.Second

@@ -191,7 +191,7 @@ func (n *Network) accept() (*conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return n.wrap(tcp, transport.Server, n.identity.Load().config(Raft.protocol(), Clients.protocol(), Client.protocol(), HTTP.protocol()))
+	return n.wrap(tcp, transport.Server, n.identity.Load().config(Raft.protocol(), Clients.protocol(), HTTP.protocol()))
 }
 
 // admit runs the handshake of an accepted connection, and closes the connection if that fails.
@@ -238,7 +238,7 @@ func (n *Network) dial(ctx context.Context, name, address string, service Servic
 	if err != nil {
 		return nil, err
 	}
-	c, err := n.wrap(tcp, transport.Client, n.identity.Load().config(service.offers()...))
+	c, err := n.wrap(tcp, transport.Client, n.identity.Load().config(service.protocol()))
 	if err != nil {
 		return nil, err
 	}

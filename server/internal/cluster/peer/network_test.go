@@ -105,12 +105,12 @@ func pair(t testing.TB, service Service) (dialed, served *conn) {
 func TestAcceptorLearnsNameAndServiceOfAnUnlistedNode(t *testing.T) {
 	b := start(t, "b", nil, oldSecret)
 	a := start(t, "a", b.as("b"), oldSecret)
-	for _, service := range []Service{Raft, Client, HTTP} {
+	for _, service := range []Service{Raft, Clients, HTTP} {
 		_, err := a.Dial(t.Context(), "b", service)
 		check(t, err)
 		if got := receive(t, b.accepted); got.from != "a" || got.service != service {
 			t.Errorf("accepted %s from %s, want %s from a", got.service, got.from, service)
-		} else if _, bare := got.conn.(*transport.TLS); bare == (service == Raft) {
+		} else if _, bare := got.conn.(*transport.TLS); bare != (service == HTTP) {
 			t.Errorf("service %s got a %T", service, got.conn)
 		}
 	}

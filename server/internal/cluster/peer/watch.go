@@ -32,7 +32,7 @@ var errDead = errors.New("the other node's machine has stopped answering")
 // watchAs sets the timeouts that suit a service.
 func (c *conn) watchAs(service Service) error {
 	keepAlive := net.KeepAliveConfig{Enable: true, Idle: relayedIdle, Interval: checkEvery, Count: maxSilence}
-	if c.isShared() {
+	if service == Clients {
 		keepAlive.Count = sharedSilence - int(relayedIdle/checkEvery)
 		c.hasClients.Store(true)
 	}

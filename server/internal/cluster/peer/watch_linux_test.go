@@ -28,14 +28,14 @@ func TestPartitionEndsAConnectionButBackPressureDoesNot(t *testing.T) {
 		t.Skip("waits for the kernel's timers")
 	}
 	t.Parallel()
-	blocked, unread := pair(t, Client)
+	blocked, unread := pair(t, HTTP)
 	blockedFailed := flood(blocked)
 
 	failures := make(map[string]<-chan error)
 	for _, c := range []struct {
 		service Service
 		output  string
-	}{{Raft, ""}, {Raft, "entry"}, {Client, "frame"}} {
+	}{{Raft, ""}, {Raft, "entry"}, {HTTP, "request"}} {
 		dialed, served := pair(t, c.service)
 		dropInput(t, served)
 		dropInput(t, dialed)

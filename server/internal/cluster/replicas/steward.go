@@ -10,7 +10,6 @@ import (
 	"github.com/millrace-mq/millrace/internal/chans"
 	"github.com/millrace-mq/millrace/server/internal/cluster"
 	"github.com/millrace-mq/millrace/server/internal/cluster/placement"
-	"github.com/millrace-mq/millrace/server/internal/group"
 )
 
 // steward changes the layout while this node leads group 0. It retries a failed change after the next refresh.
@@ -61,7 +60,7 @@ func (s *Set) nextLayout(layout *cluster.Layout, status *api.ClusterStatus) *clu
 	}
 	count := layout.Count()
 	complete := !slices.ContainsFunc(s.cfg.Node.Peers.Names(), func(name string) bool { return !slices.Contains(fit, name) })
-	if target, all := s.target(); all && complete && agreed && status.FeatureLevel >= group.LevelGroups {
+	if target, all := s.target(); all && complete && agreed {
 		count = max(count, target)
 	}
 	if count == 1 {
@@ -248,9 +247,6 @@ func (s *Set) whyGrowing() string {
 	}
 	target, all := s.target()
 	if target <= layout.Count() || !all && (layout != nil || !s.first.Standing().Joined) {
-		return ""
-	}
-	if level := s.first.Status().FeatureLevel; level != 0 && level < group.LevelGroups {
 		return ""
 	}
 	return "the groups are formed once all nodes of --cluster-peers have joined"

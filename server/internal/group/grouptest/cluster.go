@@ -16,12 +16,9 @@ type Cluster struct {
 	Gate
 	// Alone makes Damaged return false, as in a cluster with one member.
 	Alone bool
-	// Outdated makes Level return 1, as in a cluster with a member of an older version.
-	Outdated bool
 	// OnAppend, if set, is called for each batch with the append lock held.
 	OnAppend func(wal.Stored)
 
-	upgraded atomic.Bool
 	unleased atomic.Bool
 	full     atomic.Bool
 	disks    atomic.Pointer[group.Disks]
@@ -85,12 +82,7 @@ func (c *Cluster) Leased() bool { return !c.unleased.Load() }
 func (c *Cluster) Full() bool { return c.full.Load() }
 
 // Level implements group.Cluster.
-func (c *Cluster) Level() int {
-	if c.Outdated && !c.upgraded.Load() {
-		return 1
-	}
-	return group.LevelCold
-}
+func (c *Cluster) Level() int { return group.BaseLevel }
 
 // UploadsFrom implements group.Cluster.
 func (c *Cluster) UploadsFrom(lsn segment.LSN) { c.uploads.Store(uint64(lsn)) }
@@ -148,12 +140,6 @@ func (c *Cluster) SetLease(leased bool) {
 // SetFull sets the result of Full, and tells the leader.
 func (c *Cluster) SetFull(full bool) {
 	c.full.Store(full)
-	c.term.Load().LeaseRenewed()
-}
-
-// Upgrade ends the effect of Outdated, and tells the leader.
-func (c *Cluster) Upgrade() {
-	c.upgraded.Store(true)
 	c.term.Load().LeaseRenewed()
 }
 

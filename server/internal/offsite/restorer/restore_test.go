@@ -129,7 +129,7 @@ func (f *fixture) upload(h history) {
 			dir := f.TempDir()
 			_, err := replica.Backup(ctx, dir)
 			f.must(err)
-			base, err := group.UploadFiles(ctx, dir, offsite.Member{})
+			base, err := group.UploadFiles(ctx, dir, nil)
 			base.Created, base.Groups, base.Whole = base.Time, h.groups, h.whole
 			f.must(err, group.PutBase(ctx, base))
 		}

@@ -13,9 +13,9 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/chans"
 	"github.com/millrace-mq/millrace/internal/groupdir"
-	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/offsite"
 	"github.com/millrace-mq/millrace/server/internal/store"
+	"github.com/millrace-mq/millrace/wal"
 )
 
 const (
@@ -143,7 +143,7 @@ func (w *lineWriter) uploadCopy(ctx context.Context) (base offsite.Base, err err
 			}
 		}
 	})
-	base, err = w.group.UploadFiles(ctx, dir, w.member())
+	base, err = w.group.UploadFiles(ctx, dir, w.heads())
 	if err == nil && base.Last < min(copied.Last, w.progress.get().gapEnd) { // it would not close the gap, and be due again at once
 		err = cmp.Or(w.endDamagedSegment(base.Last+1), fmt.Errorf("the log is damaged after record %d", base.Last))
 	}
@@ -154,12 +154,12 @@ func (w *lineWriter) uploadCopy(ctx context.Context) (base offsite.Base, err err
 	return base, cmp.Or(context.Cause(ctx), err) // after a cancellation, files may have been missed
 }
 
-func (w *lineWriter) member() offsite.Member {
+func (w *lineWriter) heads() *wal.Heads {
 	cluster := w.store.Term().Cluster()
 	if cluster == nil {
-		return offsite.Member{}
+		return nil
 	}
-	return offsite.Member{Heads: cluster.Member().Heads, Mixes: cluster.Level() >= group.LevelLayouts}
+	return cluster.Member().Heads
 }
 
 func (w *lineWriter) copyTo(ctx context.Context, dir string) (store.Backup, error) {

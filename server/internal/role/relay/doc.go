@@ -9,7 +9,7 @@
 // The clients of a node share one connection to each leading node, so they need no port, handshake or file descriptor there. Each has a
 // yamux stream with its own flow control, so a slow client holds up no other. The window shrinks as more streams have unread bytes, which
 // bounds the memory of blocked clients: see window.go. The leader calls [Host.ServeShared]. Each end runs yamux's goroutines and two for
-// notices. With a node that is too old for this, each client has a connection of its own.
+// notices.
 //
 // [Relay.Connect] sends a preamble: the length of the description in four bytes,
 // and the description as JSON. The leader reads it with [ReadPreamble], and calls [Welcome] when its broker takes the client. Until

@@ -11,7 +11,7 @@ import (
 
 // Link is a stream or connection on which the leader has taken a client.
 type Link struct {
-	conn     net.Conn
+	conn     *stream
 	protocol Protocol
 	leads    context.Context
 	first    []byte // see Prepend
@@ -24,10 +24,11 @@ func (r *Relay) Connect(ctx context.Context, to Leader, c Client) (*Link, error)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(r.whileLeading(to), cancel)()
-	s, conn, err := r.reach(ctx, to.Name)
-	if s != nil {
-		conn, err = s.open(ctx)
+	s, err := r.reach(ctx, to.Name)
+	if err != nil {
+		return nil, err
 	}
+	conn, err := s.open(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -48,9 +49,7 @@ func (r *Relay) Connect(ctx context.Context, to Leader, c Client) (*Link, error)
 // onChange has abort called soon after the leader changes.
 func (l *Link) onChange(abort func()) (stop func() bool) {
 	return afterChange(l.leads, func() {
-		if s, shared := l.conn.(*stream); shared {
-			s.cut() // the leader may still lead, and only this node has lost it
-		}
+		l.conn.cut() // the leader may still lead, and only this node has lost it
 		abort()
 	})
 }
@@ -123,12 +122,10 @@ func (l *Link) Copy(conn net.Conn) {
 	} else if !client.CloseWrite() {
 		conn.Close()
 	}
-	if s, shared := l.conn.(*stream); shared {
-		select {
-		case <-s.wasReset: // the client's next publish must fail, because it would be discarded
-			client.Reset()
-		case <-uploaded:
-		}
+	select {
+	case <-l.conn.wasReset: // the client's next publish must fail, because it would be discarded
+		client.Reset()
+	case <-uploaded:
 	}
 	<-uploaded
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"net"
 	"sync"
 	"time"
 
@@ -25,9 +24,8 @@ var errStopping = errors.New("this node is stopping")
 
 // path is the state of the way to one node. The relay's lock guards it.
 type path struct {
-	session  *session      // the latest, which may have ended; or nil
-	unshared bool          // the last dial found a node that needs a connection for each client
-	dialing  chan struct{} // closed when the latest dial has ended; nil before the first
+	session *session      // the latest, which may have ended; or nil
+	dialing chan struct{} // closed when the latest dial has ended; nil before the first
 
 	failure error // of the last dial
 	backoff time.Duration
@@ -36,30 +34,26 @@ type path struct {
 
 func (p *path) hasSession() bool { return p.session != nil && !p.session.mux.IsClosed() }
 
-// reach returns the session with a node, or a new connection if the node is too old for streams. Callers share one dial, which outlasts ctx.
-func (r *Relay) reach(ctx context.Context, node string) (*session, net.Conn, error) {
-	own := make(chan net.Conn)
+// reach returns the session with a node. Callers share one dial, which outlasts ctx.
+func (r *Relay) reach(ctx context.Context, node string) (*session, error) {
 	for ctx.Err() == nil {
-		s, dialed, err := r.findSession(ctx, node, own)
+		s, dialed, err := r.findSession(node)
 		if dialed == nil {
-			return s, nil, err
+			return s, err
 		}
 		select {
-		case conn := <-own:
-			return nil, conn, nil
 		case <-dialed:
 		case <-ctx.Done():
 			if err != nil {
-				return nil, nil, err
+				return nil, err
 			}
 		}
 	}
-	return nil, nil, fmt.Errorf("connect to node %s: %w", node, ctx.Err())
+	return nil, fmt.Errorf("connect to node %s: %w", node, ctx.Err())
 }
 
 // findSession returns the session with a node. Without one it returns the last failure, if any, and the end of a dial, if one is allowed.
-// A dial that it starts offers an unshared connection to own until ctx ends.
-func (r *Relay) findSession(ctx context.Context, node string, own chan<- net.Conn) (_ *session, dialed <-chan struct{}, _ error) {
+func (r *Relay) findSession(node string) (_ *session, dialed <-chan struct{}, _ error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.mu.paths[node] == nil {
@@ -73,65 +67,46 @@ func (r *Relay) findSession(ctx context.Context, node string, own chan<- net.Con
 		return p.session, nil, nil
 	case time.Now().Before(p.retryAt):
 		return nil, nil, p.failure
-	case p.unshared || p.dialing == nil || chans.Closed(p.dialing):
+	case p.dialing == nil || chans.Closed(p.dialing):
 		done := make(chan struct{})
 		p.dialing = done
 		r.watchers.Go(func() {
 			defer close(done)
-			if conn := r.dial(node, p); conn != nil {
-				select {
-				case own <- conn:
-				case <-ctx.Done():
-					conn.Close()
-				}
-			}
+			r.dial(node, p)
 		})
 	}
 	return nil, p.dialing, p.failure
 }
 
-// dial connects to a node and records the result. It returns the connection only if that is for one client.
-func (r *Relay) dial(node string, p *path) net.Conn {
+// dial connects to a node and records the result.
+func (r *Relay) dial(node string, p *path) {
 	conn, err := r.cfg.DialClient(r.open, node)
 	var s *session
-	if err == nil && r.cfg.IsShared(conn) {
+	if err == nil {
 		s, err = newSession(conn, true)
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if p.failure, p.unshared = err, err == nil && s == nil; err != nil {
+	if p.failure = err; err != nil {
 		p.backoff = min(max(2*p.backoff, minBackoff), maxBackoff)
 		p.retryAt = time.Now().Add(p.backoff)
-		return nil
+		return
 	}
-	p.backoff, p.retryAt = 0, time.Time{}
-	switch {
-	case p.unshared:
-		return conn
-	case p.hasSession(): // the node has been upgraded during several dials
-		r.watchers.Go(func() { s.mux.Close() })
-	default:
-		p.session = s
-		r.watchers.Go(func() {
-			defer context.AfterFunc(r.open, func() { s.mux.Close() })()
-			s.run(nil)
-		})
-	}
-	return nil
+	p.session, p.backoff, p.retryAt = s, 0, time.Time{}
+	r.watchers.Go(func() {
+		defer context.AfterFunc(r.open, func() { s.mux.Close() })()
+		s.run(nil)
+	})
 }
 
-// Check reports why clients cannot be relayed to a node, or nil if they can. It costs one round trip on the clients' connection, or a new
-// connection if the node is too old to share one. ctx must have a deadline.
+// Check reports why clients cannot be relayed to a node, or nil if they can. It costs one round trip on the clients' connection.
+// ctx must have a deadline.
 func (r *Relay) Check(ctx context.Context, node string) error {
-	s, conn, err := r.reach(ctx, node)
+	s, err := r.reach(ctx, node)
 	if errors.Is(err, errStopping) { // no fault of the path, and no reason for the leader to give way
 		return nil
 	} else if err != nil {
 		return err
-	}
-	if s == nil {
-		conn.Close()
-		return nil
 	}
 	if err := s.probe(ctx); err != nil {
 		return fmt.Errorf("node %s does not answer on the connection for clients: %w", node, err)
@@ -140,7 +115,7 @@ func (r *Relay) Check(ctx context.Context, node string) error {
 }
 
 // Drain refuses new clients, has the leaders close the others as they would for their own stop, and waits for that. The clients have up
-// to wait for their acks. Those of a leader that is too old for streams stay until Close.
+// to wait for their acks.
 func (r *Relay) Drain(wait time.Duration) {
 	ctx, cancel := context.WithTimeout(r.open, wait+closeTimeout)
 	defer cancel()

@@ -13,9 +13,7 @@ import (
 type Config struct {
 	// DialClient connects to a node for AMQP and MQTT clients, and DialHTTP for requests.
 	DialClient, DialHTTP func(ctx context.Context, node string) (net.Conn, error)
-	// IsShared reports whether a connection from DialClient is for all clients. Otherwise it is for one.
-	IsShared func(net.Conn) bool
-	Logger   *slog.Logger
+	Logger               *slog.Logger
 }
 
 // Leader identifies another node during one term of its leadership.

@@ -123,27 +123,41 @@ func socketPair(t *testing.T) (near, far *net.TCPConn) {
 }
 
 func newRelay(t *testing.T, dial func(context.Context, string) (net.Conn, error)) *Relay {
-	r := New(Config{DialClient: dial, DialHTTP: dial, IsShared: isShared, Logger: slog.New(slog.DiscardHandler)})
+	r := New(Config{DialClient: dial, DialHTTP: dial, Logger: slog.New(slog.DiscardHandler)})
 	t.Cleanup(r.Close)
 	return r
 }
 
 // linked is a link with the far ends of its two connections.
 type linked struct {
-	client, leader  *net.TCPConn
+	client          *net.TCPConn
+	leader          *stream
 	changed, copied chan struct{}
+}
+
+// relayToHost returns a relay whose leader passes each client to serve, after its preamble.
+func relayToHost(t *testing.T, serve func(*stream)) *Relay {
+	near, far := socketPair(t)
+	go Host{Unread: new(Unread), StopInterrupted: func() {}, Serve: func(conn net.Conn) {
+		if _, err := ReadPreamble(conn); err != nil {
+			t.Error(err)
+		}
+		serve(conn.(*stream))
+	}}.ServeShared(far)
+	return newRelay(t, func(context.Context, string) (net.Conn, error) { return near, nil })
 }
 
 func newLinked(t *testing.T) *linked {
 	toClient, client := socketPair(t)
-	toLeader, leader := socketPair(t)
-	l := &linked{client, leader, make(chan struct{}), make(chan struct{})}
-	check(t, Welcome(leader))
-	r := newRelay(t, func(context.Context, string) (net.Conn, error) { return toLeader, nil })
+	served := make(chan *stream, 1)
+	r := relayToHost(t, func(s *stream) {
+		Welcome(s)
+		served <- s
+	})
+	l := &linked{client: client, changed: make(chan struct{}), copied: make(chan struct{})}
 	link, err := r.Connect(t.Context(), Leader{Name: "a", Changed: l.changed}, Client{Protocol: AMQP})
 	check(t, err)
-	_, err = ReadPreamble(leader)
-	check(t, err)
+	l.leader = <-served
 	go func() {
 		defer close(l.copied)
 		link.Copy(toClient)
@@ -167,7 +181,11 @@ func TestALinkPassesOnAllBytesAndEachEnd(t *testing.T) {
 	t.Parallel()
 	l, sent := newLinked(t), make([]byte, 3<<20)
 	rand.Read(sent)
-	for _, way := range [][2]*net.TCPConn{{l.client, l.leader}, {l.leader, l.client}} {
+	type end interface {
+		io.ReadWriter
+		CloseWrite() error
+	}
+	for _, way := range [][2]end{{l.client, l.leader}, {l.leader, l.client}} {
 		go func() {
 			way[0].Write(sent)
 			way[0].CloseWrite()
@@ -198,13 +216,8 @@ func TestABlockedPublisherThatHangsUpEndsItsLink(t *testing.T) {
 
 func TestAChangeOfLeaderEndsTheWaitForAWelcome(t *testing.T) {
 	t.Parallel()
-	toLeader, leader := socketPair(t)
 	changed := make(chan struct{})
-	go func() {
-		ReadPreamble(leader)
-		close(changed)
-	}()
-	r := newRelay(t, func(context.Context, string) (net.Conn, error) { return toLeader, nil })
+	r := relayToHost(t, func(*stream) { close(changed) })
 	if _, err := r.Connect(t.Context(), Leader{Name: "a", Changed: changed}, Client{Protocol: AMQP}); !errors.Is(err, context.Canceled) {
 		t.Errorf("got %v", err)
 	}

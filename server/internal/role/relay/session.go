@@ -75,7 +75,7 @@ func newSession(conn net.Conn, dialed bool) (*session, error) {
 }
 
 // open starts a stream.
-func (s *session) open(ctx context.Context) (net.Conn, error) {
+func (s *session) open(ctx context.Context) (*stream, error) {
 	var err error
 	opened := make(chan *yamux.Stream)
 	go func() { // yamux never forgets a stream whose opening was cancelled, so only the session's end may stop this

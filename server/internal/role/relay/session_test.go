@@ -17,9 +17,6 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 )
 
-// sharedConn is a connection to a leader that knows streams.
-type sharedConn struct{ net.Conn }
-
 // wire is one direction between two nodes.
 type wire struct {
 	writes     atomic.Int32
@@ -40,11 +37,6 @@ func (c wiredConn) Write(p []byte) (int, error) {
 		return len(p), nil
 	}
 	return c.Conn.Write(p)
-}
-
-func isShared(conn net.Conn) bool {
-	_, ok := conn.(sharedConn)
-	return ok
 }
 
 // nodePair is a relay and its leader, in memory.
@@ -72,7 +64,7 @@ func withNodePair(t *testing.T, test func(*testing.T, *nodePair)) {
 			p.dials.Add(1)
 			near, far := net.Pipe()
 			go host.ServeShared(wiredConn{far, &p.wires[0]})
-			return sharedConn{wiredConn{near, &p.wires[1]}}, nil
+			return wiredConn{near, &p.wires[1]}, nil
 		})
 		test(t, p)
 	})

@@ -14,7 +14,7 @@ import (
 func (p *nodePair) openStream(t *testing.T) (follower, leader *stream) {
 	link, err := p.Connect(t.Context(), Leader{Name: "a"}, Client{Protocol: AMQP})
 	check(t, err)
-	return link.conn.(*stream), (<-p.served).(*stream)
+	return link.conn, (<-p.served).(*stream)
 }
 
 // writeUntilBlocked returns how much of data a stream takes.
