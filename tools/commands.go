@@ -68,17 +68,13 @@ func AuditCommand() *cobra.Command { return inspect.AuditCommand() }
 // BackupCommand is 'millrace backup'.
 func BackupCommand(offline Offline) *cobra.Command { return maintain.BackupCommand(offline) }
 
-// RestoreCommand is 'millrace restore' for one-off backups only.
-func RestoreCommand() *cobra.Command { return RestoreCommandWith(Offline{}) }
 
-// RestoreCommandWith is 'millrace restore'. offline reads continuous backups.
-func RestoreCommandWith(offline Offline) *cobra.Command { return maintain.RestoreCommand(offline) }
+// RestoreCommand is 'millrace restore'. offline reads continuous backups.
+func RestoreCommand(offline Offline) *cobra.Command { return maintain.RestoreCommand(offline) }
 
-// ReplayCommand is 'millrace replay' for all sources but continuous backups.
-func ReplayCommand() *cobra.Command { return ReplayCommandWith(Offline{}) }
 
-// ReplayCommandWith is 'millrace replay'. offline reads continuous backups.
-func ReplayCommandWith(offline Offline) *cobra.Command {
+// ReplayCommand is 'millrace replay'. offline reads continuous backups.
+func ReplayCommand(offline Offline) *cobra.Command {
 	c := acrossGroups(transfer.ReplayCommand())
 	logscan.AcceptBackup(c, offline.OpenContinuous)
 	logscan.AcceptCold(c, offline.OpenContinuous)

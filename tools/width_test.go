@@ -19,7 +19,7 @@ import (
 func onTerminal(t *testing.T, args ...string) string {
 	t.Helper()
 	t.Setenv("NO_COLOR", "1")
-	root := command.Root("test", tools.LogCommand(tools.Offline{}), tools.ReplayCommand(), tools.RestoreCommand(), tools.BackupCommand(tools.Offline{}))
+	root := command.Root("test", tools.LogCommand(tools.Offline{}), tools.ReplayCommand(tools.Offline{}), tools.RestoreCommand(tools.Offline{}), tools.BackupCommand(tools.Offline{}))
 	return brokertest.OnTerminal(t, "", func(screen *os.File) {
 		command.Run(t.Context(), root, command.Streams{Out: screen, Err: io.Discard}, args)
 	})

@@ -13,22 +13,6 @@ import (
 	"github.com/millrace-mq/millrace/internal/client"
 )
 
-// MQTT is a [Measurement] of a workload over MQTT 3.1.1, at one address. See [Workload.OverMQTT].
-type MQTT struct {
-	Workload Workload
-	QoS      uint8
-	Address  client.Address // without a user nobody logs in
-	Meter    Meter          // nil: the broker's cost is not known
-	Patience time.Duration  // as in a Measurement
-	Ticks    func(Tick)     // may be nil
-}
-
-// Run returns one result, or none if the run did not begin.
-func (m *MQTT) Run(ctx context.Context) ([]Result, error) {
-	run := Measurement{Workload: m.Workload, Address: m.Address, Meter: m.Meter, Patience: m.Patience, Ticks: m.Ticks}
-	run.Workload.OverMQTT(m.QoS)
-	return run.Run(ctx)
-}
 
 const (
 	// defaultTopicWindow is the window at QoS 1 and 2 of a workload that has none.

@@ -197,7 +197,8 @@ func TestInterruptedMQTTRunRemovesItsSessions(t *testing.T) {
 
 func TestMQTTReusesPacketIdentifiers(t *testing.T) {
 	t.Parallel()
-	m := MQTT{Workload: Base(), QoS: 1, Address: startMQTT(t)}
+	m := Measurement{Workload: Base(), Address: startMQTT(t)}
+	m.Workload.OverMQTT(1)
 	m.Workload.Messages, m.Workload.Size = packetIDs+2000, Bytes(stampSize)
 	if results, err := m.Run(t.Context()); err != nil || results[0].Failed() || results[0].Delivered != packetIDs+2000 {
 		t.Errorf("%v: %+v", err, results)

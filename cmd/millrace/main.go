@@ -43,9 +43,9 @@ func main() {
 
 // rootCommand holds all commands.
 func rootCommand() *cobra.Command {
-	root := command.Root(version, append(operate.CommandsWith(checkFiles), clusterCommand(), serveCommand(), benchmarks.Command(),
-		tools.LogCommand(offline()), tools.BackupCommand(offline()), tools.RestoreCommandWith(offline()),
-		tools.ReplayCommandWith(offline()), tools.MoveCommand(), tools.FileCommand(), tools.AuditCommand(), versionCommand())...)
+	root := command.Root(version, append(operate.Commands(checkFiles), clusterCommand(), serveCommand(), benchmarks.Command(),
+		tools.LogCommand(offline()), tools.BackupCommand(offline()), tools.RestoreCommand(offline()),
+		tools.ReplayCommand(offline()), tools.MoveCommand(), tools.FileCommand(), tools.AuditCommand(), versionCommand())...)
 	root.PersistentPreRun = warnOfSelectors
 	return root
 }

@@ -21,11 +21,11 @@ const (
 
 func pointer[T any](v T) *T { return &v }
 
-func plainFrame(kind amqp.FrameType, channel uint16, payload ...byte) amqp.RawFrame {
-	return amqp.RawFrame{Type: kind, Channel: channel, Payload: payload}
+func plainFrame(kind amqp.FrameType, channel uint16, payload ...byte) amqp091test.RawFrame {
+	return amqp091test.RawFrame{Type: kind, Channel: channel, Payload: payload}
 }
 
-func sendFrames(frames ...amqp.RawFrame) func(*rawPeer) {
+func sendFrames(frames ...amqp091test.RawFrame) func(*rawPeer) {
 	return func(p *rawPeer) { p.frames(frames...) }
 }
 
@@ -53,8 +53,8 @@ func inTurn(parts ...func(*rawPeer)) func(*rawPeer) {
 func header(size uint64) []byte { return amqp.AppendHeader(nil, size, &amqp.Properties{}) }
 
 // withHeader sends a basic.publish, a content header with the given payload, and any further frames.
-func withHeader(payload []byte, more ...amqp.RawFrame) func(*rawPeer) {
-	return inTurn(sendPublish, sendFrames(append([]amqp.RawFrame{plainFrame(amqp.FrameHeader, 1, payload...)}, more...)...))
+func withHeader(payload []byte, more ...amqp091test.RawFrame) func(*rawPeer) {
+	return inTurn(sendPublish, sendFrames(append([]amqp091test.RawFrame{plainFrame(amqp.FrameHeader, 1, payload...)}, more...)...))
 }
 
 // flagged returns a content header with the given property flags and property list.
@@ -71,7 +71,7 @@ func changed(octets []byte, at int, to byte) []byte {
 
 var sendPublish = sendMethods(1, &amqp.BasicPublish{Keys: amqp.MakeKeys("", "nobody")})
 
-func body(text string) amqp.RawFrame { return plainFrame(amqp.FrameBody, 1, []byte(text)...) }
+func body(text string) amqp091test.RawFrame { return plainFrame(amqp.FrameBody, 1, []byte(text)...) }
 
 // declaration returns the arguments of a queue.declare with the given raw table.
 func declaration(name string, table ...byte) []byte {
@@ -158,15 +158,15 @@ func torturesOfFrames() []torture {
 		{name: "frame of type 4", do: sendFrames(plainFrame(4, 0, []byte("abc")...)), want: connection(501, 0, `type 4, all octets = <<"abc">>: unknown_frame`)},
 		{name: "frame of type 255", do: sendFrames(plainFrame(255, 9)), want: connection(501, 0, "type 255, all octets = <<>>: unknown_frame")},
 		{
-			name: "wrong frame end", do: sendFrames(amqp.RawFrame{Type: amqp.FrameMethod, Channel: 1, Payload: []byte{0, 20, 0, 10}, End: pointer(byte(0))}),
+			name: "wrong frame end", do: sendFrames(amqp091test.RawFrame{Type: amqp.FrameMethod, Channel: 1, Payload: []byte{0, 20, 0, 10}, End: pointer(byte(0))}),
 			want: connection(501, 0, "type 1, all octets = <<0,20,0,10>>: {invalid_frame_end_marker,0}"),
 		},
 		{
-			name: "frame that is too large", do: sendFrames(amqp.RawFrame{Type: amqp.FrameBody, Channel: 1, Size: pointer(uint32(131073))}),
+			name: "frame that is too large", do: sendFrames(amqp091test.RawFrame{Type: amqp.FrameBody, Channel: 1, Size: pointer(uint32(131073))}),
 			want: connection(501, 0, "type 3, all octets = <<>>: {frame_too_large,131073,131064}"),
 		},
 		{
-			name: "frame of four gigabytes", do: sendFrames(amqp.RawFrame{Type: amqp.FrameMethod, Channel: 1, Size: pointer(uint32(1<<32 - 1))}),
+			name: "frame of four gigabytes", do: sendFrames(amqp091test.RawFrame{Type: amqp.FrameMethod, Channel: 1, Size: pointer(uint32(1<<32 - 1))}),
 			want: connection(501, 0, "type 1, all octets = <<>>: {frame_too_large,4294967295,131064}"),
 		},
 		{name: "heartbeat on a channel", do: sendFrames(plainFrame(amqp.FrameHeartbeat, 1)), want: connection(505, 0, "type 8, all octets = <<>>")},

@@ -303,7 +303,7 @@ func dialRaw(b *brokertest.Broker) (*rawPeer, error) {
 
 func (p *rawPeer) raw(data []byte) { _ = p.Write(data) }
 
-func (p *rawPeer) frames(frames ...amqp.RawFrame) {
+func (p *rawPeer) frames(frames ...amqp091test.RawFrame) {
 	var out []byte
 	for _, f := range frames {
 		out = f.Append(out)
@@ -318,7 +318,7 @@ func (p *rawPeer) methods(channel uint16, methods ...amqp.Method) {
 
 // arguments sends a method with raw arguments.
 func (p *rawPeer) arguments(channel uint16, id amqp.MethodID, arguments ...byte) {
-	p.frames(amqp.RawFrame{
+	p.frames(amqp091test.RawFrame{
 		Type: amqp.FrameMethod, Channel: channel, Payload: append(binary.BigEndian.AppendUint32(nil, uint32(id)), arguments...),
 	})
 }

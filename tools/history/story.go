@@ -90,8 +90,6 @@ const maxRepublished = 1 << 15
 // NewStory returns an empty story for the message in a record.
 func NewStory(lsn segment.LSN) *Story { return &Story{lsn: lsn} }
 
-// Found reports whether the message's record has been applied, and is a publish.
-func (s *Story) Found() bool { return s.found }
 
 // Ended reports whether no queue holds the message any more, so that nothing but a restore can happen to it.
 func (s *Story) Ended() bool { return s.found && len(s.holding) == 0 }

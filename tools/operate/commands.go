@@ -14,10 +14,8 @@ import (
 )
 
 // Commands returns the top-level commands for a running broker, except [ClusterCommand].
-func Commands() []*cobra.Command { return CommandsWith(nil) }
-
-// CommandsWith is [Commands] for a program that has the broker, and can therefore check converted files.
-func CommandsWith(check FileCheck) []*cobra.Command {
+// check, if not nil, tests converted files on a broker.
+func Commands(check FileCheck) []*cobra.Command {
 	all := []*cobra.Command{
 		statusCommand(), topCommand(), attentionCommand(), healthCommand(), undoCommand(), rescueCommand(), eraseCommand(),
 		noun("queue", "manage queues and their messages", queueCommands()...),

@@ -5,5 +5,5 @@
 // remotely at a URL. Package choice decides which. They escape names and texts from the broker before printing them to a terminal.
 // They read Millrace's own answers through the types of package api, and RabbitMQ's objects by field name.
 //
-//	root := command.Root(version, operate.Commands()...)
+//	root := command.Root(version, operate.Commands(nil)...)
 package operate

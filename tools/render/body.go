@@ -1,7 +1,6 @@
 package render
 
 import (
-	"github.com/millrace-mq/millrace/internal/bodies"
 	"github.com/millrace-mq/millrace/internal/message/sections"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/segment"
@@ -37,13 +36,4 @@ func (r *Renderer) body(p *segment.Publish, flags segment.Flags) body {
 		return body{data: b.Unpacked, note: b.Note}
 	}
 	return body{data: b.Data, json: b.IsJSON(), note: b.Note, section: b.Section, from: b.From}
-}
-
-// BodyDecoder makes bodies searchable. The zero value is ready for use, by one goroutine.
-type BodyDecoder struct{ decoder bodies.Decoder }
-
-// Decode decompresses up to 16 MiB of a body and converts its text to UTF-8. A value of AMQP 1.0 becomes text or JSON. Any other body is
-// returned as it is, without allocating. The result is valid until the next call.
-func (d *BodyDecoder) Decode(header *amqp.Header, data []byte) []byte {
-	return d.decoder.Decode(header, data).Data
 }

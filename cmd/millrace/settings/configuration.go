@@ -20,15 +20,6 @@ type Machine struct {
 	Glob func(pattern string) ([]string, error)
 }
 
-// FromFile returns the settings of a file for the flags that exist. The notes name the ignored lines and say why. All errors in the file
-// are reported together.
-func FromFile(name string, data []byte, flags *pflag.FlagSet, on Machine) (given []Setting, notes []string, err error) {
-	d := loader{on: on}
-	if err := d.add(name, data); err != nil {
-		return nil, nil, err
-	}
-	return interpret(&d, flags)
-}
 
 // FromFiles is FromFile for several files that form one configuration. Later files override earlier ones.
 func FromFiles(names []string, flags *pflag.FlagSet, on Machine) (given []Setting, notes []string, err error) {

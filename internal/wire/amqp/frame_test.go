@@ -1,6 +1,7 @@
 package amqp_test
 
 import (
+	"github.com/millrace-mq/millrace/internal/dev/amqp091test"
 	"bytes"
 	"errors"
 	"math"
@@ -94,63 +95,63 @@ func TestBadFramesAreRefusedInRabbitMQsWords(t *testing.T) {
 	zero := byte(0)
 	tests := []struct {
 		name  string
-		frame amqp.RawFrame
+		frame amqp091test.RawFrame
 		code  amqp.ReplyCode
 		text  string
 	}{
 		{
 			"bad end",
-			amqp.RawFrame{Type: 1, Payload: []byte{0, 20, 0, 10}, End: &zero},
+			amqp091test.RawFrame{Type: 1, Payload: []byte{0, 20, 0, 10}, End: &zero},
 			amqp.FrameError, "type 1, all octets = <<0,20,0,10>>: {invalid_frame_end_marker,0}",
 		},
 		{
 			"bad end of an unknown type",
-			amqp.RawFrame{Type: 9, Payload: []byte("abc"), End: &zero},
+			amqp091test.RawFrame{Type: 9, Payload: []byte("abc"), End: &zero},
 			amqp.FrameError, `type 9, all octets = <<"abc">>: {invalid_frame_end_marker,0}`,
 		},
 		{
 			"unknown type",
-			amqp.RawFrame{Type: 4, Payload: []byte("abc")},
+			amqp091test.RawFrame{Type: 4, Payload: []byte("abc")},
 			amqp.FrameError, `type 4, all octets = <<"abc">>: unknown_frame`,
 		},
 		{
 			"unknown type, sixteen octets",
-			amqp.RawFrame{Type: 4, Payload: []byte("0123456789abcdef")},
+			amqp091test.RawFrame{Type: 4, Payload: []byte("0123456789abcdef")},
 			amqp.FrameError, `type 4, all octets = <<"0123456789abcdef">>: unknown_frame`,
 		},
 		{
 			"unknown type, seventeen octets",
-			amqp.RawFrame{Type: 4, Payload: []byte("0123456789abcdefg")},
+			amqp091test.RawFrame{Type: 4, Payload: []byte("0123456789abcdefg")},
 			amqp.FrameError, `type 4, first 16 octets = <<"0123456789abcdef">>: unknown_frame`,
 		},
 		{
 			"escapes",
-			amqp.RawFrame{Type: 4, Payload: []byte("a\"\\\n\r\t\v\f\b\x1b")},
+			amqp091test.RawFrame{Type: 4, Payload: []byte("a\"\\\n\r\t\v\f\b\x1b")},
 			amqp.FrameError, `type 4, all octets = <<"a\"\\\n\r\t\v\f\b\e">>: unknown_frame`,
 		},
 		{
 			"not printable",
-			amqp.RawFrame{Type: 4, Payload: []byte("a\x00\xff")},
+			amqp091test.RawFrame{Type: 4, Payload: []byte("a\x00\xff")},
 			amqp.FrameError, "type 4, all octets = <<97,0,255>>: unknown_frame",
 		},
 		{
 			"method without ids",
-			amqp.RawFrame{Type: 1, Payload: []byte{0, 20, 0}},
+			amqp091test.RawFrame{Type: 1, Payload: []byte{0, 20, 0}},
 			amqp.FrameError, "type 1, all octets = <<0,20,0>>: unknown_frame",
 		},
 		{
 			"header without size",
-			amqp.RawFrame{Type: 2, Payload: make([]byte, 11)},
+			amqp091test.RawFrame{Type: 2, Payload: make([]byte, 11)},
 			amqp.FrameError, "type 2, all octets = <<0,0,0,0,0,0,0,0,0,0,0>>: unknown_frame",
 		},
 		{
 			"heartbeat on a channel",
-			amqp.RawFrame{Type: 8, Channel: 1},
+			amqp091test.RawFrame{Type: 8, Channel: 1},
 			amqp.UnexpectedFrame, "type 8, all octets = <<>>",
 		},
 		{
 			"heartbeat with payload",
-			amqp.RawFrame{Type: 8, Payload: []byte("x")},
+			amqp091test.RawFrame{Type: 8, Payload: []byte("x")},
 			amqp.FrameError, `type 8, all octets = <<"x">>: unknown_frame`,
 		},
 	}
@@ -167,7 +168,7 @@ func TestBadFramesAreRefusedInRabbitMQsWords(t *testing.T) {
 
 func TestRawFrameWritesTheSizeItIsTold(t *testing.T) {
 	size := uint32(0x01020304)
-	got := amqp.RawFrame{Type: 77, Channel: 1, Payload: []byte("x"), Size: &size}.Append([]byte("p"))
+	got := amqp091test.RawFrame{Type: 77, Channel: 1, Payload: []byte("x"), Size: &size}.Append([]byte("p"))
 	if want := "p\x4d\x00\x01\x01\x02\x03\x04x\xce"; string(got) != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
@@ -219,12 +220,12 @@ func FuzzParseFrame(f *testing.F) {
 		"empty":          {},
 		"heartbeat":      amqp.AppendHeartbeat(nil),
 		"method":         amqp.AppendFrame(nil, amqp.FrameMethod, 1, publishPayload()),
-		"lying size":     amqp.RawFrame{Type: 3, Size: &size}.Append(nil),
-		"bad end":        amqp.RawFrame{Type: 1, Payload: []byte{0, 20, 0, 10}, End: &end}.Append(nil),
-		"unknown type":   amqp.RawFrame{Type: 4, Payload: []byte("abc")}.Append(nil),
-		"short method":   amqp.RawFrame{Type: 1, Payload: []byte{0}}.Append(nil),
-		"short header":   amqp.RawFrame{Type: 2, Payload: []byte{0, 60}}.Append(nil),
-		"busy heartbeat": amqp.RawFrame{Type: 8, Channel: 7, Payload: []byte("x")}.Append(nil),
+		"lying size":     amqp091test.RawFrame{Type: 3, Size: &size}.Append(nil),
+		"bad end":        amqp091test.RawFrame{Type: 1, Payload: []byte{0, 20, 0, 10}, End: &end}.Append(nil),
+		"unknown type":   amqp091test.RawFrame{Type: 4, Payload: []byte("abc")}.Append(nil),
+		"short method":   amqp091test.RawFrame{Type: 1, Payload: []byte{0}}.Append(nil),
+		"short header":   amqp091test.RawFrame{Type: 2, Payload: []byte{0, 60}}.Append(nil),
+		"busy heartbeat": amqp091test.RawFrame{Type: 8, Channel: 7, Payload: []byte("x")}.Append(nil),
 	} {
 		f.Logf("seed: %s", name)
 		f.Add(frame, uint32(4096))

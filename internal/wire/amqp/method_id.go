@@ -92,10 +92,6 @@ const (
 	TxRollbackOkID MethodID = 90<<16 | 31
 )
 
-// MakeMethodID joins a class id and a method id.
-func MakeMethodID(class, method uint16) MethodID {
-	return MethodID(class)<<16 | MethodID(method)
-}
 
 // PeekMethod returns the method that a METHOD frame's payload names, without looking at its arguments.
 // It returns zero for a payload shorter than the two ids, which ParseFrame never lets through.

@@ -31,7 +31,7 @@ func TestEveryMethodSurvivesEncodingAndDecoding(t *testing.T) {
 	// Every id that has a name must be among them.
 	for class := range uint16(100) {
 		for method := range uint16(300) {
-			id := amqp.MakeMethodID(class, method)
+			id := (amqp.MethodID(class)<<16 | amqp.MethodID(method))
 			if known := id.String()[0] > '9'; known != seen[id] {
 				t.Errorf("%v: known %v, tested %v", id, known, seen[id])
 			}
@@ -79,7 +79,7 @@ func TestUndecodableArgumentsAreShownAsDecimals(t *testing.T) {
 // CHAN-07.
 func TestUnknownMethodIsUnimplemented(t *testing.T) {
 	_, err := amqp.DecodeMethod([]byte{0, 60, 0, 99})
-	wantError(t, err, amqp.CommandInvalid, "COMMAND_INVALID - unimplemented method", amqp.MakeMethodID(60, 99))
+	wantError(t, err, amqp.CommandInvalid, "COMMAND_INVALID - unimplemented method", (amqp.MethodID(60)<<16 | amqp.MethodID(99)))
 }
 
 // WIRE-13.

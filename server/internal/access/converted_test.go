@@ -17,7 +17,8 @@ import (
 // convert returns a control with the users and permissions that the converter makes of an ACL.
 func convert(t *testing.T, acl string) (*access.Control, error) {
 	t.Helper()
-	data, err := mosquitto.Convert(mosquitto.Source{ACL: []byte(acl), VHost: "/"})
+	result, err := mosquitto.Migrate(mosquitto.Source{ACL: []byte(acl), VHost: "/"})
+	data := result.Definitions
 	if err != nil {
 		return nil, err
 	}

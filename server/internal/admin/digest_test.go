@@ -1,6 +1,7 @@
 package admin_test
 
 import (
+	"github.com/millrace-mq/millrace/server/internal/rigs/feedtest"
 	"net/http"
 	"path/filepath"
 	"testing"
@@ -26,7 +27,7 @@ func TestDigestEqualsThatOfAFollower(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer replica.Close()
-	feed, err := follower.NewFeed(replica, filepath.Dir(filepath.Dir(f.broker.Log().Segments()[0].Path)))
+	feed, err := feedtest.New(replica, filepath.Dir(filepath.Dir(f.broker.Log().Segments()[0].Path)))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,6 +1,7 @@
 package broker_test
 
 import (
+	"github.com/millrace-mq/millrace/server/internal/rigs/feedtest"
 	"errors"
 	"os"
 	"path/filepath"
@@ -20,7 +21,7 @@ type replica struct {
 	*follower.Follower
 	leader *coretest.Fixture
 	cfg    follower.Config
-	feed   *follower.Feed
+	feed   *feedtest.Feed
 	dead   atomic.Bool // writes are torn and fail
 	full   atomic.Bool // writes find no room
 }
@@ -65,7 +66,7 @@ func (r *replica) connect() {
 		r.leader.Succeeds(r.feed.Close())
 	}
 	var err error
-	r.feed, err = follower.NewFeed(r.Follower, r.leader.Config.Data)
+	r.feed, err = feedtest.New(r.Follower, r.leader.Config.Data)
 	r.leader.Succeeds(err)
 }
 

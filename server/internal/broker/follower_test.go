@@ -1,6 +1,7 @@
 package broker_test
 
 import (
+	"github.com/millrace-mq/millrace/server/internal/rigs/feedtest"
 	"context"
 	"errors"
 	"fmt"
@@ -57,7 +58,7 @@ func TestDigestsCatchAChangeWithoutARecord(t *testing.T) {
 			r.compare()
 			breakRule(f, c.VHost())
 			err := r.differences()
-			if !errors.Is(err, follower.ErrDigestsDiffer) || !strings.Contains(err.Error(), reported) || strings.Count(err.Error(), "\n") != 1 {
+			if !errors.Is(err, feedtest.ErrDigestsDiffer) || !strings.Contains(err.Error(), reported) || strings.Count(err.Error(), "\n") != 1 {
 				t.Errorf("got %v", err)
 			}
 		})
@@ -170,7 +171,7 @@ func TestFollowerThatIsTooFarBehindStartsFromABackup(t *testing.T) {
 	diverged, err := follower.Open(r.cfg)
 	r.leader.Succeeds(err)
 	defer diverged.Close()
-	if _, err := follower.NewFeed(diverged, f.Config.Data); !errors.Is(err, wal.ErrDiverged) {
+	if _, err := feedtest.New(diverged, f.Config.Data); !errors.Is(err, wal.ErrDiverged) {
 		t.Errorf("following again: %v", err)
 	}
 }

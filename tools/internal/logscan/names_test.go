@@ -49,7 +49,7 @@ func TestUnknownNameIsAnError(t *testing.T) {
 	}
 	for name, want := range map[string]string{"orders": "", "ordres": `has no queue "ordres"; did you mean "orders"?`} {
 		var out, errOut strings.Builder
-		root := command.Root("test", tools.ReplayCommand())
+		root := command.Root("test", tools.ReplayCommand(tools.Offline{}))
 		code := command.Run(t.Context(), root, command.Streams{Out: &out, Err: &errOut}, []string{"replay", "--archive", whole, "--queue", name, "--dry-run"})
 		if (want != "") != (code == 1) || !strings.Contains(errOut.String(), want) {
 			t.Errorf("replay of an archive: exit code %d: %s", code, &errOut)

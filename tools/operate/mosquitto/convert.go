@@ -83,11 +83,6 @@ const (
 // maxVHostName is the broker's limit, in bytes.
 const maxVHostName = 255
 
-// Convert returns the definitions of [Migrate].
-func Convert(s Source) ([]byte, error) {
-	result, err := Migrate(s)
-	return result.Definitions, err
-}
 
 // conversion is the state of one call of Migrate.
 type conversion struct {

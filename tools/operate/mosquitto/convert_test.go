@@ -28,7 +28,8 @@ user carl
 
 // The tests of package access check what the permissions allow.
 func TestACLBecomesTopicPermissions(t *testing.T) {
-	data, err := mosquitto.Convert(mosquitto.Source{Passwords: []byte("ann:" + hash + "\ndora:" + hash), ACL: []byte(acl), VHost: "/"})
+	result, err := mosquitto.Migrate(mosquitto.Source{Passwords: []byte("ann:" + hash + "\ndora:" + hash), ACL: []byte(acl), VHost: "/"})
+	data := result.Definitions
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -62,14 +63,15 @@ func TestACLBecomesTopicPermissions(t *testing.T) {
 }
 
 func TestWithoutACLEverythingIsAllowed(t *testing.T) {
-	data, err := mosquitto.Convert(mosquitto.Source{Passwords: []byte("ann:" + hash), VHost: "shop"})
+	result, err := mosquitto.Migrate(mosquitto.Source{Passwords: []byte("ann:" + hash), VHost: "shop"})
+	data := result.Definitions
 	if err != nil || !strings.Contains(string(data), `"topic_permissions": []`) || !strings.Contains(string(data), `"vhost": "shop"`) {
 		t.Errorf("%s, %v", data, err)
 	}
 }
 
 func TestLinesThatCannotBeConvertedAreNamed(t *testing.T) {
-	_, err := mosquitto.Convert(mosquitto.Source{
+	_, err := mosquitto.Migrate(mosquitto.Source{
 		Passwords: []byte("ann:secret\n:$7$a\nbob:$7$a\nbob:$7$b\n\xff:$7$a\ncarl:$7$0$a$b\ndora:$argon2id$v=19\n"),
 		ACL:       []byte("topic read a\nuser ann\ntopic deny b\ntopic a#\npattern x%u\ntopics c\nuser\ntopic Deny b\ntopic a\xff\nuser a\x00b\n"),
 	})
@@ -106,13 +108,14 @@ func TestAnonymousClientsGetAUserWithTheirRules(t *testing.T) {
 		if test.conf != "" {
 			source.Config = readConfig(t, test.conf)
 		}
-		data, err := mosquitto.Convert(source)
+		result, err := mosquitto.Migrate(source)
+		data := result.Definitions
 		if text := string(data); err != nil || strings.Contains(text, allowed) != (test.want != "") ||
 			test.want != "" && !strings.Contains(text, fmt.Sprintf("%q,\n      \"password_hash\": \"$6$", test.want)) {
 			t.Errorf("%+v: %v\n%s", test, err, data)
 		}
 	}
-	if _, err := mosquitto.Convert(mosquitto.Source{Passwords: []byte("ann:" + hash), AnonymousUser: "ann", VHost: "/"}); err == nil {
+	if _, err := mosquitto.Migrate(mosquitto.Source{Passwords: []byte("ann:" + hash), AnonymousUser: "ann", VHost: "/"}); err == nil {
 		t.Error("anonymous clients may take the name of a user with a password")
 	}
 }

@@ -109,7 +109,7 @@ func (p *peer) expect(want ...string) {
 // uriOf parses a URI. Nothing dials it.
 func uriOf(t *testing.T, text string) spec.URI {
 	t.Helper()
-	u, err := spec.ParseURI(text, "/")
+	u, err := spec.ParseURI(text, "/", "amqp")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -187,7 +187,7 @@ func (f *fields) uris(key, defaultVHost string) (all []URI) {
 			f.fault("%s must be a string or a list of strings", key)
 			return nil
 		}
-		u, err := parseURI(text, defaultVHost, schemeIn(f.values))
+		u, err := ParseURI(text, defaultVHost, schemeIn(f.values))
 		if err != nil {
 			if isList {
 				key = fmt.Sprintf("%s[%d]", key, i)

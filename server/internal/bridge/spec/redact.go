@@ -33,7 +33,7 @@ func Redact(value string) string {
 
 // redactURI hides the user's password and the password of the key. It hides all of a malformed URI.
 func redactURI(text, scheme string) string {
-	if _, err := parseURI(text, "", scheme); err != nil {
+	if _, err := ParseURI(text, "", scheme); err != nil {
 		return Hidden
 	}
 	text, query, hasQuery := strings.Cut(text, "?")

@@ -24,7 +24,7 @@ func want(t *testing.T, what string, got, want any) {
 
 func uri(t *testing.T, text string) spec.URI {
 	t.Helper()
-	u, err := spec.ParseURI(text, "default")
+	u, err := spec.ParseURI(text, "default", "amqp")
 	if err != nil {
 		t.Fatalf("%s: %v", text, err)
 	}
@@ -44,7 +44,7 @@ func TestURIsAreReadAsRabbitMQReadsThem(t *testing.T) {
 		"amqp://ann:@[::1]:5673?depth=2":    "::1 5673 default ann: amqp://[::1]:5673",
 	} {
 		got := ""
-		if u, err := spec.ParseURI(text, "default"); err == nil {
+		if u, err := spec.ParseURI(text, "default", "amqp"); err == nil {
 			got = fmt.Sprintf("%s %d %s %s:%s %s", u.Host, u.Port, u.VHost, u.User, u.Password, u)
 		}
 		want(t, text, got, fields)
@@ -199,7 +199,7 @@ func FuzzPasswordStaysHidden(f *testing.F) {
 		password := before + secret + after
 		for _, written := range []string{password, url.UserPassword("", password).String()[1:]} {
 			text := "amqp://ann:" + written + "@host/v"
-			u, err := spec.ParseURI(text, "/")
+			u, err := spec.ParseURI(text, "/", "amqp")
 			value, _ := json.Marshal(map[string]string{"uri": text})
 			if shown := fmt.Sprint(u, err, spec.Redact(string(value))); strings.Contains(shown, secret) {
 				t.Errorf("%s shows as %s", text, shown)

@@ -109,11 +109,9 @@ func (u URI) GoString() string { return u.shown }
 // MarshalText is String, for JSON and for loggers.
 func (u URI) MarshalText() ([]byte, error) { return []byte(u.shown), nil }
 
-// ParseURI reads amqp[s]://[user[:password]@][host[:port]][/vhost][?options]. A URI that names no virtual host gets defaultVHost. An
+// ParseURI reads PROTOCOL[s]://[user[:password]@][host[:port]][/vhost][?options]. A URI that names no virtual host gets defaultVHost. An
 // error quotes nothing of the text: in a malformed URI, any part may be a piece of the password.
-func ParseURI(text, defaultVHost string) (URI, error) { return parseURI(text, defaultVHost, "amqp") }
-
-func parseURI(text, defaultVHost, protocol string) (URI, error) {
+func ParseURI(text, defaultVHost, protocol string) (URI, error) {
 	scheme, rest, found := strings.Cut(text, "://")
 	if scheme = strings.ToLower(scheme); !found || scheme != protocol && scheme != protocol+"s" {
 		return URI{}, fmt.Errorf("it must begin with %s:// or %[1]ss://", protocol)

@@ -2,18 +2,14 @@
 // clients, writes no record and decides nothing: messages expire, die or are dropped only when the leader's log says so. After Close, or
 // after a crash, a broker can open the folder and serve it. After [Follower.CloseToLead] it takes over the state too.
 //
-// Package cluster gives it batches from the network, and says which are committed. Tests use a [Feed], which reads the log of a broker on
-// the same machine, in this process or another:
+// Package cluster gives it batches from the network, and says which are committed. Tests can use package feedtest instead.
 //
 //	f, err := follower.Open(follower.Config{Data: folder, SegmentSize: leadersSegmentSize})
-//	feed, err := follower.NewFeed(f, leadersFolder)
-//	go feed.Run(ctx, time.Millisecond)  // or feed.CatchUp() now and then
-//	err = feed.Compare(leader.Digest)   // or a function that decodes GET /api/digest into a state.Digest
-//	cancel()                            // and wait for Run
-//	err = errors.Join(feed.Close(), f.Close())
+//	err = f.Take(entry) // for each batch of the leader's log, in order
+//	err = f.Close()
 //
 // The folder begins empty, if the leader's log is still complete from its first record, or else as a backup of the leader. The leader does
-// not wait for a follower. If it retires or compacts a batch that the follower lacks, the feed returns [wal.ErrGone], and the follower
+// not wait for a follower. If it retires or compacts a batch that the follower lacks, the follower
 // needs a new backup. The same holds after [wal.ErrDiverged]: once a broker has opened the folder, or the leader has lost records.
 //
 // # What a follower holds

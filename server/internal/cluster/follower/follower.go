@@ -260,6 +260,9 @@ func (f *Follower) fail(err error) {
 // Access checks logins against the follower's copy of the users.
 func (f *Follower) Access() *access.Control { return f.control }
 
+// Log returns the follower's log. The caller must only read it.
+func (f *Follower) Log() *wal.Log { return f.store.Log }
+
 // Checkpointed returns the last record that the latest checkpoint covers.
 func (f *Follower) Checkpointed() segment.LSN { return f.store.Index.Mark() }
 

@@ -1,6 +1,7 @@
 package amqp091_test
 
 import (
+	"github.com/millrace-mq/millrace/internal/dev/amqp091test"
 	"encoding/binary"
 	"strings"
 	"testing"
@@ -10,7 +11,7 @@ import (
 
 func pointer[T any](v T) *T { return &v }
 
-func raw(frames ...amqp.RawFrame) []byte {
+func raw(frames ...amqp091test.RawFrame) []byte {
 	var out []byte
 	for _, f := range frames {
 		out = f.Append(out)
@@ -18,12 +19,12 @@ func raw(frames ...amqp.RawFrame) []byte {
 	return out
 }
 
-func frame(kind amqp.FrameType, channel uint16, payload ...byte) amqp.RawFrame {
-	return amqp.RawFrame{Type: kind, Channel: channel, Payload: payload}
+func frame(kind amqp.FrameType, channel uint16, payload ...byte) amqp091test.RawFrame {
+	return amqp091test.RawFrame{Type: kind, Channel: channel, Payload: payload}
 }
 
 // method returns a METHOD frame with the given raw arguments.
-func method(channel uint16, id amqp.MethodID, arguments ...byte) amqp.RawFrame {
+func method(channel uint16, id amqp.MethodID, arguments ...byte) amqp091test.RawFrame {
 	return frame(amqp.FrameMethod, channel, append(binary.BigEndian.AppendUint32(nil, uint32(id)), arguments...)...)
 }
 
@@ -40,9 +41,9 @@ func TestMalformedInputEndsItsConnectionOnly(t *testing.T) {
 
 	publish := frame(amqp.FrameMethod, 1, (&amqp.BasicPublish{Keys: amqp.MakeKeys("", "nobody")}).Append(nil)...)
 	header := func(size uint64) []byte { return amqp.AppendHeader(nil, size, &amqp.Properties{}) }
-	headerFrame := func(payload []byte) amqp.RawFrame { return frame(amqp.FrameHeader, 1, payload...) }
-	body := func(text string) amqp.RawFrame { return frame(amqp.FrameBody, 1, []byte(text)...) }
-	flags := func(flags uint16, list ...byte) amqp.RawFrame {
+	headerFrame := func(payload []byte) amqp091test.RawFrame { return frame(amqp.FrameHeader, 1, payload...) }
+	body := func(text string) amqp091test.RawFrame { return frame(amqp.FrameBody, 1, []byte(text)...) }
+	flags := func(flags uint16, list ...byte) amqp091test.RawFrame {
 		payload := header(0)
 		binary.BigEndian.PutUint16(payload[12:], flags)
 		return headerFrame(append(payload, list...))
@@ -71,15 +72,15 @@ func TestMalformedInputEndsItsConnectionOnly(t *testing.T) {
 		{"frame type 255", raw(frame(255, 9)), closed{amqp.FrameError, 0, "type 255, all octets = <<>>: unknown_frame"}},
 		{"frame type unknown and long", raw(frame(7, 0, []byte("0123456789abcdefghij")...)), closed{amqp.FrameError, 0, `type 7, first 16 octets = <<"0123456789abcdef">>: unknown_frame`}},
 		{
-			"frame end", raw(amqp.RawFrame{Type: amqp.FrameMethod, Channel: 1, Payload: []byte{0, 20, 0, 10}, End: pointer(byte(0))}),
+			"frame end", raw(amqp091test.RawFrame{Type: amqp.FrameMethod, Channel: 1, Payload: []byte{0, 20, 0, 10}, End: pointer(byte(0))}),
 			closed{amqp.FrameError, 0, "type 1, all octets = <<0,20,0,10>>: {invalid_frame_end_marker,0}"},
 		},
 		{
-			"frame too large", raw(amqp.RawFrame{Type: amqp.FrameBody, Channel: 1, Size: pointer(uint32(131073))}),
+			"frame too large", raw(amqp091test.RawFrame{Type: amqp.FrameBody, Channel: 1, Size: pointer(uint32(131073))}),
 			closed{amqp.FrameError, 0, "type 3, all octets = <<>>: {frame_too_large,131073,131064}"},
 		},
 		{
-			"frame of four gigabytes", raw(amqp.RawFrame{Type: amqp.FrameMethod, Channel: 1, Size: pointer(uint32(1<<32 - 1))}),
+			"frame of four gigabytes", raw(amqp091test.RawFrame{Type: amqp.FrameMethod, Channel: 1, Size: pointer(uint32(1<<32 - 1))}),
 			closed{amqp.FrameError, 0, "type 1, all octets = <<>>: {frame_too_large,4294967295,131064}"},
 		},
 		{"heartbeat on a channel", raw(frame(amqp.FrameHeartbeat, 1)), closed{amqp.UnexpectedFrame, 0, "type 8, all octets = <<>>"}},

@@ -23,8 +23,8 @@ func TestToolsShowAndKeepMessages(t *testing.T) { // A1-MSG-01
 	run := func(args ...string) string {
 		t.Helper()
 		var out, errs strings.Builder
-		root := command.Root("test", tools.LogCommand(tools.Offline{}), tools.ReplayCommand(), tools.MoveCommand())
-		root.AddCommand(operate.Commands()...)
+		root := command.Root("test", tools.LogCommand(tools.Offline{}), tools.ReplayCommand(tools.Offline{}), tools.MoveCommand())
+		root.AddCommand(operate.Commands(nil)...)
 		if code := command.Run(t.Context(), root, command.Streams{In: strings.NewReader(""), Out: &out, Err: &errs}, args); code != 0 {
 			t.Fatalf("%s: exit code %d: %s", args, code, &errs)
 		}

@@ -1,6 +1,7 @@
 package modeltest
 
 import (
+	"github.com/millrace-mq/millrace/server/internal/rigs/feedtest"
 	"errors"
 	"log/slog"
 	"os"
@@ -16,7 +17,7 @@ import (
 type replica struct {
 	dir      string
 	follower *follower.Follower
-	feed     *follower.Feed
+	feed     *feedtest.Feed
 }
 
 // follow opens a follower on a folder that is empty, is a backup of the broker's, or was a follower's.
@@ -25,7 +26,7 @@ func (r *run) follow(dir string) {
 		Data: dir, SegmentSize: segmentBytes, CheckpointEvery: 100 * time.Millisecond, Logger: slog.New(slog.DiscardHandler),
 	})
 	r.must(err)
-	feed, err := follower.NewFeed(f, r.dir)
+	feed, err := feedtest.New(f, r.dir)
 	if err != nil {
 		r.must(errors.Join(err, f.Close()))
 	}

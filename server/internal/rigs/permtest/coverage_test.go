@@ -91,7 +91,7 @@ func TestEveryAMQPMethodHasARowOrAReason(t *testing.T) {
 	rows := covered()
 	for class := range uint16(256) {
 		for index := range uint16(256) {
-			id := amqp.MakeMethodID(class, index)
+			id := (amqp.MethodID(class)<<16 | amqp.MethodID(index))
 			known := strings.Contains(id.String(), ".") // other ids print as numbers
 			if known && !id.FromServer() && rows[id.String()] == (amqpWithoutRows[id] != "") {
 				t.Errorf("%s needs either a row or an entry in amqpWithoutRows", id)

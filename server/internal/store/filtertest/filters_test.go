@@ -1,6 +1,7 @@
 package filtertest_test
 
 import (
+	"github.com/millrace-mq/millrace/server/internal/rigs/feedtest"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -168,7 +169,7 @@ func TestFollowerBuildsItsOwnFilters(t *testing.T) {
 		replica, err := follower.Open(follower.Config{Data: data, SegmentSize: wholeHistory.SegmentSize})
 		f.Succeeds(err)
 		defer replica.Close()
-		feed, err := follower.NewFeed(replica, f.Config.Data)
+		feed, err := feedtest.New(replica, f.Config.Data)
 		f.Succeeds(err)
 		defer feed.Close()
 		f.Traffic(200)

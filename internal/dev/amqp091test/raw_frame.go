@@ -1,23 +1,26 @@
-package amqp
+package amqp091test
 
-import "encoding/binary"
+import (
+"encoding/binary"
 
-// RawFrame is a frame of which nothing is checked and in which every octet can be chosen. It exists so
-// that tests can misbehave.
+"github.com/millrace-mq/millrace/internal/wire/amqp"
+)
+
+// RawFrame is an unchecked frame in which a test can choose every byte.
 type RawFrame struct {
-	Type    FrameType
+	Type    amqp.FrameType
 	Channel uint16
 	Payload []byte
 	// Size, when not nil, is written in place of the payload's size.
 	Size *uint32
-	// End, when not nil, is written in place of FrameEnd.
+	// End, when not nil, is written in place of amqp.FrameEnd.
 	End *byte
 }
 
 // Append appends the frame to dst.
 func (f RawFrame) Append(dst []byte) []byte {
 	start := len(dst)
-	dst = AppendFrame(dst, f.Type, f.Channel, f.Payload)
+	dst = amqp.AppendFrame(dst, f.Type, f.Channel, f.Payload)
 	if f.Size != nil {
 		binary.BigEndian.PutUint32(dst[start+3:], *f.Size)
 	}

@@ -1,6 +1,7 @@
-package follower
+package feedtest
 
 import (
+	"github.com/millrace-mq/millrace/server/internal/cluster/follower"
 	"context"
 	"errors"
 	"fmt"
@@ -23,7 +24,7 @@ var ErrDigestsDiffer = errors.New("the digests of leader and follower differ")
 //
 // It passes on batches that the leader has not synced yet. If the leader loses those, the follower has diverged.
 type Feed struct {
-	follower *Follower
+	follower *follower.Follower
 	reader   *wal.Reader
 
 	mu struct {
@@ -32,13 +33,13 @@ type Feed struct {
 	}
 }
 
-// NewFeed opens the log in the leader's data folder. The error matches wal.ErrDiverged if the follower has records that the leader lacks.
-func NewFeed(f *Follower, leaderData string) (*Feed, error) {
+// New opens the log in the leader's data folder. The error matches wal.ErrDiverged if the follower has records that the leader lacks.
+func New(f *follower.Follower, leaderData string) (*Feed, error) {
 	reader, err := wal.OpenReader(filepath.Join(leaderData, "log"))
 	if err != nil {
 		return nil, err
 	}
-	if err := reader.Continues(f.store.Log); err != nil {
+	if err := reader.Continues(f.Log()); err != nil {
 		return nil, errors.Join(err, reader.Close())
 	}
 	return &Feed{follower: f, reader: reader}, nil
