@@ -226,17 +226,12 @@ type Running struct {
 	// StreamHost is HOST:PORT of the stream protocol, or several with commas for a cluster.
 	StreamHost string
 
-	child  *child            // nil: it was there before
-	others *[]client.Address // a pointer keeps Running comparable, as it was released
+	child  *child // nil: it was there before
+	others []client.Address
 }
 
 // Others returns the addresses of more nodes of the broker's cluster.
-func (r *Running) Others() []client.Address {
-	if r.others == nil {
-		return nil
-	}
-	return *r.others
-}
+func (r *Running) Others() []client.Address { return r.others }
 
 // Start starts the broker if it is one to start.
 func (c *Contender) Start(ctx context.Context, s Settings) (*Running, error) {
@@ -244,7 +239,7 @@ func (c *Contender) Start(ctx context.Context, s Settings) (*Running, error) {
 		return nil, ErrNoTLS
 	}
 	if !c.Started() {
-		r := &Running{Address: c.address, others: &c.others}
+		r := &Running{Address: c.address, others: c.others}
 		if s.TLS && c.tlsAddress.TLS != nil {
 			r.Address, r.others = c.tlsAddress, nil
 		}

@@ -1,7 +1,6 @@
 package lab
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -39,9 +38,6 @@ type Part struct {
 	Measure func(context.Context) error
 }
 
-// renamed has the released names of parts that are now called otherwise.
-var renamed = map[string]string{"paced": "backup", "cost": "backup", "cost-json": "backup", "restore": "backup"}
-
 // Parse adds -only to the flags, parses args, and returns the chosen parts. Numbers and durations must be positive, and the program's own
 // checks must pass. Otherwise Parse writes all faults to the flags' output, and reports false.
 func Parse(flags *flag.FlagSet, args []string, parts []Part, checks ...func() error) (chosen []Part, ok bool) {
@@ -55,7 +51,7 @@ func Parse(flags *flag.FlagSet, args []string, parts []Part, checks ...func() er
 	}
 	var err error
 	for name := range strings.SplitSeq(*only, ",") {
-		if i := slices.Index(names, cmp.Or(renamed[name], name)); i < 0 {
+		if i := slices.Index(names, name); i < 0 {
 			err = errors.Join(err, fmt.Errorf("unknown part %q; the parts are %s", name, strings.Join(names, ", ")))
 		} else if !slices.ContainsFunc(chosen, func(p Part) bool { return p.Name == names[i] }) {
 			chosen = append(chosen, parts[i])

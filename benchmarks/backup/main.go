@@ -1,5 +1,0 @@
-package main
-
-import "github.com/millrace-mq/millrace/benchmarks/internal/measure"
-
-func main() { measure.Main("-only", "backup") }
