@@ -55,16 +55,21 @@ func (w backupWriter) path(kind string) string { return filepath.Join(w.dir, kin
 
 // flags turn the continuous backup on.
 func (w backupWriter) flags() []string {
-	return []string{"--backup-to", w.path("continuous"), "--backup-key-file", w.keyFile}
+	return bucketFlags(w.t, "--backup-to", w.path("continuous"))
 }
 
-// awaitUploads waits until the continuous backup has a base and all records up to now. write must append a record to each group.
+// awaitUploads waits until the continuous backup has a base, and then until it has all records so far. write must append a record to each group.
 func (w backupWriter) awaitUploads(write func()) {
+	restore := func(flags ...string) brokertest.Result {
+		return brokertest.RunBinary(w.t, w.binary, append([]string{
+			"restore", w.path("continuous"), "--key-file", w.keyFile, "--dry-run", "--json", "--data", filepath.Join(w.dir, "none"),
+		}, flags...)...)
+	}
+	brokertest.EventuallyWithin(w.t, brokertest.ClusterTimeout, "a base backup", func() bool { return restore().Code == 0 })
 	now := time.Now().Format(time.RFC3339Nano)
 	brokertest.EventuallyWithin(w.t, brokertest.ClusterTimeout, "the uploads", func() bool {
 		write()
-		out := brokertest.RunBinary(w.t, w.binary,
-			"restore", w.path("continuous"), "--key-file", w.keyFile, "--until", now, "--dry-run", "--json", "--data", filepath.Join(w.dir, "none"))
+		out := restore("--until", now)
 		return out.Code == 0 && !strings.Contains(out.Stdout, `"ends_early":true`)
 	})
 }
@@ -77,7 +82,6 @@ func (w backupWriter) takeOneOff(b *releasedBroker) {
 
 // finish packs the backups, and describes a restore of the first.
 func (w backupWriter) finish(to string, describe func(t *testing.T, binary, archive string, wanted wantedSections) string) {
-	check(w.t, os.MkdirAll(to, 0o755))
 	for _, kind := range releasedBackups {
 		check(w.t, pack(filepath.Join(w.dir, kind), filepath.Join(to, kind+".tar.gz")))
 	}
@@ -93,7 +97,11 @@ func (b *releasedBroker) tick() {
 func writeNodeBackups(t *testing.T, to, binary string) {
 	w, dir := newBackupWriter(t, binary), filepath.Join(t.TempDir(), "data")
 	writeGroupedFolder(t, binary, dir)
-	b := createReleased(t, binary, dir, w.flags()...)
+	b := startDefined(t, binary, dir, w.flags()...)
+	w.awaitUploads(b.tick) // so the base backup has a message that is erased later
+	createErased(b)
+	b.stop()
+	b = createReleased(t, binary, dir, w.flags()...)
 	w.awaitUploads(b.tick)
 	changeReleased(b)
 	w.takeOneOff(b)
@@ -106,12 +114,14 @@ func writeNodeBackups(t *testing.T, to, binary string) {
 func writeClusterBackups(t *testing.T, to, binary string) {
 	w := newBackupWriter(t, binary)
 	c := newReleasedCluster(t, binary, writeGroupedCluster(t, binary), allSections, w.flags()...)
-	hosts := createHosts(t, c)
+	hosts := startHosts(t, c)
 	tick := func() {
 		for _, b := range hosts {
 			b.tick()
 		}
 	}
+	w.awaitUploads(tick) // so the base backup has a message that is erased later
+	createHosts(hosts)
 	w.awaitUploads(tick)
 	changeHosts(hosts)
 	w.takeOneOff(hosts[0])
@@ -135,13 +145,13 @@ func restoreReleased(t *testing.T, binary, archive, dir string) {
 func describeNodeBackup(t *testing.T, binary, archive string, wanted wantedSections) string {
 	dir := filepath.Join(t.TempDir(), "data")
 	restoreReleased(t, binary, archive, dir)
-	b := startReleased(t, binary, dir, "--login-wait", "0", "--sync", "os")
+	b := startReleased(t, binary, dir, append(readColdParts(t, archive, wanted), "--login-wait", "0", "--sync", "os")...)
 	b.run("bridge resume")
 	return describeBroker(b, wanted)
 }
 
 func describeClusterBackup(t *testing.T, binary, archive string, wanted wantedSections) string {
-	c := newReleasedCluster(t, binary, "", wanted)
+	c := newReleasedCluster(t, binary, "", wanted, readColdParts(t, archive, wanted)...)
 	restoreReleased(t, binary, archive, c.Nodes[0].Dir)
 	hosts := startHosts(t, c)
 	hosts[0].run("bridge resume")

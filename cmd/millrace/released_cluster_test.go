@@ -57,6 +57,7 @@ func newReleasedCluster(t *testing.T, binary, dir string, wanted wantedSections,
 	c := brokertest.NewCluster(t, append([]string{
 		"--cluster-groups", fmt.Sprint(groups), "--segment-size", "256KiB", "--retain-time", century, "--undo-time", century,
 		"--cluster-election-timeout", "3s", // an election would close the test's connections
+		"--cluster-handover-wait", "1s", // the stalled shovel never acks its message
 	}, flags...)...)
 	for _, n := range c.Nodes {
 		n.Binary = binary
@@ -115,6 +116,10 @@ func describeHosts(hosts []*releasedBroker, wanted wantedSections) string {
 		text.WriteString(groupedHeading)
 		describeGrouped(hosts[groupedGroup], printf)
 	}
+	if wanted(erasedHeading) {
+		text.WriteString(erasedHeading)
+		describeErased(hosts[groupedGroup], printf)
+	}
 	return text.String()
 }
 
@@ -128,16 +133,15 @@ func addHosts(t *testing.T, c releasedCluster) []*releasedBroker {
 	return hosts
 }
 
-// createHosts starts the cluster of writeGroupedCluster, and fills the virtual host of each group.
-func createHosts(t *testing.T, c releasedCluster) []*releasedBroker {
-	hosts := startHosts(t, c)
+// createHosts fills the virtual host of each group, in a cluster of writeGroupedCluster that has a continuous backup.
+func createHosts(hosts []*releasedBroker) {
+	createErased(hosts[groupedGroup])
 	for _, b := range hosts {
 		for _, section := range hostSections {
 			section.create(b)
 		}
 	}
 	createShards(hosts[0])
-	return hosts
 }
 
 func changeHosts(hosts []*releasedBroker) {
@@ -152,9 +156,9 @@ func changeHosts(hosts []*releasedBroker) {
 
 // writeReleasedCluster records a cluster that was killed some time after a checkpoint.
 func writeReleasedCluster(t *testing.T, dir, binary string) {
-	check(t, os.MkdirAll(dir, 0o755))
-	c := newReleasedCluster(t, binary, writeGroupedCluster(t, binary), allSections)
-	createHosts(t, c)
+	bucket := t.TempDir()
+	c := newReleasedCluster(t, binary, writeGroupedCluster(t, binary), allSections, bucketFlags(t, "--backup-to", bucket)...)
+	createHosts(startHosts(t, c))
 	for _, n := range c.Nodes {
 		awaitFilters(t, groupFolder(n.Dir))
 	}
@@ -162,6 +166,7 @@ func writeReleasedCluster(t *testing.T, dir, binary string) {
 	changeHosts(startHosts(t, c))
 	c.Kill()
 	c.pack(t, dir)
+	check(t, pack(bucket, bucketArchive(dir)))
 	check(t, os.WriteFile(filepath.Join(dir, "contents.txt"), []byte(describeHosts(startHosts(t, c), allSections)), 0o644))
 	c.Kill()
 }
@@ -179,38 +184,59 @@ func TestReleasedClusterOpensWhole(t *testing.T) {
 		t.Fatalf("%d clusters, %v", len(dirs), err)
 	}
 	for _, dir := range testsize.Pick(dirs[:1], dirs, dirs) {
-		want, err := os.ReadFile(filepath.Join(dir, "contents.txt"))
-		check(t, err)
-		wanted := sectionsOf(want)
-		c := newReleasedCluster(t, binary, dir, wanted)
-		indexes, _ := filepath.Glob(filepath.Join(c.Nodes[0].Dir, "groups", "*", "index"))
-		for _, index := range append(indexes, filepath.Join(c.Nodes[0].Dir, "index")) {
-			check(t, os.RemoveAll(index))
-		}
-		if *upgradeFrom != "" {
-			upgradeNodeByNode(t, c, binary)
-		}
-		hosts := startHosts(t, c)
-		if got := describeHosts(hosts, wanted); got != string(want) {
-			t.Errorf("the contents differ:\n%s", diff.Diff(dir, want, "today", []byte(got)))
-		}
-
-		today, b := promises{}, hosts[0]
-		list, requests := "cluster.txt", []string{"GET /api/cluster", "GET /api/queues/quorum/group-0/parking/status"}
-		if wanted(shardsHeading) {
-			list, requests = "shards.txt", append(requests, "GET /api/vhosts/sharded?columns=name,shards", "GET /api/queues/sharded?columns=name,shard")
-		}
-		listFields(t, "json millrace cluster status", b.run("cluster status --json"), today.add)
-		for _, request := range requests {
-			listFields(t, "json "+request, b.api().must(request), today.add)
-		}
-		listMetrics(b, "/metrics", func(name string) bool { return strings.Contains(name, "cluster") || strings.Contains(name, "raft") }, today)
-		today.check(t, list)
-		c.Kill()
+		t.Run(strings.TrimPrefix(dir, releasedFolders+"/"), func(t *testing.T) { checkReleasedCluster(t, binary, dir) })
 	}
 }
 
-var upgradeFrom = flag.String("released.upgrade", "", "start the released cluster with this `binary`, and upgrade it node by node")
+func checkReleasedCluster(t *testing.T, binary, dir string) {
+	want, err := os.ReadFile(filepath.Join(dir, "contents.txt"))
+	check(t, err)
+	wanted := sectionsOf(want)
+	c := newReleasedCluster(t, binary, dir, wanted, continueBackup(t, dir, wanted)...)
+	indexes, _ := filepath.Glob(filepath.Join(c.Nodes[0].Dir, "groups", "*", "index"))
+	for _, index := range append(indexes, filepath.Join(c.Nodes[0].Dir, "index")) {
+		check(t, os.RemoveAll(index))
+	}
+	if *upgradeFrom != "" && dir == filepath.Join(releasedFolders, lastRelease, "cluster") {
+		upgradeNodeByNode(t, c, binary)
+	}
+	hosts := startHosts(t, c)
+	awaitLevel(t, c)
+	if got := describeHosts(hosts, wanted); got != string(want) {
+		t.Errorf("the contents differ:\n%s", diff.Diff(dir, want, "today", []byte(got)))
+	}
+
+	today, b := promises{}, hosts[0]
+	list, requests := "cluster.txt", []string{"GET /api/cluster", "GET /api/queues/quorum/group-0/parking/status"}
+	if wanted(shardsHeading) {
+		list, requests = "shards.txt", append(requests, "GET /api/vhosts/sharded?columns=name,shards", "GET /api/queues/sharded?columns=name,shard")
+	}
+	listFields(t, "json millrace cluster status", b.run("cluster status --json"), today.add)
+	for _, request := range requests {
+		listFields(t, "json "+request, b.api().must(request), today.add)
+	}
+	listMetrics(b, "/metrics", func(name string) bool { return strings.Contains(name, "cluster") || strings.Contains(name, "raft") }, today)
+	today.check(t, list)
+	c.Kill()
+}
+
+// The last release and its feature level. Only its nodes can run beside those of the current code.
+const (
+	lastRelease      = "40f479cc"
+	lastReleaseLevel = 11
+)
+
+// awaitLevel waits until the cluster's stored feature level has risen to at least that of the last release.
+func awaitLevel(t *testing.T, c releasedCluster) {
+	for _, n := range c.Nodes {
+		brokertest.EventuallyWithin(t, brokertest.ClusterTimeout, fmt.Sprintf("feature level %d on %s", lastReleaseLevel, n.Name), func() bool {
+			status, err := n.TryStatus()
+			return err == nil && status.FeatureLevel >= lastReleaseLevel
+		})
+	}
+}
+
+var upgradeFrom = flag.String("released.upgrade", "", "start the last release's cluster with this `binary` of it, and upgrade it node by node")
 
 func upgradeNodeByNode(t *testing.T, c releasedCluster, binary string) {
 	for _, n := range c.Nodes {

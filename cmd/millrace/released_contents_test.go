@@ -39,7 +39,7 @@ type wantedSections func(heading string) bool
 
 func allSections(string) bool { return true }
 
-func allButGrouped(heading string) bool { return heading != groupedHeading }
+func allButGrouped(heading string) bool { return heading != groupedHeading && heading != erasedHeading }
 
 func sectionsOf(description []byte) wantedSections {
 	return func(heading string) bool { return strings.Contains(string(description), heading) }

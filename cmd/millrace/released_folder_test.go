@@ -82,12 +82,15 @@ var releasedScenes = map[string]func(t *testing.T, binary, dir string){
 		b.stop()
 	},
 	// Files that the running broker has compacted and given filters. Their blocks are grouped by queue, and they have pinned messages.
+	// The folder also has regrouped files, an erasure and a cold stream.
 	"grouped": func(t *testing.T, binary, dir string) {
 		writeGroupedFolder(t, binary, dir)
-		b := startDefined(t, binary, dir)
+		backup := bucketFlags(t, "--backup-to", bucketOf(dir))
+		b := startDefined(t, binary, dir, backup...)
+		createErased(b)
 		awaitFilters(t, dir)
 		b.stop()
-		b = createReleased(t, binary, dir)
+		b = createReleased(t, binary, dir, backup...)
 		changeReleased(b)
 		b.stop()
 	},
@@ -131,9 +134,9 @@ func killWithUnacked(b *releasedBroker) {
 
 // describeFolder starts a broker on a folder and describes the contents, consuming them as it goes. It leaves out the
 // sections for whose heading wanted returns false.
-func describeFolder(t *testing.T, binary, dir string, wanted wantedSections) string {
+func describeFolder(t *testing.T, binary, dir string, wanted wantedSections, flags ...string) string {
 	t.Helper()
-	return describeBroker(startReleased(t, binary, dir, "--login-wait", "0", "--sync", "os"), wanted)
+	return describeBroker(startReleased(t, binary, dir, append(flags, "--login-wait", "0", "--sync", "os")...), wanted)
 }
 
 // describeBroker is describeFolder for a running broker, which it then stops.
@@ -151,6 +154,10 @@ func describeBroker(b *releasedBroker, wanted wantedSections) string {
 	if wanted(groupedHeading) {
 		text.WriteString(groupedHeading)
 		describeGrouped(b, printf)
+	}
+	if wanted(erasedHeading) {
+		text.WriteString(erasedHeading)
+		describeErased(b, printf)
 	}
 	b.stop()
 	return text.String()
@@ -183,7 +190,8 @@ func TestReleasedFoldersOpenWhole(t *testing.T) {
 				if out := brokertest.RunBinary(t, binary, "log", "verify", "--data", dir); out.Code != 0 {
 					t.Errorf("log verify: exit code %d\n%s%s", out.Code, out.Stdout, out.Stderr)
 				}
-				got := describeFolder(t, binary, dir, sectionsOf(want))
+				wanted := sectionsOf(want)
+				got := describeFolder(t, binary, dir, wanted, continueBackup(t, name, wanted)...)
 				if got != string(want) {
 					t.Errorf("the contents differ:\n%s", diff.Diff(name+".txt", want, "today", []byte(got)))
 				}
@@ -195,11 +203,13 @@ func TestReleasedFoldersOpenWhole(t *testing.T) {
 func writeReleasedFolders(t *testing.T, to, binary string) {
 	binary, err := filepath.Abs(binary)
 	check(t, err)
-	check(t, os.MkdirAll(to, 0o755))
 	for name, write := range releasedScenes {
 		dir := filepath.Join(t.TempDir(), "data")
 		write(t, binary, dir)
 		check(t, pack(dir, filepath.Join(to, name+".tar.gz")))
+		if name == "grouped" {
+			check(t, pack(bucketOf(dir), bucketArchive(filepath.Join(to, name))))
+		}
 	}
 	brokertest.LetRealTimePass(releasedDelay)
 	for name := range releasedScenes {
@@ -209,7 +219,7 @@ func writeReleasedFolders(t *testing.T, to, binary string) {
 		if name == "grouped" {
 			wanted = allSections
 		}
-		text := describeFolder(t, binary, dir, wanted)
+		text := describeFolder(t, binary, dir, wanted, continueBackup(t, filepath.Join(to, name), wanted)...)
 		check(t, os.WriteFile(filepath.Join(to, name+".txt"), []byte(text), 0o644))
 	}
 }
@@ -217,6 +227,9 @@ func writeReleasedFolders(t *testing.T, to, binary string) {
 // pack writes a folder into an archive, without the socket that a killed broker leaves.
 func pack(dir, archive string) error {
 	if err := os.Remove(filepath.Join(dir, "control.sock")); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if err := os.MkdirAll(filepath.Dir(archive), 0o755); err != nil {
 		return err
 	}
 	file, err := os.Create(archive)

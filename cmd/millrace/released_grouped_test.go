@@ -71,26 +71,34 @@ func describeGrouped(b *releasedBroker, printf printLine) {
 	)
 	c := b.dialAdmin()
 	for _, queue := range append([]string{"consumed"}, groupedQueues...) {
-		var ids []string
-		bodies := sha256.New()
-		for range c.declare(queue, nil) {
-			m := c.get(queue)
-			ids = append(ids, m.MessageId)
-			bodies.Write(m.Body)
-			check(b.t, m.Ack(false))
-		}
-		printf("queue %s: %d messages, SHA-256 %x: %s", queue, len(ids), bodies.Sum(nil), ids)
+		describeBacklog(c, queue, printf)
 	}
 }
 
-// writeGroupedFolder leaves a stopped broker's folder with grouped files and pins.
+// describeBacklog consumes a queue, and prints the ids of its messages and a hash of their bodies.
+func describeBacklog(c releasedAMQP, queue string, printf printLine) {
+	var ids []string
+	bodies := sha256.New()
+	for range c.declare(queue, nil) {
+		m := c.get(queue)
+		ids = append(ids, m.MessageId)
+		bodies.Write(m.Body)
+		check(c.t, m.Ack(false))
+	}
+	printf("queue %s: %d messages, SHA-256 %x: %s", queue, len(ids), bodies.Sum(nil), ids)
+}
+
+// writeGroupedFolder leaves a stopped broker's folder with grouped files, pins and regrouped files.
 func writeGroupedFolder(t *testing.T, binary, dir string) {
 	b := startDefined(t, binary, dir, shortHistory...)
 	createGrouped(b, filepath.Join(dir, "log"))
 	b.stop()
+	b = startDefined(t, binary, dir, regrouping...)
+	createScattered(b, dir)
+	b.stop()
 }
 
-// groupedGroup is the group of a cluster that has grouped files and pins.
+// groupedGroup is the group of a cluster that has grouped files, pins, regrouped files, the erasure and the cold stream.
 const groupedGroup = 1
 
 // writeGroupedCluster returns a folder with the archives of a stopped cluster, for newReleasedCluster.
@@ -103,6 +111,15 @@ func writeGroupedCluster(t *testing.T, binary string) string {
 	createGrouped(addHosts(t, c)[groupedGroup], logs...)
 	c.Stop(t)
 	dir := t.TempDir()
+	c.pack(t, dir)
+
+	c = newReleasedCluster(t, binary, dir, allSections, regrouping...)
+	var folders []string
+	for _, n := range c.Nodes {
+		folders = append(folders, groupFolder(n.Dir))
+	}
+	createScattered(startHosts(t, c)[groupedGroup], folders...)
+	c.Stop(t)
 	c.pack(t, dir)
 	return dir
 }
@@ -123,16 +140,36 @@ func hasFilters(t *testing.T, dir string) bool {
 
 // TestReleasedDataHasGroupedFilesAndPins checks the recordings themselves, because a description does not show how a message was stored.
 func TestReleasedDataHasGroupedFilesAndPins(t *testing.T) {
-	binary := currentBinary(t)
 	t.Parallel()
-	release := filepath.Join(releasedFolders, "2a4105cf")
+	forEachGroupedFolder(t, "2a4105cf", func(t *testing.T, dir string, restored bool) {
+		if !hasGroupedFile(t, dir) {
+			t.Error("no compacted file has blocks that are grouped by queue")
+		}
+		// Not all of the purged messages count, because some were compacted before the purge.
+		if got := countPinned(t, dir); got <= groupedRounds {
+			t.Errorf("pins keep %d messages, want some of both pinned queues", got)
+		}
+		if !restored && !hasFilters(t, dir) {
+			t.Error("a compacted file has no filter")
+		}
+	})
+	wanted := []string{"queue set-aside.booking: 1 messages", `a retry delivers "refused"`}
+	for _, queue := range []string{"backlog-a", "backlog-b", "backlog-c", "pinned-purge", "consumed"} {
+		wanted = append(wanted, fmt.Sprintf("queue %s: %d messages", queue, groupedRounds))
+	}
+	wantInDescriptions(t, "2a4105cf", wanted...)
+}
+
+// forEachGroupedFolder runs a subtest on a release's folder grouped, on groupedGroup of each of its nodes, and on a restore of each backup.
+func forEachGroupedFolder(t *testing.T, release string, test func(t *testing.T, dir string, restored bool)) {
+	binary := currentBinary(t)
 	archives := []string{"grouped", "cluster/127.0.0.1", "cluster/127.0.0.2", "cluster/127.0.0.3"}
 	for _, kind := range releasedBackups {
 		archives = append(archives, "backups/"+kind, "backups/cluster/"+kind)
 	}
 	for _, name := range archives {
 		t.Run(name, func(t *testing.T) {
-			dir, archive := filepath.Join(t.TempDir(), "data"), filepath.Join(release, name+".tar.gz")
+			dir, archive := filepath.Join(t.TempDir(), "data"), filepath.Join(releasedFolders, release, name+".tar.gz")
 			isBackup := strings.HasPrefix(name, "backups/")
 			if isBackup {
 				restoreReleased(t, binary, archive, dir)
@@ -142,28 +179,19 @@ func TestReleasedDataHasGroupedFilesAndPins(t *testing.T) {
 			if strings.Contains(name, "cluster/") {
 				dir = groupFolder(dir)
 			}
-			if !hasGroupedFile(t, dir) {
-				t.Error("no compacted file has blocks that are grouped by queue")
-			}
-			// Not all of the purged messages count, because some were compacted before the purge.
-			if got := countPinned(t, dir); got <= groupedRounds {
-				t.Errorf("pins keep %d messages, want some of both pinned queues", got)
-			}
-			if !isBackup && !hasFilters(t, dir) {
-				t.Error("a compacted file has no filter")
-			}
+			test(t, dir, isBackup)
 		})
 	}
+}
+
+// wantInDescriptions checks that the descriptions of the folders of forEachGroupedFolder have each text.
+func wantInDescriptions(t *testing.T, release string, texts ...string) {
 	for _, name := range []string{"grouped.txt", "cluster/contents.txt", "backups/contents.txt", "backups/cluster/contents.txt"} {
-		text, err := os.ReadFile(filepath.Join(release, name))
+		description, err := os.ReadFile(filepath.Join(releasedFolders, release, name))
 		check(t, err)
-		wanted := []string{"queue set-aside.booking: 1 messages", `a retry delivers "refused"`}
-		for _, queue := range []string{"backlog-a", "backlog-b", "backlog-c", "pinned-purge", "consumed"} {
-			wanted = append(wanted, fmt.Sprintf("queue %s: %d messages", queue, groupedRounds))
-		}
-		for _, want := range wanted {
-			if !strings.Contains(string(text), want) {
-				t.Errorf("%s lacks %q", name, want)
+		for _, text := range texts {
+			if !strings.Contains(string(description), text) {
+				t.Errorf("%s lacks %q", name, text)
 			}
 		}
 	}

@@ -25,7 +25,7 @@ import (
 	wire "github.com/millrace-mq/millrace/internal/wire/streamwire"
 )
 
-var recordReleased = flag.Bool("released.record", false, "add the current commands, routes, metrics and JSON fields to the released ones")
+var recordReleased = flag.Bool("released.record", false, "add the current commands, routes, metrics and JSON fields to the released ones, and record the guides' commands")
 
 // promises is a set of lines, each of which states one thing that programs may rely on. A line is false if it only follows from
 // another, and need not be recorded.
@@ -231,6 +231,35 @@ var releasedLines = []string{
 	"log explain --message-id pinned-purge-0 --json --data DIR/grouped",
 	"log explain --correlation-id order-1 --json --data LIVE",
 	"audit --json --data DIR/grouped",
+	"policy set losses ^priority$ max-length=1 --dry-run --data LIVE",
+	"definitions import DIR/definitions.json --dry-run --data LIVE",
+	"undo --vhost scratch --json --data LIVE",
+	"undo --vhost scratch --yes --json --data LIVE",
+	"queue show archive --json --data LIVE",
+	"log queue archive --json --data LIVE",
+	"log cat --queue archive --json --data LIVE",
+	"log search --queue archive " + erasedText + " --json --data LIVE",
+	"log ls --json --data LIVE",
+	"erase --data LIVE",
+	"erase " + erasedText + " --json --data LIVE",
+	"erase " + erasedText + " --yes --count 2 --data LIVE",
+	"erase " + erasedText + " --yes --json --data LIVE",
+	"erase --status --json --data LIVE",
+	"log ls --json --data DIR/erased",
+	"log cat --json --data DIR/erased",
+	"log verify --json --data DIR/erased",
+	"audit --json --data DIR/erased",
+
+	// The guides' commands of RabbitMQ's tools.
+	"rabbitmq-diagnostics -q ping --data LIVE",
+	"rabbitmqctl list_queues --data LIVE",
+	"rabbitmqctl add_user mover secret --data LIVE",
+	"rabbitmqctl set_user_tags mover impersonator --data LIVE",
+	"rabbitmqctl set_permissions -p shop mover .* .* .* --data LIVE",
+	"rabbitmqctl export_definitions DIR/rabbit.json --data LIVE",
+	"rabbitmqctl list_queues -p shop name messages --data LIVE",
+	"rabbitmqctl list_connections user --data LIVE",
+	"rabbitmqctl import_definitions DIR/rabbit.json --data LIVE",
 }
 
 func TestReleasedCommandLineStays(t *testing.T) {
@@ -263,6 +292,7 @@ func startBusyBroker(t *testing.T, binary string) *releasedBroker {
 	}
 	createMQTTBridge(b)
 	createBundles(b)
+	createCold(b)
 	streams := b.dialStreams("/")
 	streams.Must(wire.DeclarePublisher, uint8(0), "meter", "bundled")
 	streams.Read("bundled", 0, 4, map[string]string{"name": "billing"})
@@ -325,7 +355,7 @@ func releasedExamples(t *testing.T) string {
 	dir := t.TempDir()
 	for name, archive := range map[string]string{
 		"stopped": "ade636a/stopped", "killed": "ade636a/killed", "damaged": "ade636a/stopped", "full": "f782ebe/stopped",
-		"work": "894722e/stopped", "continuous": "c7c9e271/backups/continuous", "grouped": "2a4105cf/grouped",
+		"work": "894722e/stopped", "continuous": "c7c9e271/backups/continuous", "grouped": "2a4105cf/grouped", "erased": "40f479cc/grouped",
 	} {
 		check(t, unpack(filepath.Join(releasedFolders, archive+".tar.gz"), filepath.Join(dir, name)))
 	}
