@@ -68,7 +68,8 @@ var centralTypes = []struct {
 	{"server/internal/queue", "Queue", map[string]string{
 		"annotated": "annotations", "consumerSet": "consumer_set", "deadLetters": "dead_letters", "declines": "declines", "demand": "demand",
 		"grace": "grace", "Horizon": "horizon", "journal": "journal", "keys": "keys", "groups": "keys", "line": "line",
-		"Restores": "restores", "retiming": "retime", "Stats": "stats", "Stream": "stream", "Waits": "waits",
+		"doubts": "doubts", "flagged": "flagged", "Limits": "limits", "Restores": "restores", "Retiming": "retime", "Stats": "stats",
+		"Stream": "stream", "Tiering": "stream_tiering", "Usage": "usage", "Waits": "waits",
 	}},
 	{"server/internal/broker", "Connection", map[string]string{
 		"Confirms": "confirms", "SessionConfirms": "confirms", "Memory": "memory", "Outlet": "outlet", "routeCounts": "published", "Quota": "quota",

@@ -166,7 +166,7 @@ func (s *Session) Move(name string, limits MoveLimits, to Addresser, proceed fun
 		if len(rest) == 0 {
 			vh.LockQueues()
 			if err = vh.NoQueue(source.Name); !source.Deleted() {
-				found, err = source.Browse(found[:0], &browsing)
+				found, err = browsing.Next(found[:0], source)
 			}
 			vh.UnlockQuiet()
 			if rest = found; err != nil {
@@ -455,7 +455,7 @@ func (m *mover) commit(r *MoveResult) (last segment.LSN, err error) {
 	}
 	m.claims = m.claims[:0]
 	for q := range m.batch.Queues {
-		if q.Overflows() {
+		if q.Limits().Overflows() {
 			r.noteOverflow(q)
 		}
 	}

@@ -245,14 +245,14 @@ func (b *browser) refill() (err error) {
 		if b.lsns, caughtUp, err = b.follows.Follow(b.lsns[:0], foundAtOnce); caughtUp {
 			err = errCaughtUp
 		}
-	} else if b.lsns, err = b.queue.Browse(b.lsns[:0], &b.far); err == nil && len(b.lsns) == 0 {
+	} else if b.lsns, err = b.far.Next(b.lsns[:0], b.queue); err == nil && len(b.lsns) == 0 {
 		err = errNoMoreMessages
 	}
 	b.rest = b.lsns
 	return err
 }
 
-// Browse returns a function that appends the next messages of a queue, as [queue.Queue.Browse] does. Errors are *refusal.Error.
+// Browse returns a function that appends the next messages of a queue, as [queue.Browsing.Next] does. Errors are *refusal.Error.
 func (c *Connection) Browse(name string, far *queue.Browsing) (next func(dst []segment.LSN) ([]segment.LSN, error), err error) {
 	vh := c.vhost
 	name = router.CleanName(name)
@@ -264,7 +264,7 @@ func (c *Connection) Browse(name string, far *queue.Browsing) (next func(dst []s
 		vh.LockQueues()
 		found, err := dst, error(nil)
 		if !q.Deleted() {
-			found, err = q.Browse(dst, far)
+			found, err = far.Next(dst, q)
 		}
 		vh.UnlockQuiet()
 		if added := found[len(dst):]; len(added) > 0 && slices.Max(added) > vh.broker.readableTo() {

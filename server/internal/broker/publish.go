@@ -232,7 +232,7 @@ func (c *Connection) withoutLocal(r *state.Route) *state.Route {
 		}
 		c.vhost.LockQueues()
 		defer c.vhost.UnlockQuiet()
-		return q.ExclusiveTo() == c.Owner || q.ConsumedOnlyBy(&c.Outlet)
+		return q.Usage().ExclusiveTo() == c.Owner || q.Usage().ConsumedOnlyBy(&c.Outlet)
 	})
 }
 

@@ -91,8 +91,8 @@ func (s Stream) StoreOffset(name string, offset uint64) error {
 		}
 	}
 	err := s.locked(func(stream *queue.Stream) error {
-		if e := (queue.PositionEditor{Stream: stream}); !logged && e.IsFull(name) {
-			e.MakeRoom()
+		if !logged && stream.NeedsEviction(name) {
+			stream.EvictStored()
 			vh.Evictions.Note(state.EvictedOffsets, s.Queue.Name)
 		}
 		if before, _ := stream.Stored(name); offset < before || len(stream.State().Stored) <= promptOffsets {

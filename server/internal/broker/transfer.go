@@ -103,7 +103,7 @@ func (c *Connection) CheckTransfer(name string, messages int) error {
 	}
 	vh.LockQueues()
 	defer vh.UnlockQuiet()
-	length, _ := q.Length()
+	length, _ := q.Limits().Length()
 	switch rules := q.Rules(); {
 	case !rules.Rejects:
 	case rules.MaxLength >= 0 && int64(messages) > rules.MaxLength-int64(length):
@@ -150,7 +150,7 @@ func whyNoRoom(q *queue.Queue, messages, bytes int64) string {
 	if rules.Rejects {
 		overflow = "rejects more"
 	}
-	switch length, size := q.Length(); {
+	switch length, size := q.Limits().Length(); {
 	case rules.TTL == 0:
 		return "has a message TTL of 0"
 	case rules.MaxLength >= 0 && messages > rules.MaxLength-int64(length):

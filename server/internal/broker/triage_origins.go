@@ -37,7 +37,7 @@ func (b *Broker) RecentOrigins(h *state.Host, q *queue.Queue) (found []triage.Or
 	for back, from := segment.LSN(256), last; len(ready) < mostMessages && from > 0; back *= 8 {
 		from = last - min(back, last)
 		h.LockQueues()
-		ready, _ = queue.Preview{Of: q}.Ready(from)
+		ready, _ = q.PreviewReady(from)
 		h.UnlockQuiet()
 	}
 	origins, view := FailureOrigins(h, q), b.NewView()

@@ -66,7 +66,7 @@ func AcceptedOfDeleted(id segment.QueueID, lsn segment.LSN) Accepted {
 // DeletedQueue stands in for a queue that was deleted before a restart, on the route of a held message.
 func DeletedQueue(id segment.QueueID, agenda *Agenda) *Queue {
 	q := &Queue{Declaration: Declaration{ID: id, Durable: true}, agenda: agenda, rules: &NoRules, deleted: true}
-	q.stats = newStats(q)
+	q.stats, q.usage, q.limits = newStats(q), Usage{q: q}, Limits{q: q}
 	return q
 }
 
@@ -89,24 +89,6 @@ func (a *Accepted) Finish() {
 func (a *Accepted) Return(o Outcome) {
 	a.Queue.requeue(&unsettled{queue: a.Queue, entry: a.entry}, o, a.By, &unlogged)
 }
-
-// Promise keeps room for messages of prepared branches, because their commit cannot be refused: see [Queue.Admits]. Negative numbers give
-// the room back.
-func (q *Queue) Promise(messages int, bytes int64) {
-	a := q.agenda
-	p := a.promised[q].Plus(Load{messages, bytes})
-	if p.Messages == 0 {
-		delete(a.promised, q)
-		return
-	}
-	if a.promised == nil {
-		a.promised = make(map[*Queue]Load)
-	}
-	a.promised[q] = p
-}
-
-// Promised returns how many messages prepared branches hold for the queue.
-func (q *Queue) Promised() int { return q.agenda.promised[q].Messages }
 
 // A client can move a message within the broker by publishing it and naming its delivery. The publish then borrows the entry from the
 // session that holds it, which may belong to another connection. The delivery stays there and keeps its credit, but settling it has no

@@ -64,7 +64,7 @@ type Agenda struct {
 	shedding  []*Queue    // streams: see stream_retention.go
 	tiering   []*Queue    // streams: see stream_tiering.go
 
-	promised map[*Queue]Load // see Queue.Promise
+	promised map[*Queue]Load // see Limits.Promise
 
 	draining map[*Queue][]*Consumer // see credit.go
 	reports  []CreditReport
@@ -81,6 +81,16 @@ type Agenda struct {
 	minTimeout int64 // the shortest ack timeout seen, in ms; 0 is none
 	nextCheck  int64 // time of the next timeout check, in ms; 0 is never
 	checkMoved bool  // nextCheck has moved earlier since TakeSooner was called
+}
+
+// agendaEntry is a queue's place in the agenda's lists and among its timers.
+type agendaEntry struct {
+	served     uint64 // Agenda.served at the last delivery
+	timerAt    int64  // ms
+	timerPlace int32  // heap index plus one, or 0 if the timer is not set
+	busy       bool   // the turn's budget ran out with work left, so the timer fires at once
+
+	scheduled, journaled, unsynced bool // the queue is on the corresponding list
 }
 
 // turnBudget is how many messages queues may drop or scan before they yield the state lock. It exceeds the size of a publish batch, so a

@@ -145,10 +145,10 @@ func (q *Queue) Consume(c *Consumer) error {
 				return err
 			}
 		}
-	case q.exclusive != nil || c.Exclusive && (q.consumers.len() > 0 || q.rules.SingleActive): // SAC-03
+	case q.usage.exclusiveConsumer() != nil || c.Exclusive && (q.consumers.len() > 0 || q.rules.SingleActive): // SAC-03
 		return ErrExclusiveUse
 	case c.Exclusive:
-		q.exclusive = c
+		q.usage.setExclusiveConsumer(c)
 	}
 	c.queue, c.name = q, q.Name
 	q.declines.restoreAside()
@@ -205,8 +205,8 @@ func (c *Consumer) Cancel() {
 	if q.line != nil {
 		q.line.leave(c)
 	}
-	if q.exclusive == c {
-		q.exclusive = nil
+	if q.usage.exclusiveConsumer() == c {
+		q.usage.setExclusiveConsumer(nil)
 	}
 	q.consumers.replaceActive(c)
 	if q.rules.SingleActive || q.gated {
@@ -215,7 +215,7 @@ func (c *Consumer) Cancel() {
 	if q.consumers.len() > 0 || q.stream != nil {
 		return
 	}
-	q.justUnused = true
+	q.usage.lastConsumerLeft()
 	q.agenda.schedule(q)
 	stays := q.Durable && c.Session.Interrupted != nil && c.Session.Interrupted()
 	if q.AutoDelete && !c.Transfers && !stays { // QUEUE-11
@@ -232,7 +232,8 @@ func (c *Consumer) canTake() bool {
 		return false
 	}
 	outlet := c.Session.outlet
-	return !c.quota.usedUp() && outlet.Room() || c.queue != nil && c.Reading == nil && c.queue.pressed() && (outlet.Room() || outlet.KeepsUp())
+	return !c.quota.usedUp() && outlet.Room() ||
+		c.queue != nil && c.Reading == nil && c.queue.limits.pressed() && (outlet.Room() || outlet.KeepsUp())
 }
 
 // hasCredit reports whether the limits that the client has set allow a delivery.

@@ -77,7 +77,7 @@ func TestDeadMessageNamesItsConsumer(t *testing.T) {
 	q.SetRules(r, f.now)
 	f.push(q, 2)
 	f.now += 200
-	q.Use(f.now)
+	q.Usage().Touch(f.now)
 	f.push(q, 1)
 	want(t, "dropped and expired", f.takeTold(q), "nobody: drop 1-1, nobody: expire 2-2")
 	r.DeadLetters = true

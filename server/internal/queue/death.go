@@ -130,36 +130,6 @@ func (q *Queue) die(e entry, cause Cause, by *ConsumerRef) {
 	q.stats.countDead(cause)
 }
 
-// expire dead-letters, parks or drops the ready messages whose TTL has passed, within the turn's budget.
-func (q *Queue) expire(now int64) {
-	if q.rules.Holds == ForLater {
-		if at, ok := q.lanes.base.NextDeadline(); ok && at <= now { // without priorities
-			q.deadLetters().addDue()
-		}
-		return
-	}
-	if q.expiryPaused() {
-		return
-	}
-	if q.grace != nil {
-		now = q.grace.earliestDeadline(now) - 1
-	}
-	for l := range q.lanes.each {
-		for at, ok := l.NextDeadline(); ok && at <= now; {
-			if q.letters.full() || !q.spendBudget() {
-				return
-			}
-			var e index.Entry
-			if e, ok = l.Due(now); ok {
-				q.die(l.entry(&e), CauseExpired, nil)
-				if l.due != nil {
-					q.waits.admitDue() // the next may have expired too
-				}
-			}
-		}
-	}
-}
-
 // Evacuation is one pass over a queue that dead-letters its messages before it is deleted.
 //
 // A ready message moves like any dead letter. One that a consumer or a transaction holds is only copied, and leaves with the

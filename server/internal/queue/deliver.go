@@ -15,9 +15,7 @@ func (q *Queue) deliver(now int64) {
 		q.finishDrains(false)
 		return
 	}
-	if q.justUnused {
-		q.lastUsed, q.justUnused = now, false
-	}
+	q.usage.dispatched(now)
 	q.busy = false
 	if q.waits.inUse() {
 		q.waits.endDue(now)
@@ -26,19 +24,20 @@ func (q *Queue) deliver(now int64) {
 		q.agenda.setTimer(q)
 		return
 	}
-	q.overLimit = q.overLimit && q.rules.limited() && !q.enforceLimits()
 	waits := true
-	if !q.overLimit {
+	if q.limits.catchUp() {
 		waits = q.handOut(now)
 		q.syncing = q.syncing && waits
-		if q.arrived != 0 && !waits && q.grace == nil {
-			q.arrived = 0
+		if !waits && q.grace == nil {
+			q.limits.noteAllOffered()
 		}
 		if !waits || !q.scheduled { // otherwise the hand-out goes on in this dispatch
 			q.expire(now)
 		}
 		// The limits apply after the hand-out, so a message that a consumer takes at once is not dropped (LEN-05).
-		q.overLimit = q.rules.limited() && !waits && !q.enforceLimits()
+		if q.rules.limited() && !waits {
+			q.limits.apply()
+		}
 	}
 	if q.waits.inUse() {
 		q.waits.admitDue()
@@ -239,8 +238,8 @@ func (q *Queue) send(c *Consumer, l *lane, e *index.Entry, now int64) {
 	}
 	c.Session.outlet.Deliver(d)
 	c.spend(e.LSN, e.Size)
-	if q.arrived != 0 {
-		q.arrived, q.stalled = q.arrived-1, false // a pressed queue finds consumers without being woken
+	if q.limits.noteDelivery() {
+		q.stalled = false // a pressed queue finds consumers without being woken
 	}
 	if c.OwnsGroups && q.rules.Groups && !c.NoAck {
 		q.keys.grouped().keep(c, l.entry(e))
@@ -262,7 +261,7 @@ func (q *Queue) beginDelivery(d *Delivery, l *lane, e *index.Entry, noAck bool, 
 	}
 	d.Tag, d.Annotations, d.LSN, d.Size = s.NextTag(), q.annotated.get(e.LSN), e.LSN, e.Size
 	d.Returns, d.Retries, d.Redelivered = Returns(e.Returns), e.Wait.Attempts(), e.Redelivered
-	d.InDoubt = e.Redelivered && (e.Returns == 0 || e.LSN <= q.doubtedTo)
+	d.InDoubt = e.Redelivered && (e.Returns == 0 || q.doubts.covers(e.LSN))
 	q.stats.countDelivery(s, c == nil, noAck, e.Redelivered)
 	if c == nil {
 		s.beginGetting(q)
@@ -317,7 +316,7 @@ func (q *Queue) beginGet(now int64) error {
 	if q.seeking == Frozen {
 		return ErrFrozen
 	}
-	q.Use(now)
+	q.usage.Touch(now)
 	q.demand.mayChange()
 	q.agenda.budget = turnBudget
 	if q.waits.inUse() {
@@ -334,7 +333,7 @@ func (q *Queue) dropBeforeGet() error {
 			return err
 		}
 	}
-	if q.overLimit && q.rules.limited() && !q.enforceLimits() {
+	if !q.limits.catchUpForGet() {
 		return ErrBusy
 	}
 	return nil

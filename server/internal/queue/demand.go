@@ -158,7 +158,7 @@ const (
 // crowded reports whether the queue must not fetch messages that may stay in it.
 func (d *demand) crowded() bool {
 	r, ready := d.q.rules, d.q.Ready()
-	messages, bytes := d.q.Length()
+	messages, bytes := d.q.limits.Length()
 	switch {
 	case ready == 0:
 		return false

@@ -27,6 +27,7 @@
 //	keys*.go          message groups and last values
 //	waits*.go         scheduled, retrying and parked messages: Queue.Waits
 //	stream*.go        offsets, stored places, retention and the cold part: Queue.AsStream
+//	stream_tiering.go what a stream uploads and removes from local disks: Stream.Tiering
 //	observers*.go     browsers and replays
 //	dead_letters.go   the backlog of the dead-letter worker
 //	declines.go       messages that a consumer cannot take
@@ -34,10 +35,12 @@
 //	auto_ack.go       auto-acks that wait until their messages are read
 //	annotations.go    annotations of returned messages
 //	demand.go         idle consumers, for federation
-//	room.go           what consumers take before a limit or a deadline applies
+//	limits*.go        length limits, and what consumers take before a limit or a deadline applies: Queue.Limits
+//	usage.go          exclusive use and x-expires: Queue.Usage
+//	doubts.go         deliveries whose outcome is unknown
 //	grace.go          expiry and limits while a consumer waits for the broker
 //	wind_down.go      deliveries before a planned disconnect
-//	erase.go          erased messages that are still in flight
+//	flagged.go        messages that were erased in flight (erase.go) or acked late (timeout.go)
 //	retime.go         deadlines after a change of TTL
 //	journal.go        settlements that are not logged yet
 //	horizon*.go       the redelivered flag after a crash: Queue.Horizon

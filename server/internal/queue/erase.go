@@ -5,11 +5,8 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 )
 
-// An erased message leaves its queue at once, unless it is in flight. Then a consumer, a transaction or a worker still has its entry, and it
-// leaves when that lets go. A stream keeps the entry, so that its offsets stay; the sender skips it.
-
-// erased has the erased entries that are in flight. It is nil if there are none.
-type erased map[segment.LSN]struct{}
+// An erased message leaves its queue at once, unless it is in flight. Then a consumer, a transaction or a worker still has its entry, so the
+// queue flags it and removes it when it returns. A stream keeps the entry, so that its offsets do not change; the sender skips it.
 
 // Erase removes an erased message, if the queue has it. It reports false if the message is still in flight.
 func (q *Queue) Erase(lsn segment.LSN) (gone bool) {
@@ -18,7 +15,7 @@ func (q *Queue) Erase(lsn segment.LSN) (gone bool) {
 	case l == nil || q.deleted || q.stream != nil:
 		return true
 	case state == index.StateTaken:
-		q.noteErased(lsn)
+		q.erased.add(lsn)
 		return false
 	}
 	q.waits.retractDue(l)
@@ -27,27 +24,13 @@ func (q *Queue) Erase(lsn segment.LSN) (gone bool) {
 	return true
 }
 
-func (q *Queue) noteErased(lsn segment.LSN) {
-	if q.erased == nil {
-		q.erased = make(erased)
-	}
-	q.erased[lsn] = struct{}{}
-}
-
 // dropIfErased is called for an entry that returns from flight, and reports whether it has removed it.
 func (q *Queue) dropIfErased(e entry) bool {
-	_, found := q.erased[e.lsn]
+	found := q.erased.has(e.lsn)
 	if found {
 		q.remove(e, segment.RemovedErased, nil)
 	}
 	return found
-}
-
-func (q *Queue) forgetErased(lsn segment.LSN) {
-	delete(q.erased, lsn)
-	if len(q.erased) == 0 {
-		q.erased = nil
-	}
 }
 
 // SettleErased ends a delivery that was not sent, because its message has been erased.

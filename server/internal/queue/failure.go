@@ -1,11 +1,5 @@
 package queue
 
-import (
-	"slices"
-
-	"github.com/millrace-mq/millrace/segment"
-)
-
 // This file decides, for all protocols, when a delivery has failed and so counts towards the delivery limit (QQ-04). Front ends only say
 // what happened.
 //
@@ -61,7 +55,7 @@ func (s *Session) classify(u *unsettled, o Outcome) Outcome {
 	switch c := u.consumer; {
 	case o == Closed || o == Abandoned || o == timedOut:
 		if o != Closed && !u.returned {
-			u.queue.doubtedTo = max(u.queue.doubtedTo, u.entry.lsn)
+			u.queue.doubts.extendTo(u.entry.lsn)
 		}
 		if s.wasWorkingOn(u, o) {
 			return Failed
@@ -91,21 +85,5 @@ func (s *Session) wasWorkingOn(u *unsettled, how Outcome) bool {
 	case how == Abandoned || !p.finished:
 		return true
 	}
-	return !u.queue.excuse(u.entry.lsn) // the consumer may have stopped between two messages
-}
-
-// maxExcused is how many excused messages a queue remembers. They are first in line, so they soon leave or come up again.
-const maxExcused = 256
-
-// excuse reports whether a message gets the benefit of the doubt. It does so only once, or busy workers could pass a poison message around
-// for ever.
-func (q *Queue) excuse(lsn segment.LSN) bool {
-	if slices.Contains(q.excused, lsn) {
-		return false
-	}
-	if len(q.excused) == maxExcused {
-		q.excused = slices.Delete(q.excused, 0, 1)
-	}
-	q.excused = append(q.excused, lsn)
-	return true
+	return !u.queue.doubts.excuse(u.entry.lsn) // the consumer may have stopped between two messages
 }

@@ -61,19 +61,19 @@ func (g *grace) expiryOf(deadline int64) int64 {
 	return deadline + graceTime + 1
 }
 
-// graceAllowance returns by how much the queue may exceed its length limits for now.
-func (q *Queue) graceAllowance() (messages int, bytes int64) {
-	if q.grace == nil || !q.beyondLimits() {
+// allowance returns by how much the queue may exceed its length limits during the grace. g may be nil.
+func (g *grace) allowance(q *Queue) (messages int, bytes int64) {
+	if g == nil || !q.limits.exceeded() {
 		return 0, 0
 	}
-	overMessages, overBytes := q.excess()
+	overMessages, overBytes := q.limits.excess()
 	if next := q.lanes.first(); next != nil && !q.rules.DropsLowest {
-		if e, _ := next.Peek(); e.LSN >= q.grace.from { // it would be the first to be dropped
+		if e, _ := next.Peek(); e.LSN >= g.from { // it would be the first to be dropped
 			return graceMessages, graceBytes
 		}
 	}
 	for l := range q.lanes.each {
-		for from := q.grace.from; (messages < overMessages || bytes < overBytes) && messages < graceMessages && bytes < graceBytes; {
+		for from := g.from; (messages < overMessages || bytes < overBytes) && messages < graceMessages && bytes < graceBytes; {
 			e, state := l.Seek(from, index.StateReady)
 			if state == 0 {
 				break

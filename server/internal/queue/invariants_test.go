@@ -36,7 +36,8 @@ func (q *Queue) checkInvariants() error {
 			}
 		})
 	}
-	check("late acks", maps.Keys(q.ackedLate))
+	check("late acks", maps.Keys(q.ackedLate.lsns))
+	check("erased messages", maps.Keys(q.erased.lsns))
 	check("annotations", maps.Keys(q.annotated.of))
 	check("requested delays", maps.Keys(q.annotated.due))
 	if q.keys != nil {
@@ -78,3 +79,6 @@ func (l *lane) checkWaited() error {
 
 // IDBytes returns the memory of all id indexes.
 func IDBytes(a *Agenda) int64 { return a.idBytes }
+
+// Queue returns the queue whose deadlines are being updated.
+func (r *Retiming) Queue() *Queue { return r.q }

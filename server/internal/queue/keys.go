@@ -249,7 +249,7 @@ func (k *keys) dropReplaced() error {
 		if l == nil {
 			return err
 		}
-		if k.q.rules.AfterSync && e.LSN > k.q.agenda.syncing.synced && !k.q.beyondLimits() {
+		if k.q.rules.AfterSync && e.LSN > k.q.agenda.syncing.synced && !k.q.limits.exceeded() {
 			k.q.awaitSync(e.LSN)
 			return nil
 		}

@@ -52,7 +52,7 @@ func (q *Queue) Claim(s *Session, lsn segment.LSN, now int64) (Claim, bool) {
 		q.keys.grouped().block(c.entry)
 	}
 	q.demand.mayChange()
-	q.Use(now)
+	q.usage.Touch(now)
 	s.beginGetting(q)
 	c.session = s
 	return c, true

@@ -108,7 +108,7 @@ func BrowsingIn(r segment.Range) *Browsing {
 	return &Browsing{begun: true, merged: true, inLogOrder: true, lanes: []browsedLane{{next: r.From, last: r.To}}}
 }
 
-// nextInLogOrder is Browse without regard to due times.
+// nextInLogOrder is Next without regard to due times.
 func (b *Browsing) nextInLogOrder(dst []segment.LSN, q *Queue) ([]segment.LSN, error) {
 	if !b.begun {
 		b.begun = true
@@ -220,9 +220,9 @@ func (c *Consumer) Follow(dst []segment.LSN, limit int) (_ []segment.LSN, caught
 	return dst, looked == 0, nil
 }
 
-// Browse appends the next messages of those that were in the queue at its first call, and none at the end. They come in the order of
-// delivery, with unsettled and waiting ones in between. The state lock is held.
-func (q *Queue) Browse(dst []segment.LSN, b *Browsing) ([]segment.LSN, error) {
+// Next appends the next batch of the messages that the queue had at the first call, or nothing at the end. They come in delivery order,
+// with unsettled and waiting ones in between. The state lock is held.
+func (b *Browsing) Next(dst []segment.LSN, q *Queue) ([]segment.LSN, error) {
 	if !q.waits.inUse() || b.inLogOrder {
 		return b.nextInLogOrder(dst, q)
 	}

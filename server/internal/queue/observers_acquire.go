@@ -33,7 +33,7 @@ func (c *Consumer) Browsed() *Queue {
 // message, which is 0 if the message is unavailable. After an error, which is one of Take's, the caller may continue with the remaining
 // messages.
 func (q *Queue) Acquire(tags []Tag, c *Consumer, lsns []segment.LSN, noAck bool, now int64) ([]Tag, error) {
-	if q.deleted || q.exclusive != nil || q.rules.SingleActive && q.consumers.len() > 0 {
+	if q.deleted || q.usage.exclusiveConsumer() != nil || q.rules.SingleActive && q.consumers.len() > 0 {
 		return append(tags, make([]Tag, len(lsns))...), nil
 	}
 	if err := q.beginGet(now); err != nil {

@@ -79,7 +79,7 @@ func TestBrowsingGoesThroughPriorities(t *testing.T) {
 	var seen []segment.LSN
 	var far queue.Browsing
 	for {
-		next, err := q.Browse(nil, &far)
+		next, err := far.Next(nil, q)
 		if err != nil {
 			t.Fatal(err)
 		}

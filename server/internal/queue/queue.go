@@ -110,48 +110,38 @@ type Queue struct {
 	annotated annotated
 	restores  Restores
 	stats     Stats
-	timer     timer
+	doubts    doubts
+	ackedLate flagged // acked after a timeout; removed if their next consumer times out too
+	erased    flagged // erased while in flight; removed when they return
+	usage     Usage
+	limits    Limits
 
 	// These parts are nil unless they are needed.
-	stream   *Stream      // the queue is a stream; immutable
-	keys     *keys        // the rules name a key header
-	letters  *deadLetters // a message was dead-lettered
-	line     *line        // a consumer has a selection
-	declines *declines    // a consumer has declined a message
-	demand   *demand      // the demand is watched
-	grace    *grace       // a consumer with room waits for the broker
-	retiming *retiming    // deadlines are being updated for a new TTL
+	stream   *Stream                  // the queue is a stream; immutable
+	keys     *keys                    // the rules name a key header
+	letters  *deadLetters             // a message was dead-lettered
+	line     *line                    // a consumer has a selection
+	declines *declines                // a consumer has declined a message
+	demand   *demand                  // the demand is watched
+	grace    *grace                   // a consumer with room waits for the broker
+	retiming atomic.Pointer[Retiming] // deadlines are being updated for a new TTL; Untimed reads it without the state lock
 
-	exclusive *Consumer            // nil without an exclusive consumer
-	served    uint64               // Agenda.served at the last delivery
-	lastUsed  int64                // time of the last use, in ms (TTL-06)
-	longJobAt int64                // when a wind-down last saw one of its jobs take long, in ms
-	excused   []segment.LSN        // messages that were already excused one failed delivery
-	doubtedTo segment.LSN          // the newest message that may have gone out before a restart, or to a lost or timed-out consumer
-	ackedLate map[segment.LSN]bool // messages acked after a timeout; removed if their next consumer times out too
-	erased    erased
+	longJobAt int64 // when a wind-down last saw one of its jobs take long, in ms
+	agendaEntry
 
 	// Publishers and topology snapshots read these without the state lock.
-	holder        atomic.Pointer[Holder]
 	deduplication atomic.Pointer[Deduplication] // points to rules.Deduplication
 	rejects       atomic.Bool                   // a copy of rules.Rejects
-	untimed       atomic.Bool                   // retiming is not nil
 	paused        atomic.Bool
 
-	arrived    uint32 // new messages with a deadline or under a limit, not yet offered to consumers: see pressed
 	seeking    SeekPhase
 	replicated bool // a quorum queue or stream: it keeps transient messages, and its consumers share no limit; immutable
 	hasRules   bool // SetRules was called
 	deleted    bool
-	justUnused bool // the last consumer has left since the last dispatch
 	stalled    bool // no consumer could take a message when last asked, so a publish need not ask; wake clears it
 	gated      bool // the next message waits for a consumer's gate
 	syncing    bool // a consumer waits for the next message's sync, so nothing expires: see Rules.SyncHoldsExpiry
 	measuring  bool // a consumer may be waiting for the size of a message: see sent_size.go
-	busy       bool // the turn's budget ran out with work left
-	overLimit  bool // the queue exceeds its length limits
-
-	scheduled, journaled, unsynced bool // the queue is on the agenda's corresponding list
 }
 
 // New returns a queue over entries, the index of its messages of normal priority. AddLevel adds the other priorities. After a recovery,
@@ -159,7 +149,7 @@ type Queue struct {
 func New(d Declaration, entries *index.Queue, agenda *Agenda) *Queue {
 	q := &Queue{Declaration: d, agenda: agenda, rules: &NoRules, replicated: d.Quorum || d.Stream}
 	q.lanes.base.Queue = entries
-	q.stats, q.waits = newStats(q), newWaits(q)
+	q.stats, q.waits, q.usage, q.limits = newStats(q), newWaits(q), Usage{q: q}, Limits{q: q}
 	q.horizon.init(q)
 	if d.Stream {
 		q.stream = newStream(q, entries)
@@ -171,12 +161,12 @@ func New(d Declaration, entries *index.Queue, agenda *Agenda) *Queue {
 func (q *Queue) Recovered() error {
 	q.Reread() // a follower's read may have failed long ago
 	q.stats.restart()
-	q.lastUsed = max(q.lastUsed, q.agenda.now())
+	q.usage.advanceTo(q.agenda.now())
 	for lane := range q.lanes.each {
 		lane.Recover(false)
 		q.waits.recovered(lane)
 	}
-	q.doubtedTo = q.lanes.lastPushed()
+	q.doubts.reset(q.lanes.lastPushed())
 	q.rescan()
 	if q.stream != nil {
 		if err := q.stream.findTail(); err != nil {
@@ -184,7 +174,7 @@ func (q *Queue) Recovered() error {
 		}
 	} else if q.Durable {
 		q.horizon.recovered()
-		q.doubtedTo = min(q.doubtedTo, q.horizon.At())
+		q.doubts.limitTo(q.horizon.At())
 	}
 	q.noteRecovered()
 	return q.lanes.err()
@@ -261,7 +251,7 @@ func (q *Queue) push(m *Message) (*lane, index.Position) {
 	}
 	l := q.lane(m)
 	item := index.Item{
-		LSN: m.LSN, Size: m.Size, Deadline: q.deadline(m), Wait: q.waits.firstWait(l, m),
+		LSN: m.LSN, Size: m.Size, Deadline: q.rules.deadline(m, q.stream != nil), Wait: q.waits.firstWait(l, m),
 		Transient: m.Transient && !q.keepsTransient(m.LSN), Redelivered: m.Redelivered,
 	}
 	if q.stream != nil && CountsOverhead(&q.Declaration, q.stream.State(), m.LSN) {
@@ -270,30 +260,12 @@ func (q *Queue) push(m *Message) (*lane, index.Position) {
 	p := l.Push(item)
 	q.stats.countPublished()
 	if item.Deadline != 0 || q.rules.bounded() {
-		q.arrived++
+		q.limits.noteArrival()
 		q.agenda.schedule(q)
 	} else if m.Due != 0 || q.consumers.len() > 0 && !q.stalled || len(q.observers) > 0 {
 		q.agenda.schedule(q)
 	}
 	return l, p
-}
-
-// deadline is when a message expires (TTL-01), 0 for never. The TTL of a scheduled message counts from its due time.
-func (q *Queue) deadline(m *Message) int64 {
-	switch q.rules.Holds {
-	case ForLater:
-		return max(m.Time+m.Delay+1, 1) // Time was truncated to ms; round up so that it is never early
-	case ForHistory, ForClientState, ForKeys, ForBranches:
-		return 0
-	}
-	wait := m.Expiration
-	if ttl := q.rules.TTL; ttl >= 0 && (wait < 0 || ttl < wait) {
-		wait = ttl
-	}
-	if wait < 0 || q.stream != nil { // STR-09
-		return 0
-	}
-	return max(max(m.Time, m.Due)+wait, 1)
 }
 
 // Pause stops or resumes deliveries to consumers. Settlements and basic.get still work.
@@ -325,7 +297,8 @@ func (q *Queue) Delete() []*Consumer {
 	for _, c := range consumers {
 		c.Session.removeConsumer(c)
 	}
-	q.consumers, q.exclusive, q.line = consumerSet{}, nil, nil
+	q.consumers, q.line = consumerSet{}, nil
+	q.usage.setExclusiveConsumer(nil)
 	if q.stream != nil {
 		q.stream.dropConsumers(consumers)
 	}
@@ -345,7 +318,7 @@ func (q *Queue) requeue(u *unsettled, o Outcome, by *ConsumerRef, logged *Settle
 	}
 	q.stats.changing()
 	e := u.entry
-	if u.late && q.ackedLate[e.lsn] {
+	if u.late && q.ackedLate.has(e.lsn) {
 		q.remove(e, segment.RemovedAcked, nil)
 		return
 	}
@@ -396,7 +369,7 @@ func (q *Queue) wake() {
 
 // makeReady returns an entry that is in flight, waits or is due to its place. seen sets its redelivered flag.
 func (q *Queue) makeReady(e entry, seen bool) {
-	if q.erased != nil && q.dropIfErased(e) {
+	if q.erased.inUse() && q.dropIfErased(e) {
 		return
 	}
 	lane := q.lanes.of(e.level)
@@ -453,7 +426,7 @@ func (q *Queue) SetRules(r Rules, now int64) {
 	}
 	q.rejects.Store(r.Rejects)
 	q.deduplication.Store(&q.rules.Deduplication)
-	q.lastUsed = max(q.lastUsed, now)
+	q.usage.advanceTo(now)
 	q.stalled = false
 	q.agenda.noteTimeout(r.AckTimeout)
 	q.agenda.schedule(q)
@@ -465,14 +438,6 @@ func (q *Queue) Rejects() bool { return q.rejects.Load() }
 
 // Rules returns the queue's rules.
 func (q *Queue) Rules() Rules { return *q.rules }
-
-// Use restarts the x-expires period, as a redeclaration or a basic.get does (TTL-06).
-func (q *Queue) Use(now int64) {
-	if q.rules.Expires > 0 {
-		q.lastUsed = now
-		q.agenda.setTimer(q)
-	}
-}
 
 // Remembered returns the messages of a recent-history exchange's queue, oldest first.
 func (q *Queue) Remembered() []segment.LSN {

@@ -103,7 +103,7 @@ func (q *Queue) removeReady() {
 // removeAll forgets the messages of a queue that has been deleted.
 func (q *Queue) removeAll() {
 	if q.agenda.dispatched != 0 { // a replay never dispatches
-		q.stats.countRemoved(q.lanes.live()+q.stream.bundled()+q.ColdMessages(), segment.RemovedWithQueue)
+		q.stats.countRemoved(q.lanes.live()+q.stream.bundled()+q.stream.ColdMessages(), segment.RemovedWithQueue)
 	}
 	q.removedRange(1, lastLSN)
 	if !q.allowsScheduling() || q.Exclusive || !q.journal.hasLoss() {
@@ -118,11 +118,11 @@ func (q *Queue) removed(e entry) {
 	if q.declines != nil {
 		q.declines.forget(e.lsn)
 	}
-	if q.ackedLate != nil {
-		q.forgetLateAck(e.lsn)
+	if q.ackedLate.inUse() {
+		q.ackedLate.forget(e.lsn)
 	}
-	if q.erased != nil {
-		q.forgetErased(e.lsn)
+	if q.erased.inUse() {
+		q.erased.forget(e.lsn)
 	}
 	if q.annotated.inUse() {
 		q.annotated.forget(q.agenda, e.lsn)
@@ -140,11 +140,11 @@ func (q *Queue) removedRange(from, to segment.LSN) {
 	if q.declines != nil {
 		q.declines.forgetRange(from, to)
 	}
-	if q.ackedLate != nil {
-		eachRemoved(q, q.ackedLate, from, to, q.forgetLateAck)
+	if q.ackedLate.inUse() {
+		q.ackedLate.forgetRange(q, from, to)
 	}
-	if q.erased != nil {
-		eachRemoved(q, q.erased, from, to, func(lsn segment.LSN) { q.forgetErased(lsn) })
+	if q.erased.inUse() {
+		q.erased.forgetRange(q, from, to)
 	}
 	if q.annotated.inUse() {
 		q.annotated.forgetRange(q, from, to)

@@ -102,7 +102,7 @@ func (q *Queue) byLane(messages *segment.RestoreList, do func(*lane, []index.Ent
 		l := q.lane(&m)
 		level := l.Level()
 		byLevel[level] = append(byLevel[level], index.Entry{
-			LSN: r.LSN, Size: r.Size, Deadline: q.deadline(&m), Wait: q.waits.restoredWait(l, &m, latestDue),
+			LSN: r.LSN, Size: r.Size, Deadline: q.rules.deadline(&m, q.stream != nil), Wait: q.waits.restoredWait(l, &m, latestDue),
 			Transient: r.Transient && !q.keepsTransient(r.LSN), Redelivered: r.Redelivered,
 		})
 		latestDue = max(latestDue, m.Due)
@@ -114,11 +114,6 @@ func (q *Queue) byLane(messages *segment.RestoreList, do func(*lane, []index.Ent
 
 // Limits reports whether a restored message counts towards the length limits at a time in ms.
 func (r *Rules) Limits(m *segment.Restored, now int64) bool { return r.Rejects || m.Due <= now }
-
-// Allows reports whether a length is within the limits.
-func (r *Rules) Allows(messages int, bytes int64) bool {
-	return (r.MaxLength < 0 || int64(messages) <= r.MaxLength) && (r.MaxBytes < 0 || bytes <= r.MaxBytes)
-}
 
 func messageOf(r *segment.Restored) Message {
 	return Message{LSN: r.LSN, Priority: r.Priority, Prioritized: r.Prioritized, Time: r.Time, Expiration: r.Expiration, Due: r.Due}

@@ -1,18 +1,15 @@
 package queue
 
-import (
-	"github.com/millrace-mq/millrace/index"
-	"github.com/millrace-mq/millrace/segment"
-)
+import "github.com/millrace-mq/millrace/segment"
 
 // A changed TTL also applies to the messages already in the queue (POL-04). Their deadlines are recomputed from their arrival times, which
-// only the log has. The TTL updater reads those in batches, between NextUntimed and Enter.
+// only the log has. The TTL updater reads those in batches, between [Retiming.Next] and [Retiming.Update].
 
-// retiming is the progress of that update.
-type retiming struct {
-	lanes []retimedLane // remaining, the current one first
-	// pausesExpiry is set if old deadlines may be too early. An expired message may then be delivered, but no live one is dropped.
-	pausesExpiry bool
+// Retiming is the part of a queue that updates its deadlines. Guarded by the state lock.
+type Retiming struct {
+	q        *Queue
+	lanes    []retimedLane // remaining, the current one first
+	tooEarly bool          // the old deadlines may be too early
 }
 
 type retimedLane struct {
@@ -29,94 +26,81 @@ type Entered struct {
 
 // retime starts to recompute all deadlines. tooEarly is set if the old ones may be too early.
 func (q *Queue) retime(tooEarly bool) {
-	if q.retiming != nil {
-		tooEarly = tooEarly || q.retiming.pausesExpiry
+	running := q.retiming.Load()
+	r := running
+	if r == nil {
+		r = &Retiming{q: q}
 	}
-	r := &retiming{pausesExpiry: tooEarly}
+	r.lanes, r.tooEarly = nil, r.tooEarly || tooEarly
 	for l := range q.lanes.each {
 		if _, ok := l.Head(); ok {
 			r.lanes = append(r.lanes, retimedLane{lane: l, last: l.Last()})
 		}
 	}
 	if len(r.lanes) == 0 {
-		q.endRetiming()
-		return
-	}
-	if q.retiming == nil {
+		r.end()
+	} else if running == nil {
 		q.agenda.untimed = append(q.agenda.untimed, q)
+		q.retiming.Store(r)
 	}
-	q.retiming = r
-	q.untimed.Store(true)
-}
-
-func (q *Queue) endRetiming() {
-	q.retiming = nil
-	q.untimed.Store(false)
-	q.agenda.schedule(q) // messages may have expired meanwhile
 }
 
 // Retime restarts a TTL update that a crash interrupted.
 func (q *Queue) Retime() { q.retime(true) }
 
 // Untimed reports whether a TTL update is unfinished. The append lock suffices.
-func (q *Queue) Untimed() bool { return q.untimed.Load() }
+func (q *Queue) Untimed() bool { return q.retiming.Load() != nil }
 
-// expiryPaused reports whether no message may expire: deadlines are out of date, a consumer waits for a gate or a sync, or a
-// seek is being logged.
-func (q *Queue) expiryPaused() bool { return q.syncing || q.allExpiryPaused() }
-
-// expiryPausedFor is expiryPaused for a message whose turn has come. One that was delivered before has not waited for its sync.
-func (q *Queue) expiryPausedFor(e *index.Entry) bool {
-	return q.syncing && !e.Redelivered || q.allExpiryPaused()
+func (r *Retiming) end() {
+	r.q.retiming.Store(nil)
+	r.q.agenda.schedule(r.q) // messages may have expired meanwhile
 }
 
-func (q *Queue) allExpiryPaused() bool {
-	return q.gated || q.seeking == Frozen || q.retiming != nil && q.retiming.pausesExpiry
-}
+// pausesExpiry reports whether expiry must wait for the update. An expired message may then be delivered, but no live one is dropped.
+// r may be nil.
+func (r *Retiming) pausesExpiry() bool { return r != nil && r.tooEarly }
 
-// NextUntimed appends the next messages whose deadlines must be updated, or none if the update is complete.
-func (q *Queue) NextUntimed(dst []segment.LSN) []segment.LSN {
-	for q.retiming != nil {
-		if q.deleted || len(q.retiming.lanes) == 0 {
-			q.endRetiming()
-			break
-		}
-		l, before := &q.retiming.lanes[0], len(dst)
-		if l.done < l.last {
+// Next appends the next messages whose deadlines must be updated. If there are none, it ends the update. The state lock must have been
+// held since [Agenda.TakeUntimed].
+func (r *Retiming) Next(dst []segment.LSN) []segment.LSN {
+	for ; !r.q.deleted && len(r.lanes) > 0; r.lanes = r.lanes[1:] {
+		if l, before := &r.lanes[0], len(dst); l.done < l.last {
 			if dst = l.lane.Live(dst, l.done); len(dst) > before {
 				l.done = dst[len(dst)-1]
 				return dst
 			}
 		}
-		q.retiming.lanes = q.retiming.lanes[1:]
 	}
+	r.end()
 	return dst
 }
 
-// Enter updates the deadlines of the last batch from NextUntimed. entered is sorted by LSN, and may omit unreadable messages.
-func (q *Queue) Enter(entered []Entered) {
-	if q.deleted || q.retiming == nil || len(q.retiming.lanes) == 0 {
+// Update sets the deadlines of the last batch from Next. entered is sorted by LSN, and may omit unreadable messages.
+func (r *Retiming) Update(entered []Entered) {
+	q := r.q
+	if q.deleted || len(r.lanes) == 0 {
 		return
 	}
 	lsns, deadlines := make([]segment.LSN, len(entered)), make([]int64, len(entered))
 	for i := range entered {
 		e := &entered[i]
-		lsns[i], deadlines[i] = e.LSN, q.deadline(&Message{Time: q.restores.Renewal().start(e), Expiration: e.Expiration, Due: e.Due})
+		m := Message{Time: q.restores.Renewal().start(e), Expiration: e.Expiration, Due: e.Due}
+		lsns[i], deadlines[i] = e.LSN, q.rules.deadline(&m, q.stream != nil)
 	}
-	q.retiming.lanes[0].lane.Retime(lsns, deadlines)
+	r.lanes[0].lane.Retime(lsns, deadlines)
 	q.agenda.schedule(q)
 }
 
-// TakeUntimed returns a queue with an unfinished TTL update, or nil. It returns the same queue until that update is complete.
-func (a *Agenda) TakeUntimed() *Queue {
+// TakeUntimed returns an unfinished TTL update, or nil. It returns the same one until that is complete.
+func (a *Agenda) TakeUntimed() *Retiming {
 	for len(a.untimed) > 0 {
-		if q := a.untimed[0]; q.retiming != nil {
-			return q
+		if r := a.untimed[0].retiming.Load(); r != nil {
+			return r
 		}
 		takeFirst(&a.untimed)
 	}
 	return nil
 }
 
-// HasUntimed reports whether TakeUntimed would return a queue.
+// HasUntimed reports whether TakeUntimed may have an update.
 func (a *Agenda) HasUntimed() bool { return len(a.untimed) > 0 }

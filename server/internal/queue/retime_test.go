@@ -19,17 +19,18 @@ func (f *fixture) withTTL(q *queue.Queue, ttl int64) {
 // retimeStep tells a queue the next times that it asks for; every message entered at its LSN.
 func (f *fixture) retimeStep(t *testing.T, q *queue.Queue, expiration int64) bool {
 	t.Helper()
-	if next := f.agenda.TakeUntimed(); next == nil {
+	next := f.agenda.TakeUntimed()
+	if next == nil {
 		return false
-	} else if next != q {
+	} else if next.Queue() != q {
 		t.Fatal("another queue wants to know times")
 	}
-	lsns := q.NextUntimed(nil)
+	lsns := next.Next(nil)
 	var entered []queue.Entered
 	for _, lsn := range lsns {
 		entered = append(entered, queue.Entered{LSN: lsn, Time: int64(lsn), Expiration: expiration})
 	}
-	q.Enter(entered)
+	next.Update(entered)
 	f.dispatch()
 	return true
 }
@@ -154,7 +155,7 @@ func TestDeletedAndEmptyQueuesAreNotRetimed(t *testing.T) {
 		t.Error("an empty queue wants to know times")
 	}
 	q.Delete()
-	if got := q.NextUntimed(nil); !slices.Equal(got, nil) {
+	if got := f.agenda.TakeUntimed().Next(nil); !slices.Equal(got, nil) {
 		t.Errorf("a deleted queue asks for the times of %v", got)
 	}
 	if f.agenda.TakeUntimed() != nil {

@@ -78,28 +78,9 @@ func (r *Rules) DropRank(d *Declaration, restored *segment.Restored) uint8 {
 
 // ExpiredBy returns a function that reports whether a restored message would have expired by now under these rules.
 func (r Rules) ExpiredBy(now int64) func(*segment.Restored) bool {
-	snapshot := &Queue{rules: &r}
 	return func(restored *segment.Restored) bool {
 		m := messageOf(restored)
-		deadline := snapshot.deadline(&m)
+		deadline := r.deadline(&m, false)
 		return deadline != 0 && deadline <= now
 	}
-}
-
-// Fits reports whether the queue stays within its length limits if it gets more messages and loses those in some ranges.
-func (q *Queue) Fits(messages int, bytes int64, leaving []segment.Range) bool {
-	has, hasBytes := q.Length()
-	messages, bytes = messages+has, bytes+hasBytes
-	fits := func() bool { return q.rules.Allows(messages, bytes) }
-	for _, r := range leaving {
-		for lsn := r.From; lsn <= r.To; lsn++ {
-			if fits() {
-				return true
-			}
-			if _, e, state := q.lanes.lookup(lsn); q.countsForLength(&e, state) {
-				messages, bytes = messages-1, bytes-int64(e.Size)
-			}
-		}
-	}
-	return fits()
 }

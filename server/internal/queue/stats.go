@@ -115,7 +115,7 @@ func (st *Stats) Activity(now int64) Activity {
 	if st.samples == nil {
 		st.samples = &Samples[queueSample]{}
 	}
-	current := queueSample{st.counts, st.q.Ready() + st.q.ColdMessages() + st.q.Unsettled()}
+	current := queueSample{st.counts, st.q.Ready() + st.q.stream.ColdMessages() + st.q.Unsettled()}
 	if s, c := st.samples, st.change; now-s.last.at > staleSample {
 		switch {
 		case c != nil && c.Since != 0: // traffic has just begun

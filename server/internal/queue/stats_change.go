@@ -149,13 +149,13 @@ func (st *Stats) restart() {
 
 func (st *Stats) depth() Depth {
 	waiting, _ := st.q.waits.count(index.StatesWaiting)
-	return Depth{st.q.Ready() + st.q.ColdMessages(), st.q.Unsettled(), st.q.consumers.len(), waiting}
+	return Depth{st.q.Ready() + st.q.stream.ColdMessages(), st.q.Unsettled(), st.q.consumers.len(), waiting}
 }
 
 // durableDepth is the depth that the queue would have after a restart.
 func (st *Stats) durableDepth() (d Depth) {
 	if st.q.Durable {
-		d.Ready = st.q.ColdMessages()
+		d.Ready = st.q.stream.ColdMessages()
 		for lane := range st.q.lanes.each {
 			d.Ready += lane.Ready() + lane.InFlight() + lane.Bundled() - lane.Transient()
 		}

@@ -51,11 +51,12 @@ type Stream struct {
 	examined  segment.LSN // the newest message at the last retention check
 	expiresAt int64       // when the oldest segment expires, in ms; 0 if unknown
 	shedding  bool        // on the agenda's list
-	tiering   tieringState
+	tiering   Tiering
 }
 
 func newStream(q *Queue, entries *index.Queue) *Stream {
 	s := &Stream{q: q, entries: entries}
+	s.tiering = Tiering{stream: s}
 	s.state.Store(&StreamState{})
 	return s
 }

@@ -55,15 +55,6 @@ func (s *StreamState) IsCold(offset uint64) bool {
 // DoubtsCold reports whether the target has lost fragments, and has not been found to have all cold messages since.
 func (s *StreamState) DoubtsCold() bool { return s.ColdDoubts%2 == 1 }
 
-// ColdMessages returns how many of a queue's messages are only in its cold part. It needs no lock.
-func (q *Queue) ColdMessages() int {
-	if q.stream == nil {
-		return 0
-	}
-	messages, _ := q.stream.State().Cold.Size()
-	return int(messages)
-}
-
 // startsCold positions a reading that begins in the cold part, and reports whether it does.
 func (s *Stream) startsCold(r *Reading) bool {
 	state := s.State()

@@ -45,19 +45,18 @@ func (s *StreamState) Positions() []Position {
 	return all
 }
 
-// PositionEditor changes a stream's positions for an operator or a limit. The journal logs its changes next, in order with those of
-// consumers. The state lock is held.
-type PositionEditor struct{ Stream *Stream }
+// Operators and limits change positions through the methods below, with the state lock held. The next journal write logs the changes, in
+// order with those of consumers.
 
 // End returns the offset of the stream's next message.
-func (e PositionEditor) End() uint64 { return e.Stream.tail.First }
+func (s *Stream) End() uint64 { return s.tail.First }
 
-// InUse reports whether a position is that of a subscribed tag, whose consumer would overwrite a change.
-func (e PositionEditor) InUse(p Position) bool {
+// PositionInUse reports whether a position is that of a subscribed tag, whose consumer would overwrite a change.
+func (s *Stream) PositionInUse(p Position) bool {
 	if !p.IsTag {
 		return false
 	}
-	for c := range e.Stream.q.consumers.each {
+	for c := range s.q.consumers.each {
 		if c.Reading.Remembered && c.Tag == p.Name {
 			return true
 		}
@@ -65,12 +64,11 @@ func (e PositionEditor) InUse(p Position) bool {
 	return false
 }
 
-// Set creates or changes a position that is not in use. It returns false if the stream has no room for it.
-func (e PositionEditor) Set(p Position) bool {
-	s := e.Stream
+// SetPosition creates or changes a position that is not in use. It returns false if the stream has no room for it.
+func (s *Stream) SetPosition(p Position) bool {
 	s.q.agenda.scheduleJournal(s.q)
 	if !p.IsTag {
-		return !e.IsFull(p.Name) && s.Store(p.Name, p.Offset)
+		return !s.NeedsEviction(p.Name) && s.Store(p.Name, p.Offset)
 	}
 	s.moved = slices.DeleteFunc(s.moved, func(c *Consumer) bool { return c.Tag == p.Name })
 	if s.enrolled == nil {
@@ -80,11 +78,10 @@ func (e PositionEditor) Set(p Position) bool {
 	return true
 }
 
-// Delete deletes a position that is not in use.
-func (e PositionEditor) Delete(p Position) {
-	s := e.Stream
+// DeletePosition deletes a position that is not in use.
+func (s *Stream) DeletePosition(p Position) {
 	if p.IsTag {
-		e.Set(Position{p.Name, true, ForgottenPlace})
+		s.SetPosition(Position{p.Name, true, ForgottenPlace})
 		return
 	}
 	if s.unstoring == nil {
@@ -95,9 +92,8 @@ func (e PositionEditor) Delete(p Position) {
 	s.q.agenda.scheduleJournal(s.q)
 }
 
-// IsFull reports whether a stored offset with a name would be one too many.
-func (e PositionEditor) IsFull(name string) bool {
-	s := e.Stream
+// NeedsEviction reports whether storing an offset under a name would exceed MaxStoredOffsets.
+func (s *Stream) NeedsEviction(name string) bool {
 	if len(s.State().Stored)-len(s.unstoring) < MaxStoredOffsets {
 		return false
 	}
@@ -105,10 +101,10 @@ func (e PositionEditor) IsFull(name string) bool {
 	return !known
 }
 
-// MakeRoom deletes the stored offsets that are furthest behind. It takes several, so that few new names pay for the search.
-func (e PositionEditor) MakeRoom() {
+// EvictStored deletes the stored offsets that are furthest behind. It deletes several at once, so that few new names pay for the search.
+func (s *Stream) EvictStored() {
 	const spare = MaxStoredOffsets / 200
-	s, all := e.Stream, make(map[string]uint64, MaxStoredOffsets)
+	all := make(map[string]uint64, MaxStoredOffsets)
 	for name := range s.State().Stored {
 		if offset, ok := s.Stored(name); ok && strings.HasPrefix(name, CopyNotes) {
 			all[name] = math.MaxUint64
@@ -117,7 +113,7 @@ func (e PositionEditor) MakeRoom() {
 		}
 	}
 	for _, name := range furthestBehind(all, len(all)-MaxStoredOffsets+spare) {
-		e.Delete(Position{Name: name})
+		s.DeletePosition(Position{Name: name})
 	}
 }
 

@@ -14,7 +14,7 @@ func CountsOverhead(d *Declaration, s *StreamState, lsn segment.LSN) bool {
 
 // checkRetention lists the stream for TakeShedding if its oldest segment may have to be removed.
 func (s *Stream) checkRetention(now int64) {
-	Tiering{s}.check(now)
+	s.tiering.check(now)
 	r := s.q.rules
 	if s.shedding || s.entries.LiveBytes() < r.SegmentBytes {
 		return
@@ -76,7 +76,7 @@ func (s *Stream) shedUpTo(shed Shed, to segment.LSN) (_ Shed, ok bool) {
 	after := max(to, state.After)
 	first, err := s.offsetAt(after + 1)
 	shed.From, shed.To, shed.After = min(head, state.After+1), to, &StreamState{After: after, First: first}
-	return shed, err == nil && Tiering{s}.noteShed(&shed) == nil
+	return shed, err == nil && s.tiering.noteShed(&shed) == nil
 }
 
 // Examined ends a retention check. expiresAt is when the oldest segment expires, in ms, or 0 if that is unknown.
@@ -96,7 +96,7 @@ func (s *Stream) tick(now int64) {
 
 // nextTime returns when the stream's timer must fire, or 0 for never.
 func (s *Stream) nextTime() int64 {
-	next := earlier(max(s.storeAt, 0), s.tiering.next.Until)
+	next := earlier(max(s.storeAt, 0), s.tiering.nextTime())
 	if s.shedding {
 		return next
 	}
@@ -104,4 +104,7 @@ func (s *Stream) nextTime() int64 {
 }
 
 // resetRetention makes the next dispatch check the retention limits, which may have changed.
-func (s *Stream) resetRetention() { s.examined, s.expiresAt, s.tiering.examined = 0, 0, false }
+func (s *Stream) resetRetention() {
+	s.examined, s.expiresAt = 0, 0
+	s.tiering.reset()
+}

@@ -5,7 +5,7 @@ import "maps"
 // Clients of the stream protocol store offsets under names of their choice. These are logged with the places, but the
 // broker resumes no consumer from them.
 
-// MaxStoredOffsets bounds the names of a stream's stored offsets: see [PositionEditor.MakeRoom].
+// MaxStoredOffsets bounds the names of a stream's stored offsets: see [Stream.EvictStored].
 const MaxStoredOffsets = 20_000
 
 // storedWith returns the stored offsets after a change. It does not modify them.

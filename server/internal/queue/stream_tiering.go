@@ -5,17 +5,18 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 )
 
-// Tiering decides which messages of a stream are uploaded, and which leave the disks. The broker's worker does the I/O between these calls.
-// The state lock is held.
-type Tiering struct{ Stream *Stream }
-
-// tieringState says when a stream needs that worker.
-type tieringState struct {
+// Tiering is the part of a stream that decides which messages are uploaded, and which leave the local disks. The broker's worker does the
+// I/O between these calls. Guarded by the state lock.
+type Tiering struct {
+	stream   *Stream
 	listed   bool // on the agenda's list, or with the worker
 	examined bool // since the rules or the free space last changed
 	next     TieringWait
 	worker   any
 }
+
+// Tiering returns the part that moves the stream's messages to the bucket.
+func (s *Stream) Tiering() *Tiering { return &s.tiering }
 
 // TieringWait says when a stream is listed again: as soon as one of the conditions holds.
 type TieringWait struct {
@@ -37,56 +38,61 @@ func (a *Agenda) TakeTiering() *Queue {
 // HasTiering reports whether TakeTiering has a stream.
 func (a *Agenda) HasTiering() bool { return len(a.tiering) > 0 }
 
-// inUse reports whether the stream has the policy key, or a cold part.
-func (t Tiering) inUse() bool {
-	return t.Stream.q.rules.LocalBytes >= 0 || t.Stream.State().Cold.Last() != nil
+// inUse reports whether the stream has local-bytes or a cold part.
+func (t *Tiering) inUse() bool {
+	return t.stream.q.rules.LocalBytes >= 0 || t.stream.State().Cold.Last() != nil
 }
 
 // check lists the stream if the worker may have something to do.
-func (t Tiering) check(now int64) {
-	s := t.Stream
-	state, wait := &s.tiering, s.tiering.next
-	if state.listed || !t.inUse() {
-		state.next.Until = 0
+func (t *Tiering) check(now int64) {
+	q, wait := t.stream.q, t.next
+	if t.listed || !t.inUse() {
+		t.next.Until = 0
 		return
 	}
 	grown := wait.Pending > 0 && t.Pending() >= wait.Pending || wait.Excess > 0 && t.Excess() >= wait.Excess
-	if !state.examined || wait.Until != 0 && wait.Until <= now || grown {
-		state.listed, state.next.Until = true, 0
-		s.q.agenda.tiering = append(s.q.agenda.tiering, s.q)
+	if !t.examined || wait.Until != 0 && wait.Until <= now || grown {
+		t.listed, t.next.Until = true, 0
+		q.agenda.tiering = append(q.agenda.tiering, q)
 	}
 }
 
 // Examined ends the worker's turn.
-func (t Tiering) Examined(next TieringWait) {
-	t.Stream.tiering.listed, t.Stream.tiering.next = false, next
+func (t *Tiering) Examined(next TieringWait) {
+	t.listed, t.next = false, next
 	t.schedule()
 }
 
-// Reexamine has the stream listed again.
-func (t Tiering) Reexamine() {
-	t.Stream.tiering.examined = false
+// nextTime returns when the stream must be listed again, in ms, or 0 for never.
+func (t *Tiering) nextTime() int64 { return t.next.Until }
+
+// reset makes the next check list the stream.
+func (t *Tiering) reset() { t.examined = false }
+
+// Reexamine lists the stream for the worker at the next dispatch.
+func (t *Tiering) Reexamine() {
+	t.reset()
 	t.schedule()
 }
 
-func (t Tiering) schedule() {
-	if q := t.Stream.q; !q.deleted {
+func (t *Tiering) schedule() {
+	if q := t.stream.q; !q.deleted {
 		q.agenda.schedule(q)
 	}
 }
 
 // Worker returns a place for the worker's own state, which ends with the stream.
-func (t Tiering) Worker() *any { return &t.Stream.tiering.worker }
+func (t *Tiering) Worker() *any { return &t.worker }
 
 // LocalBytes returns the size of the messages on the disks.
-func (t Tiering) LocalBytes() int64 { return t.Stream.entries.LiveBytes() }
+func (t *Tiering) LocalBytes() int64 { return t.stream.entries.LiveBytes() }
 
 // Pending returns the size of the messages that are not uploaded.
-func (t Tiering) Pending() int64 { return max(t.LocalBytes()-t.Stream.State().Cold.Copied(), 0) }
+func (t *Tiering) Pending() int64 { return max(t.LocalBytes()-t.stream.State().Cold.Copied(), 0) }
 
 // Excess returns by how much a stream with a cold part exceeds its size limit. It is not positive otherwise.
-func (t Tiering) Excess() int64 {
-	s := t.Stream
+func (t *Tiering) Excess() int64 {
+	s := t.stream
 	if messages, bytes := s.State().Cold.Size(); messages > 0 && s.q.rules.MaxBytes >= 0 {
 		return bytes + t.LocalBytes() - s.q.rules.MaxBytes
 	}
@@ -94,8 +100,8 @@ func (t Tiering) Excess() int64 {
 }
 
 // LocalStart returns the point before the first message on the disks.
-func (t Tiering) LocalStart() (p cold.Point) {
-	state := t.Stream.State()
+func (t *Tiering) LocalStart() (p cold.Point) {
+	state := t.stream.State()
 	if state.Cold != nil {
 		p = state.Cold.Local
 	}
@@ -104,8 +110,8 @@ func (t Tiering) LocalStart() (p cold.Point) {
 }
 
 // Uploaded returns the point from which on the local messages are not uploaded.
-func (t Tiering) Uploaded() cold.Point {
-	state := t.Stream.State()
+func (t *Tiering) Uploaded() cold.Point {
+	state := t.stream.State()
 	if run := state.Cold.Last(); run != nil && run.End.Record >= state.After {
 		return run.End
 	}
@@ -119,8 +125,8 @@ type Planned struct {
 }
 
 // Plan returns the records of the fragment after a point, and its end without a time. It returns none if retention has passed the point.
-func (t Tiering) Plan(from cold.Point) (records []Planned, end cold.Point, err error) {
-	s, r := t.Stream, Reading{whole: true}
+func (t *Tiering) Plan(from cold.Point) (records []Planned, end cold.Point, err error) {
+	s, r := t.stream, Reading{whole: true}
 	if s.q.deleted || from.Record < s.State().After {
 		return nil, from, nil
 	}
@@ -141,8 +147,8 @@ func (t Tiering) Plan(from cold.Point) (records []Planned, end cold.Point, err e
 
 // Surplus returns the oldest messages that exceed a size and are uploaded, if there are any. The newest message always stays, so that a
 // consumer of the last one never needs the bucket.
-func (t Tiering) Surplus(keep int64) (shed Shed, ok bool) {
-	s := t.Stream
+func (t *Tiering) Surplus(keep int64) (shed Shed, ok bool) {
+	s := t.stream
 	run, excess := s.State().Cold.Last(), t.LocalBytes()-keep
 	if s.q.deleted || run == nil || excess <= 0 {
 		return shed, false
@@ -159,8 +165,8 @@ func (t Tiering) Surplus(keep int64) (shed Shed, ok bool) {
 }
 
 // noteShed adds to a removal what it means for the cold part. If retention removes local messages, the older ones go too.
-func (t Tiering) noteShed(shed *Shed) error {
-	s, p := t.Stream, t.LocalStart()
+func (t *Tiering) noteShed(shed *Shed) error {
+	s, p := t.stream, t.LocalStart()
 	if !t.inUse() {
 		return nil
 	}

@@ -10,6 +10,6 @@ func (s *Stream) NoteRoute() {
 // NeverUsed reports whether a new stream with the same declaration could replace this one, and no client would notice.
 func (s *Stream) NeverUsed() bool {
 	q, logged := s.q, s.State()
-	return !s.routed.Load() && s.tail.First == 0 && q.Promised() == 0 && q.Unused() && !q.Paused() && !logged.Extended &&
+	return !s.routed.Load() && s.tail.First == 0 && q.limits.Promised() == 0 && q.usage.Unused() && !q.Paused() && !logged.Extended &&
 		len(s.watchers)+len(s.enrolled)+len(s.logging)+len(logged.Places) == 0
 }

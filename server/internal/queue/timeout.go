@@ -5,7 +5,6 @@ import (
 	"math"
 
 	"github.com/millrace-mq/millrace/index"
-	"github.com/millrace-mq/millrace/segment"
 )
 
 // A delivery that is not settled in time is taken from its consumer (CONS-12). Deliveries have no timers, only a timestamp that the broker
@@ -204,10 +203,7 @@ func (u *unsettled) settleLate(o Outcome) {
 	}
 	u.endLateness()
 	if q := u.queue; o == Acked && u.state() == index.StateTaken {
-		if q.ackedLate == nil {
-			q.ackedLate = make(map[segment.LSN]bool)
-		}
-		q.ackedLate[u.entry.lsn] = true
+		q.ackedLate.add(u.entry.lsn)
 	}
 }
 
@@ -247,13 +243,5 @@ func (u *unsettled) state() index.States {
 func (u *unsettled) endLateness() {
 	if u.late = false; u.consumer != nil {
 		u.consumer.late--
-	}
-}
-
-// forgetLateAck is called for an entry that leaves the queue.
-func (q *Queue) forgetLateAck(lsn segment.LSN) {
-	delete(q.ackedLate, lsn)
-	if len(q.ackedLate) == 0 {
-		q.ackedLate = nil
 	}
 }

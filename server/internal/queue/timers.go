@@ -1,26 +1,22 @@
 package queue
 
-import (
-	"container/heap"
-
-	"github.com/millrace-mq/millrace/index"
-)
+import "container/heap"
 
 // timers is a heap of the queues whose timers are set, the earliest first.
 type timers []*Queue
 
 func (t timers) Len() int           { return len(t) }
-func (t timers) Less(i, j int) bool { return t[i].timer.at < t[j].timer.at }
+func (t timers) Less(i, j int) bool { return t[i].timerAt < t[j].timerAt }
 
 func (t timers) Swap(i, j int) {
 	t[i], t[j] = t[j], t[i]
-	t[i].timer.place, t[j].timer.place = i+1, j+1
+	t[i].timerPlace, t[j].timerPlace = int32(i+1), int32(j+1)
 }
 
 func (t *timers) Push(x any) {
 	q := x.(*Queue)
 	*t = append(*t, q)
-	q.timer.place = len(*t)
+	q.timerPlace = int32(len(*t))
 }
 
 func (t *timers) Pop() any {
@@ -28,14 +24,8 @@ func (t *timers) Pop() any {
 	q := (*t)[last]
 	(*t)[last] = nil
 	*t = (*t)[:last]
-	q.timer.place = 0
+	q.timerPlace = 0
 	return q
-}
-
-// timer is a queue's place among the timers.
-type timer struct {
-	at    int64 // ms
-	place int   // heap index plus one, or 0 if the timer is not set
 }
 
 // setTimer sets, moves or removes the queue's timer.
@@ -44,17 +34,16 @@ func (a *Agenda) setTimer(q *Queue) {
 	if q.deleted {
 		at = 0
 	}
-	t := &q.timer
 	switch {
-	case at == 0 && t.place > 0:
-		heap.Remove(&a.timers, t.place-1)
+	case at == 0 && q.timerPlace > 0:
+		heap.Remove(&a.timers, int(q.timerPlace)-1)
 	case at == 0:
-	case t.place == 0:
-		t.at = at
+	case q.timerPlace == 0:
+		q.timerAt = at
 		heap.Push(&a.timers, q)
-	case t.at != at:
-		t.at = at
-		heap.Fix(&a.timers, t.place-1)
+	case q.timerAt != at:
+		q.timerAt = at
+		heap.Fix(&a.timers, int(q.timerPlace)-1)
 	}
 }
 
@@ -63,13 +52,13 @@ func (a *Agenda) NextTime() (at int64, ok bool) {
 	if len(a.timers) == 0 {
 		return 0, false
 	}
-	return a.timers[0].timer.at, true
+	return a.timers[0].timerAt, true
 }
 
 // Tick expires messages and queues, and resumes busy queues. If it runs out of budget, NextTime stays in the past.
 func (a *Agenda) Tick(now int64) {
 	a.budget = turnBudget
-	for len(a.timers) > 0 && a.timers[0].timer.at <= now && a.budget > 0 {
+	for len(a.timers) > 0 && a.timers[0].timerAt <= now && a.budget > 0 {
 		q := a.timers[0]
 		if q.busy {
 			q.busy = false
@@ -91,9 +80,8 @@ func (a *Agenda) Tick(now int64) {
 		}
 		q.expire(now)
 		q.demand.mayChange()
-		if q.mayExpire() && q.lastUsed+q.rules.Expires <= now && !q.deleted {
-			a.expired = append(a.expired, q)
-			q.lastUsed = now // if it is not deleted, it expires again after another period
+		if q.rules.Expires > 0 {
+			q.usage.expire(now)
 		}
 		a.setTimer(q)
 	}
@@ -120,8 +108,8 @@ func (q *Queue) nextTime() int64 {
 	if q.waits.inUse() {
 		at = earlier(at, q.waits.nextTime())
 	}
-	if q.mayExpire() {
-		at = earlier(at, q.lastUsed+q.rules.Expires)
+	if q.rules.Expires > 0 {
+		at = earlier(at, q.usage.expiresAt())
 	}
 	return earlier(at, q.horizon.nextTime())
 }
@@ -132,13 +120,4 @@ func earlier(a, b int64) int64 {
 		return a + b
 	}
 	return min(a, b)
-}
-
-// mayExpire reports whether the x-expires period is running. It pauses while the queue has messages that no consumer could have taken yet.
-func (q *Queue) mayExpire() bool {
-	if q.rules.Expires <= 0 || !q.Unused() {
-		return false
-	}
-	waiting, _ := q.waits.count(index.StatesWaiting)
-	return waiting == 0
 }

@@ -17,8 +17,8 @@ type View struct {
 	Oldest                      segment.LSN // see [Queue.Oldest]
 	DeliveryLimit               int64       // see [Rules]
 	Deduplicated                uint64      // the duplicates that it has dropped since the broker started
-	ExclusiveTo                 Owner       // see [Queue.ExclusiveTo]
-	Parts                       *Parts      // see [Queue.Parts]; Ready and both sizes include the cold part
+	ExclusiveTo                 Owner       // see [Usage.ExclusiveTo]
+	Parts                       *Parts      // see [Stream.Parts]; Ready and both sizes include the cold part
 	// The exclusive consumer and the single active consumer, or nil. Only their immutable fields may be read.
 	ExclusiveConsumer, ActiveConsumer *Consumer
 }
@@ -27,14 +27,15 @@ type View struct {
 func (q *Queue) View(now int64) View {
 	v := View{
 		Declaration: q.Declaration, Ready: q.Ready(), Unsettled: q.Unsettled(), Consumers: q.consumers.len(),
-		Waiting: q.Waiting(), Used: q.lastUsed, Activity: q.stats.Activity(now), Paused: q.Paused(), Deduplicated: q.stats.Deduplicated(),
-		Oldest: q.Oldest(), DeliveryLimit: q.rules.DeliveryLimit, ExclusiveConsumer: q.exclusive, ExclusiveTo: q.ExclusiveTo(),
+		Waiting: q.Waiting(), Used: q.usage.lastUse(), Activity: q.stats.Activity(now), Paused: q.Paused(), Deduplicated: q.stats.Deduplicated(),
+		Oldest: q.Oldest(), DeliveryLimit: q.rules.DeliveryLimit,
+		ExclusiveConsumer: q.usage.exclusiveConsumer(), ExclusiveTo: q.usage.ExclusiveTo(),
 	}
 	if q.rules.SingleActive {
 		v.ActiveConsumer = q.consumers.singleActive()
 	}
 	v.Bytes, v.ReadyBytes = q.Bytes()
-	v.Parts = q.Parts()
+	v.Parts = q.stream.Parts()
 	messages, bytes := v.Parts.Cold()
 	v.Ready, v.Bytes, v.ReadyBytes = v.Ready+messages, v.Bytes+bytes, v.ReadyBytes+bytes
 	return v

@@ -163,7 +163,7 @@ func (ws *Waits) endDue(now int64) {
 			}
 		}
 		if ws.q.agenda.budget -= len(woken); len(woken) > 0 {
-			ws.q.Use(now) // x-expires counts from the end of the last wait
+			ws.q.usage.Touch(now) // x-expires counts from the end of the last wait
 			ws.q.stats.changing()
 		}
 		if at, ok := l.NextWake(); ok && at <= now {
@@ -267,7 +267,7 @@ func (ws *Waits) BeginRelease(w *Waiter, now int64) bool {
 	l := ws.q.lanes.of(e.level)
 	l.SetWait(e.position, wait)
 	l.Unhold(e.position)
-	ws.q.Use(now)
+	ws.q.usage.Touch(now)
 	ws.q.stats.changing()
 	ws.q.log(e, Settlement{Reason: segment.SettleWait, Wait: wait}, nil)
 	w.Wait, w.released = wait, e

@@ -72,7 +72,7 @@ func TestGroupsSelectorsAndMovesGoByDueTime(t *testing.T) {
 				f.pass(q, 200)
 				f.scheduleKeyed(q, 0)
 			}
-			moved, err := q.Browse(nil, &queue.Browsing{})
+			moved, err := new(queue.Browsing).Next(nil, q)
 			want(t, "error", err, nil)
 			want(t, "order of a move", moved, []segment.LSN{3, 2, 4, 5, 1, 6})
 			f.consume(q, queue.Consumer{Tag: "c", Session: queue.NewSession(1, out), Selector: selector, NoAck: true})

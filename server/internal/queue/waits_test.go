@@ -116,7 +116,7 @@ func TestScheduledMessagesCountTowardsLengthLimitsOnceDue(t *testing.T) {
 	want(t, "afterwards", f.takeWritten(q), "drop 3-4, drop 2-2")
 	refusing := f.ruled(func(r *queue.Rules) { r.MaxBytes, r.Rejects = 20, true })
 	f.schedule(refusing, 100, 100)
-	want(t, "admits", refusing.Admits(queue.One(1)), false)
+	want(t, "admits", refusing.Limits().Admits(queue.One(1)), false)
 }
 
 func TestRestoreKeepsWaitsAndSchedulesItsMessages(t *testing.T) {

@@ -32,7 +32,7 @@ func (b *Batch) Full(h *Host, r *Route, p *message.Message) (full []*queue.Queue
 		if !q.Rejects() || duplicate[q] {
 			continue
 		}
-		if l := b.loadOf(q); !q.Admits(l.total().Plus(queue.One(p.Size()))) {
+		if l := b.loadOf(q); !q.Limits().Admits(l.total().Plus(queue.One(p.Size()))) {
 			if full = append(full, q); l.room == nil {
 				l.room = newRoom(q)
 			}
@@ -57,7 +57,7 @@ func (b *Batch) Refused(h *Host) bool {
 	h.LockQueues()
 	b.spareDuplicatesLocked(h, nil)
 	for q := range b.Queues {
-		if q.Rejects() && !q.Admits(b.loadOf(q).staged) && !slices.ContainsFunc(rooms, func(r *room) bool { return r.queue == q }) {
+		if q.Rejects() && !q.Limits().Admits(b.loadOf(q).staged) && !slices.ContainsFunc(rooms, func(r *room) bool { return r.queue == q }) {
 			rooms = append(rooms, newRoom(q))
 		}
 	}
@@ -140,7 +140,7 @@ type room struct {
 }
 
 // newRoom needs the state lock.
-func newRoom(q *queue.Queue) *room { return &room{Room: q.Room(), queue: q} }
+func newRoom(q *queue.Queue) *room { return &room{Room: q.Limits().Room(), queue: q} }
 
 // catchUp adds the batch's further messages for the queue, and reports whether they all fit.
 func (r *room) catchUp(h *Host, b *Batch) (fit bool) {

@@ -97,7 +97,7 @@ func (t *Branches) hold(br *branch, c *branchChange, lsn segment.LSN) {
 	br.held, br.messages, br.bytes = append(br.held, m), br.messages+1, br.bytes+c.bytes
 	br.expected = max(br.expected, c.messages)
 	for _, q := range m.route.Clients() {
-		q.Promise(1, int64(m.size))
+		q.Limits().Promise(1, int64(m.size))
 	}
 	t.charge(br, heldBytes+16*int64(len(m.route.Queues)))
 	if br.checkQueue == "" && c.checkQueue != "" {
@@ -127,7 +127,7 @@ func (t *Branches) end(br *branch, c *branchChange, lsn segment.LSN) {
 	for _, m := range br.held {
 		holder.Discard(m.lsn)
 		for _, q := range m.route.Clients() {
-			q.Promise(-1, -int64(m.size))
+			q.Limits().Promise(-1, -int64(m.size))
 		}
 	}
 	t.drop(br)

@@ -126,8 +126,8 @@ func (b *Batch) mayHoldLocked(h *Host, c *branchChange, v *branchView, scheduled
 		if !q.Rejects() {
 			continue
 		}
-		if more := b.loadOf(q).total().Plus(queue.One(int(c.held.size))); !q.Admits(more) {
-			if room := q.Room(); scheduled || !room.FitsLater(more) {
+		if more := b.loadOf(q).total().Plus(queue.One(int(c.held.size))); !q.Limits().Admits(more) {
+			if room := q.Limits().Room(); scheduled || !room.FitsLater(more) {
 				return QueueFull(q.Name)
 			}
 		}

@@ -19,7 +19,7 @@ func (h *Host) QueueWithID(id segment.QueueID) *queue.Queue {
 func (h *Host) MessagesIn(q *queue.Queue) int {
 	h.LockQueues()
 	defer h.UnlockQuiet()
-	return q.Ready() + q.ColdMessages() + q.Unsettled() + q.Waiting().Total()
+	return q.Ready() + q.AsStream().ColdMessages() + q.Unsettled() + q.Waiting().Total()
 }
 
 // QueueRules returns a queue's current rules.
@@ -72,7 +72,7 @@ type QueueLength struct {
 func (l *QueueLength) Messages() int { return l.Ready + l.Unsettled + l.Waiting.Total() }
 
 func lengthOf(q *queue.Queue) QueueLength {
-	return QueueLength{q.Rules().Holds, q.Ready() + q.ColdMessages(), q.Unsettled(), q.Consumers(), q.Waiting()}
+	return QueueLength{q.Rules().Holds, q.Ready() + q.AsStream().ColdMessages(), q.Unsettled(), q.Consumers(), q.Waiting()}
 }
 
 // QueueLength returns the length of one queue.
@@ -110,7 +110,7 @@ type QueueDepth struct {
 	Counts            queue.Counts
 	Deduplicated      uint64
 	ConsumerLag       uint64       // see [queue.Stream.ConsumerLag]
-	Parts             *queue.Parts // see [queue.Queue.Parts]; both sizes include the cold part
+	Parts             *queue.Parts // see [queue.Stream.Parts]; both sizes include the cold part
 }
 
 // QueueDepths yields the depth of every queue that clients can see.
@@ -118,7 +118,7 @@ func (h *Host) QueueDepths(now int64) iter.Seq2[*queue.Queue, *QueueDepth] {
 	return snapshots(h, false, func(q *queue.Queue) QueueDepth {
 		d := QueueDepth{QueueLength: lengthOf(q), VHost: h.Name, Name: q.Name, Type: q.Type(), Oldest: q.Oldest(), Counts: q.Stats().Counts()}
 		d.Bytes, d.ReadyBytes = q.Bytes()
-		d.Parts = q.Parts()
+		d.Parts = q.AsStream().Parts()
 		_, cold := d.Parts.Cold()
 		d.Bytes, d.ReadyBytes = d.Bytes+cold, d.ReadyBytes+cold
 		d.Capacity = Capacity(d.Consumers, d.Ready > 0 && !q.Stream, func() queue.Activity { return q.Stats().Activity(now) })

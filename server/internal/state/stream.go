@@ -50,10 +50,10 @@ func (h *Host) ShedStream(log Log, q *queue.Queue, shed *queue.Shed) error {
 	return appendUnlessDeleted(log, h, q, &batch, func(segment.LSN) {
 		h.LockQueues()
 		defer h.UnlockUnchecked() // the caller dispatches when it has finished with the stream
-		before := q.ColdMessages()
+		before := q.AsStream().ColdMessages()
 		h.ChangeStream(q, shed.After)
 		q.RemoveRange(gone.From, gone.To, cause)
-		q.CountColdRemoved(before, cause)
+		q.AsStream().CountColdRemoved(before, cause)
 	})
 }
 

@@ -25,7 +25,7 @@ func newTieredUse(files []logFile) tieredUse {
 
 // add notes the files of a stream, and returns its claims. The state lock is held.
 func (u tieredUse) add(h *state.Host, q *queue.Queue) []OwnerUse {
-	t := queue.Tiering{Stream: q.AsStream()}
+	t := q.AsStream().Tiering()
 	last := t.Uploaded().Record
 	before, _ := slices.BinarySearch(u.ends, last)
 	uploadedEnds := append(u.ends[:before:before], last)[:min(before+1, len(u.ends))]
@@ -78,7 +78,7 @@ func (s *Store) Filling(period time.Duration) (f Filling) {
 			for level := range q.Levels() {
 				level.Spread(ends, shares[:])
 			}
-			t := queue.Tiering{Stream: q.AsStream()} // its sizes include the records' overhead
+			t := q.AsStream().Tiering() // its sizes include the records' overhead
 			f.Add(Filling{-t.LocalBytes(), t.Pending(), min(shares[1].Bytes, t.Pending())})
 		}
 	}

@@ -50,12 +50,12 @@ func (r *TTLUpdater) Run(stop <-chan struct{}) {
 // more to do.
 func (r *TTLUpdater) step(h *state.Host) bool {
 	h.LockQueues()
-	q := h.Queues.Agenda.TakeUntimed()
-	if q == nil {
+	retiming := h.Queues.Agenda.TakeUntimed()
+	if retiming == nil {
 		h.UnlockAndDispatch()
 		return false
 	}
-	r.lsns = q.NextUntimed(r.lsns[:0])
+	r.lsns = retiming.Next(r.lsns[:0])
 	if len(r.lsns) == 0 {
 		h.Retimed.Add(1)
 		h.UnlockAndDispatch() // on a leader, what is over expires
@@ -71,7 +71,7 @@ func (r *TTLUpdater) step(h *state.Host) bool {
 	}
 	r.view.Release()
 	h.LockQueues()
-	q.Enter(r.entered)
+	retiming.Update(r.entered)
 	h.UnlockAndDispatch()
 	return true
 }

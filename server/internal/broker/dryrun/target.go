@@ -56,7 +56,7 @@ func newTarget(f *Forecast, q *queue.Queue) *target {
 		t.rules = queue.NoRules
 		return t
 	}
-	t.room, t.Consumers = q.Room(), q.Consumers()
+	t.room, t.Consumers = q.Limits().Room(), q.Consumers()
 	t.bounded, t.lastValues = t.rules.MaxLength >= 0 || t.rules.MaxBytes >= 0, t.rules.LastValueHeader() != ""
 	return t
 }
@@ -81,7 +81,7 @@ func (t *target) fits(m *message.Message) bool {
 func (t *target) find(lsn segment.LSN) (queue.Previewed, bool) {
 	t.f.host.LockQueues()
 	defer t.f.host.UnlockQuiet()
-	return queue.Preview{Of: t.queue}.Find(lsn)
+	return t.queue.Preview(lsn)
 }
 
 // grow counts a message towards the length limits, or with -1 takes that back.
@@ -114,7 +114,7 @@ func (t *target) arrive(m *message.Message, path *hop, selected bool) {
 	e := &entry{routingKey: string(m.Keys.RoutingKey()), path: path, selected: selected, copied: true, added: true}
 	queued := state.QueueMessage(m, m.Size(), false)
 	t.f.host.LockQueues()
-	e.LSN, e.Size, e.Level = m.Link.Original, queued.Size, queue.Preview{Of: t.queue}.Level(&queued)
+	e.LSN, e.Size, e.Level = m.Link.Original, queued.Size, t.queue.LevelOf(&queued)
 	t.f.host.UnlockQuiet()
 	if t.lastValues {
 		if key := state.KeyIn(&m.Header, t.rules.KeyHeader); key != queue.NoKey {
@@ -180,7 +180,7 @@ func (t *target) load() bool {
 		return false
 	}
 	t.f.host.LockQueues()
-	found, err := queue.Preview{Of: t.queue}.Ready(t.next)
+	found, err := t.queue.PreviewReady(t.next)
 	t.f.host.UnlockQuiet()
 	t.next, t.f.err = 0, cmp.Or(t.f.err, err)
 	for _, m := range found {

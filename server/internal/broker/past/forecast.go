@@ -132,7 +132,7 @@ func (h History) roomOf(t Target) *room {
 	if t.Queue != nil {
 		h.Host.LockQueues()
 		defer h.Host.UnlockQuiet()
-		r.messages, r.bytes = t.Queue.Length()
+		r.messages, r.bytes = t.Queue.Limits().Length()
 	}
 	return r
 }

@@ -26,7 +26,7 @@ type expiry struct {
 // expire removes the oldest cold messages if they exceed a limit. It returns when the next ones may.
 func (s *stream) expire(ctx context.Context, rules *queue.Rules) (_ queue.TieringWait, err error) {
 	e := expiry{stream: s, maxAge: rules.MaxAge, now: s.tier.cfg.Now(), wait: queue.TieringWait{Excess: 1}}
-	s.locked(func() { e.part, e.excess = s.Stream.State().Cold, s.Excess() })
+	s.locked(func() { e.part, e.excess = s.queue.AsStream().State().Cold, s.Excess() })
 	if e.part.Last() == nil {
 		return e.wait, nil
 	}
@@ -39,14 +39,14 @@ func (s *stream) expire(ctx context.Context, rules *queue.Rules) (_ queue.Tierin
 		more, err = e.advance(ctx)
 	}
 	if e.first != e.part.First {
-		before, cause := s.queue.ColdMessages(), segment.RemovedExpired
+		before, cause := s.queue.AsStream().ColdMessages(), segment.RemovedExpired
 		if e.excess >= e.first.Bytes-e.part.First.Bytes {
 			cause = segment.RemovedMaxLength
 		}
 		if err := s.log(&cold.Part{First: e.first}); err != nil {
 			return queue.TieringWait{}, err
 		}
-		s.locked(func() { s.queue.CountColdRemoved(before, cause) })
+		s.locked(func() { s.queue.AsStream().CountColdRemoved(before, cause) })
 	}
 	if err != nil {
 		return queue.TieringWait{}, err

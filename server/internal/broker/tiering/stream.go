@@ -36,7 +36,7 @@ type stream struct {
 	tier  *Tier
 	host  *state.Host
 	queue *queue.Queue
-	queue.Tiering
+	*queue.Tiering
 
 	run   string // the folder of the run that this term may continue, or ""
 	lost  bool   // the target lacks a sound fragment of local messages, so uploads begin again with the first of those
@@ -52,7 +52,7 @@ type stream struct {
 
 // streamOf returns the state for a stream. The state lock is held.
 func (t *Tier) streamOf(h *state.Host, q *queue.Queue) *stream {
-	tiering := queue.Tiering{Stream: q.AsStream()}
+	tiering := q.AsStream().Tiering()
 	s, ok := (*tiering.Worker()).(*stream)
 	if !ok || s.tier != t {
 		finder := cold.Finder{Store: t.cfg.Pool, Names: streamNames}
@@ -150,7 +150,7 @@ func (s *stream) log(change *cold.Part) error { return s.note(&queue.StreamState
 
 // logDoubt logs whether the target may lack cold messages, unless the log says so already. A later term then goes on reporting a loss.
 func (s *stream) logDoubt(doubts bool) error {
-	logged := s.Stream.State()
+	logged := s.queue.AsStream().State()
 	if logged.DoubtsCold() == doubts {
 		return nil
 	}
@@ -176,7 +176,7 @@ func (s *stream) shed(ctx context.Context, keep int64) error {
 		if !s.damaged {
 			shed, ok = s.Surplus(keep)
 		}
-		from, part = s.LocalStart().Offset, s.Stream.State().Cold
+		from, part = s.LocalStart().Offset, s.queue.AsStream().State().Cold
 	})
 	if !ok {
 		return nil
@@ -200,7 +200,7 @@ func (s *stream) shed(ctx context.Context, keep int64) error {
 
 // checkDoubted keeps a loss among the problems until the cold messages that it may concern are back, or have expired.
 func (s *stream) checkDoubted(ctx context.Context) (err error) {
-	logged, pool := s.Stream.State(), s.tier.cfg.Pool
+	logged, pool := s.queue.AsStream().State(), s.tier.cfg.Pool
 	if !logged.DoubtsCold() {
 		return nil
 	} else if pool == nil {

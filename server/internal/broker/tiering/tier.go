@@ -13,7 +13,6 @@ import (
 	"github.com/millrace-mq/millrace/internal/cold"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/group"
-	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
 	"github.com/millrace-mq/millrace/server/internal/store"
 )
@@ -140,7 +139,7 @@ func (t *Tier) CheckDisk() {
 	for _, h := range t.cfg.Store.Hosts() {
 		for q := range h.QueuesInTurn {
 			if q.Stream {
-				queue.Tiering{Stream: q.AsStream()}.Reexamine()
+				q.AsStream().Tiering().Reexamine()
 				h.UnlockAndDispatch()
 				h.LockQueues()
 			}

@@ -361,7 +361,7 @@ func TestColdMessagesExpireByAgeWhileTheBrokerIsIdle(t *testing.T) {
 			s.Fatalf("the stream begins at offset %d, want up to 64", oldest)
 		}
 		pass(time.Hour)
-		coretest.Want(s, "cold messages in the end", s.Host().QueueNamed("s").ColdMessages(), 0)
+		coretest.Want(s, "cold messages in the end", s.Host().QueueNamed("s").AsStream().ColdMessages(), 0)
 	})
 }
 

@@ -47,7 +47,7 @@ func (s *stream) upload(ctx context.Context, least int64) error {
 	var pending int64
 	var part *cold.Part
 	s.locked(func() {
-		if from, pending, part = s.Uploaded(), s.Pending(), s.Stream.State().Cold; s.lost {
+		if from, pending, part = s.Uploaded(), s.Pending(), s.queue.AsStream().State().Cold; s.lost {
 			from, pending, least = s.LocalStart(), s.LocalBytes(), 1
 		}
 	})
@@ -199,7 +199,7 @@ func (s *stream) mayLeaveOut(lsn segment.LSN, err error) error {
 	switch {
 	case err == nil:
 		return nil
-	case lsn <= s.Stream.State().After: // retention has removed it meanwhile
+	case lsn <= s.queue.AsStream().State().After: // retention has removed it meanwhile
 		return errWaits
 	case errors.Is(err, wal.ErrUnreadable) || !errors.Is(err, segment.ErrCorrupt) && !errors.Is(err, wal.ErrGone) || t.cfg.AwaitsRepair(lsn):
 		return err

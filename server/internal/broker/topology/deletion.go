@@ -22,7 +22,7 @@ var errInUseAgain = errors.New("queue is in use again")
 // not count: a clean stop keeps what a crash keeps.
 func (h *Host) DeleteOrphans() {
 	for _, q := range h.TakeOrphans() {
-		h.DeleteIf(q, q.Unused)
+		h.DeleteIf(q, q.Usage().Unused)
 	}
 }
 
@@ -40,7 +40,7 @@ func (h *Host) TakeOrphans() []*queue.Queue {
 // messages are dead-lettered first.
 func (h *Host) DeleteUnused(queues []*queue.Queue) {
 	for _, q := range queues {
-		h.deleteIf(q, access.Author{}, q.Unused)
+		h.deleteIf(q, access.Author{}, q.Usage().Unused)
 	}
 }
 

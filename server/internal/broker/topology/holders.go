@@ -9,7 +9,7 @@ func (h *Host) hold(q *queue.Queue, holder *queue.Holder) error {
 	}
 	h.LockQueues()
 	defer h.UnlockAndDispatch()
-	if !q.Hold(holder) {
+	if !q.Usage().Hold(holder) {
 		return h.locked(q.Name)
 	}
 	return nil
@@ -23,5 +23,5 @@ func (h *Host) EndHold(q *queue.Queue, interrupted bool) {
 	}
 	h.LockQueues()
 	defer h.UnlockAndDispatch()
-	q.EndHold(h.of.cfg.Now())
+	q.Usage().EndHold(h.of.cfg.Now())
 }

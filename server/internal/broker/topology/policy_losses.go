@@ -61,7 +61,7 @@ func (h *Host) policyLossesLocked(changes ...*state.Change) (losses []PolicyLoss
 			h.pause()
 		}
 		h.LockQueues()
-		empty := q.Deleted() || q.Ready()+q.ColdMessages()+q.Waiting().Total() == 0
+		empty := q.Deleted() || q.Ready()+q.AsStream().ColdMessages()+q.Waiting().Total() == 0
 		h.UnlockQuiet()
 		if empty {
 			continue
@@ -73,7 +73,7 @@ func (h *Host) policyLossesLocked(changes ...*state.Change) (losses []PolicyLoss
 		}
 		h.LockQueues()
 		if !q.Deleted() {
-			l.Excess = q.ExcessUnder(&l.Rules, firstYounger[age], now)
+			l.Excess = q.Limits().ExcessUnder(&l.Rules, firstYounger[age], now)
 		}
 		h.UnlockQuiet()
 		if l.Limits || l.Expires {

@@ -94,7 +94,7 @@ func (c *Caller) EnsureQueue(d QueueDeclaration) (q *queue.Queue, created bool, 
 func (h *Host) InfoOf(q *queue.Queue) QueueInfo {
 	h.lockSettled(q)
 	defer h.UnlockQuiet()
-	return QueueInfo{Name: q.Name, Ready: q.Ready() + q.ColdMessages(), Consumers: q.Consumers()}
+	return QueueInfo{Name: q.Name, Ready: q.Ready() + q.AsStream().ColdMessages(), Consumers: q.Consumers()}
 }
 
 // lockSettled takes the state lock when the queue has given up all messages that it should: many may have expired at
@@ -167,7 +167,7 @@ func (c *Caller) redeclare(q *queue.Queue, d QueueDeclaration) error {
 	if d.AcceptsAny {
 		return nil
 	}
-	if q.Excludes(c.Owner) || !d.Passive && d.Exclusive != q.Exclusive {
+	if q.Usage().Excludes(c.Owner) || !d.Passive && d.Exclusive != q.Exclusive {
 		return h.locked(q.Name)
 	}
 	if d.Passive {
@@ -194,7 +194,7 @@ func (h *Host) checkEquivalent(q, d *queue.Declaration) error {
 func (h *Host) use(q *queue.Queue) {
 	h.LockQueues()
 	defer h.UnlockAndDispatch()
-	q.Use(h.of.cfg.Now())
+	q.Usage().Touch(h.of.cfg.Now())
 }
 
 // FindLocked finds a queue that the client may use. The caller holds the topology lock, at least for
@@ -204,7 +204,7 @@ func (c *Caller) FindLocked(name string) (*queue.Queue, error) {
 	if !ok {
 		return nil, c.Host.NoQueue(name)
 	}
-	if q.Excludes(c.Owner) {
+	if q.Usage().Excludes(c.Owner) {
 		return nil, c.Host.locked(name)
 	}
 	return q, nil
@@ -212,7 +212,7 @@ func (c *Caller) FindLocked(name string) (*queue.Queue, error) {
 
 // checkExclusive refuses another connection's exclusive queue; a missing queue is not its business.
 func (c *Caller) checkExclusive(name string) error {
-	if q, ok := c.Host.Topology.Router.Queue(name); ok && q.Excludes(c.Owner) {
+	if q, ok := c.Host.Topology.Router.Queue(name); ok && q.Usage().Excludes(c.Owner) {
 		return c.Host.locked(name)
 	}
 	return nil
@@ -318,13 +318,13 @@ func (c *Caller) DeleteQueue(name string, ifUnused, ifEmpty bool) (int, error) {
 		lsn, err = h.commitIf(func() error {
 			h.LockQueues()
 			defer h.UnlockQuiet()
-			n = q.Ready() + q.ColdMessages() + q.Waiting().Total()
+			n = q.Ready() + q.AsStream().ColdMessages() + q.Waiting().Total()
 			switch {
 			case ifUnused && q.Consumers() > 0:
 				return h.queueInUse(name)
 			case ifEmpty && n > 0:
 				return refusal.Errorf(refusal.Precondition, "queue '%s' in vhost '%s' not empty", name, h.Name)
-			case ifEmpty && q.Promised() > 0:
+			case ifEmpty && q.Limits().Promised() > 0:
 				return refusal.Errorf(refusal.Precondition, "queue '%s' in vhost '%s' not empty: open transactions hold messages for it", name, h.Name)
 			case q.NeedsEvacuation():
 				return errNeedsEvacuation

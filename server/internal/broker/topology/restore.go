@@ -102,7 +102,7 @@ func (h *Host) fits(q *queue.Queue, m *state.Messages, leaving []segment.Range) 
 	}
 	h.LockQueues()
 	defer h.UnlockQuiet()
-	return messages == 0 || q.Deleted() || q.Fits(messages, bytes, leaving)
+	return messages == 0 || q.Deleted() || q.Limits().Fits(messages, bytes, leaving)
 }
 
 // admits refuses messages that a queue cannot take.
@@ -112,7 +112,7 @@ func (h *Host) admits(q *queue.Queue, m *state.Messages) error {
 	switch {
 	case q.Deleted():
 		return h.NoQueue(q.Name)
-	case m.Count > 0 && !q.Admits(queue.Load{Messages: m.Count, Bytes: m.Bytes}):
+	case m.Count > 0 && !q.Limits().Admits(queue.Load{Messages: m.Count, Bytes: m.Bytes}):
 		return refusal.Errorf(refusal.Precondition, "queue '%s' in vhost '%s' has no room for %s (%d bytes), and rejects "+
 			"messages over its limits; raise the limits first", q.Name, h.Name, units.Count(m.Count, "more message"), m.Bytes)
 	}

@@ -224,7 +224,7 @@ func (c *Caller) Unsubscribe(q *queue.Queue, subscribers Subscribers) error {
 	}
 	h.Topology.Unlock()
 	if errors.Is(err, errNeedsEvacuation) {
-		lsn, err = c.awaitEvacuation(q, func() bool { return q.Unused() && !subscribers.Joined(q) })
+		lsn, err = c.awaitEvacuation(q, func() bool { return q.Usage().Unused() && !subscribers.Joined(q) })
 	}
 	if err != nil {
 		return err

@@ -78,13 +78,13 @@ func (t Tracking) check(o access.Operation) error {
 }
 
 // edit calls change with the state lock held, and returns when its changes are safe.
-func (t Tracking) edit(change func(queue.PositionEditor) error) (err error) {
+func (t Tracking) edit(change func(*queue.Stream) error) (err error) {
 	h := t.Caller.Host
 	h.LockQueues()
 	if t.Stream.Deleted() {
 		err = h.NoQueue(t.Stream.Name)
 	} else {
-		err = change(queue.PositionEditor{Stream: t.Stream.AsStream()})
+		err = change(t.Stream.AsStream())
 	}
 	h.UnlockAndDispatch()
 	if err != nil {
@@ -114,13 +114,14 @@ func (t Tracking) SetOffset(p queue.Position) error {
 	} else if err := cmp.Or(t.Caller.Host.Memory.CheckStoredOffset(t.Stream, p.Name), t.Extend()); err != nil {
 		return err
 	}
-	err := t.edit(func(e queue.PositionEditor) error {
+	err := t.edit(func(stream *queue.Stream) error {
 		switch {
-		case p.Next() > e.End():
-			return refusal.Errorf(refusal.Precondition, "offset %d is beyond the end of stream '%s', whose next message gets offset %d", p.Offset, t.Stream.Name, e.End())
-		case e.InUse(p):
+		case p.Next() > stream.End():
+			return refusal.Errorf(refusal.Precondition, "offset %d is beyond the end of stream '%s', whose next message gets offset %d",
+				p.Offset, t.Stream.Name, stream.End())
+		case stream.PositionInUse(p):
 			return refusal.Errorf(refusal.Precondition, "consumer '%s' is subscribed, and would overwrite its offset; stop it first", p.Name)
-		case !e.Set(p):
+		case !stream.SetPosition(p):
 			return refusal.AtLimit(refusal.Precondition, "stream '%s' has the maximum of %d stored offsets; delete some first", t.Stream.Name, queue.MaxStoredOffsets)
 		}
 		return nil
@@ -154,10 +155,10 @@ func (t Tracking) DeleteOffsets(s OffsetSelection, dryRun bool) (result DeletedO
 	logged, bulk := t.logged(), t.Caller.BeginBulkDeletion(fmt.Sprintln("offsets", t.Stream.ID, s), dryRun)
 	all := slices.DeleteFunc(logged.Positions(), func(p queue.Position) bool { return !s.matches(p, logged.Oldest()) || !bulk.Includes(p.Name) })
 	matches := len(all)
-	if err := t.edit(func(e queue.PositionEditor) error {
-		all = slices.DeleteFunc(all, e.InUse)
+	if err := t.edit(func(stream *queue.Stream) error {
+		all = slices.DeleteFunc(all, stream.PositionInUse)
 		for i := 0; i < len(all) && !dryRun; i++ {
-			e.Delete(all[i])
+			stream.DeletePosition(all[i])
 		}
 		return nil
 	}); err != nil {

@@ -31,7 +31,7 @@ func (s *Session) declareQueue(m *amqp010.QueueDeclare) error {
 	case q == nil && !m.Exclusive:
 		_, _, err = s.conn.Caller.RedeclareRemote(d, err)
 	case q == nil || !m.Exclusive:
-	case q.Holder() == s.holder:
+	case q.Usage().Holder() == s.holder:
 		s.remember(q)
 		s.watchLocal(q)
 	case err == nil:
@@ -105,7 +105,7 @@ func (s *Session) queryQueue(m *amqp010.QueueQuery) *amqp010.QueueQueryResult {
 	info := s.vhost.InfoOf(q)
 	alternate := s.vhost.QueueRules(q).DeadLetterExchange
 	return &amqp010.QueueQueryResult{
-		Queue: q.Name, AlternateExchange: alternate, Durable: q.Durable, Exclusive: q.ExclusiveTo() != nil,
+		Queue: q.Name, AlternateExchange: alternate, Durable: q.Durable, Exclusive: q.Usage().ExclusiveTo() != nil,
 		AutoDelete: q.AutoDelete || deletesLater(q.Arguments), Arguments: message.ArgumentsIn010(q.Arguments),
 		MessageCount: uint32(min(int64(info.Ready), math.MaxUint32)), SubscriberCount: uint32(info.Consumers),
 	}

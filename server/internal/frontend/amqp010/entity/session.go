@@ -104,7 +104,7 @@ func (s *Session) useQueue(name string, o access.Operation) (*queue.Queue, error
 	if q == nil {
 		return nil, s.vhost.NoQueue(name)
 	}
-	if h := q.Holder(); h != nil && h != s.holder || q.Excludes(s.conn.Owner) {
+	if h := q.Usage().Holder(); h != nil && h != s.holder || q.Usage().Excludes(s.conn.Owner) {
 		return nil, amqp010.Errorf(amqp010.ResourceLocked, "queue '%s' in vhost '%s' is exclusive to another session", name, s.vhost.Name)
 	}
 	return q, nil

@@ -16,13 +16,12 @@ type Parts struct {
 	ColdSince                   int64 // no cold message is older, in ms
 }
 
-// Parts returns nil unless a queue is a stream with local-bytes or a cold part. The state lock is held.
-func (q *Queue) Parts() *Parts {
-	t := Tiering{q.stream}
-	if q.stream == nil || !t.inUse() {
+// Parts returns nil unless the stream has local-bytes or a cold part. s may be nil. The state lock is held.
+func (s *Stream) Parts() *Parts {
+	if s == nil || !s.tiering.inUse() {
 		return nil
 	}
-	state := q.stream.State()
+	q, t, state := s.q, &s.tiering, s.State()
 	p := &Parts{LocalMessages: q.Ready(), LocalBytes: t.LocalBytes(), First: state.Oldest(), FirstLocal: state.First}
 	if messages, bytes := state.Cold.Size(); messages > 0 {
 		p.ColdMessages, p.ColdBytes, p.ColdSince = int(messages), bytes, state.Cold.First.Time
@@ -44,11 +43,20 @@ func (p *Parts) Cold() (messages int, bytes int64) {
 // BeginsCold reports whether the stream's oldest message has left the disks. p may be nil.
 func (p *Parts) BeginsCold() bool { return p != nil && p.ColdMessages > 0 }
 
-// CountColdRemoved counts the cold messages that retention has removed since the stream had a number of them. The state lock is held.
-func (q *Queue) CountColdRemoved(before int, cause segment.RemovalCause) {
-	if n := before - q.ColdMessages(); n > 0 {
-		q.stats.changing()
-		q.stats.countRemoved(n, cause)
+// ColdMessages returns the number of messages that only the bucket has. s may be nil.
+func (s *Stream) ColdMessages() int {
+	if s == nil {
+		return 0
+	}
+	messages, _ := s.State().Cold.Size()
+	return int(messages)
+}
+
+// CountColdRemoved counts the cold messages that retention has removed, given their number before. The state lock is held.
+func (s *Stream) CountColdRemoved(before int, cause segment.RemovalCause) {
+	if n := before - s.ColdMessages(); n > 0 {
+		s.q.stats.changing()
+		s.q.stats.countRemoved(n, cause)
 	}
 }
 

@@ -34,15 +34,15 @@ func (r *Rules) AgeLimit(stream bool) int64 {
 
 // ExcessUnder returns what a queue would lose under other rules. firstYounger is the first record of the log within their AgeLimit,
 // and now is in ms. The caller must hold the state lock.
-func (q *Queue) ExcessUnder(next *Rules, firstYounger segment.LSN, now int64) Excess {
-	e := q.localExcessUnder(next, firstYounger)
-	parts := q.Parts()
-	if e.Messages += q.ColdMessages(); !parts.BeginsCold() || !e.Limits {
+func (ls *Limits) ExcessUnder(next *Rules, firstYounger segment.LSN, now int64) Excess {
+	e := ls.localExcessUnder(next, firstYounger)
+	parts := ls.q.stream.Parts()
+	if e.Messages += ls.q.stream.ColdMessages(); !parts.BeginsCold() || !e.Limits {
 		return e
 	}
 	var expired, most, dropped int
 	if next.MaxAge > 0 {
-		expired, most = coldOlderThan(q.stream.State().Cold, now-next.MaxAge)
+		expired, most = coldOlderThan(ls.q.stream.State().Cold, now-next.MaxAge)
 	}
 	if over := parts.ColdBytes + parts.LocalBytes - next.MaxBytes; next.MaxBytes >= 0 && over > 0 {
 		dropped = int(math.Ceil(min(float64(over)/float64(parts.ColdBytes), 1) * float64(parts.ColdMessages)))
@@ -55,14 +55,15 @@ func (q *Queue) ExcessUnder(next *Rules, firstYounger segment.LSN, now int64) Ex
 	return e
 }
 
-// localExcessUnder is ExcessUnder for the messages on the disks.
-func (q *Queue) localExcessUnder(next *Rules, firstYounger segment.LSN) (e Excess) {
+// localExcessUnder is ExcessUnder for the messages on local disks.
+func (ls *Limits) localExcessUnder(next *Rules, firstYounger segment.LSN) (e Excess) {
+	q := ls.q
 	now := q.rules
 	ages := isLower(next.AgeLimit(q.Stream), now.AgeLimit(q.Stream))
 	shortens := next.limited() && (now.Rejects || !q.Stream && isLower(next.MaxLength, now.MaxLength) || isLower(next.MaxBytes, now.MaxBytes))
 	e.Limits = ages || shortens
 	e.Expires = next.Expires > 0 && (now.Expires == 0 || next.Expires < now.Expires) && q.Consumers() == 0
-	messages, bytes := q.Length()
+	messages, bytes := ls.Length()
 	if e.Messages = messages + q.stream.bundled(); messages == 0 || !e.Limits {
 		return e
 	}

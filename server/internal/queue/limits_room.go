@@ -18,7 +18,7 @@ func One(size int) Load { return Load{1, int64(size)} }
 // Plus returns the sum of two loads.
 func (l Load) Plus(more Load) Load { return Load{l.Messages + more.Messages, l.Bytes + more.Bytes} }
 
-// after returns what is left when n of the messages have gone, taking them for equally large.
+// after returns what is left when n of the messages have gone, assuming that all have the same size.
 func (l Load) after(n int) Load {
 	if n >= l.Messages {
 		return Load{}
@@ -50,9 +50,10 @@ type Arrival struct {
 }
 
 // Room returns the queue's room.
-func (q *Queue) Room() Room {
+func (ls *Limits) Room() Room {
+	q := ls.q
 	r := Room{rules: q.rules, promised: q.agenda.promised[q]}
-	r.staying.Messages, r.staying.Bytes = q.Length()
+	r.staying.Messages, r.staying.Bytes = ls.Length()
 	if q.paused.Load() || q.seeking != NotSeeking || q.Err() != nil {
 		return r
 	}
@@ -164,10 +165,42 @@ func (r *Room) FitsLater(more Load) bool {
 
 // pressed reports whether the queue may lose a new message, or hold more than its limits allow, unless a consumer takes one now. A full
 // outlet is then no reason to skip a consumer that keeps up: the outlet's bound is the broker's, not the consumer's.
-func (q *Queue) pressed() bool {
-	if q.arrived == 0 {
+func (ls *Limits) pressed() bool {
+	if ls.arrived == 0 {
 		return false
 	}
-	at, expires := q.lanes.nextDeadline()
-	return expires && at <= q.agenda.dispatched+graceTime || q.beyondLimits()
+	at, expires := ls.q.lanes.nextDeadline()
+	return expires && at <= ls.q.agenda.dispatched+graceTime || ls.exceeded()
+}
+
+// noteArrival counts a new message that has a deadline or is under a limit.
+func (ls *Limits) noteArrival() { ls.arrived++ }
+
+// noteDelivery counts a delivery, and reports whether a new message was waiting for one.
+func (ls *Limits) noteDelivery() bool {
+	if ls.arrived == 0 {
+		return false
+	}
+	ls.arrived--
+	return true
+}
+
+// noteAllOffered is called when the consumers have been offered all new messages.
+func (ls *Limits) noteAllOffered() { ls.arrived = 0 }
+
+// Deliver gives a message to a consumer, and reports whether one could take it.
+func (r *Room) Deliver(a Arrival) bool {
+	places := r.taker(a)
+	if places != nil {
+		*places--
+	}
+	return places != nil
+}
+
+// Grow changes the load that counts towards the length limits. It may be negative.
+func (r *Room) Grow(by Load) { r.staying = r.staying.Plus(by) }
+
+// Overflows reports whether the queue would drop a message.
+func (r *Room) Overflows() bool {
+	return !r.rules.Rejects && !r.rules.Allows(r.staying.Messages, r.staying.Bytes)
 }
