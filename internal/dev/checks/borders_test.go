@@ -80,6 +80,9 @@ var centralTypes = []struct {
 	{"server/internal/state", "Host", map[string]string{
 		"Branches": "branch", "ClientKeys": "client_state", "IndexMemory": "index_memory", "Successors": "successors", "Windows": "windows",
 	}},
+	{"server/internal/store", "Store", map[string]string{
+		"Backups": "backup", "Disk": "disk", "HistoryFloor": "floor", "IndexFolder": "index_folder", "indexRebuild": "rebuild", "queueScanner": "scan_queues",
+	}},
 	{"wal", "Log", map[string]string{
 		"direct": "direct", "pageReleaser": "page_releaser", "sealer": "seal", "snapshots": "snapshots", "sparePool": "spares", "syncer": "sync", "tail": "tail",
 	}},

@@ -34,7 +34,7 @@
 //	the scrubber, building filters  wal/disk_image.go        a job; both also pause by themselves
 //	writing filters                 wal/lookup          a job
 //	checkpoints, Pebble's tables    index/disk.go            a job for each file, which keeps up; Pebble reads as fast as it writes
-//	an index rebuild                store/replay_lost.go     a job that keeps up; its reads are limited like a client's
+//	an index rebuild                store/rebuild_replay.go  a job that keeps up; its reads are limited like a client's
 //	a backup to a folder            wal/copy.go              a job on each disk, for the files that cannot be linked
 //	a backup as a stream            role/backup/stream.go    a job on the sending node, and one on a receiving node
 //	a continuous backup's base      offsite/upload.go        a job

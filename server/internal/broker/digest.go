@@ -22,7 +22,7 @@ func (b *Broker) Digest() (state.Digest, error) {
 	for range attempts {
 		d, err := b.state.Digest()
 		if err != nil {
-			b.store.MarkIndexDamaged(err)
+			b.store.IndexFolder.MarkDamaged(err)
 			return state.Digest{}, err
 		}
 		last, err := b.store.AwaitSettlements()

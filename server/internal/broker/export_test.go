@@ -87,7 +87,7 @@ const (
 
 // Gather finds out what of the whole log is needed.
 func (b *Broker) Gather() error {
-	_, err := b.store.FindLive(b.log.First(), b.log.Last())
+	_, err := b.store.Compactor.FindLive(b.log.First(), b.log.Last())
 	return err
 }
 

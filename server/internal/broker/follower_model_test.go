@@ -226,7 +226,7 @@ func (m *mixedLoad) run() {
 	)
 	for i := 1; i <= 400; i++ {
 		m.replica.catchUp()
-		m.Broker.Internals().Store.SetUploaded(m.replica.Applied())
+		m.Broker.Internals().Store.Floor.SetUploaded(m.replica.Applied())
 		switch {
 		case i%130 == 0:
 			m.restartLeader()

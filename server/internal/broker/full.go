@@ -24,11 +24,11 @@ func (b *Broker) watchAlarms() {
 	written := int64(0)
 	b.alarms.Run(b.stop, func() bool {
 		b.alarms.WorkOff()
-		b.store.Reread()
+		b.store.IndexFolder.Reread()
 		b.clock.checkSystemTime()
 		b.reportDiskSpace() // at every check, because no other node may have been ready before
 		if b.alarms.Active()&alarm.Disk != 0 {
-			b.store.DiskIsLow()
+			b.store.Floor.DiskIsLow()
 		}
 		b.store.Compactor.CheckPressure()
 		b.Tier.CheckDisk()

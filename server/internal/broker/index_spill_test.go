@@ -87,7 +87,7 @@ func TestCrashForgetsWhatAReplayHasSpilled(t *testing.T) {
 		})
 		coretest.Want(t, "marked", groupdir.Has(f.Config.Data, index.RebuildMarker("index")), true)
 		backup := filepath.Join(t.TempDir(), "backup")
-		_, err := f.Broker.Internals().Store.Backup(t.Context(), backup)
+		_, err := f.Broker.Internals().Store.Backups.Write(t.Context(), backup)
 		f.Succeeds(err)
 		coretest.Want(t, "index in a backup", groupdir.Has(backup, "index"), false)
 

@@ -287,7 +287,7 @@ func TestIndexFoundDamagedAtTheEndIsRebuiltAtTheNextStart(t *testing.T) {
 	c.SendConfirmed(c.Durable("q"), "a", "b")
 	c.Disconnect()
 	f.Broker.Stop()
-	f.Broker.Internals().Store.MarkIndexDamaged(fmt.Errorf("key 71: %w", index.ErrCorrupt))
+	f.Broker.Internals().Store.IndexFolder.MarkDamaged(fmt.Errorf("key 71: %w", index.ErrCorrupt))
 	f.Restart()
 	if r := f.Broker.Recovery(); !r.Rebuilt || r.Messages != 2 {
 		t.Errorf("recovery %+v", r)

@@ -38,7 +38,7 @@ func Compact(ctx context.Context, cfg Config) (done Compacted, err error) {
 		return done, err
 	}
 	if err = b.compact(ctx); ctx.Err() == nil {
-		err = errors.Join(err, b.store.Scour(ctx))
+		err = errors.Join(err, b.store.Erasures.Scour(ctx))
 	}
 	stats := b.CompactionStats()
 	done.Records, done.Survivors = stats.Records, stats.Survivors

@@ -81,26 +81,26 @@ func (b *Broker) AwaitAllSafe() error { return b.AwaitSafe(b.log.Last()) }
 // Checkpointed returns the last record that the latest checkpoint covers.
 func (b *Broker) Checkpointed() segment.LSN { return b.state.Index.Mark() }
 
-// CompactionStats calls [store.Store.CompactionStats].
-func (b *Broker) CompactionStats() store.CompactionStats { return b.store.CompactionStats() }
+// CompactionStats calls [store.Compactor.Stats].
+func (b *Broker) CompactionStats() store.CompactionStats { return b.store.Compactor.Stats() }
 
 // HistoryReach says how far back the log reaches.
-func (b *Broker) HistoryReach() *store.HistoryReach { return store.NewHistoryReach(b.store) }
+func (b *Broker) HistoryReach() *store.HistoryReach { return b.store.Floor.Reach() }
 
 // DiskUse says what takes the space of the log.
-func (b *Broker) DiskUse() store.DiskUse { return store.NewDiskUse(b.store) }
+func (b *Broker) DiskUse() store.DiskUse { return b.store.DiskUse() }
 
-// Backup calls [store.Store.Backup].
+// Backup calls [store.Backups.Write].
 func (b *Broker) Backup(ctx context.Context, to string) (store.Backup, error) {
-	return b.store.Backup(ctx, to)
+	return b.store.Backups.Write(ctx, to)
 }
 
-// CopyIndex calls [store.Store.CopyIndex] after a checkpoint, so that the copy has what the queues hold now.
+// CopyIndex calls [store.Backups.CopyIndex] after a checkpoint, so that the copy has what the queues hold now.
 func (b *Broker) CopyIndex(name string) error {
 	if err := b.store.Checkpoints.WriteNow(); err != nil {
 		return err
 	}
-	return b.store.CopyIndex(name)
+	return b.store.Backups.CopyIndex(name)
 }
 
 // SerialTimes holds the time spent in the broker's serial sections. The times of the append lock are in [wal.Stats].
@@ -115,5 +115,5 @@ func (b *Broker) SerialTimes() SerialTimes {
 // Filling calls [store.Store.Filling].
 func (b *Broker) Filling(period time.Duration) store.Filling { return b.store.Filling(period) }
 
-// RoomForPublishers calls [store.Store.RoomForPublishers].
-func (b *Broker) RoomForPublishers() int64 { return b.store.RoomForPublishers() }
+// RoomForPublishers calls [store.Disk.RoomForPublishers].
+func (b *Broker) RoomForPublishers() int64 { return b.store.Disk.RoomForPublishers() }

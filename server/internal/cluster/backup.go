@@ -81,7 +81,7 @@ func (o *opening) awaitUsers() {
 	users.Wait()
 }
 
-// CopyIndex calls [store.Store.CopyIndex] on a follower.
+// CopyIndex calls [store.Backups.CopyIndex] on a follower.
 func (n *Node) CopyIndex(name string) error {
 	err := errNotOpen
 	n.useFollower(func(f *follower.Follower) { err = f.CopyIndex(name) })

@@ -80,7 +80,7 @@ type Leader interface {
 	Drain(ctx context.Context)
 	// Close closes the clients' connections and the data folder. The term has ended, so it appends nothing and writes no checkpoint.
 	Close() error
-	// Backup is [store.Store.Backup].
+	// Backup is [store.Backups.Write].
 	Backup(ctx context.Context, to string) (store.Backup, error)
 	// Now returns the broker's time in milliseconds since 1970.
 	Now() int64

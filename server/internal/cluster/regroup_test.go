@@ -169,7 +169,7 @@ func TestNoMemberRegroupsWhatTheBackupLacks(t *testing.T) {
 		sendInterleaved(leader, 4)
 		wantNothingRegrouped(s, "before the upload")
 		b := leader.Serving()
-		b.Internals().Store.SetUploaded(b.Log().Last())
+		b.Internals().Store.Floor.SetUploaded(b.Log().Last())
 		simtest.Pass(time.Minute)
 		wantSameRegrouped(s, 4)
 	})

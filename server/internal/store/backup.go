@@ -15,6 +15,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/chans"
 	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/state"
 	"github.com/millrace-mq/millrace/wal"
 )
 
@@ -54,38 +55,50 @@ type notStarted struct{ error }
 func (e notStarted) Unwrap() error        { return e.error }
 func (e notStarted) Is(target error) bool { return target == ErrNoBackup }
 
-// Backup copies the data folder to a folder that is empty or missing. The copy holds everything confirmed before the call. Clients are
+// Backups makes copies of an open data folder.
+type Backups struct {
+	cfg              *Config
+	state            *state.State
+	log              *wal.Log
+	index            *IndexFolder
+	checkpointNow    func() error
+	findMissingFiles func()
+
+	turn chan struct{} // capacity 1; allows one Write at a time
+}
+
+// Write copies the data folder to a folder that is empty or missing. The copy holds everything confirmed before the call. Clients are
 // served meanwhile; only retirement, compaction and other backups wait. If it fails or ctx ends, the copy is removed.
 //
 // The order of the steps makes the copy consistent. The log is held first, so that no file that the copied index needs is removed. The
 // index is copied next. Its last checkpoint covers only synced records, so the later copy of the log has them all. A start replays newer
 // records, as after a crash.
-func (s *Store) Backup(ctx context.Context, to string) (Backup, error) {
-	ctx, cancel := chans.Until(ctx, s.cfg.Stop)
+func (b *Backups) Write(ctx context.Context, to string) (Backup, error) {
+	ctx, cancel := chans.Until(ctx, b.cfg.Stop)
 	defer cancel()
 	select {
-	case s.backup <- struct{}{}:
-		defer func() { <-s.backup }()
+	case b.turn <- struct{}{}:
+		defer func() { <-b.turn }()
 	case <-ctx.Done():
 		return Backup{}, ctx.Err()
 	}
-	ix := s.Index
-	if s.indexDamaged.Load() || s.Checkpoints.spilled.Load() {
+	ix := b.state.Index
+	if b.index.isDamaged() || b.index.isSpilled() {
 		ix = nil
 	}
-	s.cfg.Journal.Await(journalTimeout) // so that fewer messages are redelivered from the copy
-	done, err := backup(ctx, s.cfg.Data, s.Log, ix, to)
+	b.cfg.Journal.Await(journalTimeout) // so that fewer messages are redelivered from the copy
+	done, err := backup(ctx, b.cfg.Data, b.log, ix, to)
 	if err != nil {
-		s.Scrubber.findMissing()
+		b.findMissingFiles()
 	}
-	done.ColdBytes = s.ColdBytes()
+	done.ColdBytes = b.ColdBytes()
 	if err == nil && filepath.Base(filepath.Dir(to)) != groupdir.Outgoing {
-		s.cfg.Logger.Info("backup complete", "in", to, "first", uint64(done.First), "last", uint64(done.Last), "duration", time.Since(done.Time))
+		b.cfg.Logger.Info("backup complete", "in", to, "first", uint64(done.First), "last", uint64(done.Last), "duration", time.Since(done.Time))
 	}
 	return done, err
 }
 
-// BackupFolder is like Backup for a data folder that no broker has open. It leaves the folder unchanged and omits a damaged index.
+// BackupFolder is like [Backups.Write] for a data folder that no broker has open. It leaves the folder unchanged and omits a damaged index.
 func BackupFolder(ctx context.Context, data, to string, logger *slog.Logger) (done Backup, err error) {
 	if _, err := os.Stat(filepath.Join(data, "log")); err != nil {
 		return Backup{}, notStarted{err}
@@ -211,23 +224,23 @@ func checkRoom(log, dir string) error {
 
 // CopyIndex copies the index's last checkpoint to a new folder of this name in the data folder. The caller removes it later. Only the next
 // checkpoint waits, while the hard links are made.
-func (s *Store) CopyIndex(name string) error {
+func (b *Backups) CopyIndex(name string) error {
 	if name != filepath.Base(name) || name == "." || name == ".." {
 		return notStarted{fmt.Errorf("%q is not a folder name", name)}
 	}
-	if s.indexDamaged.Load() {
+	if b.index.isDamaged() {
 		return notStarted{errors.New("the index is damaged; the next start rebuilds it")}
 	}
-	if s.Checkpoints.spilled.Load() {
-		if err := s.Checkpoints.WriteNow(); err != nil {
+	if b.index.isSpilled() {
+		if err := b.checkpointNow(); err != nil {
 			return err
 		}
 	}
-	to := filepath.Join(s.cfg.Data, name)
+	to := filepath.Join(b.cfg.Data, name)
 	if _, err := os.Lstat(to); err == nil {
 		return notStarted{fmt.Errorf("%s already exists", to)}
 	}
-	if _, err := s.Index.CopyTo(to); err != nil {
+	if _, err := b.state.Index.CopyTo(to); err != nil {
 		return errors.Join(err, os.RemoveAll(to))
 	}
 	return nil

@@ -6,8 +6,8 @@ import (
 )
 
 // ColdBytes returns the size of the streams' messages that only the target of the continuous backup has.
-func (s *Store) ColdBytes() (total int64) {
-	for _, h := range s.Hosts() {
+func (b *Backups) ColdBytes() (total int64) {
+	for _, h := range b.state.Hosts() {
 		for q := range h.QueuesInTurn {
 			if q.Stream {
 				_, bytes := q.AsStream().State().Cold.Size()

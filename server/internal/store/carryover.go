@@ -72,7 +72,7 @@ func (s *Store) takeCarryover() bool {
 // be closed.
 func (s *Store) leaveCarryover(f *followed) bool {
 	carrier, ok := s.cfg.Term.Cluster().(Carrier)
-	if !ok || s.Log == nil || s.Index == nil || s.indexDamaged.Load() {
+	if !ok || s.Log == nil || s.Index == nil || s.IndexFolder.isDamaged() {
 		return false
 	}
 	if _, err := os.Stat(index.RebuildMarker(s.cfg.indexDir())); !errors.Is(err, fs.ErrNotExist) { // a rebuild is unfinished

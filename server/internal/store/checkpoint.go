@@ -36,8 +36,7 @@ type Checkpointer struct {
 	pause   time.Duration // delay before the next attempt; 0 unless the last one failed
 	rebuild indexRebuild
 
-	last    atomic.Uint64 // the mark of the last checkpoint
-	spilled atomic.Bool   // a replay has written to the index since then: see spill.go
+	last atomic.Uint64 // the mark of the last checkpoint
 }
 
 // A failed checkpoint is retried with exponential backoff.
@@ -50,7 +49,10 @@ const (
 const journalTimeout = time.Second
 
 func newCheckpointer(s *Store) *Checkpointer {
-	return &Checkpointer{store: s, kick: make(chan struct{}, 1), asked: make(chan chan bool), streams: make(map[segment.QueueID]*queue.StreamState)}
+	return &Checkpointer{
+		store: s, kick: make(chan struct{}, 1), asked: make(chan chan bool), streams: make(map[segment.QueueID]*queue.StreamState),
+		rebuild: indexRebuild{cfg: &s.cfg, state: s.State, index: s.IndexFolder},
+	}
 }
 
 func (c *Checkpointer) Run(stop <-chan struct{}) {
@@ -117,15 +119,21 @@ func (c *Checkpointer) Notice() {
 	}
 }
 
+// want asks for a checkpoint without waiting for it.
+func (c *Checkpointer) want() {
+	c.store.CheckpointWanted.Store(true)
+	c.Notice()
+}
+
 // hasWork reports whether a checkpoint may become due.
 func (c *Checkpointer) hasWork() bool {
 	s := c.store
-	return uint64(s.Log.Last()) != c.last.Load() || s.indexDamaged.Load() || s.Index.Damage() != nil || c.mayFreeSpace() || s.Timeline.Backlog()
+	return uint64(s.Log.Last()) != c.last.Load() || s.IndexFolder.isDamaged() || s.Index.Damage() != nil || c.mayFreeSpace() || s.Timeline.Backlog()
 }
 
 // mayFreeSpace reports whether a checkpoint is needed for a low disk, even if the log has not grown.
 func (c *Checkpointer) mayFreeSpace() bool {
-	return c.store.cfg.Journal.Blocked() || c.store.freeDue.Load()
+	return c.store.cfg.Journal.Blocked() || c.store.Floor.isFreeDue()
 }
 
 // due reports whether to write a checkpoint, given the time since the last one and the bytes appended since.
@@ -134,8 +142,8 @@ func (c *Checkpointer) due(since time.Duration, volume int64) bool {
 	if c.pause > 0 {
 		return since >= c.pause
 	}
-	s.MarkIndexDamaged(s.Index.Damage())
-	if s.indexDamaged.Load() {
+	s.IndexFolder.MarkDamaged(s.Index.Damage())
+	if s.IndexFolder.isDamaged() {
 		return true
 	}
 	wanted := s.CheckpointWanted.Swap(false)
@@ -146,15 +154,15 @@ func (c *Checkpointer) due(since time.Duration, volume int64) bool {
 // try writes a checkpoint. It logs the first of a series of failures, and the recovery.
 func (c *Checkpointer) try() bool {
 	s := c.store
-	err := c.rebuildIndex()
+	err := c.rebuild.run(c.forgetStored, c.Write)
 	if err == nil {
 		err = c.Write()
 	}
-	if err != nil && s.handingOver() {
+	if err != nil && s.cfg.handingOver() {
 		return false
 	}
 	if err != nil {
-		s.MarkIndexDamaged(err)
+		s.IndexFolder.MarkDamaged(err)
 		if c.pause == 0 {
 			s.cfg.Logger.Error("checkpoint failed; it will be retried. Until then the log grows, and a restart takes longer", "error", err)
 		}
@@ -165,7 +173,7 @@ func (c *Checkpointer) try() bool {
 		s.cfg.Logger.Info("checkpoints have resumed")
 	}
 	c.pause = 0
-	c.finishRebuild()
+	c.rebuild.finish()
 	return true
 }
 
@@ -177,12 +185,12 @@ func (c *Checkpointer) Write() error {
 	if err := s.Index.Resume(); err != nil {
 		return err
 	}
-	unlogged, _ := s.raiseFloor() // before the mark, so that its record does not call for another checkpoint
+	unlogged, _ := s.Floor.raise() // before the mark, so that its record does not call for another checkpoint
 	ck := s.Index.Checkpoint()
 	mark := c.copyTopology(ck)
 
 	dropped := s.TakeDropped()
-	needed := s.scanQueues(mark+1, func(h *state.Host, q *queue.Queue) { c.copyQueue(ck, h, q) })
+	needed := s.queues.each(mark+1, func(h *state.Host, q *queue.Queue) { c.copyQueue(ck, h, q) })
 	for _, id := range dropped {
 		ck.DropQueue(id)
 		c.dropStream(ck, id)
@@ -192,10 +200,10 @@ func (c *Checkpointer) Write() error {
 		ck.PutObject(repeatsKey, repeats)
 	}
 
-	s.Timeline.Checkpoint(ck, dropped, s.stopping())
+	s.Timeline.Checkpoint(ck, dropped, s.cfg.stopping())
 	s.Arrivals.Save(ck, mark)
 
-	before := s.protected(unlogged)
+	before := s.Floor.protected(unlogged)
 	if err := c.awaitLog(); err != nil {
 		ck.Abandon() // a follower's state lives on in the leader that takes its place
 		return err
@@ -205,13 +213,13 @@ func (c *Checkpointer) Write() error {
 	}
 	s.Timeline.Committed()
 	s.Arrivals.Committed()
-	if err := c.unmarkSpilled(); err != nil {
+	if err := s.IndexFolder.unmarkSpilled(); err != nil {
 		return err
 	}
 	c.last.Store(uint64(mark))
 	// The holds for what the scan missed are applied only now. A floor that the compactor has logged meanwhile may not be synced.
-	after := s.protected(unlogged)
-	all := slices.Concat(s.promisedClaims(&before), s.allClaims(&after), []claims.Claim{claims.From(claims.Queue, needed)})
+	after := s.Floor.protected(unlogged)
+	all := slices.Concat(s.Floor.promisedClaims(&before), s.Floor.allClaims(&after), []claims.Claim{claims.From(claims.Queue, needed)})
 	if err := s.Log.Retire(claims.BoundsOf(all).RetireBelow); err != nil && !errors.Is(err, wal.ErrStopped) {
 		s.cfg.Logger.Warn("log files could not be recycled", "error", err)
 		s.Scrubber.findMissing()
@@ -228,7 +236,7 @@ func (c *Checkpointer) awaitLog() error {
 	for done := false; !done; {
 		// The log must have every settlement that the index has, or an index rebuilt from the log would bring messages back. A journal
 		// that is only slow, because it waits for a horizon to be safe, is waited for again.
-		done = journal.Await(journalTimeout) || journal.Blocked() || journal.Err() != nil || s.stopping()
+		done = journal.Await(journalTimeout) || journal.Blocked() || journal.Err() != nil || s.cfg.stopping()
 		// The index must not be ahead of this disk, which is all that a crash leaves, nor of Safe, above which records may be replaced.
 		// This fails once the term has ended, and so whenever the journal could not be written for that reason.
 		if err := s.cfg.Term.AwaitSafeAndSynced(context.Background(), s.Log.Last()); err != nil {
@@ -248,7 +256,7 @@ func (c *Checkpointer) awaitLog() error {
 func (c *Checkpointer) awaitCommittedJournal() error {
 	s, journal := c.store, c.store.cfg.Journal
 	for !journal.Await(journalTimeout) || journal.Err() != nil {
-		if s.handingOver() {
+		if s.cfg.handingOver() {
 			return group.ErrNotLeader
 		}
 		if err := journal.Err(); errors.Is(err, wal.ErrStopped) || errors.Is(err, wal.ErrClosed) {
@@ -258,63 +266,25 @@ func (c *Checkpointer) awaitCommittedJournal() error {
 	return s.cfg.Term.AwaitSafeAndSynced(context.Background(), s.Log.Last())
 }
 
-// handingOver reports whether the store is a cluster's leader's, and about to close. Work that fails then is not worth a report.
-func (s *Store) handingOver() bool {
-	return s.cfg.Term.Cluster() != nil && (s.cfg.Term.Ended() || s.stopping())
-}
-
 // WriteLast writes the checkpoint at shutdown.
 func (c *Checkpointer) WriteLast() error {
 	err := c.Write()
 	if err == nil || errors.Is(err, wal.ErrStopped) {
 		return err
 	}
-	c.store.MarkIndexDamaged(err)
-	return c.store.logIndexFailure("no checkpoint at shutdown; the next start replays more of the log", err)
-}
-
-// logIndexFailure logs an index error at shutdown and returns nil: the log has everything, so the shutdown is still clean. An offline store
-// returns the error, because it was opened to write the index.
-func (s *Store) logIndexFailure(what string, err error) error {
-	if err == nil || s.cfg.Offline {
-		return err
-	}
-	s.cfg.Logger.Warn(what, "error", err)
-	return nil
+	c.store.IndexFolder.MarkDamaged(err)
+	return c.store.IndexFolder.logFailure("no checkpoint at shutdown; the next start replays more of the log", err)
 }
 
 // copyQueue adds a queue's changes to a checkpoint.
 func (c *Checkpointer) copyQueue(ck *index.Checkpoint, h *state.Host, q *queue.Queue) {
-	c.store.MarkIndexDamaged(q.Err()) // other read errors are retried: see Reread
+	c.store.IndexFolder.MarkDamaged(q.Err()) // other read errors are retried: see Reread
 	for level := range q.Levels() {
 		ck.Queue(level)
 	}
 	if q.Stream {
 		c.copyStream(ck, h, q)
 	}
-}
-
-// scanQueues calls visit for each queue, with its state lock held. It returns the oldest record that a queue holds or that a connection
-// has yet to send, or limit if that is older.
-func (s *Store) scanQueues(limit segment.LSN, visit func(*state.Host, *queue.Queue)) segment.LSN {
-	floor := limit
-	for _, h := range s.Hosts() {
-		for q := range h.QueuesInTurn {
-			for level := range q.Levels() {
-				if head, ok := level.Head(); ok {
-					floor = min(floor, head)
-				}
-			}
-			visit(h, q)
-		}
-		h.Leader().EachUnsent(func(records []segment.LSN) { floor = min(floor, slices.Min(records)) })
-	}
-	return floor
-}
-
-// neededFrom returns the oldest record still needed. It reads the log's end first, because the scan may miss later publishes.
-func (s *Store) neededFrom() segment.LSN {
-	return s.scanQueues(s.Log.Last()+1, func(*state.Host, *queue.Queue) {})
 }
 
 // The kinds of the index's objects, in the order in which a start applies them.
@@ -339,6 +309,12 @@ func (c *Checkpointer) found(key index.ObjectKey, value []byte) {
 	}
 }
 
+// forgetStored makes the next checkpoint store the topology and all streams again, because a new index lacks them.
+func (c *Checkpointer) forgetStored() {
+	c.topology.current = false
+	clear(c.streams)
+}
+
 // copyTopology takes the mark. If the topology has changed since the last checkpoint, it stores it as of the mark.
 func (c *Checkpointer) copyTopology(ck *index.Checkpoint) segment.LSN {
 	// Every record up to the mark has been applied, or its writer holds the state lock and applies it before unlocking. Deleting ensures
@@ -346,7 +322,7 @@ func (c *Checkpointer) copyTopology(ck *index.Checkpoint) segment.LSN {
 	c.store.cfg.Deleting.Lock()
 	v, mark, since, complete := c.store.TakeView()
 	c.store.cfg.Deleting.Unlock()
-	if c.store.stopping() && c.topology.changes+len(since) > 0 {
+	if c.store.cfg.stopping() && c.topology.changes+len(since) > 0 {
 		complete = false // store the whole topology at shutdown, so that the next start has less to apply
 	}
 	c.topology.update(ck, &v, since, complete)

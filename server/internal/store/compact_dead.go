@@ -17,13 +17,13 @@ import (
 type pass struct {
 	*Compactor
 	files    []logFile   // all, as they were when the pass began
-	unlogged state.Floor // the result of raiseFloor
+	unlogged state.Floor // the result of HistoryFloor.raise
 	kept     state.History
 	bounds   claims.Bounds
 	accounts accounts // of kept
 	reach    pinReach // likewise
 	picker   filePicker
-	disk     disk // this node's
+	disk     diskSpace // this node's
 	pressure pressure
 	short    bool // see mustYield
 
@@ -40,17 +40,14 @@ type pass struct {
 func (r *Compactor) beginPass() *pass {
 	s := r.store
 	p := &pass{Compactor: r}
-	p.unlogged, _ = s.raiseFloor()
-	p.files, p.kept, p.disk, p.pressure, p.short = s.logFiles(), s.protected(p.unlogged), s.ownDisk(), s.pressure(), s.mustYield()
+	p.unlogged, _ = s.Floor.raise()
+	p.files, p.kept, p.disk, p.pressure, p.short = logFiles(s.Log), s.Floor.protected(p.unlogged), s.Disk.own(), s.Disk.pressure(), s.Floor.mustYield()
 	r.maxLive.Store(p.pressure.maxLive())
-	p.bounds = claims.BoundsOf(s.allClaims(&p.kept))
+	p.bounds = claims.BoundsOf(s.Floor.allClaims(&p.kept))
 	for i := range p.files {
 		p.files[i].kept = !p.bounds.MayCompact(p.files[i].records())
 	}
-	if before := r.pinCosts.Load(); before != nil {
-		p.accounts = before.accounts
-	}
-	p.accounts = s.accountsOf(&p.kept.Pins, p.accounts)
+	p.accounts = r.accountsOf(&p.kept.Pins, s.Floor.knownAccounts())
 	p.reach = reachOf(&p.kept.Pins, p.accounts)
 	p.picker = filePicker{
 		below: p.bounds.CompactBelow, snapshot: s.Log.SnapshotLSN(), target: s.cfg.SegmentSize, maxInput: segmentsPerGroup * s.cfg.SegmentSize,
@@ -81,15 +78,14 @@ func (p *pass) compactDead(ctx context.Context) (time.Duration, error) {
 		}
 	}
 	costs := p.pinShares()
-	p.pinCosts.Store(&pinCosts{costs, p.accounts})
+	p.store.Floor.noteSurvey(&pinCosts{costs, p.accounts})
 	if cfg := &p.store.cfg; cfg.DecidesFloor {
 		wait = min(wait, untilAging(&p.kept.Pins, cfg.UndoTime, costs, cfg.SegmentSize/2))
 	}
-	p.store.yielding.exhausted.Store(false)
 	if p.short && (p.replaced == 0 || tried > maxLiveBesidePromises) && ctx.Err() == nil {
 		p.yielded = p.yieldIfShort()
 	}
-	p.lacksSpace.Store(p.replaced == 0 && !p.yielded && slices.ContainsFunc(p.faults, platform.IsDiskFull))
+	p.store.Disk.noteCompaction(p.replaced == 0 && !p.yielded && slices.ContainsFunc(p.faults, platform.IsDiskFull))
 	switch {
 	case p.replaced > 0 || p.weighedMore || p.yielded: // small results may merge, and the pressure has changed
 		wait = 0
@@ -160,7 +156,7 @@ func (p *pass) compactUpTo(ctx context.Context, maxLive int64) error {
 	}
 	for _, estimated := range groups {
 		// Cheaper files may turn up meanwhile. The next survey takes longer in a larger log, so its passes do more.
-		if ctx.Err() != nil || costly && (p.replaced > len(p.files)/256 || p.store.pressure().maxLive() < maxLive) {
+		if ctx.Err() != nil || costly && (p.replaced > len(p.files)/256 || p.store.Disk.pressure().maxLive() < maxLive) {
 			break
 		}
 		files := within(p.files, estimated.from, estimated.to)

@@ -43,9 +43,6 @@ type Compactor struct {
 	freeing freeing      // see PublishRate
 	maxLive atomic.Int64 // of the pressure when the last pass began
 
-	pinCosts   atomic.Pointer[pinCosts] // as of the last pass
-	lacksSpace atomic.Bool              // the last pass freed nothing, for lack of disk space
-
 	passing sync.Mutex                 // held during a pass; guards the fields below
 	notes   map[segment.LSN]*fileNotes // by a file's first record
 	checks  doubtChecks
@@ -87,7 +84,7 @@ func (r *Compactor) wake() { chans.Signal(r.kick) }
 // fill the disk while this log is idle.
 func (r *Compactor) CheckPressure() {
 	s := r.store
-	if p := s.pressure(); p.urgent() && p.maxLive() > r.maxLive.Load() || s.mustYield() && !s.yielding.exhausted.Load() {
+	if p := s.Disk.pressure(); p.urgent() && p.maxLive() > r.maxLive.Load() || s.Floor.wantsPass() {
 		r.wake()
 	}
 }
@@ -121,7 +118,7 @@ func (r *Compactor) Run(stop <-chan struct{}) {
 		due = nil
 		wait, rest, err := r.compactAndCompress(ctx)
 		chans.Signal(r.store.Filters.changed) // a pass follows each checkpoint and each full segment
-		if ctx.Err() != nil || r.store.handingOver() {
+		if ctx.Err() != nil || r.store.cfg.handingOver() {
 			continue
 		}
 		if wait != never {
@@ -158,12 +155,12 @@ func (r *Compactor) pauseAfter(err error, pause time.Duration) time.Duration {
 // fullSegmentDelay lets one pass handle several full segments. Small ones can fill many times a second.
 const fullSegmentDelay = 100 * time.Millisecond
 
-// CompactionStats returns the statistics so far.
-func (s *Store) CompactionStats() CompactionStats {
-	s.Compactor.mu.Lock()
-	defer s.Compactor.mu.Unlock()
-	stats := s.Compactor.mu.stats
-	stats.Appended = s.Log.Written()
+// Stats returns the statistics so far.
+func (r *Compactor) Stats() CompactionStats {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	stats := r.mu.stats
+	stats.Appended = r.store.Log.Written()
 	return stats
 }
 
@@ -216,15 +213,4 @@ func (r *Compactor) Compact(ctx context.Context) error {
 // faults: the next pass forms new groups.
 func isOutdatedGroup(err error) bool {
 	return errors.Is(err, wal.ErrGone) || errors.Is(err, wal.ErrSnapshotInside) || errors.Is(err, wal.ErrKept)
-}
-
-// logFiles lists the log's files, oldest first.
-func (s *Store) logFiles() []logFile {
-	files := make([]logFile, 0, s.Log.TotalsFrom(0).Files)
-	for info := range s.Log.SegmentsFrom(0) {
-		f := logFileOf(info)
-		f.path, f.epoch, f.lastRead = info.Path, info.Epoch, s.Log.LastRead(info.Base)
-		files = append(files, f)
-	}
-	return files
 }

@@ -34,7 +34,7 @@ func (r *retry) pauseAfter(err error, s *Store, interrupted time.Duration, warni
 	switch {
 	case err == nil:
 		r.backoff = 0
-	case errors.Is(err, context.Canceled) || isOutdatedGroup(err) || s.handingOver():
+	case errors.Is(err, context.Canceled) || isOutdatedGroup(err) || s.cfg.handingOver():
 		return interrupted
 	default:
 		if r.backoff == 0 {
@@ -61,7 +61,7 @@ func (c *coldState) noteFloor(floor segment.LSN) {
 
 // compressCold compresses at most one group of cold segments, so that dead files always go first. It returns when to call it again.
 func (p *pass) compressCold(ctx context.Context) time.Duration {
-	s, c := p.store, &p.cold
+	c := &p.cold
 	if wait := time.Until(c.notBefore); wait > 0 {
 		return wait
 	}
@@ -76,7 +76,7 @@ func (p *pass) compressCold(ctx context.Context) time.Duration {
 	picker := p.newColdPicker()
 	group, wait := picker.pick(within(p.files[:end], p.picker.from, below))
 	if group == nil {
-		return min(wait, s.untilCompactable(p.files[end:], p.kept.Floor))
+		return min(wait, p.untilCompactable(p.files[end:], p.kept.Floor))
 	}
 	wait = p.compress(ctx, group)
 	if p.pressure.urgent() {
@@ -92,10 +92,10 @@ func (p *pass) newColdPicker() coldPicker {
 		isBusy: func(f logFile) bool {
 			return !f.quiet && p.pressure.maxLive() < lastResortPercent || p.waitsForBackup(f)
 		},
-		target: min(s.cfg.SegmentSize, s.WorkingSpace()), // the new file needs room before the others go
+		target: min(s.cfg.SegmentSize, s.Disk.WorkingSpace()), // the new file needs room before the others go
 		appraise: func(f *logFile) (appraisal, bool) {
 			if f.notes.compressed == 0 {
-				if samples++; samples > samplesPerPass || s.stopping() {
+				if samples++; samples > samplesPerPass || s.cfg.stopping() {
 					return appraisal{}, false
 				}
 				var err error
@@ -111,9 +111,10 @@ func (p *pass) newColdPicker() coldPicker {
 
 // untilCompactable returns when to look again at files that must still stay as they are. Nothing else wakes an idle store when its
 // history expires, or when a follower or a continuous backup has caught up.
-func (s *Store) untilCompactable(files []logFile, floor segment.LSN) time.Duration {
+func (r *Compactor) untilCompactable(files []logFile, floor segment.LSN) time.Duration {
+	s := r.store
 	if s.cfg.DecidesFloor {
-		history := s.retention()
+		history := s.Floor.retention()
 		history.time = 0
 		floor = max(floor, history.floor(files, time.Time{}))
 	}

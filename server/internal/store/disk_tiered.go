@@ -85,6 +85,3 @@ func (s *Store) Filling(period time.Duration) (f Filling) {
 	f.Yields = max(f.Yields, 0)
 	return f
 }
-
-// RoomForPublishers returns the free bytes that publishers may still take. In a cluster they are those of the disk that limits the history.
-func (s *Store) RoomForPublishers() int64 { return s.decidingDisk(unlimited).usable() }

@@ -39,16 +39,16 @@ const maxOwners = 100
 
 var pinOwners = map[pinPurpose]claims.Owner{forAudit: claims.Audit, forUndo: claims.Undo, forHistory: claims.QueueHistory}
 
-// NewDiskUse surveys a store. It reads nothing from the disk.
-func NewDiskUse(s *Store) DiskUse {
-	files, kept := s.logFiles(), s.Protected()
-	all := s.allClaims(&kept)
+// DiskUse surveys the store. It reads nothing from the disk.
+func (s *Store) DiskUse() DiskUse {
+	files, kept := logFiles(s.Log), s.Protected()
+	all := s.Floor.allClaims(&kept)
 	if s.Log.HoldWanted() {
 		all = append(all, claims.From(claims.Copy, 0))
 	}
-	use, names := DiskUse{Lacks: s.decidingDisk(unlimited).lacks()}, s.pinnedNames(&kept.Pins)
+	use, names := DiskUse{Lacks: s.Disk.deciding(unlimited).lacks()}, pinnedNames(s.Hosts(), &kept.Pins)
 	ends, shares, tiered := endsOf(files), make([]index.Share, len(files)), newTieredUse(files)
-	s.scanQueues(claims.End, func(h *state.Host, q *queue.Queue) {
+	s.queues.each(claims.End, func(h *state.Host, q *queue.Queue) {
 		own := OwnerUse{Owner: claims.Queue, VHost: h.Name, Queue: q.Name}
 		if _, pinned := names[q.ID]; pinned {
 			names[q.ID] = own
@@ -81,7 +81,7 @@ func NewDiskUse(s *Store) DiskUse {
 		use.Owners = append(use.Owners, OwnerUse{Owner: owner, Bytes: bytes})
 	}
 	totals := make(map[pinOwner]int64)
-	for _, share := range s.beginPinDecision(&kept).costs {
+	for _, share := range s.Floor.pinShares(&kept) {
 		totals[share.pinOwner] += share.bytes
 	}
 	for owner, bytes := range totals {
@@ -99,9 +99,9 @@ func liveBytesOf(level *index.Queue) int64 {
 }
 
 // pinnedNames returns the names that a set has for its queues. A purge has none.
-func (s *Store) pinnedNames(set *pins.Set) map[segment.QueueID]OwnerUse {
+func pinnedNames(all []*state.Host, set *pins.Set) map[segment.QueueID]OwnerUse {
 	hosts, names := make(map[uint32]string), make(map[segment.QueueID]OwnerUse)
-	for _, h := range s.Hosts() {
+	for _, h := range all {
 		hosts[h.ID] = h.Name
 	}
 	for _, q := range set.Queues {

@@ -12,6 +12,15 @@
 //
 // Those are its goroutines. The comments on [Checkpointer] and [Compactor] explain why a crash in either loses nothing.
 //
+// # Parts
+//
+// The [Store] itself opens, recovers and closes the folder. Each part has its own state, and only its files use that:
+//
+//   - [IndexFolder] opens the index, and marks it as damaged or unfinished.
+//   - [Disk] measures the room on all voters' disks, and the pressure that follows from it.
+//   - [HistoryFloor] lists the claims, and decides on the floor, the pins and the bound. It asks the Disk how much must yield.
+//   - [Backups] copies the folder or its index.
+//
 // # Recovery
 //
 //  1. Open the index. An unusable one is set aside, since the log has everything.
@@ -27,8 +36,8 @@
 // # Why a file stays
 //
 // A record stays while a claim covers it: see package claims, and allClaims for the list. [Checkpointer.Write] retires the unclaimed files at
-// the start of the log. The [Compactor] replaces others once that frees enough: see filePicker and pressure. [NewDiskUse] lists each
-// file's claims. When room is short, the history and the pins yield: see yield.go.
+// the start of the log. The [Compactor] replaces others once that frees enough: see filePicker and pressure. [Store.DiskUse] lists each
+// file's claims. When room is short, the history and the pins yield: see floor_yield.go.
 //
 // [Erasures] removes the bytes of erased messages: see scour.go. history_bound.go removes all history beyond an age.
 //
@@ -36,7 +45,7 @@
 //
 //   - A checkpoint stores only the changes to a large topology, until they reach a quarter of its size. Otherwise, with 100,000 queues,
 //     one client connecting per second would cost 15% of a CPU and 9 MB/s of writes.
-//   - Compaction picks files by their live share, and accepts fuller ones as the disk fills: see pressure.go. Among equals it then takes
+//   - Compaction picks files by their live share, and accepts fuller ones as the disk fills: see disk_pressure.go. Among equals it then takes
 //     the newest, because the oldest are the next to empty by themselves.
 //   - A dead file in the middle of the log is compacted, never just deleted: its settlements must outlive the messages in older files.
 //   - Live segments are compressed only once they are cold, so the write path and the drain of a recent backlog pay nothing for it.

@@ -160,7 +160,7 @@ func (e *Erasures) Run(stop <-chan struct{}) {
 }
 
 func (e *Erasures) logDelay(err error) {
-	if _, routine := errors.AsType[delay](err); !routine && !e.store.handingOver() {
+	if _, routine := errors.AsType[delay](err); !routine && !e.store.cfg.handingOver() {
 		e.store.cfg.Logger.Warn("erased messages are still on this node's disk; their removal will be retried", "error", err)
 	}
 }

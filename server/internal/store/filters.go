@@ -75,11 +75,11 @@ func (b *FilterBuilder) pass(ctx context.Context) (waiting bool) {
 		state, idle := b.files[lookup.IdentityOf(file)], s.Log.Last() == b.last
 		switch {
 		case state == nil:
-			waiting = waiting || i < len(files)-1 && s.WorkingSpace() > 0 && s.cfg.Failed() == nil // it is about to be sealed
+			waiting = waiting || i < len(files)-1 && s.Disk.WorkingSpace() > 0 && s.cfg.Failed() == nil // it is about to be sealed
 		case state.hopeless, state.built && kept[folder.Path(file)]:
 		case fresh, !idle && (time.Since(state.seen) < filterAge || time.Since(began) > filterAge):
 			waiting = true
-		case ctx.Err() != nil || s.WorkingSpace() < s.cfg.SegmentSize || !b.build(ctx, folder, file, state):
+		case ctx.Err() != nil || s.Disk.WorkingSpace() < s.cfg.SegmentSize || !b.build(ctx, folder, file, state):
 			return false
 		}
 	}

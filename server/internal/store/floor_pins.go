@@ -12,40 +12,57 @@ import (
 
 // pinDecision is the part of a history floor that concerns the pins.
 type pinDecision struct {
-	store    *Store
 	before   pins.Set
 	costs    []pinShare
 	accounts accounts
 	budget   int64
 }
 
-func (s *Store) beginPinDecision(kept *state.History) *pinDecision {
-	d := &pinDecision{store: s, before: kept.Pins, budget: unlimited}
-	if measured := s.Compactor.pinCosts.Load(); measured != nil {
+// noteSurvey takes the pins' costs from a pass of the compactor. The pass may have found more to give up.
+func (h *HistoryFloor) noteSurvey(costs *pinCosts) {
+	h.pinCosts.Store(costs)
+	h.yielding.exhausted.Store(false)
+}
+
+// knownAccounts returns the accounts of the last survey, or nil.
+func (h *HistoryFloor) knownAccounts() accounts {
+	if measured := h.pinCosts.Load(); measured != nil {
+		return measured.accounts
+	}
+	return nil
+}
+
+// pinShares returns the known costs of a history's pins, in log order.
+func (h *HistoryFloor) pinShares(kept *state.History) []pinShare {
+	return h.beginPinDecision(kept).costs
+}
+
+func (h *HistoryFloor) beginPinDecision(kept *state.History) *pinDecision {
+	d := &pinDecision{before: kept.Pins, budget: unlimited}
+	if measured := h.pinCosts.Load(); measured != nil {
 		d.accounts = measured.accounts
 		d.costs = reachOf(&kept.Pins, d.accounts).appendKept(nil, measured.shares)
 	}
 	return d
 }
 
-// decide returns the change that goes with a rise of the floor, and whether it is worth a record of its own: it frees space, or a queue
+// decidePins returns the change that goes with a rise of the floor, and whether it is worth a record of its own: it frees space, or a queue
 // gains or loses its pin. The rest can wait, because nothing is compacted until the floor rises.
-func (d *pinDecision) decide(oldFloor, floor segment.LSN) (c *pins.Change, due bool) {
-	s := d.store
+func (h *HistoryFloor) decidePins(d *pinDecision, oldFloor, floor segment.LSN) (c *pins.Change, due bool) {
 	p := pinPicker{
-		now: s.cfg.Now(), wanted: s.HistoryTimes(), erases: s.cfg.Offline, costs: d.costs, accounts: d.accounts, budget: d.budget, last: s.Log.Last(),
-		oldest: fileEdge(s.Log, 0), complete: fileEdge(s.Log, max(oldFloor, s.Log.TotalsFrom(0).LastCompacted+1)), floor: fileEdge(s.Log, floor),
+		now: h.cfg.Now(), wanted: h.state.HistoryTimes(), erases: h.cfg.Offline, costs: d.costs, accounts: d.accounts, budget: d.budget, last: h.log.Last(),
+		oldest: fileEdge(h.log, 0), complete: fileEdge(h.log, max(oldFloor, h.log.TotalsFrom(0).LastCompacted+1)), floor: fileEdge(h.log, floor),
 	}
-	if s.cfg.KeepsAudit || s.cfg.Offline {
+	if h.cfg.KeepsAudit || h.cfg.Offline {
 		p.auditTime = AuditTime.Milliseconds()
 	}
-	if s.cfg.RetainBytes > 0 || s.cfg.RetainTime > 0 {
-		p.undoTime = s.cfg.UndoTime.Milliseconds()
+	if h.cfg.RetainBytes > 0 || h.cfg.RetainTime > 0 {
+		p.undoTime = h.cfg.UndoTime.Milliseconds()
 	}
-	if p.longest = s.cfg.MaxHistoryTime.Milliseconds(); p.longest > 0 {
+	if p.longest = h.cfg.MaxHistoryTime.Milliseconds(); p.longest > 0 {
 		p.undoTime = min(p.undoTime, p.longest)
 	}
-	p.connect(s)
+	p.connect(h.state.Hosts(), h.log)
 	if c = p.pick(&d.before); c == nil {
 		return nil, false
 	}
@@ -54,13 +71,13 @@ func (d *pinDecision) decide(oldFloor, floor segment.LSN) (c *pins.Change, due b
 	after.Expire(floor, nil)
 	frees := len(c.Cuts) > 0 || len(after.Losses) < len(d.before.Losses) || totalOf(reachOf(&after, d.accounts).appendKept(nil, d.costs)) < totalOf(d.costs)
 	sameQueues := slices.EqualFunc(after.Queues, d.before.Queues, func(a, b pins.Queue) bool { return a.ID == b.ID && a.Keep == b.Keep && a.Deleted == b.Deleted })
-	return c, frees || !sameQueues || p.longest > 0 || s.cfg.Offline && oldFloor > 0
+	return c, frees || !sameQueues || p.longest > 0 || h.cfg.Offline && oldFloor > 0
 }
 
 // connect sets the picker's functions.
-func (p *pinPicker) connect(s *Store) {
+func (p *pinPicker) connect(all []*state.Host, log *wal.Log) {
 	hosts := make(map[uint32]*state.Host)
-	for _, h := range s.Hosts() {
+	for _, h := range all {
 		hosts[h.ID] = h
 	}
 	p.hasHost = func(id uint32) bool { return hosts[id] != nil }
@@ -68,14 +85,14 @@ func (p *pinPicker) connect(s *Store) {
 	found := make(map[int64]segment.LSN) // the queues of one policy all ask for the same time
 	p.recordAt = func(ms int64) segment.LSN {
 		if _, known := found[ms]; !known {
-			if lsn, err := s.Log.FindExactly(time.UnixMilli(ms)); err == nil { // the scrubber reports an unreadable file
+			if lsn, err := log.FindExactly(time.UnixMilli(ms)); err == nil { // the scrubber reports an unreadable file
 				found[ms] = lsn
 			}
 		}
 		return found[ms]
 	}
 	p.timeOf = func(lsn segment.LSN) int64 {
-		cursor := s.Log.Cursor(lsn)
+		cursor := log.Cursor(lsn)
 		defer cursor.Close()
 		if !cursor.Next() {
 			return p.now

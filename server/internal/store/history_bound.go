@@ -9,6 +9,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/state"
+	"github.com/millrace-mq/millrace/wal"
 )
 
 // Config.MaxHistoryTime bounds how long a message stays on the disk after it has left its queues. It cannot leave before it has arrived, so
@@ -30,23 +31,6 @@ const (
 // BoundRound returns how often the work for a bound on the history must be done.
 func BoundRound(bound time.Duration) time.Duration { return max(bound/boundRounds, leastRound) }
 
-// decideBound returns the bound that the settings call for now.
-func (s *Store) decideBound(kept *state.History) state.Bound {
-	switch {
-	case s.cfg.Offline: // the settings are not known
-		return kept.Bound
-	case s.cfg.MaxHistoryTime == 0:
-		return state.Bound{}
-	}
-	b := state.Bound{MaxAge: s.cfg.MaxHistoryTime.Milliseconds(), Expired: kept.Bound.Expired}
-	for file := range s.Log.SegmentsFrom(b.Expired) {
-		if b.Expired = max(b.Expired, file.Base); !file.Sealed || file.MaxTime.UnixMilli() > s.cfg.Now()-b.MaxAge {
-			break
-		}
-	}
-	return b
-}
-
 // boundState is what the compactor remembers in order to keep the bound. Guarded by Compactor.passing.
 type boundState struct {
 	due     time.Time // of the next round
@@ -64,13 +48,13 @@ func (r *Compactor) keepBound(ctx context.Context, logged state.Bound) (next tim
 		return time.Until(b.due), false
 	}
 	p := r.beginPass()
-	s.endOldSegment(bound / boundSpans)
+	r.endOldSegment(bound / boundSpans)
 	err := p.compactExpired(ctx, bound/boundSpans)
 	err = errors.Join(err, (&scouring{store: s}).run(ctx))
 	wait := BoundRound(bound)
 	if _, waits := errors.AsType[delay](err); waits {
 		wait = min(wait, 5*time.Second)
-	} else if err != nil && !b.failing && ctx.Err() == nil && !s.handingOver() {
+	} else if err != nil && !b.failing && ctx.Err() == nil && !s.cfg.handingOver() {
 		s.cfg.Logger.Warn("messages stay on this node's disk for longer than --max-history-time; their removal will be retried", "error", err)
 	}
 	b.due, b.failing = time.Now().Add(wait), err != nil
@@ -78,10 +62,11 @@ func (r *Compactor) keepBound(ctx context.Context, logged state.Bound) (next tim
 }
 
 // endOldSegment ends the active segment if it has begun longer ago than a span, unless it only has what an idle leader writes.
-func (s *Store) endOldSegment(span time.Duration) {
+func (r *Compactor) endOldSegment(span time.Duration) {
+	s := r.store
 	active := fileEdge(s.Log, s.Log.Last())
 	for file := range s.Log.SegmentsFrom(active.Record) {
-		if !file.Sealed && !s.Follows() && !s.handingOver() && s.cfg.Now()-active.Time > span.Milliseconds() && s.hasHistoryFrom(file.Base) {
+		if !file.Sealed && !s.Follows() && !s.cfg.handingOver() && s.cfg.Now()-active.Time > span.Milliseconds() && hasHistoryFrom(s.Log, file.Base) {
 			_ = s.Log.EndSegment(file.Base) // a log that cannot begin a segment tells its appenders
 			s.Log.SyncSoon()
 		}
@@ -89,8 +74,8 @@ func (s *Store) endOldSegment(span time.Duration) {
 }
 
 // hasHistoryFrom reports whether a record from one on has a message, or may pin or hold one.
-func (s *Store) hasHistoryFrom(from segment.LSN) (found bool) {
-	cursor := s.Log.Cursor(from)
+func hasHistoryFrom(log *wal.Log, from segment.LSN) (found bool) {
+	cursor := log.Cursor(from)
 	defer cursor.Close()
 	for !found && cursor.Next() {
 		_ = cursor.Use(func(r segment.Record) error { // the scrubber reports an unreadable file
@@ -116,13 +101,13 @@ func (p *pass) compactExpired(ctx context.Context, rest time.Duration) (failure 
 		c.GiveUpBelow(expired)
 	}
 	if s.Index.Mark()+1 < expired {
-		s.wantCheckpoint()
+		s.Checkpoints.want()
 	}
 	if p.files[0].notes == nil {
 		p.estimate()
 	}
 	files := within(p.files, 0, expired-1)
-	shares, err := s.measureLive(files)
+	shares, err := s.queues.measureLive(files)
 	if err != nil {
 		return err
 	}

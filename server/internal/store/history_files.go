@@ -73,3 +73,14 @@ func logFileOf(info wal.SegmentInfo) logFile {
 	}
 	return f
 }
+
+// logFiles lists the log's files, oldest first.
+func logFiles(log *wal.Log) []logFile {
+	files := make([]logFile, 0, log.TotalsFrom(0).Files)
+	for info := range log.SegmentsFrom(0) {
+		f := logFileOf(info)
+		f.path, f.epoch, f.lastRead = info.Path, info.Epoch, log.LastRead(info.Base)
+		files = append(files, f)
+	}
+	return files
+}

@@ -2,16 +2,12 @@ package store
 
 import (
 	"context"
-	"fmt"
 	"maps"
-	"runtime"
 	"slices"
 	"time"
 
 	"github.com/millrace-mq/millrace/index"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/internal/queue"
-	"github.com/millrace-mq/millrace/server/internal/state"
 	"github.com/millrace-mq/millrace/wal"
 )
 
@@ -109,20 +105,6 @@ func (f *logFile) estimateOnDisk() int64 {
 	return int64(min(float64(f.size), float64(onDisk)*(float64(f.estimate)/float64(per))))
 }
 
-// estimateLive sets the estimate of each file, and returns the lowest live record.
-func (s *Store) estimateLive(files []logFile) segment.LSN {
-	ends, shares := endsOf(files), make([]index.Share, len(files))
-	lowest := s.scanQueues(^segment.LSN(0), func(_ *state.Host, q *queue.Queue) {
-		for level := range q.Levels() {
-			level.Spread(ends, shares)
-		}
-	})
-	for i := range files {
-		files[i].estimate, files[i].entries = bytesOf(shares[i]), shares[i].Records
-	}
-	return lowest
-}
-
 func endsOf(files []logFile) []segment.LSN {
 	ends := make([]segment.LSN, len(files))
 	for i := range files {
@@ -133,7 +115,7 @@ func endsOf(files []logFile) []segment.LSN {
 
 // estimateNeeded estimates the space that each file needs, and returns the lowest live record.
 func (p *pass) estimateNeeded() segment.LSN {
-	lowest := p.store.estimateLive(p.files)
+	lowest := p.store.queues.estimateLive(p.files)
 	maps.DeleteFunc(p.notes, func(first segment.LSN, _ *fileNotes) bool { return first < p.files[0].first })
 	var disk, needed int64
 	for i := range p.files {
@@ -237,30 +219,4 @@ func (p *pass) measureDoubtful(ctx context.Context) (time.Duration, error) {
 		return 0, nil
 	}
 	return pause, nil
-}
-
-// measureLive returns the queues' exact share of each of some neighbouring files. It holds a state lock for one index chunk at a time.
-func (s *Store) measureLive(files []logFile) ([]index.Share, error) {
-	ends, shares := endsOf(files), make([]index.Share, len(files))
-	var levels []*index.Queue
-	for _, h := range s.Hosts() {
-		for q := range h.QueuesInTurn {
-			levels = slices.AppendSeq(levels[:0], q.Levels())
-			for _, level := range levels {
-				for from := files[0].first; from != 0 && !q.Deleted(); {
-					var err error
-					if from, err = level.Measure(from, ends, shares); err != nil {
-						s.MarkIndexDamaged(err)
-						return nil, fmt.Errorf("virtual host %q: queue %q: %w", h.Name, q.Name, err)
-					}
-					if from != 0 {
-						h.UnlockQuiet()
-						runtime.Gosched()
-						h.LockQueues()
-					}
-				}
-			}
-		}
-	}
-	return shares, nil
 }

@@ -87,9 +87,9 @@ func (l *liveRange) all(yield func(segment.LSN) bool) {
 }
 
 // FindLive finds the live records of a range, which must be older than the last checkpoint.
-func (s *Store) FindLive(from, to segment.LSN) (*liveRecords, error) {
+func (r *Compactor) FindLive(from, to segment.LSN) (*liveRecords, error) {
 	set := &liveRecords{from: from, to: to, queues: make(map[segment.QueueID][]*liveRange)}
-	return set, set.gather(s)
+	return set, set.gather(r.store)
 }
 
 // gather fills a set that has only its range. Without a map of queues it takes less memory, and cannot filter.
@@ -99,7 +99,7 @@ func (set *liveRecords) gather(s *Store) error {
 	set.hosts = s.Hosts()
 	for _, h := range set.hosts {
 		if err := set.gatherQueues(h); err != nil {
-			s.MarkIndexDamaged(err)
+			s.IndexFolder.MarkDamaged(err)
 			return fmt.Errorf("virtual host %q: %w", h.Name, err)
 		}
 	}

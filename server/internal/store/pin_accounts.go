@@ -7,6 +7,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/state"
+	"github.com/millrace-mq/millrace/wal"
 )
 
 // account is the virtual host and the user that a queue's pins count against. The zero value is that of the audit trail.
@@ -26,9 +27,9 @@ func (a accounts) of(owner pinOwner) account {
 }
 
 // accountsOf returns the accounts for a set. It reads the record of each deletion that known lacks.
-func (s *Store) accountsOf(set *pins.Set, known accounts) accounts {
+func (r *Compactor) accountsOf(set *pins.Set, known accounts) accounts {
 	all, hosts, deletions := make(accounts, len(known)), make(map[uint32]*state.Host), make(map[segment.QueueID]segment.LSN)
-	for _, h := range s.Hosts() {
+	for _, h := range r.store.Hosts() {
 		hosts[h.ID] = h
 	}
 	for l := range set.Active {
@@ -42,7 +43,7 @@ func (s *Store) accountsOf(set *pins.Set, known accounts) accounts {
 		}
 		a, ok := known[id]
 		if !ok {
-			a = account{vhost, crc32.ChecksumIEEE([]byte(s.declarerOf(hosts[vhost], id, deletions[id])))}
+			a = account{vhost, crc32.ChecksumIEEE([]byte(declarerOf(r.store.Log, hosts[vhost], id, deletions[id])))}
 		}
 		all[id] = a
 	}
@@ -56,7 +57,7 @@ func (s *Store) accountsOf(set *pins.Set, known accounts) accounts {
 }
 
 // declarerOf returns the user who declared a queue, or "". h may be nil, and deletion is 0 unless that record has deleted the queue.
-func (s *Store) declarerOf(h *state.Host, id segment.QueueID, deletion segment.LSN) (user string) {
+func declarerOf(log *wal.Log, h *state.Host, id segment.QueueID, deletion segment.LSN) (user string) {
 	if deletion == 0 && h != nil {
 		if q := h.QueueWithID(id); q != nil {
 			return q.User
@@ -65,7 +66,7 @@ func (s *Store) declarerOf(h *state.Host, id segment.QueueID, deletion segment.L
 	if deletion == 0 {
 		return ""
 	}
-	view := s.Log.NewView()
+	view := log.NewView()
 	defer view.Release()
 	_ = view.Read(deletion, func(r segment.Record) error { // the scrubber reports damage
 		c, err := changeIn(r)

@@ -55,7 +55,8 @@ type pinnedRun struct {
 const lossSlack = 1 << 12
 
 // findPinned prepares the set for a range. It reads the records of the losses that reach into that range.
-func (s *Store) findPinned(set *pins.Set, records segment.Range) *pinnedRecords {
+func (r *Compactor) findPinned(set *pins.Set, records segment.Range) *pinnedRecords {
+	s := r.store
 	p := &pinnedRecords{
 		Range: records, log: s.Log, pins: set,
 		queues: make(map[segment.QueueID]*pinnedQueue), hosts: make(map[uint32]bool),

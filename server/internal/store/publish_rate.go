@@ -58,8 +58,8 @@ func (r *Compactor) PublishRate() int64 {
 		r.freeing.until.CompareAndSwap(until, 0)
 		return 0
 	}
-	up, _ := s.voterDisks()
-	if !pressureOf(up[0].disk, s.cfg.RetainBytes).urgent() {
+	up, _ := s.Disk.voters()
+	if !pressureOf(up[0].diskSpace, s.cfg.RetainBytes).urgent() {
 		return 0
 	}
 	usable := up[0].usable()

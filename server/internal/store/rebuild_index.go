@@ -1,7 +1,6 @@
 package store
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -9,14 +8,20 @@ import (
 	"github.com/millrace-mq/millrace/index"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
+	"github.com/millrace-mq/millrace/wal"
 )
 
 // A damaged index is rebuilt while clients are served. Its readable part is copied and the rest is replayed from the log: see
-// [index.Rebuild] and replay_lost.go. Only queues with unreadable entries wait. A marker file makes the next start rebuild from the log
+// [index.Rebuild] and rebuild_replay.go. Only queues with unreadable entries wait. A marker file makes the next start rebuild from the log
 // alone, until the new index has its first checkpoint.
 
-// indexRebuild is the progress of a rebuild.
+// indexRebuild rebuilds a damaged index. The checkpointer's goroutine owns it.
 type indexRebuild struct {
+	cfg   *Config
+	state *state.State
+	log   *wal.Log
+	index *IndexFolder
+
 	begun    time.Time
 	replaced bool                // the new index is in use, but some queues still lack entries
 	lost     []index.LostEntries // entries that have to be restored from the log
@@ -31,50 +36,48 @@ const (
 	restoreBatch = 1024
 )
 
-// rebuildIndex rebuilds the index if it is damaged. After an error the next call continues where it stopped.
-func (c *Checkpointer) rebuildIndex() error {
-	s, r := c.store, &c.rebuild
-	if !s.indexDamaged.Load() {
+// run rebuilds the index if it is damaged. It calls onReplaced when the new index is in use, and checkpoint to store each batch of restored
+// entries. After an error the next call continues where it stopped.
+func (r *indexRebuild) run(onReplaced func(), checkpoint func() error) error {
+	if !r.index.isDamaged() {
 		return nil
 	}
 	if !r.replaced {
 		r.begun, r.marked = time.Now(), true
-		lost, err := c.replaceIndex()
+		lost, err := r.replaceIndex()
 		if err != nil {
 			return err
 		}
 		r.lost, r.replaced = lost, true
-		s.cfg.Logger.Info("readable part of the index copied; the rest is read from the log", "rest", len(lost))
-		c.topology.current = false
-		clear(c.streams)
+		r.cfg.Logger.Info("readable part of the index copied; the rest is read from the log", "rest", len(lost))
+		onReplaced()
 	}
 	for len(r.lost) > 0 {
 		some := min(len(r.lost), restoreBatch)
-		left, err := s.restoreLost(r.lost[:some])
+		left, err := r.restoreLost(r.lost[:some])
 		r.lost = slices.Concat(left, r.lost[some:])
 		if err == nil && len(r.lost) > 0 {
-			err = c.Write()
+			err = checkpoint()
 		}
 		if err != nil {
 			return err
 		}
 	}
-	s.Index.MarkRebuilt()
-	s.Reread()
+	r.state.Index.MarkRebuilt()
+	r.index.Reread()
 	r.replaced = false
-	s.indexDamaged.Store(false)
+	r.index.markRepaired()
 	return nil
 }
 
 // replaceIndex replaces the index by a copy of its readable part, and returns the entries that could not be read.
-func (c *Checkpointer) replaceIndex() ([]index.LostEntries, error) {
-	s := c.store
-	copied, err := s.Index.Rebuild(AsideName(s.cfg.indexDir(), "damaged"))
+func (r *indexRebuild) replaceIndex() ([]index.LostEntries, error) {
+	copied, err := r.state.Index.Rebuild(AsideName(r.cfg.indexDir(), "damaged"))
 	if err != nil {
 		return nil, err
 	}
-	for _, h := range s.Hosts() {
-		if err := s.copyIndex(h, copied); err != nil {
+	for _, h := range r.state.Hosts() {
+		if err := r.copyIndex(h, copied); err != nil {
 			copied.Abandon()
 			return nil, err
 		}
@@ -83,7 +86,7 @@ func (c *Checkpointer) replaceIndex() ([]index.LostEntries, error) {
 }
 
 // copyIndex copies the stored chunks of a host's queues. It copies in parts, with the state lock released.
-func (s *Store) copyIndex(h *state.Host, copied *index.Rebuild) error {
+func (r *indexRebuild) copyIndex(h *state.Host, copied *index.Rebuild) error {
 	for q := range h.QueuesInTurn {
 		for level := range q.Levels() {
 			copied.Queue(level)
@@ -93,7 +96,7 @@ func (s *Store) copyIndex(h *state.Host, copied *index.Rebuild) error {
 		}
 		h.UnlockQuiet()
 		err := copied.Copy()
-		if s.stopping() {
+		if r.cfg.stopping() {
 			err = ErrStopped
 		}
 		h.LockQueues()
@@ -104,32 +107,31 @@ func (s *Store) copyIndex(h *state.Host, copied *index.Rebuild) error {
 	return copied.Copy()
 }
 
-// finishRebuild is called after each checkpoint. The first one of a rebuilt index completes it, so the marker file is removed.
-func (c *Checkpointer) finishRebuild() {
-	s, r := c.store, &c.rebuild
-	if !r.marked || s.indexDamaged.Load() {
+// finish is called after each checkpoint. The first one of a rebuilt index completes it, so the marker file is removed.
+func (r *indexRebuild) finish() {
+	if !r.marked || r.index.isDamaged() {
 		return
 	}
 	r.marked = false
-	if err := s.removeRebuildMarker(); err != nil {
-		s.cfg.Logger.Warn("could not remove the index's damage marker; the next start rebuilds it again", "error", err)
+	if err := r.index.removeRebuildMarker(); err != nil {
+		r.cfg.Logger.Warn("could not remove the index's damage marker; the next start rebuilds it again", "error", err)
 	}
-	s.cfg.Logger.Info("index rebuilt", "duration", time.Since(r.begun))
+	r.cfg.Logger.Info("index rebuilt", "duration", time.Since(r.begun))
 }
 
 // restoreLost restores entries that the index has lost, from the log, and returns those that it could not restore.
-func (s *Store) restoreLost(lost []index.LostEntries) ([]index.LostEntries, error) {
+func (r *indexRebuild) restoreLost(lost []index.LostEntries) ([]index.LostEntries, error) {
 	const rounds = 10    // consumers may settle unreadable entries meanwhile, which needs another round
-	defer s.Log.Hold()() // the log files must stay until they have been read
+	defer r.log.Hold()() // the log files must stay until they have been read
 	for range rounds {
 		waiting := make([]int, len(lost)) // settlements and requeues that wait for each part to become readable
 		for i, l := range lost {
-			withLevel(s.State, l, func(level *index.Queue) { waiting[i] = level.Postponed() })
+			withLevel(r.state, l, func(level *index.Queue) { waiting[i] = level.Postponed() })
 		}
-		if !s.cfg.Journal.Await(journalTimeout) || s.cfg.Journal.Err() != nil {
+		if !r.cfg.Journal.Await(journalTimeout) || r.cfg.Journal.Err() != nil {
 			return lost, errJournalBlocked // without all settlements in the log, acknowledged messages would come back
 		}
-		past, err := s.replayLost(lost)
+		past, err := r.replayLost(lost)
 		if err != nil {
 			return lost, fmt.Errorf("restore lost index entries from the log: %w", err)
 		}
@@ -138,7 +140,7 @@ func (s *Store) restoreLost(lost []index.LostEntries) ([]index.LostEntries, erro
 			items, known := itemsOf(past, l)
 			var returned []index.Entry
 			withLevel(past, l, func(level *index.Queue) { returned = slices.Collect(level.Returned(l.From, l.To)) })
-			withLevel(s.State, l, func(level *index.Queue) {
+			withLevel(r.state, l, func(level *index.Queue) {
 				if !known || !level.Restore(l, items, waiting[i]) {
 					again = append(again, l)
 					return
@@ -170,29 +172,5 @@ func withLevel(st *state.State, l index.LostEntries, fn func(*index.Queue)) {
 			}
 		}
 		h.UnlockQuiet()
-	}
-}
-
-// Reread retries failed index reads. Call it after each check for alarms and no more often, because a read from a failing disk is slow and
-// holds the state lock. A damaged index must be rebuilt first.
-func (s *Store) Reread() {
-	if !s.Index.TakeReadFailed() {
-		return
-	}
-	for _, h := range s.Hosts() {
-		h.LockQueues()
-		for _, q := range h.Queues.ByID {
-			err := q.Err()
-			if err == nil {
-				continue
-			}
-			q.Reread()
-			if q.Err() != nil {
-				s.MarkIndexDamaged(err)
-			} else if !errors.Is(err, index.ErrCorrupt) {
-				s.cfg.Logger.Warn("queue could not read its index", "queue", q.Name, "vhost", h.Name, "error", err)
-			}
-		}
-		h.UnlockAndDispatch()
 	}
 }

@@ -35,14 +35,14 @@ func (s *Store) recover() error {
 	}
 	if s.Index.Mark() > 0 && (errors.Is(err, index.ErrCorrupt) || errors.Is(err, indexTooOld{})) {
 		s.Forget()
-		if err = s.resetIndex(err); err == nil {
+		if err = s.IndexFolder.reset(err); err == nil {
 			err = s.replay(&spiller{store: s})
 		}
 	}
 	if err != nil {
 		return err
 	}
-	s.Recovery.Rebuilt = s.Recovery.Rebuilt || s.Index.Mark() == 0 && s.Log.Last() > 0
+	s.Recovery.Rebuilt = s.IndexFolder.wasSetAside() || s.Index.Mark() == 0 && s.Log.Last() > 0
 	s.Scrubber.findMissingOldest()
 	return s.Log.Start()
 }
@@ -92,7 +92,7 @@ func (s *Store) replay(spill *spiller) (err error) {
 	s.Arrivals.Load(s.Index)
 	stored := r.Entries
 	if !r.HasTopology() {
-		if _, err := s.loadSnapshot(r); err != nil {
+		if _, err := loadSnapshot(r, s.Log, s.cfg.Repair); err != nil {
 			return err
 		}
 	}
@@ -119,25 +119,6 @@ func (s *Store) replay(spill *spiller) (err error) {
 		s.Checkpoints.topology.current, s.Checkpoints.topology.generation = true, s.View().Generation
 	}
 	return nil
-}
-
-// loadSnapshot applies the log's newest topology snapshot and returns its first record. The snapshot has everything that existed when
-// it was written, which is why compaction keeps only the messages of older files. If there is none, loadSnapshot returns 0, and the
-// log has every topology record from its start.
-func (s *Store) loadSnapshot(r *state.Replayer) (segment.LSN, error) {
-	lsn := s.Log.SnapshotLSN()
-	for _, f := range s.Log.Segments() {
-		if f.MessagesOnly && f.Last >= lsn && !s.cfg.Repair {
-			return 0, fmt.Errorf("the log's newest topology snapshot and the index are both damaged or missing, so the queues that existed at %s are "+
-				"unknown; restore one of the two from a copy, or start once with --repair to continue with what is known", f.Path)
-		}
-	}
-	if lsn == 0 {
-		return 0, nil
-	}
-	cursor := s.Log.Cursor(lsn)
-	defer cursor.Close()
-	return lsn, r.LoadSnapshot(cursor, lsn)
 }
 
 // replayTail applies the records after the index's mark.
@@ -195,4 +176,23 @@ func (s *Store) checkOrphanedMessages(r *state.Replayer, damaged int) error {
 	}
 	return fmt.Errorf("%d messages belong to queues whose declarations in the log are damaged: see 'millrace log verify'; "+
 		"restore the files from a backup, or start once with --repair to continue without these messages", orphans)
+}
+
+// loadSnapshot applies the log's newest topology snapshot and returns its first record. The snapshot has everything that existed when
+// it was written, which is why compaction keeps only the messages of older files. If there is none, loadSnapshot returns 0, and the
+// log has every topology record from its start.
+func loadSnapshot(r *state.Replayer, log *wal.Log, repair bool) (segment.LSN, error) {
+	lsn := log.SnapshotLSN()
+	for _, f := range log.Segments() {
+		if f.MessagesOnly && f.Last >= lsn && !repair {
+			return 0, fmt.Errorf("the log's newest topology snapshot and the index are both damaged or missing, so the queues that existed at %s are "+
+				"unknown; restore one of the two from a copy, or start once with --repair to continue with what is known", f.Path)
+		}
+	}
+	if lsn == 0 {
+		return 0, nil
+	}
+	cursor := log.Cursor(lsn)
+	defer cursor.Close()
+	return lsn, r.LoadSnapshot(cursor, lsn)
 }

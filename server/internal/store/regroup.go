@@ -75,7 +75,7 @@ func (p *pass) regroupScattered(ctx context.Context) time.Duration {
 		now: time.UnixMilli(s.cfg.Now()), retainTime: s.cfg.RetainTime, floorRested: time.Since(p.cold.floorRose), follows: s.Follows(),
 		compactable: func(f *logFile) bool { return !f.kept && f.last < p.picker.below },
 	}
-	wait, below, checks := never, s.regroupableBelow(), 0
+	wait, below, checks := never, s.Floor.regroupableBelow(), 0
 	for _, f := range files {
 		f.noteGrowth(picker.now)
 		if pending := picker.wait(f); pending > 0 {
@@ -92,7 +92,7 @@ func (p *pass) regroupScattered(ctx context.Context) time.Duration {
 		case !f.notes.scattered:
 		case !f.sealed() && (s.Follows() || !p.hasRoomFor(f)):
 		case !f.sealed():
-			if f.first < below && !s.handingOver() { // otherwise its unused part would take space for as long as the backup or a follower is behind
+			if f.first < below && !s.cfg.handingOver() { // otherwise its unused part would take space for as long as the backup or a follower is behind
 				_ = s.Log.EndSegment(f.first) // a log that cannot begin a segment tells its appenders
 			}
 			wait = min(wait, watchTime)
@@ -126,19 +126,9 @@ func (p *pass) mayRegroup() bool {
 	return p.store.cfg.Term.Cluster() != nil || !p.store.Follows()
 }
 
-// regroupableBelow returns the first record whose file must keep its batches. Followers and a continuous backup are sent batches, and a
-// follower may become the leader that sends them. A member's start reads the batch headers after the checkpoint.
-func (s *Store) regroupableBelow() segment.LSN {
-	below := min(s.Index.Mark()+1, s.Log.KeptFrom())
-	if c := s.cfg.Term.Cluster(); c != nil && s.Follows() {
-		return min(below, c.LeaderSendsFrom())
-	}
-	return min(below, s.uploads.from())
-}
-
 // hasRoomFor reports whether the disk can spare the space for a file's replacement. A backup's hard link keeps the original for good.
 func (p *pass) hasRoomFor(f *logFile) bool {
-	return p.store.WorkingSpace() >= f.size && (p.pressure.maxLive() == maxLivePercent || !wal.IsShared(f.path))
+	return p.store.Disk.WorkingSpace() >= f.size && (p.pressure.maxLive() == maxLivePercent || !wal.IsShared(f.path))
 }
 
 // countReads notes whether regrouping a segment would save its consumers more disk operations than it takes. After an error it would not:
@@ -176,7 +166,7 @@ func (p *pass) regroup(ctx context.Context, f *logFile) error {
 		for chans.Sleep(ctx, giveWayEvery) {
 			if s.Log.Written()-written > 2*s.cfg.SegmentSize {
 				cancel(errOvertaken)
-			} else if s.Log.HoldWanted() || s.pressure().urgent() {
+			} else if s.Log.HoldWanted() || s.Disk.pressure().urgent() {
 				cancel(nil)
 			}
 		}

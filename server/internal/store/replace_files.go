@@ -15,14 +15,14 @@ import (
 // replace compacts one group of files, in the steps that [Compactor] lists. onRecord is called for each record read, and may end ctx.
 func (p *pass) replace(ctx context.Context, v fileGroup, onRecord func()) error {
 	s, group := p.store, within(p.files, v.from, v.to)
-	urgent, began, freed := s.pressure().urgent(), s.cfg.Now(), int64(0)
+	urgent, began, freed := s.Disk.pressure().urgent(), s.cfg.Now(), int64(0)
 	if urgent {
 		p.freeing.begin()
 		defer func() { p.freeing.end(began, s.cfg.Now(), freed) }()
 	}
 	s.compacting.Lock()
 	defer s.compacting.Unlock()
-	live, err := s.FindLive(v.from, v.to)
+	live, err := p.FindLive(v.from, v.to)
 	if err != nil {
 		return err
 	}
@@ -31,12 +31,12 @@ func (p *pass) replace(ctx context.Context, v fileGroup, onRecord func()) error 
 		return err
 	}
 	// Messages may have been removed since the group was picked. Those that live lacks have their holds and pins by now.
-	kept := s.protected(p.unlogged)
-	if bounds := claims.BoundsOf(s.allClaims(&kept)); !bounds.MayCompact(segment.Range{From: v.from, To: v.to}) {
+	kept := s.Floor.protected(p.unlogged)
+	if bounds := claims.BoundsOf(s.Floor.allClaims(&kept)); !bounds.MayCompact(segment.Range{From: v.from, To: v.to}) {
 		return nil
 	}
 	settled := s.Log.Last() // includes the floor that has ended any pins
-	pinned := s.findPinned(&kept.Pins, segment.Range{From: v.from, To: v.to})
+	pinned := p.findPinned(&kept.Pins, segment.Range{From: v.from, To: v.to})
 	c := pinned.compaction(live)
 	if p.isAllLive(group, live, &c) { // its records may still name queues that the messages have left, so it is no cleaner than before
 		p.noteCompacted(group, live, pinned, group[0].size, group[0].notes.cleanAsOf)
@@ -162,7 +162,7 @@ func (r *Compactor) report(v fileGroup, got wal.Compacted, routine bool) {
 	stats.Records += got.Records
 	stats.Survivors += got.Survivors
 	r.mu.Unlock()
-	all, level := r.store.CompactionStats(), slog.LevelInfo
+	all, level := r.Stats(), slog.LevelInfo
 	if routine {
 		level = slog.LevelDebug
 	}

@@ -35,7 +35,7 @@ func (s *Store) OpenToRestate() (err error) {
 }
 
 func (s *Store) replayForRestating() (err error) {
-	if s.Index, err = index.Open(s.indexConfig()); err != nil {
+	if s.Index, err = index.Open(s.IndexFolder.config()); err != nil {
 		return err
 	}
 	if err := s.openLog(); err != nil {

@@ -31,8 +31,8 @@ type scouring struct {
 }
 
 // Scour removes the bytes of all messages that the log no longer has. It waits for the files that are being sealed.
-func (s *Store) Scour(ctx context.Context) error {
-	return retryDelays(ctx, (&scouring{store: s}).run)
+func (e *Erasures) Scour(ctx context.Context) error {
+	return retryDelays(ctx, (&scouring{store: e.store}).run)
 }
 
 // run makes one attempt. Its error says what still has such bytes.
@@ -103,10 +103,10 @@ func (c *scouring) rewrite(ctx context.Context, f wal.SegmentInfo) error {
 		s.Log.SyncSoon()
 		return delay("the newest is being ended")
 	}
-	if err := s.awaitedBy(f); err != nil {
+	if err := c.awaitedBy(f); err != nil {
 		return err
 	}
-	if s.WorkingSpace() < f.End {
+	if s.Disk.WorkingSpace() < f.End {
 		return errNoRoomToRewrite
 	}
 	got, err := s.Log.Eraser.Rewrite(ctx, f, c.erased)
@@ -127,7 +127,8 @@ func (c *scouring) rewrite(ctx context.Context, f wal.SegmentInfo) error {
 }
 
 // awaitedBy says what still needs the batches of a sealed file, and asks it to let go where that is possible.
-func (s *Store) awaitedBy(f wal.SegmentInfo) error {
+func (c *scouring) awaitedBy(f wal.SegmentInfo) error {
+	s := c.store
 	if c := s.cfg.Term.Cluster(); c != nil {
 		c.GiveUpBelow(f.Last + 1)
 	}
@@ -136,12 +137,12 @@ func (s *Store) awaitedBy(f wal.SegmentInfo) error {
 		return nil
 	case s.Follows() && f.Last == s.Log.Last(): // a start has sealed it, but the leader's next batch may continue it
 		return errNeedsRecord
-	case f.Last < s.regroupableBelow():
+	case f.Last < s.Floor.regroupableBelow():
 		return nil
 	case f.Last > s.Index.Mark():
-		s.wantCheckpoint()
+		s.Checkpoints.want()
 		return delay("a checkpoint must come first")
-	case f.Last >= s.uploads.from():
+	case f.Last >= s.Floor.uploadsFrom():
 		return delay("the continuous backup must catch up first")
 	}
 	return delay("the leader must release it first")
@@ -155,9 +156,4 @@ func retryDelays(ctx context.Context, attempt func(context.Context) error) error
 			return err
 		}
 	}
-}
-
-func (s *Store) wantCheckpoint() {
-	s.CheckpointWanted.Store(true)
-	s.Checkpoints.Notice()
 }

@@ -101,7 +101,7 @@ func (c *Scrubber) lookForMissing() (found bool) {
 
 // step checks the next scrubStep bytes, and returns where to continue.
 func (c *Scrubber) step(at wal.ScrubPosition) (wal.ScrubPosition, error) {
-	for left := int64(scrubStep); left > 0 && !c.store.stopping(); {
+	for left := int64(scrubStep); left > 0 && !c.store.cfg.stopping(); {
 		done, err := c.store.Log.Scrub(at, left)
 		if done.Damage != nil { // a read may fail only once, and a repair is costly
 			c.store.Log.WriteBack()

@@ -2,12 +2,8 @@ package store
 
 import (
 	"cmp"
-	"errors"
-	"os"
-	"path/filepath"
 
 	"github.com/millrace-mq/millrace/index"
-	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/wal"
 )
 
@@ -77,7 +73,7 @@ func (p *spiller) measure() (bytes int64) {
 
 func (p *spiller) spill() error {
 	s := p.store
-	if err := p.markSpilled(); err != nil {
+	if err := s.IndexFolder.markSpilled(); err != nil {
 		return err
 	}
 	ck := s.Index.Checkpoint()
@@ -88,59 +84,4 @@ func (p *spiller) spill() error {
 	p.levels((*index.Queue).PageOut)
 	p.resident = p.measure()
 	return nil
-}
-
-func (c *Config) beforeSpillDir() string { return filepath.Join(c.indexDir(), beforeSpill) }
-
-// markSpilled saves the last checkpoint, and then makes the marker durable.
-func (p *spiller) markSpilled() error {
-	s := p.store
-	if !s.Checkpoints.spilled.Load() {
-		if err := os.RemoveAll(s.cfg.beforeSpillDir()); err != nil {
-			return err
-		}
-		if s.Index.Mark() > 0 {
-			if _, err := s.Index.CopyTo(s.cfg.beforeSpillDir()); err != nil {
-				return err
-			}
-		}
-		if err := os.WriteFile(index.RebuildMarker(s.cfg.indexDir()), []byte(spillMarker), 0o640); err != nil {
-			return errors.Join(err, s.removeRebuildMarker())
-		}
-		s.Checkpoints.spilled.Store(true)
-	}
-	return groupdir.Sync(s.cfg.Data)
-}
-
-// unmarkSpilled is called after each checkpoint, before the log loses records that the saved checkpoint would need.
-func (c *Checkpointer) unmarkSpilled() error {
-	s := c.store
-	if !c.spilled.Load() {
-		return nil
-	}
-	if !s.indexDamaged.Load() { // otherwise the marker is that of the damage
-		if err := cmp.Or(s.removeRebuildMarker(), groupdir.Sync(s.cfg.Data)); err != nil {
-			return err
-		}
-	}
-	c.spilled.Store(false)
-	return os.RemoveAll(s.cfg.beforeSpillDir())
-}
-
-// undoSpills replaces the index by its saved checkpoint, or by none. If it is interrupted, the next start rebuilds the index.
-func (s *Store) undoSpills() error {
-	s.cfg.Logger.Info("the last replay of the log was not stored; it begins again")
-	dir, spilled := s.cfg.indexDir(), s.cfg.indexDir()+".unfinished"
-	if err := os.RemoveAll(spilled); err != nil {
-		return err
-	}
-	for _, move := range [][2]string{{dir, spilled}, {filepath.Join(spilled, beforeSpill), dir}} {
-		if err := ignoreNotExist(os.Rename(move[0], move[1])); err != nil {
-			return err
-		}
-	}
-	if err := cmp.Or(groupdir.Sync(s.cfg.Data), os.RemoveAll(spilled)); err != nil {
-		return err
-	}
-	return s.removeRebuildMarker()
 }

@@ -25,42 +25,39 @@ import (
 // ErrStopped is returned for requests made during a shutdown.
 var ErrStopped = errors.New("broker is shutting down")
 
-// Store is an open data folder: the log, the index, and the state that they describe.
+// Store is an open data folder: the log, the index, and the state that they describe. It opens, recovers and closes them, and
+// leaves the other jobs to its parts and workers.
 type Store struct {
 	*state.State
 
 	// Immutable after Open.
-	cfg         Config
-	lock        *filelock.Lock
-	Log         *wal.Log
-	Recovery    Recovery
+	cfg      Config
+	lock     *filelock.Lock
+	Log      *wal.Log
+	Recovery Recovery
+
+	// The parts. None of them refers to the store.
+	IndexFolder *IndexFolder
+	Disk        *Disk
+	Floor       *HistoryFloor
+	Backups     *Backups
+	Timeline    *timeline.Recorder
+	queues      queueScanner
+
+	// The workers, which have one goroutine each.
 	Checkpoints *Checkpointer
 	Compactor   *Compactor
 	TTLUpdater  *TTLUpdater
 	Scrubber    *Scrubber
 	Filters     *FilterBuilder
 	Erasures    *Erasures
-	Timeline    *timeline.Recorder
 
-	followed     *followed     // from the Carryover, until the recovery
-	carriedOver  bool          // set by Close: the lock now belongs to the next store
-	keepsAll     atomic.Bool   // see KeepAll
-	indexDamaged atomic.Bool   // see MarkIndexDamaged
-	backup       chan struct{} // allows one Backup at a time
+	followed    *followed // from the Carryover, until the recovery
+	carriedOver bool      // set by Close: the lock belongs to the next store
 
 	// Each is held from finding the needed records until the others are removed. See KeepHistory.
 	compacting, checkpointing sync.Mutex
 	historyWanted             atomic.Int32 // callers of KeepHistory that wait for compacting
-
-	deciding sync.Mutex // held while the history floor is decided and logged; taken after those two
-	// deadSince has the files that are kept only by holds, by their first records.
-	// Guarded by deciding.
-	deadSince   map[segment.LSN]deadFile
-	freeDue     atomic.Bool // see DiskIsLow
-	lowDiskScan time.Time   // when DiskIsLow last scanned the queues; owned by its caller
-	yielding    yielding
-
-	uploads uploadMark // see SetUploaded
 }
 
 // Config says where the data folder is, how much history to keep, and how the store reaches its owner.
@@ -75,7 +72,7 @@ type Config struct {
 	CheckpointEvery time.Duration
 	CheckpointBytes int64
 	DecidesFloor    bool   // log history floors through Term, as a leader does; otherwise the store only obeys those that it has applied
-	Uploads         bool   // the floor waits for a continuous backup: see SetUploaded
+	Uploads         bool   // the floor waits for a continuous backup: see [HistoryFloor.SetUploaded]
 	Repair          bool   // open even if log files are lost
 	SkipsDamage     bool   // a follower skips damaged records, as a single node does
 	Offline         bool   // there are no clients, so compaction is not throttled
@@ -104,6 +101,13 @@ type Config struct {
 func (c *Config) logDir() string   { return filepath.Join(c.Data, "log") }
 func (c *Config) indexDir() string { return filepath.Join(c.Data, "index") }
 
+func (c *Config) stopping() bool { return chans.Closed(c.Stop) }
+
+// handingOver reports whether the store belongs to a cluster's leader, and is about to close. Work that fails then is not worth a report.
+func (c *Config) handingOver() bool {
+	return c.Term.Cluster() != nil && (c.Term.Ended() || c.stopping())
+}
+
 // Journal writes settlements to the log after messages have left their queues.
 type Journal interface {
 	// Await waits until all earlier settlements are written. It returns false on timeout.
@@ -121,11 +125,20 @@ func New(st *state.State, cfg Config) *Store {
 	if cfg.skipsSyncs() {
 		cfg.IndexFS, cfg.Log.Disk.Datasync = UnsyncedFS(), func(*os.File) error { return nil }
 	}
-	s := &Store{State: st, cfg: cfg, backup: make(chan struct{}, 1)}
+	s := &Store{State: st, cfg: cfg}
+	s.IndexFolder, s.Disk = &IndexFolder{cfg: &s.cfg, state: st}, &Disk{cfg: &s.cfg}
+	s.queues = queueScanner{st, s.IndexFolder}
 	s.Checkpoints, s.Compactor, s.TTLUpdater = newCheckpointer(s), newCompactor(s), newTTLUpdater(s)
 	s.Scrubber = &Scrubber{store: s, grown: make(chan struct{}, 1), damaged: make(map[string]bool)}
 	s.Filters = &FilterBuilder{store: s, changed: make(chan struct{}, 1)}
 	s.Erasures = newErasures(s)
+	s.Floor = &HistoryFloor{
+		cfg: &s.cfg, state: st, disk: s.Disk, queues: s.queues, unfinishedErasures: s.Erasures.unfinished, wakeCompactor: s.Compactor.wake,
+	}
+	s.Backups = &Backups{
+		cfg: &s.cfg, state: st, index: s.IndexFolder, checkpointNow: s.Checkpoints.WriteNow, findMissingFiles: s.Scrubber.findMissing,
+		turn: make(chan struct{}, 1),
+	}
 	s.Timeline = timeline.New(s.timelineConfig())
 	return s
 }
@@ -145,7 +158,7 @@ func (s *Store) Open() (err error) {
 		if s.lock, err = lockFolder(s.cfg.Data); err != nil {
 			return err
 		}
-		steps = append(steps, s.moveIndex, s.discardDamagedIndex, s.openIndex)
+		steps = append(steps, s.IndexFolder.move, s.IndexFolder.discardDamaged, s.IndexFolder.open)
 	}
 	for _, step := range append(steps, s.openLog, s.recover, s.Erasures.open) {
 		if err := step(); err != nil {
@@ -165,8 +178,9 @@ func (s *Store) openLog() (err error) {
 	if c := s.cfg.Term.Cluster(); c != nil {
 		cfg.Member = c.Member()
 	}
-	s.uploads.begin(s)
-	cfg.NeededFrom, cfg.GiveRoom = s.neededFrom, func() bool { return s.Index.GiveRoom() }
+	s.Floor.beginUploads()
+	cfg.NeededFrom = func() segment.LSN { return s.queues.neededFrom(s.Log) }
+	cfg.GiveRoom = func() bool { return s.Index.GiveRoom() }
 	cfg.Backlog = s.Backlog.Load
 	cfg.OnSegment = func() {
 		s.Segments.Add(1)
@@ -179,6 +193,7 @@ func (s *Store) openLog() (err error) {
 	if s.Log, err = wal.Open(cfg); err != nil {
 		return err
 	}
+	s.Disk.log, s.Floor.log, s.Backups.log, s.Checkpoints.rebuild.log = s.Log, s.Log, s.Log, s.Log
 	s.Recovery.Log = s.Log.Recovery()
 	if lost := s.Recovery.Log.Lost(); lost > 0 && s.needsEveryRecord() {
 		return errDamaged(cfg.Dir, int(lost))
@@ -217,7 +232,7 @@ func (s *Store) closeLeaving(f *followed) error {
 		return errors.Join(errs...)
 	}
 	if s.Index != nil {
-		errs = append(errs, s.logIndexFailure("index not closed cleanly", s.Index.Close()))
+		errs = append(errs, s.IndexFolder.logFailure("index not closed cleanly", s.Index.Close()))
 	}
 	return errors.Join(append(errs, s.lock.Close())...)
 }
@@ -229,15 +244,13 @@ func (s *Store) KeepHistory() (release func()) {
 	s.compacting.Lock()
 	s.historyWanted.Add(-1)
 	s.checkpointing.Lock()
-	s.deciding.Lock()
+	thaw := s.Floor.freeze()
 	return func() {
-		s.deciding.Unlock()
+		thaw()
 		s.checkpointing.Unlock()
 		s.compacting.Unlock()
 	}
 }
 
-// KeepAll ends retirement and compaction for as long as the store is open, whatever history floors it applies later.
-func (s *Store) KeepAll() { s.keepsAll.Store(true) }
-
-func (s *Store) stopping() bool { return chans.Closed(s.cfg.Stop) }
+// Term returns the term that says when records are safe.
+func (s *Store) Term() *group.Term { return s.cfg.Term }

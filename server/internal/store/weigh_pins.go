@@ -50,14 +50,14 @@ func (p *pass) guess(f *logFile) bool {
 func (p *pass) weigh(ctx context.Context, f *logFile) error {
 	s := p.store
 	f.weighed = true
-	pinned := s.findPinned(&p.kept.Pins, f.records())
+	pinned := p.findPinned(&p.kept.Pins, f.records())
 	if !pinned.candidates.Overlaps(pinned.Range) {
 		return nil
 	}
 	if most, _ := s.Log.NeededSize(f.first, pinned.candidates.Has); most <= f.size/8 { // a compaction reports the error
 		return nil
 	}
-	live, err := s.FindLive(f.first, f.last)
+	live, err := p.FindLive(f.first, f.last)
 	if err != nil {
 		return err
 	}

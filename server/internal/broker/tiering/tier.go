@@ -119,7 +119,7 @@ func (t *Tier) startStep(ctx context.Context, h *state.Host) bool {
 		return false
 	}
 	if !t.inUse.Swap(true) {
-		t.diskShort.Store(t.cfg.Store.DiskIsShort())
+		t.diskShort.Store(t.cfg.Store.Disk.IsShort())
 	}
 	t.start(func() {
 		defer t.steps.Release(1)
@@ -133,7 +133,7 @@ func (t *Tier) CheckDisk() {
 	if !t.inUse.Load() {
 		return
 	}
-	if short := t.cfg.Store.DiskIsShort(); t.diskShort.Swap(short) == short {
+	if short := t.cfg.Store.Disk.IsShort(); t.diskShort.Swap(short) == short {
 		return
 	}
 	for _, h := range t.cfg.Store.Hosts() {

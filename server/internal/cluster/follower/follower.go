@@ -189,7 +189,7 @@ func (f *Follower) Take(e wal.Entry) error {
 		return err
 	}
 	if err := f.apply(); err != nil {
-		f.store.MarkIndexDamaged(err)
+		f.store.IndexFolder.MarkDamaged(err)
 		return f.Err()
 	}
 	f.taking.replayer.ApplyPolicies()
@@ -217,7 +217,7 @@ func (f *Follower) Digest() (state.Digest, error) {
 	}
 	d, err := f.store.Digest()
 	if err != nil {
-		f.store.MarkIndexDamaged(err)
+		f.store.IndexFolder.MarkDamaged(err)
 		f.store.Checkpoints.Notice()
 	}
 	return d, err
@@ -289,22 +289,22 @@ func (f *Follower) TakeWithCompaction(ctx context.Context, e wal.Entry) error {
 	return err
 }
 
-// KeepAll calls [store.Store.KeepAll].
-func (f *Follower) KeepAll() { f.store.KeepAll() }
+// KeepAll calls [store.HistoryFloor.KeepAll].
+func (f *Follower) KeepAll() { f.store.Floor.KeepAll() }
 
 // CheckPressure lets compaction notice a disk that has filled while no records arrived.
 func (f *Follower) CheckPressure() { f.store.Compactor.CheckPressure() }
 
-// Backup calls [store.Store.Backup].
+// Backup calls [store.Backups.Write].
 func (f *Follower) Backup(ctx context.Context, to string) (store.Backup, error) {
-	return f.store.Backup(ctx, to)
+	return f.store.Backups.Write(ctx, to)
 }
 
-// ColdBytes returns [store.Store.ColdBytes].
-func (f *Follower) ColdBytes() int64 { return f.store.ColdBytes() }
+// ColdBytes returns [store.Backups.ColdBytes].
+func (f *Follower) ColdBytes() int64 { return f.store.Backups.ColdBytes() }
 
-// CopyIndex calls [store.Store.CopyIndex].
-func (f *Follower) CopyIndex(name string) error { return f.store.CopyIndex(name) }
+// CopyIndex calls [store.Backups.CopyIndex].
+func (f *Follower) CopyIndex(name string) error { return f.store.Backups.CopyIndex(name) }
 
 // Close writes a checkpoint, unless the follower has failed or its term has ended, and closes the data folder. Later calls do nothing.
 func (f *Follower) Close() error { return f.close(f.store.Close) }

@@ -138,7 +138,7 @@ func (w *lineWriter) uploadCopy(ctx context.Context) (base offsite.Base, err err
 	watcher.Go(func() {
 		defer os.RemoveAll(dir) // here, because the upload may hang
 		for initial := unsharedBytes(dir); chans.Sleep(ctx, spaceInterval); {
-			if w.progress.get().gapEnd > copied.Last || unsharedBytes(dir)-initial > w.store.WorkingSpace() {
+			if w.progress.get().gapEnd > copied.Last || unsharedBytes(dir)-initial > w.store.Disk.WorkingSpace() {
 				cancel(errNoRoom)
 			}
 		}
@@ -168,7 +168,7 @@ func (w *lineWriter) copyTo(ctx context.Context, dir string) (store.Backup, erro
 	if w.store.Term().Ended() {
 		return store.Backup{}, context.Canceled
 	}
-	return w.store.Backup(ctx, dir)
+	return w.store.Backups.Write(ctx, dir)
 }
 
 // logIsWhole reports whether no log file has been retired or compacted yet.

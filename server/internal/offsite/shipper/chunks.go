@@ -156,7 +156,7 @@ func (w *lineWriter) startUpload(ctx context.Context, chunk *offsite.ChunkBuilde
 func (w *lineWriter) advance(chain offsite.Chain, last segment.LSN, newest time.Time) {
 	w.progress.update(func(at *position) { at.chain, at.uploaded, at.newest = chain.After(at.base.Last), last, newest })
 	w.noteUnsent(last)
-	w.store.SetUploaded(last)
+	w.store.Floor.SetUploaded(last)
 	chans.Signal(w.moved)
 	chans.Signal(w.markDue)
 }

@@ -1,7 +1,6 @@
 package store
 
 import (
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -15,16 +14,14 @@ import (
 //
 // The second needs a survey of all files, so a pass of the compactor asks for it.
 
-// yielding is what a store remembers in order to give history up.
+// yielding is what the floor remembers in order to give history up.
 type yielding struct {
-	disks diskChooser
-
 	asked     atomic.Int64 // bytes that the next logged floor must give up
 	exhausted atomic.Bool  // the last pass found nothing to give up
 	// The present period in which publishers are blocked, in ms.
 	blockedSince, blockedUntil atomic.Int64
 
-	written int64 // the log's appended bytes when the complete history last had to shrink, or had room; guarded by Store.deciding
+	written int64 // the log's appended bytes when the complete history last had to shrink, or had room; guarded by HistoryFloor.deciding
 }
 
 // keptBytes is the space that promises take.
@@ -44,23 +41,23 @@ func (k keptBytes) without(bytes, leastPins int64) keptBytes {
 }
 
 // leastPins returns what the pins may take even during a disk alarm. Giving up so little would not end it.
-func (d disk) leastPins() int64 { return max(min(1<<20, d.segment), d.log/100) }
+func (d diskSpace) leastPins() int64 { return max(min(1<<20, d.segment), d.log/100) }
 
 // demand is what a decision on the floor must give up, in bytes.
 type demand struct {
-	disk      disk
+	disk      diskSpace
 	gradual   int64 // from the complete history, as long as that is larger than half of the room
 	immediate int64
 }
 
-// demand returns the demand on the next decision. The caller must hold s.deciding.
-func (s *Store) demand() demand {
-	y, written := &s.yielding, s.Log.Written()
-	if s.cfg.Offline {
+// demand returns the demand on the next decision. The caller must hold h.deciding.
+func (h *HistoryFloor) demand() demand {
+	y, written := &h.yielding, h.log.Written()
+	if h.cfg.Offline {
 		return demand{}
 	}
-	d := demand{disk: s.decidingDisk(unlimited), immediate: y.asked.Load()}
-	if s.isStuck() {
+	d := demand{disk: h.disk.deciding(unlimited), immediate: y.asked.Load()}
+	if h.disk.isStuck() {
 		d.immediate = unlimited
 	}
 	lacking := d.disk.comfortable() - d.disk.room
@@ -78,33 +75,28 @@ func (d demand) leaves(have keptBytes) keptBytes {
 }
 
 // mustYield reports whether the store decides on the history, and the deciding disk is short of room at present.
-func (s *Store) mustYield() bool {
-	return s.cfg.DecidesFloor && !s.cfg.Offline && s.decidingDisk(unlimited).isShort()
-}
-
-// isStuck reports whether the disk is so full that neither acknowledgements nor a compaction can be written. Only retiring files helps then.
-func (s *Store) isStuck() bool {
-	return (s.Compactor.lacksSpace.Load() || s.cfg.Journal.Full()) && s.ownDisk().room <= 0
+func (h *HistoryFloor) mustYield() bool {
+	return h.cfg.DecidesFloor && !h.cfg.Offline && h.disk.deciding(unlimited).isShort()
 }
 
 // DiskIsLow asks for a checkpoint if that can free space, and for a compaction pass. Call it after each check that finds the disk alarm on:
 // publishers are blocked then, so nothing else may cause either. The last attempt may have come too early: before a file was sealed, or
 // while a delivery, a backup or a follower still needed it.
-func (s *Store) DiskIsLow() {
-	y, now := &s.yielding, s.cfg.Now()
+func (h *HistoryFloor) DiskIsLow() {
+	y, now := &h.yielding, h.cfg.Now()
 	if y.blockedUntil.Swap(now+blockedGap.Milliseconds()) < now {
 		y.blockedSince.Store(now)
 	}
-	if !s.cfg.DecidesFloor || time.Since(s.lowDiskScan) < s.cfg.CheckpointEvery {
+	if !h.cfg.DecidesFloor || time.Since(h.lowDiskScan) < h.cfg.CheckpointEvery {
 		return
 	}
-	s.lowDiskScan = time.Now()
-	kept := s.Protected()
-	bounds := claims.BoundsOf(append(s.promisedClaims(&kept), claims.From(claims.Queue, s.neededFrom())))
-	if s.isStuck() || s.Log.CanRetire(bounds.RetireBelow) {
-		s.freeDue.Store(true)
+	h.lowDiskScan = time.Now()
+	kept := h.state.Protected()
+	bounds := claims.BoundsOf(append(h.promisedClaims(&kept), claims.From(claims.Queue, h.queues.neededFrom(h.log))))
+	if h.disk.isStuck() || h.log.CanRetire(bounds.RetireBelow) {
+		h.freeDue.Store(true)
 	}
-	s.Compactor.wake()
+	h.wakeCompactor()
 }
 
 const (
@@ -115,7 +107,8 @@ const (
 )
 
 // isOverdue reports whether publishers have been blocked for another blockedPatience.
-func (y *yielding) isOverdue(now int64) bool {
+func (h *HistoryFloor) isOverdue() bool {
+	y, now := &h.yielding, h.cfg.Now()
 	if now > y.blockedUntil.Load() || now-y.blockedSince.Load() < blockedPatience.Milliseconds() {
 		return false
 	}
@@ -123,47 +116,18 @@ func (y *yielding) isOverdue(now int64) bool {
 	return true
 }
 
-// yieldable estimates the bytes that giving up all promises would free.
-func (p *pass) yieldable() (bytes int64) {
-	for i := range p.files {
-		if f := &p.files[i]; f.sealed() && p.kept.Covers(f.records()) {
-			bytes += f.size - f.needed
-		}
-	}
-	return bytes + max(totalOf(p.pinShares())-p.disk.leastPins(), 0)
-}
+// wantsPass reports whether history must yield, and a pass of the compactor may find some.
+func (h *HistoryFloor) wantsPass() bool { return h.mustYield() && !h.yielding.exhausted.Load() }
 
-// reclaimable estimates the bytes that have been given up and not freed yet. It includes files that a checkpoint, a follower or a backup
-// keeps for now, since giving up more would free nothing sooner, and files whose pins are not weighed yet.
-func (p *pass) reclaimable() (bytes int64) {
-	files, picker := slices.Clone(p.files), p.picker
-	markKept(files, &p.kept)
-	picker.from, picker.below = 0, p.kept.Floor
-	picker.setMaxLive(maxLiveBesidePromises)
-	for _, group := range picker.pick(files) {
-		for _, f := range within(files, group.from, group.to) {
-			bytes += f.size - f.needed
-		}
-	}
-	return bytes
-}
-
-// yieldIfShort gives up what the deciding disk lacks, and reports whether it did. It follows a pass that has found no cheap compaction.
-func (p *pass) yieldIfShort() bool {
-	s, y, logSize := p.store, &p.store.yielding, unlimited
-	if len(p.faults) == 0 && !y.isOverdue(s.cfg.Now()) {
-		logSize = p.disk.log - p.reclaimable()
-	}
-	d := s.decidingDisk(logSize)
-	if !d.isShort() {
-		if s.Log.CanRetire(p.picker.from) {
-			s.freeDue.Store(true)
-			s.CheckpointWanted.Store(true)
-		}
-		return false
-	}
-	y.asked.Add(d.lacks() + d.headroom()/4) // with a margin, so that steps are not tiny
-	_, gave := s.raiseFloor()
-	y.exhausted.Store(!gave)
+// giveUp raises the floor so as to free some bytes, and reports whether there was anything to give up.
+func (h *HistoryFloor) giveUp(bytes int64) bool {
+	h.yielding.asked.Add(bytes)
+	_, gave := h.raise()
+	h.yielding.exhausted.Store(!gave)
 	return gave
 }
+
+// markFreeDue notes that a checkpoint can free space, even if the log does not grow.
+func (h *HistoryFloor) markFreeDue() { h.freeDue.Store(true) }
+
+func (h *HistoryFloor) isFreeDue() bool { return h.freeDue.Load() }

@@ -23,7 +23,7 @@ var pressureSteps = []struct{ freePercent, maxLive int64 }{{20, 60}, {15, 70}, {
 type pressure []int64
 
 // pressureOf returns the pressure on a disk. It is tight if the room is less than twice the history that the settings ask for.
-func pressureOf(d disk, retainBytes int64) pressure {
+func pressureOf(d diskSpace, retainBytes int64) pressure {
 	p, tight := pressure{maxLivePercent}, d.room/2 < max(retainBytes, segmentsPerGroup*d.segment)
 	for _, step := range pressureSteps {
 		if float64(d.usable())*100 < float64(step.freePercent)*float64(d.log+max(d.room, 0)) {
@@ -41,16 +41,16 @@ func (p pressure) maxLive() int64 { return p[len(p)-1] }
 // urgent reports whether freeing space matters more than leaving the disk to clients.
 func (p pressure) urgent() bool { return p.maxLive() > maxLivePercentTight }
 
-// DiskIsShort reports whether the disk that decides for a leader's group is so full that streams must give up their local copies.
-func (s *Store) DiskIsShort() bool {
-	d := s.decidingDisk(unlimited)
-	return d.isShort() || pressureOf(d, s.cfg.RetainBytes).urgent()
+// IsShort reports whether the disk that decides for a leader's group is so full that streams must give up their local copies.
+func (d *Disk) IsShort() bool {
+	space := d.deciding(unlimited)
+	return space.isShort() || pressureOf(space, d.cfg.RetainBytes).urgent()
 }
 
 // pressure returns the present pressure.
-func (s *Store) pressure() pressure {
-	if s.cfg.Offline { // there are no other writes, so write amplification does not matter
+func (d *Disk) pressure() pressure {
+	if d.cfg.Offline { // there are no other writes, so write amplification does not matter
 		return pressure{anyPercent}
 	}
-	return pressureOf(s.ownDisk(), s.cfg.RetainBytes)
+	return pressureOf(d.own(), d.cfg.RetainBytes)
 }

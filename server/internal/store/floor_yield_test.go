@@ -70,7 +70,7 @@ func TestOneShortVoterDecidesOnlyAfterItsGrace(t *testing.T) {
 	const plenty = 1000
 	voters := func(rooms ...int64) (up []voterDisk) {
 		for i, room := range rooms {
-			up = append(up, voterDisk{[]string{"", "b", "c"}[i], disk{log: 100, room: room, segment: 10}})
+			up = append(up, voterDisk{[]string{"", "b", "c"}[i], diskSpace{log: 100, room: room, segment: 10}})
 		}
 		return up
 	}

@@ -15,13 +15,13 @@ import (
 
 // replayLost recovers lost index entries from the log. It replays into a second state, which has an in-memory index, serves no clients and
 // keeps only the lost entries. The caller holds the log, and must close the returned state's index.
-func (s *Store) replayLost(lost []index.LostEntries) (*state.State, error) {
+func (r *indexRebuild) replayLost(lost []index.LostEntries) (*state.State, error) {
 	ix, err := index.Open(index.Config{Dir: "index", FS: vfs.NewMem()})
 	if err != nil {
 		return nil, err
 	}
-	past := s.Beside(ix)
-	if err := s.replayInto(past, lost); err != nil {
+	past := r.state.Beside(ix)
+	if err := r.replayInto(past, lost); err != nil {
 		return nil, errors.Join(err, ix.Close())
 	}
 	return past, nil
@@ -47,13 +47,13 @@ func itemsOf(past *state.State, l index.LostEntries) (items []index.Item, known 
 }
 
 // replayInto replays the log into past, keeping only the lost entries.
-func (s *Store) replayInto(past *state.State, lost []index.LostEntries) error {
-	if err := s.cfg.Term.AwaitSafeAndSynced(context.Background(), s.Log.Last()); err != nil { // a topology snapshot counts only once it is synced
+func (r *indexRebuild) replayInto(past *state.State, lost []index.LostEntries) error {
+	if err := r.cfg.Term.AwaitSafeAndSynced(context.Background(), r.log.Last()); err != nil { // a topology snapshot counts only once it is synced
 		return err
 	}
-	r := past.NewReplayer()
-	defer r.Close()
-	from, err := s.loadSnapshot(r)
+	replayer := past.NewReplayer()
+	defer replayer.Close()
+	from, err := loadSnapshot(replayer, r.log, r.cfg.Repair)
 	if err != nil {
 		return err
 	}
@@ -62,13 +62,13 @@ func (s *Store) replayInto(past *state.State, lost []index.LostEntries) error {
 		from = min(from, l.From)
 		wanted[l.Queue] = append(wanted[l.Queue], l)
 	}
-	cursor := s.Log.Cursor(max(from, 1))
+	cursor := r.log.Cursor(max(from, 1))
 	defer cursor.Close()
-	job := pace.On(s.cfg.logDir()).NewJob()
+	job := pace.On(r.cfg.logDir()).NewJob()
 	job.KeepsUp = true // the cursor must reach the end of a growing log
-	_, err = r.Run(cursor, state.Filter{
+	_, err = replayer.Run(cursor, state.Filter{
 		Record: func(record segment.Record) (bool, error) {
-			if s.stopping() {
+			if r.cfg.stopping() {
 				return false, ErrStopped
 			}
 			job.End(int64(len(record)))

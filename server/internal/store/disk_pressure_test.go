@@ -19,14 +19,14 @@ func TestPressureRisesAsTheDiskFills(t *testing.T) {
 		{9100, 900, 0, "[25 50 60 70 80]"},
 		{10, 15, 0, "[25 50 60 70 80 90 96]"}, // no room for two segments
 	} {
-		if got := fmt.Sprint(pressureOf(disk{c.size, c.room, 10}, c.retain)); got != c.want {
+		if got := fmt.Sprint(pressureOf(diskSpace{c.size, c.room, 10}, c.retain)); got != c.want {
 			t.Errorf("%+v: got %s", c, got)
 		}
 	}
 }
 
 func TestSurveysVisitNoMoreFilesPerSecondInALongerLog(t *testing.T) {
-	for _, p := range []pressure{{maxLivePercent}, pressureOf(disk{1, 0, 1}, 0)} {
+	for _, p := range []pressure{{maxLivePercent}, pressureOf(diskSpace{1, 0, 1}, 0)} {
 		rate := func(files int) float64 { return float64(files) / restAfter(files, p).Seconds() }
 		if rate(100_000) > rate(10_000) || restAfter(100_000, p) > 30*time.Second {
 			t.Errorf("pressure %v: %.0f files a second, then %.0f", p, rate(10_000), rate(100_000))

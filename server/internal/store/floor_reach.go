@@ -28,28 +28,28 @@ type HistoryReach struct {
 	now      int64
 }
 
-// NewHistoryReach returns the reach that the logged floor guarantees. Older records may remain until they are compacted.
-func NewHistoryReach(s *Store) *HistoryReach {
-	kept, d := s.History(), s.decidingDisk(unlimited)
-	r := &HistoryReach{pins: kept.Pins, now: s.cfg.Now(), complete: fileEdge(s.Log, max(kept.Floor, s.Log.TotalsFrom(0).LastCompacted+1))}
+// Reach returns the reach that the logged floor guarantees. Older records may remain until they are compacted.
+func (h *HistoryFloor) Reach() *HistoryReach {
+	kept, d := h.state.History(), h.disk.deciding(unlimited)
+	r := &HistoryReach{pins: kept.Pins, now: h.cfg.Now(), complete: fileEdge(h.log, max(kept.Floor, h.log.TotalsFrom(0).LastCompacted+1))}
 	if r.complete.Time <= 0 { // its file has no record yet
 		r.complete.Time = r.now
 	}
-	r.Messages = r.kept(pins.Edge{Short: s.cfg.RetainTime > 0 && r.complete.Record > 1 && limitsHistory(d)}, s.cfg.RetainTime)
+	r.Messages = r.kept(pins.Edge{Short: h.cfg.RetainTime > 0 && r.complete.Record > 1 && limitsHistory(d)}, h.cfg.RetainTime)
 	r.Undo, r.Audit = r.kept(r.pins.Undo, 0), r.kept(r.pins.Audit, AuditTime)
-	if s.cfg.RetainBytes > 0 || s.cfg.RetainTime > 0 {
-		r.Undo = r.kept(r.pins.Undo, s.cfg.UndoTime)
-		r.Undo.Short = r.Undo.Short || r.pins.UndoCut != 0 && r.now-r.pins.UndoCut < s.cfg.UndoTime.Milliseconds()
+	if h.cfg.RetainBytes > 0 || h.cfg.RetainTime > 0 {
+		r.Undo = r.kept(r.pins.Undo, h.cfg.UndoTime)
+		r.Undo.Short = r.Undo.Short || r.pins.UndoCut != 0 && r.now-r.pins.UndoCut < h.cfg.UndoTime.Milliseconds()
 	}
 	r.Lacks = d.lacks()
-	if up, voters := s.voterDisks(); voters > 1 && r.Lacks == 0 && !s.yielding.exhausted.Load() {
-		r.ShortVoters = s.yielding.disks.shortVoters(up)
+	if r.Lacks == 0 && !h.yielding.exhausted.Load() {
+		r.ShortVoters = h.disk.shortVoters()
 	}
 	return r
 }
 
 // limitsHistory reports whether the disk may be what limits the complete history, whose size swings around the comfortable room.
-func limitsHistory(d disk) bool { return d.room < d.comfortable()+d.comfortable()/2 }
+func limitsHistory(d diskSpace) bool { return d.room < d.comfortable()+d.comfortable()/2 }
 
 // kept describes a pin's edge, or the complete history's if that is older.
 func (r *HistoryReach) kept(e pins.Edge, wanted time.Duration) Kept {
