@@ -13,6 +13,7 @@ import (
 	"github.com/millrace-mq/millrace/benchmarks/contender"
 	"github.com/millrace-mq/millrace/benchmarks/load"
 	"github.com/millrace-mq/millrace/internal/client"
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
@@ -331,7 +332,7 @@ func (f *loadFlags) apply(w *load.Workload) {
 const defaultDuration = 10 * time.Second
 
 // parseArguments reads NAME=VALUE of a flag for arguments. A value that is a whole number or true or false is sent as
-// such, any other as text.
+// such. A size or a time is converted to the argument's unit, and any other value is sent as text.
 func parseArguments(flag string, fields []string) (amqp.Table, error) {
 	if len(fields) == 0 {
 		return nil, nil
@@ -348,6 +349,10 @@ func parseArguments(flag string, fields []string) (amqp.Table, error) {
 			table[name] = value == "true"
 		} else {
 			table[name] = value
+		}
+		var err error
+		if table[name], err = units.Argument(name, table[name]); err != nil {
+			return nil, fmt.Errorf("--%s %w", flag, err)
 		}
 	}
 	return table, nil

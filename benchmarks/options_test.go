@@ -1,6 +1,7 @@
 package benchmarks
 
 import (
+	"fmt"
 	"reflect"
 	"strings"
 	"testing"
@@ -240,5 +241,12 @@ func TestAllLeavesOutTLSWorkloadsWithAURL(t *testing.T) {
 	workloads := parsed(t, "--workload", "all", "--url", "amqp://localhost").workloads
 	if len(workloads) != 11 || workloads[10].ID != "W12" {
 		t.Errorf("got %+v, want W1 to W12", workloads)
+	}
+}
+
+func TestArgumentsTakeUnits(t *testing.T) {
+	got, err := parseArguments("queue-arg", []string{"x-max-length-bytes=1GiB", "x-max-age=30d", "x-stream-offset=2 hours", "expires=1h"})
+	if want := "map[expires:1h x-max-age:30D x-max-length-bytes:1073741824 x-stream-offset:2h]"; err != nil || fmt.Sprint(map[string]any(got)) != want {
+		t.Errorf("got %v, %v; want %s", got, err, want)
 	}
 }

@@ -15,10 +15,7 @@ import (
 
 func TestSettingThatIsSurelyNotMeantDrawsAWarning(t *testing.T) {
 	for line, want := range map[string]string{
-		"backup-keep = 3M":                       ":1: backup-keep 3M is read as 3 minutes",
-		"backup-keep = 6m":                       "backup-keep is read as 6 minutes",
-		"retain-time = 1M":                       "retain-time 1M is read as 1 minute",
-		"retain-time = 1M15d":                    "is read as 21601 minutes",
+		"backup-keep = 6m":                       ":1: backup-keep is read as 6 minutes",
 		"retain-bytes = 100":                     "retain-bytes is read as 100 bytes",
 		"memory-limit = 60":                      "memory-limit is read as 60 bytes",
 		"memory-limit = 0.006":                   "is read as 0.6% of the memory",
@@ -46,15 +43,12 @@ func TestSettingThatIsSurelyNotMeantDrawsAWarning(t *testing.T) {
 }
 
 func TestMisreadValueIsReportedOnceWhereverItIsGiven(t *testing.T) {
-	t.Setenv("MILLRACE_BACKUP_KEEP", "3M")
+	t.Setenv("MILLRACE_MAX_QUEUES", "0100")
 	missing := t.TempDir() + "/missing"
 	for line, want := range map[string]string{
-		"serve --print-config":                         "MILLRACE_BACKUP_KEEP: backup-keep 3M is read as 3 minutes",
-		"serve --print-config --backup-keep 2M":        "--backup-keep 2M is read as 2 minutes",
-		"serve --print-config --retain-time 1M":        "--retain-time 1M is read as 1 minute",
-		"queue seek q --to 1M --data " + missing:       "--to 1M is read as 1 minute",
-		"log export -o - --since 6M --data " + missing: "--since 6M is read as 6 minutes",
-		"log cat --limit 010 --data " + missing:        "--limit 010 is read as 8",
+		"serve --print-config":                   "MILLRACE_MAX_QUEUES: max-queues 0100 is read as 64",
+		"serve --print-config --max-queues 0200": "--max-queues 0200 is read as 128",
+		"log cat --limit 010 --data " + missing:  "--limit 010 is read as 8",
 	} {
 		var out, errors bytes.Buffer
 		command.Run(t.Context(), main.RootCommand(), command.Streams{Out: &out, Err: &errors}, strings.Fields(line))

@@ -29,7 +29,10 @@ type period time.Duration
 // Set implements pflag.Value.
 func (p *period) Set(text string) error {
 	d, err := units.ParseDuration(text)
-	if err != nil || d <= 0 {
+	if err != nil {
+		return err
+	}
+	if d <= 0 {
 		return fmt.Errorf("%q is not a positive duration such as 36h or 30d", text)
 	}
 	*p = period(d)

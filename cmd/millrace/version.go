@@ -10,7 +10,7 @@ import (
 )
 
 // release is the version number of this source. tools/packaging/version reads it, and refuses a tag that disagrees.
-const release = "0.2.0"
+const release = "0.3.0"
 
 // version is shown on the command line, to clients, in the log and in backups. A
 // packager may set it with -ldflags "-X main.version=1.2.3"; otherwise it comes from the build information.

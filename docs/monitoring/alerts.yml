@@ -42,10 +42,9 @@ groups:
           description: Add disk space, or lower the time. millrace attention names the setting and the queues.
 
       - alert: MillraceDiskFills
-        # A follower of an older version reports no limit, so 0 stands in for it.
         expr: >-
           predict_linear(rabbitmq_disk_space_available_bytes{job="millrace"}[1h], 4 * 3600)
-          < (rabbitmq_disk_space_available_limit_bytes{job="millrace"} or 0 * rabbitmq_disk_space_available_bytes{job="millrace"})
+          < rabbitmq_disk_space_available_limit_bytes{job="millrace"}
         for: 15m
         labels: {severity: warning}
         annotations:

@@ -14,7 +14,7 @@ type Chart struct {
 	Times     []int64     `json:"times"`
 	Ready     []int64     `json:"ready"`
 	Unacked   []int64     `json:"unacked"`
-	Waiting   []int64     `json:"waiting"` // empty from an older broker
+	Waiting   []int64     `json:"waiting"`
 	Consumers []int64     `json:"consumers"`
 	In        []float64   `json:"in"` // messages per second in the step that ends at the point
 	Out       []float64   `json:"out"`

@@ -165,9 +165,9 @@ func TestConvertedACLNeverAllowsMoreThanMosquitto(t *testing.T) {
 					t.Logf("repeat with -acl.seed %d; the ACL:\n%s", seed, acl)
 				}
 			}()
-			data, err := converter.Convert(converter.Source{Passwords: []byte(passwords), ACL: []byte(acl), VHost: vhost})
+			result, err := converter.Migrate(converter.Source{Passwords: []byte(passwords), ACL: []byte(acl), VHost: vhost})
 			check(t, err)
-			b.Operate(t, "definitions", "import", writeTestFile(t, "users.json", string(data)))
+			b.Operate(t, "definitions", "import", writeTestFile(t, "users.json", string(result.Definitions)))
 			want := playACL(t, c, startMosquittoWith(t, program, passwords, acl), "")
 			checkACLModel(t, c, want)
 			for _, e := range want {

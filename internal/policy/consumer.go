@@ -4,6 +4,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/router/selector"
@@ -181,7 +182,7 @@ func parseOffset(value any) (StreamOffset, bool) {
 		case "next":
 			return StreamOffset{Kind: FromNext}, true
 		}
-		age, ok := parseAge(v)
+		age, ok := units.StoredAge(v)
 		return StreamOffset{Kind: FromAge, Age: age}, ok
 	}
 	return StreamOffset{}, false

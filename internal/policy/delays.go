@@ -2,9 +2,10 @@ package policy
 
 import (
 	"fmt"
-	"strconv"
 	"strings"
 	"time"
+
+	"github.com/millrace-mq/millrace/internal/units"
 )
 
 // maxRetrySteps is how many steps x-retry-delays may have.
@@ -28,15 +29,10 @@ func ParseDelays(text string) ([]time.Duration, error) {
 
 const delaysExpected = `expected a string such as "500ms,10s,1m" (units ms, s, m, h, d; 1ms to 3650d)`
 
-// parseDelay reads a duration as Go writes it, or a number of days.
+// parseDelay reads a stored delay, and checks its range.
 func parseDelay(text string) (time.Duration, bool) {
-	const day, longest = 24 * time.Hour, maxExpiry * time.Millisecond
-	if number, ok := strings.CutSuffix(text, "d"); ok {
-		days, err := strconv.ParseUint(number, 10, 16)
-		return time.Duration(days) * day, err == nil && days > 0 && time.Duration(days)*day <= longest
-	}
-	delay, err := time.ParseDuration(text)
-	return delay, err == nil && delay >= time.Millisecond && delay <= longest
+	delay, ok := units.StoredDelay(text)
+	return delay, ok && delay >= time.Millisecond && delay <= maxExpiry*time.Millisecond
 }
 
 func retryDelays(s *Settings, value any) string {

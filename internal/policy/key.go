@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
@@ -89,7 +89,7 @@ func HistoryTimeIn(definition amqp.Table) time.Duration {
 // historyTime accepts milliseconds, or an age as max-age has it. Days may also be written as in the commands' flags.
 func historyTime(s *Settings, value any) string {
 	if written, ok := value.(string); ok {
-		if age, ok := parseAge(strings.Replace(written, "d", "D", 1)); ok {
+		if age, ok := units.StoredHistoryTime(written); ok {
 			value = age.Milliseconds()
 		}
 	}

@@ -3,10 +3,9 @@ package policy
 import (
 	"fmt"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
@@ -141,31 +140,12 @@ func queueVersion(_ *Settings, value any) string {
 }
 
 func maxAge(s *Settings, value string) string {
-	age, ok := parseAge(value)
+	age, ok := units.StoredAge(value)
 	if !ok || age == 0 {
 		return "invalid_max_age"
 	}
 	s.MaxAge = some(age)
 	return ""
-}
-
-// ageUnits holds the seconds in each unit of an age.
-var ageUnits = map[byte]int64{'Y': 365 * 24 * 3600, 'M': 30 * 24 * 3600, 'D': 24 * 3600, 'h': 3600, 'm': 60, 's': 1}
-
-// parseAge reads a number and a unit: years and months have 365 and 30 days. The result is capped at the longest Duration.
-func parseAge(value string) (time.Duration, bool) {
-	if len(value) < 2 {
-		return 0, false
-	}
-	digits, seconds := value[:len(value)-1], ageUnits[value[len(value)-1]]
-	if seconds == 0 || strings.Trim(digits, "0123456789") != "" {
-		return 0, false
-	}
-	n, err := strconv.ParseInt(digits, 10, 64)
-	if err != nil || n > maxMilliseconds/1000/seconds {
-		return milliseconds(maxMilliseconds), true
-	}
-	return time.Duration(n*seconds) * time.Second, true
 }
 
 func notInteger(value any) string {

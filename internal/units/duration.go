@@ -1,6 +1,7 @@
 package units
 
 import (
+	"errors"
 	"fmt"
 	"math/big"
 	"regexp"
@@ -31,7 +32,11 @@ func scale(number string, factor int64) (n int64, ok bool) {
 }
 
 // ParseDuration reads what [time.ParseDuration] does, and also days, weeks, words and spaces in any case: 90s, 1h30m, 7d, 2 weeks.
+// It refuses an ambiguous M with [ErrMonths].
 func ParseDuration(text string) (time.Duration, error) {
+	if capitalM.MatchString(text) {
+		return 0, fmt.Errorf("%q is ambiguous: %w", text, ErrMonths)
+	}
 	rest := strings.ToLower(strings.TrimSpace(text))
 	if d, err := time.ParseDuration(rest); err == nil {
 		return d, nil
@@ -97,8 +102,8 @@ func RoundDuration(d time.Duration) string {
 }
 
 // capitalM matches a number with the unit M, unless hours precede it or seconds follow it, as in 1H30M and 1M30S.
-var capitalM = regexp.MustCompile(`^[^Hh]*\d *M *(?i:[\d.]+ *[dw][a-z]*)? *(?i:ago)? *$`)
+var capitalM = regexp.MustCompile(`^[^Hh]*\d *M *(?i:[\d.]+ *[dw][a-z]*)? *$`)
 
-// MayMeanMonths reports whether a duration is written with the unit M. That means minutes here, but months in systemd, in ISO 8601 and in
-// the arguments of streams.
-func MayMeanMonths(text string) bool { return capitalM.MatchString(text) }
+// ErrMonths matches the error for a duration with the unit M. Many people mean minutes by it, but it means months in systemd, in ISO 8601
+// and in the arguments of streams.
+var ErrMonths = errors.New("M could mean minutes or months; write m for minutes, or 30d for a month")

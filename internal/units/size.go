@@ -8,12 +8,12 @@ import (
 var sizeUnits = map[string]int64{
 	"": 1, "b": 1, "byte": 1, "bytes": 1,
 	"kb": 1e3, "mb": 1e6, "gb": 1e9, "tb": 1e12, "pb": 1e15,
-	"kib": 1 << 10, "mib": 1 << 20, "gib": 1 << 30, "tib": 1 << 40,
+	"kib": 1 << 10, "mib": 1 << 20, "gib": 1 << 30, "tib": 1 << 40, "pib": 1 << 50,
 	"ki": 1 << 10, "mi": 1 << 20, "gi": 1 << 30, "ti": 1 << 40,
 	"k": 1 << 10, "m": 1 << 20, "g": 1 << 30, "t": 1 << 40,
 }
 
-// ParseSize reads a number of bytes with an optional unit in any case: 4096, 10MB, 1.5GiB. As in RabbitMQ, a bare k, M or G is binary.
+// ParseSize reads a number of bytes with an optional unit in any case: 4096, 10MB, 1.5GiB. A bare k, M or G is binary.
 func ParseSize(text string) (int64, error) {
 	plain := strings.TrimPrefix(strings.ToLower(strings.TrimSpace(text)), "+")
 	if part := quantity.FindStringSubmatch(plain); part != nil && part[0] == plain {

@@ -19,13 +19,6 @@ type FlagGroup struct {
 	Flags string // names, or patterns such as tls-*, separated by spaces
 }
 
-// GroupFlags makes a command's help begin with the first group of flags, and list the others after the examples.
-//
-// Deprecated: Use [HelpBySubject].
-func GroupFlags(c *cobra.Command, groups ...FlagGroup) {
-	c.SetHelpFunc(func(c *cobra.Command, _ []string) { io.WriteString(c.OutOrStdout(), help(c, groups...)) })
-}
-
 // Subject is a group of flags that help shows on request.
 type Subject struct {
 	Name         string

@@ -107,7 +107,7 @@ func findWithSubjects(c *cobra.Command, words []string) (*cobra.Command, error) 
 func find(c *cobra.Command, words []string) (*cobra.Command, error) {
 	found, rest, err := c.Root().Find(words)
 	if err == nil && len(rest) > 0 {
-		err = Usagef("unknown command %q", rest[0])
+		err = unknownCommand(found, rest[0])
 	}
 	return found, err
 }

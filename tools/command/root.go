@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
@@ -84,7 +85,10 @@ func execute(ctx context.Context, root *cobra.Command, args []string) (*cobra.Co
 		command *cobra.Command
 		err     error
 	}
-	found, _, _ := root.Find(args) // ExecuteContextC reports the same error
+	found, rest, _ := root.Find(args) // ExecuteContextC reports the same error
+	if err := checkChild(found, rest); err != nil {
+		return found, err
+	}
 	ended := make(chan end, 1)
 	go func() {
 		c, err := root.ExecuteContextC(ctx)
@@ -96,7 +100,7 @@ func execute(ctx context.Context, root *cobra.Command, args []string) (*cobra.Co
 		return e.command, e.err
 	case <-ctx.Done():
 	}
-	if found != nil && IsReadOnly(found) {
+	if IsReadOnly(found) {
 		left = time.After(grace)
 	}
 	select {
@@ -145,16 +149,54 @@ func applyDefaults(c *cobra.Command) {
 // isGroup annotates commands that only have subcommands.
 const isGroup = "group"
 
-// needsChild runs when a group is called without a valid subcommand.
-func needsChild(c *cobra.Command, args []string) error {
-	if len(args) == 0 {
-		return Usagef("choose a command: %s", childNames(c))
+// needsChild runs when a group is called without a subcommand.
+func needsChild(c *cobra.Command, _ []string) error {
+	return Usagef("choose a command: %s", childNames(c))
+}
+
+// checkChild refuses a word after a command that has subcommands. It runs before the flags are parsed, because they belong to the
+// subcommand that the user meant.
+func checkChild(c *cobra.Command, args []string) error {
+	if !c.HasSubCommands() {
+		return nil
 	}
+	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
+	flags.AddFlagSet(c.Flags())
+	flags.ParseErrorsAllowlist.UnknownFlags = true
+	_ = flags.ParseAll(args, func(*pflag.Flag, string) error { return nil }) // sets nothing; cobra reports faulty flags
+	if word := flags.Arg(0); flags.NArg() > 0 && word != cobra.ShellCompRequestCmd && word != cobra.ShellCompNoDescRequestCmd {
+		return unknownCommand(c, word)
+	}
+	return nil
+}
+
+// unknownCommand returns the error for a word that names no subcommand of c. It suggests similar subcommands, and commands of that
+// name in other groups.
+func unknownCommand(c *cobra.Command, word string) error {
+	const most = 4
 	c.SuggestionsMinimumDistance = 2
-	if similar := c.SuggestionsFor(args[0]); len(similar) > 0 {
-		return Usagef("unknown command %q, did you mean %s?", args[0], strings.Join(similar, " or "))
+	similar := c.SuggestionsFor(word)
+	if elsewhere := commandsNamed(c.Root(), word); len(elsewhere) <= most {
+		similar = append(elsewhere, similar...)
 	}
-	return Usagef("unknown command %q", args[0])
+	switch {
+	case len(similar) > 0:
+		return Usagef("unknown command %q, did you mean %s?", word, strings.Join(similar, " or "))
+	case c.HasParent() && c.HasAvailableSubCommands():
+		return Usagef("unknown command %q; choose from %s", word, childNames(c))
+	}
+	return Usagef("unknown command %q", word)
+}
+
+// commandsNamed returns the quoted paths of the commands below c that have a name.
+func commandsNamed(c *cobra.Command, name string) (paths []string) {
+	for _, child := range c.Commands() {
+		if child.Name() == name && child.IsAvailableCommand() {
+			paths = append(paths, "'"+child.CommandPath()+"'")
+		}
+		paths = append(paths, commandsNamed(child, name)...)
+	}
+	return paths
 }
 
 func childNames(c *cobra.Command) string {

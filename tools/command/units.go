@@ -58,19 +58,12 @@ func Typed(f *pflag.Flag) string {
 	return f.Value.String()
 }
 
-// Misreading says how a flag has read its value, if the spelling suggests that something else was meant. Otherwise it returns "". It knows
-// durations, integers, and the flags whose usage names a `time`.
+// Misreading says how an integer flag has read its value, if the spelling suggests that something else was meant. Otherwise it returns "".
 func Misreading(f *pflag.Flag) string {
 	text := strings.TrimSpace(Typed(f))
-	switch name, _ := pflag.UnquoteUsage(f); {
-	case (isDuration(f) || name == "time") && units.MayMeanMonths(text):
-		if d, err := units.ParseDuration(strings.TrimSuffix(strings.ToLower(text), "ago")); err == nil {
-			return fmt.Sprintf("is read as %s, because M does not mean months; write 30d for a month, or m for minutes", units.Words(d.Abs()))
-		}
-	case isInteger(f) && strings.HasPrefix(text, "0"):
-		if n, err := strconv.ParseUint(text, 10, 64); err == nil && strconv.FormatUint(n, 10) != f.Value.String() {
-			return fmt.Sprintf("is read as %s, because a leading 0 makes a number octal", f.Value)
-		}
+	n, err := strconv.ParseUint(text, 10, 64)
+	if isInteger(f) && err == nil && strings.HasPrefix(text, "0") && strconv.FormatUint(n, 10) != f.Value.String() {
+		return fmt.Sprintf("is read as %s, because a leading 0 makes a number octal", f.Value)
 	}
 	return ""
 }

@@ -123,11 +123,11 @@ func addBridgeFlags(c *cobra.Command, keys string) bridgeFlags {
 
 // put adds the settings of --set to a definition, and stores it.
 func (f bridgeFlags) put(ctx context.Context, a *client, kind, name string, value object) error {
-	settings, err := arguments(*f.pairs)
+	given, err := settings(*f.pairs)
 	if err != nil {
 		return err
 	}
-	maps.Copy(value, settings)
+	maps.Copy(value, given)
 	at := bridgePath(kind, *f.vhost, name)
 	if previous, err := a.find(ctx, at); err != nil {
 		return err
@@ -187,8 +187,8 @@ func mqttBridgeAdd() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		settings, _ := previous["value"].(map[string]any)
-		id, exists := settings["mqtt-client-id"]
+		stored, _ := previous["value"].(map[string]any)
+		id, exists := stored["mqtt-client-id"]
 		if !exists {
 			id = fmt.Sprintf("%.50s-%.8s", args[0], strings.ToLower(rand.Text()))
 		}

@@ -93,7 +93,7 @@ func (a *client) send(ctx context.Context, changes bool, method, path string, in
 	}
 	err := a.broker.Do(ctx, method, path, in, out)
 	if refusal, ok := errors.AsType[*remote.Refusal](err); ok {
-		return refusalOf(refusal, path)
+		return refusalOf(refusal, method, path)
 	}
 	if err == nil && changes {
 		a.changed.Store(true)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
@@ -112,17 +113,46 @@ func reportReplaced(c *cobra.Command, name string, previous, next object, fields
 	note(c, "Replaced %s. Previously: %s", name, strings.Join(values, ", "))
 }
 
-// arguments parses KEY=VALUE pairs.
-func arguments(pairs []string) (object, error) { return parsePairs(pairs, parseValue) }
+// arguments parses the KEY=VALUE pairs of a queue or an exchange.
+func arguments(pairs []string) (object, error) {
+	return parsePairs(pairs, func(name, text string) (any, error) { return units.Argument(name, parseValue(text)) })
+}
 
-func parsePairs(pairs []string, parse func(string) any) (object, error) {
+// bindingArguments parses those of a binding. A headers exchange compares the other values with headers, so they stay as typed.
+func bindingArguments(pairs []string) (object, error) {
+	return parsePairs(pairs, func(name, text string) (any, error) {
+		if name == "x-backfill-from" {
+			return units.Argument(name, parseValue(text))
+		}
+		return parseValue(text), nil
+	})
+}
+
+// settings parses those of a policy or a bridge. A JSON object, such as a shovel's src-queue-args, holds arguments.
+func settings(pairs []string) (object, error) {
+	return parsePairs(pairs, func(key, text string) (_ any, err error) {
+		value := parseValue(text)
+		if table, ok := value.(map[string]any); ok && strings.HasSuffix(key, "-args") {
+			for name := range table {
+				if table[name], err = units.Argument(name, table[name]); err != nil {
+					return nil, err
+				}
+			}
+		}
+		return units.Setting(key, value)
+	})
+}
+
+func parsePairs(pairs []string, parse func(key, text string) (any, error)) (_ object, err error) {
 	all := object{}
 	for _, pair := range pairs {
-		key, value, ok := strings.Cut(pair, "=")
+		key, text, ok := strings.Cut(pair, "=")
 		if !ok || key == "" {
 			return nil, command.Usagef("expected KEY=VALUE, got %q", pair)
 		}
-		all[key] = parse(value)
+		if all[key], err = parse(key, text); err != nil {
+			return nil, command.Usage(err)
+		}
 	}
 	return all, nil
 }
@@ -140,10 +170,10 @@ func parseValue(text string) any {
 }
 
 // parseHeader is like parseValue, but keeps every number as it was typed: 1.0 stays a float, and a nested integer keeps all 64 bits.
-func parseHeader(text string) any {
+func parseHeader(_, text string) (any, error) {
 	var v exactValue
 	if json.Unmarshal([]byte(text), &v) == nil && v.value != nil {
-		return v.value
+		return v.value, nil
 	}
-	return text
+	return text, nil
 }

@@ -112,7 +112,8 @@ func closeConnectionsOf(ctx context.Context, a *client, user string) (int, error
 }
 
 func consumerList() *cobra.Command {
-	return lister("ls", "list consumers", "consumers", text("QUEUE", "queue.name"), text("CLIENT", "channel_details.user_provided_name"),
+	return lister("ls", "list consumers", "consumers", text("QUEUE", "queue.name"), text("VHOST", "queue.vhost"),
+		text("CLIENT", "channel_details.user_provided_name"),
 		number("UNACKED", "messages_unacknowledged"), number("PREFETCH", "prefetch_count"), text("STATUS", "activity_status"),
 		text("USER", "channel_details.user"), text("TAG", "consumer_tag"), wide(text("CHANNEL", "channel_details.name")))
 }

@@ -59,7 +59,9 @@ func contextCommands() []*cobra.Command {
 
 func contextList() *cobra.Command {
 	c := &cobra.Command{Use: "ls", Short: "list saved brokers, with passwords hidden"}
-	asJSON, limit := jsonFlag(c), limitFlag(c)
+	columns := []column[object]{text("NAME", "name"), text("CURRENT", "current"), text("URL", "url")}
+	var v view
+	viewFlags(c, &v, 0, columns)
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		all, err := contexts.Read()
 		if err != nil {
@@ -73,8 +75,7 @@ func contextList() *cobra.Command {
 			}
 			shown = append(shown, o)
 		}
-		columns := []column[object]{text("NAME", "name"), text("CURRENT", "current"), text("URL", "url")}
-		return printList(c.OutOrStdout(), *asJSON, firstRows(shown, *limit), columns)
+		return printList(c.OutOrStdout(), v, shown, columns)
 	}
 	return c
 }

@@ -18,7 +18,7 @@ func decodingFlags(c *cobra.Command) *bodies.Options {
 	return options
 }
 
-// askToDecode sets the fields of a request for those flags. Without the flags it sets none, because an older broker may refuse them.
+// askToDecode sets the fields of a request for those flags. Without the flags it sets none.
 func askToDecode(options *bodies.Options, set func(field, value string)) error {
 	as, schemas, err := options.Remote()
 	if as != "" {

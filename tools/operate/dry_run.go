@@ -2,7 +2,6 @@ package operate
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -70,12 +69,6 @@ func upToFlag(c *cobra.Command) *uint64 {
 func postOrPredict(ctx context.Context, a *client, at string, ask object) (answer object, err error) {
 	err = a.send(ctx, !a.dryRun, http.MethodPost, at+onlyIf(a.dryRun, "/dry-run"), ask, &answer)
 	return answer, err
-}
-
-// lacksRoute reports whether an error may come from an older broker that does not have the route.
-func lacksRoute(err error) bool {
-	answer, ok := errors.AsType[*refused](err)
-	return ok && (answer.status == http.StatusNotFound || answer.status == http.StatusMethodNotAllowed)
 }
 
 func printQueueEffects(c *cobra.Command, effects []api.Effect) {

@@ -16,6 +16,7 @@ import (
 // refused is an error response of the API.
 type refused struct {
 	answer  *remote.Refusal
+	method  string
 	status  int
 	reason  string
 	names   []string // the segments of the request's path after /api
@@ -37,9 +38,9 @@ func isMissing(err error) bool {
 	return ok && answer.status == http.StatusNotFound
 }
 
-func refusalOf(answer *remote.Refusal, path string) error {
+func refusalOf(answer *remote.Refusal, method, path string) error {
 	path, _, _ = strings.Cut(path, "?")
-	e := &refused{answer: answer, status: answer.Status, reason: answer.Reason, names: strings.Split(strings.TrimPrefix(path, "/api/"), "/")}
+	e := &refused{answer: answer, method: method, status: answer.Status, reason: answer.Reason, names: strings.Split(strings.TrimPrefix(path, "/api/"), "/")}
 	for i, name := range e.names {
 		e.names[i], _ = url.PathUnescape(name) // path has escaped it
 	}
@@ -106,10 +107,32 @@ func (a *client) explain(ctx context.Context, err error) error {
 		}
 	}
 	reason := plainReason(e.reason, nouns[e.names[0]])
+	if a.isUnsupported(ctx, e) {
+		reason = fmt.Sprintf("the broker does not support %s; it may be older than this program, so upgrade it", path(e.names...))
+	}
 	if e.status == http.StatusUnauthorized {
 		reason = e.answer.Error()
 	}
 	return &refused{answer: e.answer, status: e.status, reason: reason, names: e.names}
+}
+
+// isUnsupported reports whether the broker does not know a request's route. The API answers as it does for a missing object, so for an
+// action on an object this checks that the object exists.
+func (a *client) isUnsupported(ctx context.Context, e *refused) bool {
+	isAction := func(objectNames int) bool { return e.method == http.MethodPost && len(e.names) > objectNames }
+	exists := func(names []string) bool { return a.do(ctx, http.MethodGet, path(names...), nil, nil) == nil }
+	if e.status != http.StatusNotFound || !e.unnamed {
+		return e.status == http.StatusMethodNotAllowed
+	}
+	switch e.names[0] {
+	case "queues":
+		return isAction(3) && exists(e.names[:3])
+	case "vhosts":
+		return isAction(2) && exists(e.names[:2])
+	case "policies", "operator-policies":
+		return isAction(3) // a dry run needs no policy
+	}
+	return len(e.names) == 1 // a whole collection
 }
 
 var (
@@ -118,7 +141,6 @@ var (
 	erlangBytes  = regexp.MustCompile(`<<[0-9,]*>>`)
 	unknownKeys  = regexp.MustCompile(`\[(.*)\] are not recognised policy settings`)
 	unknownLimit = regexp.MustCompile(`Unrecognised terms \[(.*)\] in limits`)
-	badDuration  = regexp.MustCompile(`is not a valid (message TTL|queue expiry|consumer timeout|delayed retry m\w+)`)
 )
 
 // plainReason replaces the Erlang syntax in RabbitMQ's texts. noun is the kind of object that the request addressed.
@@ -135,6 +157,5 @@ func plainReason(reason, noun string) string {
 	})
 	reason = unknownKeys.ReplaceAllString(reason, "unknown "+noun+" setting: $1")
 	reason = unknownLimit.ReplaceAllString(reason, "unknown limit: $1; 'millrace limits set --help' lists the limits")
-	reason = badDuration.ReplaceAllString(reason, "$0; use a number of milliseconds")
 	return strings.NewReplacer("#{", "{", `" => `, `": `, "',  '", "', '").Replace(reason)
 }

@@ -27,8 +27,9 @@ var limitNames = []struct{ name, about string }{
 
 func limitCommands() []*cobra.Command {
 	ls := &cobra.Command{Use: "ls", Short: "list the limits of virtual hosts and users"}
-	asJSON := jsonFlag(ls)
-	limit := limitFlag(ls)
+	columns := []column[object]{optional(text("VHOST", "vhost")), text("USER", "user"), text("LIMITS", "value")}
+	var v view
+	viewFlags(ls, &v, 0, columns)
 	command.OnlyLooks(ls)
 	run(ls, func(ctx context.Context, c *cobra.Command, a *client, _ []string) error {
 		var hosts, users []object
@@ -38,11 +39,7 @@ func limitCommands() []*cobra.Command {
 		if err := a.do(ctx, http.MethodGet, path("user-limits"), nil, &users); err != nil {
 			return err
 		}
-		all := firstRows(append(hosts, users...), *limit)
-		if *asJSON {
-			return printJSON(c.OutOrStdout(), all...)
-		}
-		return printTable(c.OutOrStdout(), all, text("VHOST", "vhost"), text("USER", "user"), text("LIMITS", "value"))
+		return printList(c.OutOrStdout(), v, append(hosts, users...), columns)
 	})
 	set := limitChange("set LIMIT NUMBER", "set a limit for a virtual host or a user", "LIMIT", "NUMBER")
 	set.Long = "Set a limit for a virtual host or a user. It takes effect immediately, including for open connections. 0 allows nothing,\nand a negative number means unlimited. Bytes may have a unit, as in 10MB.\n"

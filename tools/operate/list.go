@@ -15,24 +15,11 @@ import (
 	"github.com/millrace-mq/millrace/tools/command"
 )
 
-// list holds the flags that all list commands share.
+// list is a request for one of the API's lists.
 type list struct {
-	vhost, filter, sort string
-	reverse, asJSON     bool
-	limit               int
-	decoding            *bodies.Options // nil unless the list has payloads
-}
-
-func listFlags(c *cobra.Command) *list {
-	l := &list{}
-	f := c.Flags()
-	f.StringVarP(&l.vhost, "vhost", "p", "", "list only this virtual `host`")
-	f.StringVar(&l.filter, "filter", "", "list only names that contain this `text`")
-	f.StringVar(&l.sort, "sort", "", "sort by this JSON `field`, in descending order")
-	f.BoolVar(&l.reverse, "reverse", false, "sort in ascending order")
-	f.IntVarP(&l.limit, "limit", "n", 0, "maximum number of rows; 0 lists all")
-	f.BoolVar(&l.asJSON, "json", false, "print JSON, one object per line")
-	return l
+	view          // here sort is a JSON field
+	vhost, filter string
+	decoding      *bodies.Options // nil unless the list has payloads
 }
 
 // maxPageSize is the largest page that the API returns.
@@ -72,63 +59,72 @@ func lister[T any](use, short, kind string, columns ...column[T]) *cobra.Command
 // listerOf returns a command that prints the result of fetch.
 func listerOf[T any](use, short string, fetch func(context.Context, *client, list) ([]object, error), columns ...column[T]) *cobra.Command {
 	c := &cobra.Command{Use: use, Short: short}
-	l := listFlags(c)
+	var l list
+	c.Flags().StringVarP(&l.vhost, "vhost", "p", "", "list only this virtual `host`")
+	c.Flags().StringVar(&l.filter, "filter", "", "list only names that contain this `text`")
+	viewFlags(c, &l.view, 0, columns)
 	command.OnlyLooks(c)
 	return run(c, func(ctx context.Context, c *cobra.Command, a *client, _ []string) error {
 		l.decoding = bodies.OptionsOf(c.Flags())
-		all, err := fetch(ctx, a, *l)
+		request, by := l, sortColumn(l.sort, columns)
+		if request.sort = by.field; l.sort != "" && by.field == "" { // the broker cannot sort by a computed column
+			request.limit = 0
+		}
+		all, err := fetch(ctx, a, request)
+		if err == nil && request.sort != "" && request.limit > 0 && !fieldsOf(all, columns)[request.sort] { // later rows may have the field
+			request.limit = 0
+			all, err = fetch(ctx, a, request)
+		}
 		if err != nil {
 			return err
 		}
-		return printList(c.OutOrStdout(), l.asJSON, firstRows(all, l.limit), columns)
+		return printList(c.OutOrStdout(), l.view, all, columns)
 	})
 }
 
-func limitFlag(c *cobra.Command) *int {
-	return c.Flags().IntP("limit", "n", 0, "maximum number of rows; 0 lists all")
-}
-
-// firstRows applies --limit to a list.
-func firstRows(all []object, limit int) []object {
-	if limit > 0 {
-		return all[:min(limit, len(all))]
+// printList sorts and limits a list, and prints it as JSON or as a table. The table omits unused optional columns, and VHOST if all rows
+// have the same, unless that column is optional.
+func printList[T any](out io.Writer, v view, all []object, columns []column[T]) error {
+	all, err := arrange(v, all, columns)
+	if err != nil {
+		return err
 	}
-	return all
-}
-
-// printList prints a list as JSON or as a table. The table omits unused optional columns, and VHOST if all rows have the same.
-func printList[T any](out io.Writer, asJSON bool, all []object, columns []column[T]) error {
-	if asJSON {
+	if v.asJSON {
 		return printJSON(out, all...)
 	}
 	rows := api.As[[]T](all)
 	return printTable(out, rows, slices.DeleteFunc(withoutUnused(rows, columns), func(c column[T]) bool {
-		return c.title == "VHOST" && !slices.ContainsFunc(rows, func(row T) bool { return c.of(row) != c.of(rows[0]) })
+		return c.title == "VHOST" && !c.optional && !slices.ContainsFunc(rows, func(row T) bool { return c.of(row) != c.of(rows[0]) })
 	})...)
 }
 
 // pages passes a list to use, page by page. It reports whether the limit has left any rows out; 0 is no limit.
 type pages func(limit int, use func([]object) error) (more bool, err error)
 
-// printPages prints JSON as each page arrives, or a table after the last one. plural names the rows.
-func printPages[T any](c *cobra.Command, asJSON bool, limit int, plural string, columns []column[T], fetch pages) error {
-	if limit < 0 {
+// printPages prints unsorted JSON as each page arrives, and anything else after the last page. plural names the rows.
+func printPages[T any](c *cobra.Command, v view, plural string, columns []column[T], fetch pages) error {
+	if v.limit < 0 {
 		return command.Usagef("--limit must not be negative")
 	}
+	wanted := v.limit
+	if v.sort != "" {
+		wanted = 0 // the first rows may be on any page
+	}
 	var all []object
-	more, err := fetch(limit, func(page []object) error {
-		if asJSON {
+	more, err := fetch(wanted, func(page []object) error {
+		if v.asJSON && v.sort == "" {
 			return printJSON(c.OutOrStdout(), page...)
 		}
 		all = append(all, page...)
 		return nil
 	})
 	switch {
-	case err != nil || asJSON:
-	case len(all) == 0:
+	case err != nil:
+	case len(all) > 0:
+		err = printList(c.OutOrStdout(), v, all, columns)
+		more = more || err == nil && v.limit > 0 && len(all) > v.limit
+	case !v.asJSON:
 		note(c, "No %s found.", plural)
-	default:
-		err = printList(c.OutOrStdout(), false, all, columns)
 	}
 	if more {
 		note(c, "There are more; --limit 0 lists all.")

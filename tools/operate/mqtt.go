@@ -28,7 +28,7 @@ var (
 		}
 		return o.text("protocol")
 	})
-	keepAliveColumn = column[object]{title: "KEEP-ALIVE", right: true, of: func(o object) string {
+	keepAliveColumn = column[object]{title: "KEEP-ALIVE", field: "timeout", right: true, of: func(o object) string {
 		if o.number("timeout") == 0 {
 			return "off"
 		}
@@ -42,9 +42,9 @@ var mqttSessionTable = []column[api.MQTTSession]{
 	left("CONNECTED", func(s api.MQTTSession) string { return textOf(s.Connected) }),
 	right("SUBSCRIPTIONS", func(s api.MQTTSession) int { return s.Subscriptions }),
 	right("MESSAGES", func(s api.MQTTSession) int { return s.Messages }),
-	right("EXPIRES IN", func(s api.MQTTSession) string {
+	sortedBy("expires_in_seconds", right("EXPIRES IN", func(s api.MQTTSession) string {
 		return onlyIf(s.ExpiresIn != nil, duration(float64(orZero(s.ExpiresIn))))
-	}),
+	})),
 }
 
 var mqttSubscriptionTable = []column[api.MQTTSubscription]{

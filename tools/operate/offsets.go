@@ -33,15 +33,17 @@ func offsetList() *cobra.Command {
 		Long:    "List the offsets that a stream stores for its consumers. An offset has expired if retention has removed its next message.",
 		Example: "\n  millrace offset ls prices\n  millrace offset ls prices --filter billing",
 	}
-	vhost, asJSON, limit := vhostFlag(c), jsonFlag(c), limitFlag(c)
+	vhost := vhostFlag(c)
 	filter := c.Flags().String("filter", "", "list only names that contain this `text`")
+	var v view
+	viewFlags(c, &v, 0, offsetTable)
 	command.OnlyLooks(c)
 	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
 		var all []object
 		if err := a.do(ctx, http.MethodGet, path("stream-offsets", *vhost, args[0])+"?name="+url.QueryEscape(*filter), nil, &all); err != nil {
 			return err
 		}
-		return printList(c.OutOrStdout(), *asJSON, firstRows(all, *limit), offsetTable)
+		return printList(c.OutOrStdout(), v, all, offsetTable)
 	})
 }
 

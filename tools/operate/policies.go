@@ -1,7 +1,6 @@
 package operate
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -55,14 +54,6 @@ func policyList() *cobra.Command {
 			}
 			all = append(all, found...)
 		}
-		if l.sort != "" {
-			slices.SortStableFunc(all, func(p, q object) int {
-				if !l.reverse {
-					p, q = q, p
-				}
-				return cmp.Or(cmp.Compare(p.number(l.sort), q.number(l.sort)), cmp.Compare(p.text(l.sort), q.text(l.sort)))
-			})
-		}
 		return all, nil
 	}, text("NAME", "name"), text("VHOST", "vhost"), text("OPERATOR", "operator"), text("PATTERN", "pattern"), text("APPLY TO", "apply-to"),
 		number("PRIORITY", "priority"), text("DEFINITION", "definition"))
@@ -75,12 +66,13 @@ func policySet() *cobra.Command {
 		Use: "set NAME PATTERN KEY=VALUE…", Short: "create or replace a policy", Args: command.Args("NAME", "PATTERN", "KEY=VALUE…"),
 		Long: "Create or replace a policy for the queues or exchanges whose names match PATTERN, a regular expression. If this replaces a\n" +
 			"policy, its old settings are printed; they are not merged with the new ones.\n\n" +
-			"Common keys are message-ttl and expires (in milliseconds), max-length, max-length-bytes, overflow, dead-letter-exchange,\n" +
+			"Common keys are message-ttl, expires, max-age, max-length, max-length-bytes, overflow, dead-letter-exchange,\n" +
 			"dead-letter-routing-key, delivery-limit and alternate-exchange. Work queues also have retry-delays, message-groups,\n" +
 			"last-value-key and deduplicate-ids; see 'millrace queue declare --help'. " +
 			"history-time=7d keeps a queue's consumed messages for a week.\n" +
-			"local-bytes keeps only that many of a stream's newest bytes on the disks, and the rest in the target of --backup-to.",
-		Example: "\n  millrace policy set short '^log\\.' max-length=1000 message-ttl=60000 --apply-to queues",
+			"local-bytes keeps only that many of a stream's newest bytes on the disks, and the rest in the target of --backup-to.\n\n" +
+			"Sizes and times take units, as in 10GB or 30s. A bare number is bytes or milliseconds.",
+		Example: "\n  millrace policy set short '^log\\.' max-length=1000 message-ttl=1m --apply-to queues",
 	}
 	c.ValidArgsFunction = func(_ *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
 		if len(args) < 2 {
@@ -94,7 +86,7 @@ func policySet() *cobra.Command {
 	operator := c.Flags().Bool("operator", false, "set an operator policy, which caps the values of arguments and other policies")
 	dryRunFlag(c)
 	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
-		definition, err := arguments(args[2:])
+		definition, err := settings(args[2:])
 		if err != nil {
 			return err
 		}
@@ -124,16 +116,14 @@ func policySet() *cobra.Command {
 func withLosses(ctx context.Context, c *cobra.Command, a *client, at string, request object, change func() error) error {
 	var losses []api.PolicyLoss
 	unknown := a.send(ctx, false, http.MethodPost, at+"/dry-run", request, &losses)
-	if unknown != nil && isDryRun(c) && !lacksRoute(unknown) {
+	if unknown != nil && isDryRun(c) {
 		return unknown
 	}
 	if err := change(); err != nil {
 		return err
 	}
-	if unknown != nil && !lacksRoute(unknown) {
+	if unknown != nil {
 		note(c, "The broker could not say which queues lose messages (%v); 'millrace audit' lists them.", unknown)
-	} else if unknown != nil && isDryRun(c) {
-		note(c, "This broker has not said which queues would lose messages.")
 	}
 	printLosses(c, losses)
 	return nil

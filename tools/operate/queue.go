@@ -23,7 +23,7 @@ import (
 )
 
 var queueTable = []column[object]{
-	text("NAME", "name"), text("VHOST", "vhost"), optional(left("SHARD", shardOf)), text("TYPE", "type"),
+	text("NAME", "name"), text("VHOST", "vhost"), optional(sortedBy("shard", left("SHARD", shardOf))), text("TYPE", "type"),
 	number("READY", "messages_ready"), number("UNACKED", "messages_unacknowledged"),
 	wide(optional(number("SCHEDULED", "messages_scheduled"))), wide(optional(number("RETRYING", "messages_retrying"))),
 	wide(optional(number("PARKED", "messages_parked"))),
@@ -81,7 +81,7 @@ func queueCommands() []*cobra.Command {
 	ls.Long = "List queues. The features are D durable, AD auto-delete, Excl exclusive, TTL message TTL, Exp expiry, Lim and LimB length\n" +
 		"limits, DLX dead-letter exchange, Pri priorities, SAC single active consumer, Retry retry delays, Grp message groups,\n" +
 		"LV last value and Dedup deduplication. The columns SCHEDULED, RETRYING and PARKED appear if a queue has such messages."
-	ls.Example = "\n  millrace queue ls\n  millrace queue ls --sort messages -n 10"
+	ls.Example = "\n  millrace queue ls\n  millrace queue ls --sort ready -n 10"
 	return []*cobra.Command{
 		ls, queueShow(), queueDeclare(), queueDelete(), queuePurge(), queueGet(), queuePublish(), queueBrowse(), queueMove(), queueSeek(),
 		queueMessages(), queueGroups(), queueRetry(), queueDiscard(), queueDownload(),
@@ -133,7 +133,7 @@ func queuePurge() *cobra.Command {
 			return err
 		}
 		count := struct{ Purged int }{readyAndWaiting(q)}
-		_ = json.Unmarshal(answer, &count) // a dry run and an older broker give no answer
+		_ = json.Unmarshal(answer, &count) // a dry run gives no answer
 		n := count.Purged
 		if n > 0 {
 			defer noteShortUndo(c, q)
@@ -334,10 +334,6 @@ func queueMove() *cobra.Command {
 			return command.Usagef("specify a destination: QUEUE, --to-exchange or --to-origin")
 		}
 		answer, err := postOrPredict(ctx, a, path("queues", *vhost, args[0], "move"), ask)
-		if isDryRun(c) && lacksRoute(err) && a.do(ctx, http.MethodGet, path("queues", *vhost, args[0]), nil, nil) == nil &&
-			(*exchange == "" || a.do(ctx, http.MethodGet, path("exchanges", *vhost, *exchange), nil, nil) == nil) {
-			return errors.New("this broker is too old for a dry run of a move; nothing was changed")
-		}
 		if err != nil {
 			return err
 		}

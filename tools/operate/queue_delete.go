@@ -92,7 +92,7 @@ func (d *queueDeletion) keepToDryRun(ctx context.Context, c *cobra.Command, a *c
 	err = a.send(ctx, false, http.MethodPost, path("queue-matches", *d.vhost), object{"match": d.match, "queues": names, "dry_run": !d.yes}, &answer)
 	if r, ok := errors.AsType[*refused](err); ok {
 		switch r.status {
-		case http.StatusNotFound, http.StatusMethodNotAllowed, http.StatusUnauthorized: // an older broker, or a user who may only list
+		case http.StatusUnauthorized: // a user who may only list
 			return names, nil
 		case http.StatusRequestEntityTooLarge:
 			note(c, "Too many queues match for the broker to remember a dry run; --yes deletes all matches.")

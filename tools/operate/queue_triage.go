@@ -74,7 +74,7 @@ func (f *messageFilter) request() object {
 	if f.c.Flag("up-to").Changed {
 		ask["up_to"] = *f.upTo
 	}
-	if f.c.Flag(api.IncludeUndecodedFlag).Value.String() == "true" { // an older broker refuses the field
+	if f.c.Flag(api.IncludeUndecodedFlag).Value.String() == "true" {
 		ask["include_undecoded"] = true
 	}
 	return ask
@@ -122,7 +122,7 @@ func (f *messageFilter) scan(ctx context.Context, a *client, queue, route string
 	at := path("queues", *f.vhost, queue, "messages", route)
 	body, err := a.broker.Stream(ctx, http.MethodPost, at, ask)
 	if refusal, ok := errors.AsType[*remote.Refusal](err); ok {
-		return last, refusalOf(refusal, at)
+		return last, refusalOf(refusal, http.MethodPost, at)
 	} else if err != nil {
 		return last, err
 	}
@@ -268,7 +268,7 @@ func queueRetry() *cobra.Command {
 			if n < 0 {
 				return command.Usagef("--%s must not be negative", name)
 			}
-			if n > 0 { // an older broker refuses these fields
+			if n > 0 {
 				ask[name] = n
 			}
 		}

@@ -121,12 +121,15 @@ func queueWaiting() *cobra.Command {
 	s := waitingFlags(c)
 	s.decoding = decodingFlags(c)
 	limit := c.Flags().IntP("limit", "n", 100, "maximum number of messages; 0 lists all")
+	var v view
+	sortFlags(c, &v, waitingTable)
 	command.OnlyLooks(c)
 	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
 		if err := s.check(c); err != nil {
 			return err
 		}
-		return printPages(c, *s.asJSON, *limit, "waiting messages", waitingTable, func(limit int, use func([]object) error) (bool, error) {
+		v.asJSON, v.limit = *s.asJSON, *limit
+		return printPages(c, v, "waiting messages", waitingTable, func(limit int, use func([]object) error) (bool, error) {
 			return s.list(ctx, a, args[0], limit, use)
 		})
 	})
@@ -199,11 +202,6 @@ func changingWaiting(outcome string, c *cobra.Command) *cobra.Command {
 			ask["up_to"] = *upTo
 		}
 		answer, err := postOrPredict(ctx, a, path("queues", *s.vhost, args[0], "waiting", c.Name()), ask)
-		if isDryRun(c) && lacksRoute(err) { // an older broker can only list the messages
-			n := 0
-			_, err = s.list(ctx, a, args[0], 0, func(page []object) error { n += len(page); return nil })
-			answer = object{outcome: float64(n), "dry_run": true}
-		}
 		if err != nil {
 			return err
 		}

@@ -39,7 +39,7 @@ var ctlCluster = []ctlCommand{
 func (c *ctl) cluster() (*api.ClusterStatus, error) {
 	var v api.ClusterStatus
 	err := c.get(&v, "cluster")
-	if _, ok := errors.AsType[*refused](err); ok { // a single node may be of an older version, and needs no tag monitoring
+	if _, ok := errors.AsType[*refused](err); ok { // on a single node, the user needs no tag monitoring
 		var overview object
 		if c.get(&overview, "overview") == nil && overview.text("node") == singleNode {
 			return nil, nil

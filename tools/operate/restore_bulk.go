@@ -25,7 +25,7 @@ func sendUndo(ctx context.Context, a *client, vhost string, ask object, answer *
 		}
 	}
 	err := post(path("vhosts", vhost, "undo"))
-	if why, ok := errors.AsType[*refused](err); ok && (lacksRoute(err) || why.status == http.StatusUnauthorized) {
+	if why, ok := errors.AsType[*refused](err); ok && (isMissing(err) && !why.unnamed || why.status == http.StatusUnauthorized) {
 		if host, _ := a.find(ctx, path("vhosts", vhost)); host != nil { // if that fails, err is the better answer
 			return first
 		}

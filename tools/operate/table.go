@@ -21,10 +21,11 @@ import (
 type column[T any] struct {
 	title    string
 	of       func(T) string
-	right    bool // right-aligned, and never truncated
-	extra    bool // omitted if the terminal is too narrow
-	whole    bool // not truncated, unless it takes most of the line
-	optional bool // omitted if it is empty or 0 in all rows
+	field    string // the JSON field that sorts the column; without one, its cells do
+	right    bool   // right-aligned, and never truncated
+	extra    bool   // omitted if the terminal is too narrow
+	whole    bool   // not truncated, unless it takes most of the line
+	optional bool   // omitted if it is empty or 0 in all rows
 }
 
 // left returns a column of texts.
@@ -36,7 +37,7 @@ func right[T, V any](title string, of func(T) V) column[T] {
 }
 
 func text(title, path string) column[object] {
-	return left(title, func(o object) string { return textOf(o.at(path)) })
+	return sortedBy(path, left(title, func(o object) string { return textOf(o.at(path)) }))
 }
 
 // textOf formats a JSON value for a table.
@@ -78,11 +79,11 @@ func compact(v any) string {
 }
 
 func number(title, path string) column[object] {
-	return right(title, func(o object) string { return strconv.FormatFloat(o.number(path), 'f', -1, 64) })
+	return sortedBy(path, right(title, func(o object) string { return strconv.FormatFloat(o.number(path), 'f', -1, 64) }))
 }
 
 func rate(title, path string) column[object] {
-	return right(title, func(o object) string { return onlyIf(o.at(path) != nil, rateText(o.number(path))) })
+	return sortedBy(path, right(title, func(o object) string { return onlyIf(o.at(path) != nil, rateText(o.number(path))) }))
 }
 
 // rateText keeps one decimal of a low rate, so that slow traffic does not look like none.
@@ -94,6 +95,8 @@ func rateText(perSecond float64) string {
 }
 
 func messages(n int) string { return units.Count(n, "message") }
+
+func sortedBy[T any](field string, c column[T]) column[T] { c.field = field; return c }
 
 func wide[T any](c column[T]) column[T] { c.extra = true; return c }
 

@@ -92,7 +92,7 @@ func (t *top) refresh() tea.Cmd {
 			}
 			return l
 		}
-		rows := list{filter: filter, limit: maxRows, sort: orders[order], reverse: order == "name"}
+		rows := list{filter: filter, view: view{limit: maxRows, sort: orders[order], reverse: order == "name"}}
 		if connections {
 			rows.sort, rows.reverse = "send_oct_details.rate", false
 			l.rows, l.failed = listConnections(t.ctx, t.client, rows)
@@ -198,8 +198,8 @@ func (t *top) View() tea.View {
 }
 
 var connectionTable = []column[object]{
-	text("CONNECTION", "name"), text("USER", "user"), connectionState, number("CHANNELS", "channels"), rate("B/S IN", "recv_oct_details.rate"),
-	rate("B/S OUT", "send_oct_details.rate"), wide(connectionClient),
+	text("CONNECTION", "name"), text("VHOST", "vhost"), text("USER", "user"), connectionState, number("CHANNELS", "channels"),
+	rate("B/S IN", "recv_oct_details.rate"), rate("B/S OUT", "send_oct_details.rate"), wide(connectionClient),
 }
 
 // screen is the text of the whole screen.

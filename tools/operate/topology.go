@@ -63,7 +63,7 @@ func bindingCommands() []*cobra.Command {
 			dryRunFlag(c)
 		}
 		return run(c, func(ctx context.Context, _ *cobra.Command, a *client, args []string) error {
-			with, err := arguments(*given)
+			with, err := bindingArguments(*given)
 			if err != nil {
 				return err
 			}

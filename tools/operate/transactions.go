@@ -57,11 +57,12 @@ func transactionList() *cobra.Command {
 		Example: "\n  millrace transaction ls\n  millrace transaction ls --state unanswered --json",
 	}
 	f := c.Flags()
-	vhost, asJSON := f.StringP("vhost", "p", "", "list only this virtual `host`"), jsonFlag(c)
+	vhost := f.StringP("vhost", "p", "", "list only this virtual `host`")
 	f.String("user", "", "list only the transactions of this `user`")
 	f.String("kind", "", "list only this `kind`: message or xa")
 	f.String("state", "", "list only this `state`: prepared, unanswered, committed or rolled-back")
-	limit := f.IntP("limit", "n", 100, "maximum number of rows; 0 lists all")
+	var v view
+	viewFlags(c, &v, 100, transactionTable)
 	command.Choices(c, "kind", transactionKinds...)
 	command.Choices(c, "state", transactionStates...)
 	command.OnlyLooks(c)
@@ -70,7 +71,7 @@ func transactionList() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return printPages(c, *asJSON, *limit, "transactions", transactionTable, func(limit int, use func([]object) error) (bool, error) {
+		return printPages(c, v, "transactions", transactionTable, func(limit int, use func([]object) error) (bool, error) {
 			return a.eachTransaction(ctx, *vhost, query, limit, use)
 		})
 	})

@@ -154,8 +154,5 @@ func printHiddenMessages(ctx context.Context, c *cobra.Command, a *client, vhost
 	}
 	fmt.Fprint(c.OutOrStdout(), onlyIf(delayed > 0, outcomeLine(c, messages(delayed)+" in delayed exchanges", "deleted")),
 		onlyIf(len(retained) > 0, outcomeLine(c, units.Count(len(retained), "retained message"), "deleted")))
-	if lacksRoute(err) {
-		return nil
-	}
 	return err
 }

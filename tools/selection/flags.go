@@ -112,11 +112,6 @@ func PlaceAt(flag, text string, now time.Time) (segment.LSN, time.Time, error) {
 	return 0, m.First, err
 }
 
-// Place is PlaceAt as of this moment.
-//
-// Deprecated: use PlaceAt.
-func Place(flag, text string) (segment.LSN, time.Time, error) { return PlaceAt(flag, text, time.Now()) }
-
 // number reads the number of a record; it is 0 for what is none.
 func number(flag, text string) (segment.LSN, error) {
 	n, err := strconv.ParseUint(text, 10, 64)

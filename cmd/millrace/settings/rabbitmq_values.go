@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/millrace-mq/millrace/internal/units"
 )
 
 func asItIs(l line, _ file) (string, error) { return l.value, nil }
@@ -143,13 +145,9 @@ func bytesOf(text string) (int64, error) {
 	if parts == nil {
 		return 0, errNotAllowed(text, "a size such as 512MiB or 2GB")
 	}
-	n, _ := integer(parts[1])
-	base := int64(1000)
-	if parts[3] != "" {
-		base = 1024
-	}
-	for range strings.Index(" kmgtp", parts[2]) {
-		n = min(n, largestSize) * base
+	n, err := units.ParseSize(parts[1] + parts[2] + parts[3] + "b")
+	if err != nil { // the syntax is valid, so the size has overflowed
+		return largestSize, nil
 	}
 	return min(n, largestSize), nil
 }

@@ -98,8 +98,6 @@ func refused(f *pflag.Flag, value string, err error) error {
 	switch f.Value.Type() {
 	case "bool":
 		takes = "true or false"
-	case "duration":
-		takes = "a duration such as 500ms, 10m or 72h"
 	case "int", "int64", "int32":
 		takes = "a whole number"
 	case "uint", "uint64", "uint32", "uint16":

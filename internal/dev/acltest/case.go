@@ -8,14 +8,10 @@ import (
 
 // Case is an ACL file and what to try on it.
 type Case struct {
-	ACL string
-	// Convertible is always true.
-	//
-	// Deprecated: the converter takes every file.
-	Convertible bool
-	Users       []string
-	Clients     []Client // each has a different identifier
-	Topics      []string
+	ACL     string
+	Users   []string
+	Clients []Client // each has a different identifier
+	Topics  []string
 
 	rules []rule
 	rand  *rand.Rand
@@ -48,7 +44,7 @@ var (
 
 // New generates a case.
 func New(seed uint64) *Case {
-	c := &Case{Convertible: true, rand: rand.New(rand.NewPCG(seed, 0))}
+	c := &Case{rand: rand.New(rand.NewPCG(seed, 0))}
 	for _, i := range c.rand.Perm(len(names))[:3] {
 		c.Users = append(c.Users, names[i])
 	}

@@ -39,8 +39,7 @@ func warnOfInput(h http.Header, r *request) {
 	}
 }
 
-// isDryRun reports whether a request asks for a dry run, by its route or by a field. Only the route is safe with an older broker, which
-// ignores the field and acts.
+// isDryRun reports whether a request asks for a dry run, by its route or by a field.
 func (r *request) isDryRun(b *body) bool {
 	return b.flag("dry_run", false) || strings.HasSuffix(r.path, "/dry-run")
 }

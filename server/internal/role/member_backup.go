@@ -219,7 +219,7 @@ func (m *member) copyGroup(ctx context.Context, group int, copyFrom copyFunc) (s
 	b, err := m.copyFromLeader(ctx, group, copyFrom)
 	if err != nil && ctx.Err() == nil {
 		b, err = m.copyFromAny(copyFrom)
-		b = b.AsStale() // an older version does not say so itself
+		b = b.AsStale()
 	}
 	return b, err
 }

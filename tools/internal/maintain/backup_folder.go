@@ -77,7 +77,7 @@ func (b *backup) checkFolder() (to string, existed bool, err error) {
 }
 
 // fill puts all files but the manifest into the folder. If a local broker's stream fails, that broker is asked to write them itself. That
-// also works with an older version, a full data disk, and a group whose node fails halfway.
+// also works with a full data disk, and with a group whose node fails halfway.
 func (b *backup) fill(ctx context.Context, to string, existed bool) (done backupstream.Summary, files []backupFile, err error) {
 	var failure error
 	if b.running() {

@@ -102,7 +102,7 @@ func (b *backup) isHidden(ctx context.Context, dir string) bool {
 	return brokerMissesPath(err)
 }
 
-// brokerMissesPath recognizes ENOENT in a broker's answer. The probe must work with older brokers, which send only the error's text.
+// brokerMissesPath recognizes ENOENT in a broker's answer. The control socket sends only an error's text.
 func brokerMissesPath(err error) bool {
 	return err != nil && strings.HasSuffix(err.Error(), syscall.ENOENT.Error())
 }

@@ -70,7 +70,7 @@ func (call Call) Parameters() (url.Values, error) {
 	if err != nil {
 		return nil, command.Usage(err)
 	}
-	if as != "" { // an older broker refuses these
+	if as != "" {
 		query.Set(api.DecodeAsFlag, as)
 		query.Set(api.SchemaDataFlag, schemas)
 	}

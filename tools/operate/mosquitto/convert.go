@@ -37,7 +37,7 @@ type Result struct {
 	Notes       []string // what was not converted, and what the operator must still do
 }
 
-// definitions is the part of a definitions file that Convert writes.
+// definitions is the part of a definitions file that Migrate writes.
 type definitions struct {
 	VHosts      []vhost           `json:"vhosts"`
 	Users       []user            `json:"users"`
@@ -82,7 +82,6 @@ const (
 
 // maxVHostName is the broker's limit, in bytes.
 const maxVHostName = 255
-
 
 // conversion is the state of one call of Migrate.
 type conversion struct {

@@ -10,7 +10,7 @@ services:
     build:
       context: ../../..
       dockerfile: tools/packaging/container/Dockerfile
-    image: millrace:0.2.0
+    image: millrace:0.3.0
     # With MILLRACE_BACKUP_TO, an empty volume is first filled from the backup.
     command: [sh, -c, restore-if-needed.sh && exec millrace serve]
     environment:

@@ -85,7 +85,7 @@ spec:
       initContainers:
         # If all volumes are empty, the first pod restores the continuous backup, and the others copy from it.
         - name: restore
-          image: millrace:0.2.0
+          image: millrace:0.3.0
           imagePullPolicy: IfNotPresent
           args:
             - sh
@@ -111,7 +111,7 @@ spec:
             # - {name: backup, mountPath: /var/lib/millrace-backup}
       containers:
         - name: millrace
-          image: millrace:0.2.0
+          image: millrace:0.3.0
           imagePullPolicy: IfNotPresent
           args:
             - serve

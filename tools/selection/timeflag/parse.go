@@ -1,6 +1,7 @@
 package timeflag
 
 import (
+	"errors"
 	"fmt"
 	"regexp"
 	"strconv"
@@ -34,6 +35,8 @@ func Parse(text string, now time.Time) (Moment, error) {
 	}
 	if age, err := Duration(text); err == nil {
 		return at(now.Add(-age)), nil
+	} else if errors.Is(err, units.ErrMonths) {
+		return Moment{}, err
 	}
 	found := written.FindStringSubmatch(strings.ToLower(text))
 	if found == nil || found[partDate] == "" && found[partHour] == "" {
@@ -122,13 +125,11 @@ func zoneOf(text string, other *time.Location) *time.Location {
 	return time.FixedZone("", seconds)
 }
 
-// Duration reads how long something takes, or how long ago it was: 90s, 1h30m, 2d, 1 week, 10 minutes ago. A minus before
-// it changes nothing: nobody asks for what is to come.
+// ago matches the end of a time such as "10 minutes ago".
+var ago = regexp.MustCompile(`(?i) *ago$`)
+
+// Duration reads how long ago something was: 90s, 1h30m, 2d, 1 week, 10 minutes ago. It ignores a minus sign.
 func Duration(text string) (time.Duration, error) {
-	plain := strings.TrimPrefix(strings.ToLower(strings.TrimSpace(text)), "-")
-	plain = strings.TrimSpace(strings.TrimSuffix(plain, "ago"))
-	if d, err := units.ParseDuration(plain); err == nil && d >= 0 {
-		return d, nil
-	}
-	return 0, fmt.Errorf("%q is not a duration such as 90s, 10m, 6h or 2d", text)
+	d, err := units.ParseDuration(ago.ReplaceAllString(strings.TrimSpace(text), ""))
+	return d.Abs(), err
 }
