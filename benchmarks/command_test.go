@@ -77,7 +77,7 @@ func TestBenchExitCodes(t *testing.T) {
 		{"usage", t.Context(), []string{"--workload", "nonsense"}, command.ExitUsage, "millrace bench: unknown workload"},
 		{"usage of run", t.Context(), []string{"run"}, command.ExitUsage, "SUITE is missing; see 'millrace bench run --help'"},
 		{"usage of limit", t.Context(), []string{"limit", "--duration", "0s"}, command.ExitUsage, "--duration"},
-		{"argument", t.Context(), []string{"extra"}, command.ExitUsage, `unexpected argument "extra"`},
+		{"argument", t.Context(), []string{"extra"}, command.ExitUsage, `unknown command "extra"`},
 		{"arguments of run", t.Context(), []string{"run", "compare", "x"}, command.ExitUsage, `unexpected argument "x"`},
 		{"usage of list", t.Context(), []string{"list", "all"}, command.ExitUsage, "unexpected argument"},
 		{"nobody listens", t.Context(), []string{"--url", "amqp://127.0.0.1:1", "--workload", "confirm-1k"}, command.ExitFailed, "127.0.0.1:1"},

@@ -1,6 +1,7 @@
 package main_test
 
 import (
+	"encoding/json"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -195,9 +196,10 @@ func TestReleasedContinuousBackupsAreReadInPlace(t *testing.T) {
 	for _, archive := range testsize.Pick(all[:1], all, all) {
 		unpacked, restored := t.TempDir(), filepath.Join(t.TempDir(), "data")
 		check(t, unpack(archive, unpacked))
+		began := time.Now().Truncate(time.Millisecond)
 		restoreReleased(t, binary, archive, restored)
 		got := mustRun(t, binary, "log", "cat", "--json", "--backup", filepath.Join(unpacked, "backup"), "--key-file", writeKeyFile(t))
-		if want := mustRun(t, binary, "log", "cat", "--json", "--data", restored); got != want {
+		if want := recordsBefore(t, began, mustRun(t, binary, "log", "cat", "--json", "--data", restored)); got != want {
 			t.Errorf("%s:\n%s", archive, diff.Diff("restored", []byte(want), "in place", []byte(got)))
 		}
 	}
@@ -218,4 +220,17 @@ func wantSameAfterRewind(t *testing.T, file, want, got string) {
 	if want, got = changedByRewind.ReplaceAllString(want, ""), changedByRewind.ReplaceAllString(got, ""); got != want {
 		t.Errorf("the contents differ:\n%s", diff.Diff(file, []byte(want), "today", []byte(got)))
 	}
+}
+
+// recordsBefore returns the JSON lines of the records that are older than a time. A restore appends records, such as the backup's erasures.
+func recordsBefore(t *testing.T, end time.Time, lines string) string {
+	var older strings.Builder
+	for line := range strings.Lines(lines) {
+		var record struct{ Time time.Time }
+		check(t, json.Unmarshal([]byte(line), &record))
+		if record.Time.Before(end) {
+			older.WriteString(line)
+		}
+	}
+	return older.String()
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/millrace-mq/millrace/cmd/millrace/settings"
+	"github.com/millrace-mq/millrace/tools/command"
 )
 
 // newFlags declares some of serve's flags: those that keys of rabbitmq.conf are translated to, one of each type, and one that has
@@ -37,6 +38,7 @@ func newFlags() *pflag.FlagSet {
 	flags.Int("max-connections", 0, "")
 	flags.Int("max-queues", 0, "")
 	flags.Bool("repair", false, "")
+	command.UseUnits(flags)
 	return flags
 }
 
@@ -189,8 +191,8 @@ func TestKeysOfRabbitMQAreTranslated(t *testing.T) {
 		"loopback_users.guest = false":                                                     "loopback-users=[none]",
 		"loopback_users.Ann = true":                                                        "loopback-users=[Ann]",
 		"heartbeat = 30":                                                                   "heartbeat=30s",
-		"heartbeat = 2m":                                                                   "heartbeat=2m0s",
-		"consumer_timeout = 3600000":                                                       "consumer-timeout=1h0m0s",
+		"heartbeat = 2m":                                                                   "heartbeat=2m",
+		"consumer_timeout = 3600000":                                                       "consumer-timeout=1h",
 		"connection_max = infinity":                                                        "max-connections=0",
 		"cluster_queue_limit = 10":                                                         "max-queues=10",
 		"vm_memory_high_watermark.relative = 0.4":                                          "memory-limit=0.4",
@@ -225,7 +227,7 @@ func TestKeysOfRabbitMQAreTranslated(t *testing.T) {
 func TestFaultsAreNamedTogether(t *testing.T) {
 	for text, want := range map[string][]string{
 		"max-queues = many\n\nheartbeat = soon\nrepair = perhaps": {
-			`m.conf:1: max-queues: "many" is not a whole number`, `m.conf:3: heartbeat: "soon" is not a duration such as 500ms`,
+			`m.conf:1: max-queues: "many" is not a whole number`, `m.conf:3: heartbeat: "soon" is not a duration such as 90s`,
 			`m.conf:4: repair: "perhaps" is not true or false`,
 		},
 		"[listeners]\ndefault-user = a#b":       {"m.conf:1: expected 'key = value'", "m.conf:2: default-user: has # in its value"},

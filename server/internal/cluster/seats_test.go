@@ -6,6 +6,8 @@ import (
 	"reflect"
 	"slices"
 	"testing"
+
+	"github.com/millrace-mq/millrace/server/internal/group"
 )
 
 func TestLargestLayoutFitsInASlot(t *testing.T) {
@@ -25,7 +27,7 @@ func TestLargestLayoutFitsInASlot(t *testing.T) {
 
 func TestOldVoterGoesOnlyAfterThePromotion(t *testing.T) {
 	for keep, last := range map[bool]string{false: opRemove, true: opDemote} {
-		m := membership{Members: []member{{1, "a", true}, {2, "b", true}, {3, "c", true}}}
+		m := membership{Level: group.BaseLevel, Members: []member{{1, "a", true}, {2, "b", true}, {3, "c", true}}}
 		conditions := map[memberID]condition{1: {up: true, caughtUp: true}, 2: {up: true, caughtUp: true}, 3: {up: true, caughtUp: true}}
 		play := func(want ...change) {
 			t.Helper()

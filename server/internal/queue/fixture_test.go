@@ -1,6 +1,7 @@
 package queue_test
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -279,4 +280,16 @@ func check(q *queue.Queue) (faults []error) {
 		faults = append(faults, level.Check()...)
 	}
 	return faults
+}
+
+// takeRecovered is basic.get on a queue that has no journal writer. It logs the next horizon if the message is in a gap.
+func takeRecovered(q *queue.Queue, s *queue.Session) (bool, error) {
+	found, err := q.Take(s, false, 0)
+	if !errors.Is(err, queue.ErrBehindHorizon) {
+		return found, err
+	}
+	if at, ok := q.Horizon().Next(); ok {
+		q.Horizon().Raise(at)
+	}
+	return q.Take(s, false, 0)
 }

@@ -101,30 +101,28 @@ func TestDrainingPrioritiesRarelyWaitsForAGap(t *testing.T) {
 	}
 }
 
-// The search for gaps holds the state lock, so all queues of the virtual host wait for its reads. Each read allocates a page.
+// The search for gaps holds the state lock, so all queues of the virtual host wait for its reads. Each read allocates a page. Moving the
+// horizon alone allocates about 80 KiB for each match, and the gaps may at most double that.
 func TestGapsAddFewReadsToASelectorsSearch(t *testing.T) {
-	const matches, distance = 300, 1000
-	allocated := func(logsGaps bool) uint64 {
-		f, out := newFixture(t), newOutlet()
-		q := f.queue(queue.Declaration{Durable: logsGaps}) // a queue that is not durable has no horizon
-		f.push(q, matches*distance)
-		f.checkpoint(q)
-		for level := range q.Levels() {
-			level.PageOut()
-		}
-		var before, after runtime.MemStats
-		runtime.ReadMemStats(&before)
-		f.consume(q, queue.Consumer{Session: queue.NewSession(1, out), Selector: multipleOf(distance), Limit: matches})
-		for range 2 * matches {
-			f.testSelectors()
-			f.settleDown()
-		}
-		runtime.ReadMemStats(&after)
-		want(t, "deliveries", len(out.deliveries), matches)
-		want(t, "gaps were logged", q.Horizon().Gaps() != "", logsGaps)
-		return after.TotalAlloc - before.TotalAlloc
+	const matches, distance, limit = 300, 1000, 160 << 10
+	f, out := newFixture(t), newOutlet()
+	q := f.queue(queue.Declaration{Durable: true})
+	f.push(q, matches*distance)
+	f.checkpoint(q)
+	for level := range q.Levels() {
+		level.PageOut()
 	}
-	if with, without := allocated(true), allocated(false); with > 2*without {
-		t.Errorf("the search allocated %d bytes with gaps, and %d without", with, without)
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	f.consume(q, queue.Consumer{Session: queue.NewSession(1, out), Selector: multipleOf(distance), Limit: matches})
+	for range 2 * matches {
+		f.testSelectors()
+		f.settleDown()
+	}
+	runtime.ReadMemStats(&after)
+	want(t, "deliveries", len(out.deliveries), matches)
+	want(t, "gaps were logged", q.Horizon().Gaps() != "", true)
+	if each := (after.TotalAlloc - before.TotalAlloc) / matches; each > limit {
+		t.Errorf("the search allocated %d bytes for each match, want at most %d", each, limit)
 	}
 }

@@ -222,7 +222,9 @@ func TestPrioritiesReturnFromTheIndex(t *testing.T) { // DUR-01, ACK-07
 	wantCounts(t, again, 3, 0)
 	again.Horizon().Raise(openHorizon)
 	for range 3 {
-		f.get(again, s, false)
+		if found, err := takeRecovered(again, s); !found || err != nil {
+			t.Fatalf("found %t: %v", found, err)
+		}
 	}
 	want(t, "deliveries", out.words(), "get:5 get:2+ get:1") // nobody has seen 1, though 4 was handed out
 }

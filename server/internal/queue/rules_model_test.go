@@ -233,7 +233,7 @@ func (m *ruledModel) crash(t *rapid.T) {
 	out := newOutlet()
 	s := queue.NewSession(1, out)
 	for range m.messages {
-		if found, err := q.Take(s, false, 0); !found || err != nil {
+		if found, err := takeRecovered(q, s); !found || err != nil {
 			t.Fatalf("after a crash: %v, %v", found, err)
 		}
 	}
