@@ -29,6 +29,9 @@
 // The table "erase" is in the erase*_test.go files. Its rows are the places where a message can be, and its columns the ways to select it.
 // A random marker must be in the files before, and afterwards in none, raw or decompressed, and in no reader's output. The neighbours stay.
 //
+// The table "defaults" is in the defaults*_test.go files. Its rows are the four rules that hold with no flag set, and its cases are situations
+// in which a default could lose, hide or expose something.
+//
 // cold_test.go adds the cold part of a stream to "bring back" as a column, and to "erase" as a row. Both need a node with a continuous backup.
 //
 // Add a new fault as a case, so that every way meets it. Take the expected result from what a user wants, not from the reference.

@@ -1,0 +1,3 @@
+package contract
+
+var accessCases = []defaultsCase{}
