@@ -175,7 +175,12 @@ func TestClusterGrowsToFiveNodes(t *testing.T) {
 }
 
 func TestFeatureLevelRisesWithTheLastUpgrade(t *testing.T) {
-	simtest.Running(t, func(s *simtest.Sim) {
+	simtest.Run(t, func(s *simtest.Sim) {
+		for _, m := range s.Machines {
+			m.Level = group.BaseLevel
+		}
+		s.StartAll()
+		s.Leader().Declare()
 		for _, m := range s.Machines {
 			simtest.Pass(2 * time.Second)
 			if s.Leader().Status().FeatureLevel != group.BaseLevel {
