@@ -414,7 +414,7 @@ profile: ## record the CPU profile that guides the compiler: cmd/millrace/broker
 	go test ./benchmarks/load -run '^$$' -bench WholePath -benchtime 1000000x -cpuprofile $(CURDIR)/cmd/millrace/broker.pgo -o "$$(mktemp -d)/load.test"
 
 .PHONY: console
-console: ## build the web console's files from server/internal/admin/console/ui; needs Node.js 20 and npm 11
+console: ## build the web console's files from server/internal/admin/console/ui; needs Node.js 26
 	cd server/internal/admin/console/ui && npm ci --ignore-scripts && npm run build
 
 .PHONY: man

@@ -27,7 +27,7 @@ jobs:
     timeout-minutes: 60 # a lane's 30 minutes, plus installing packages and compiling without a cache
     # .ci/run installs Debian's packages. Tests need root and --privileged to mount disks and create namespaces.
     container:
-      image: golang:1.26-bookworm
+      image: golang:1.27-bookworm
       options: --privileged --init --shm-size 1g
       volumes:
         - /dev:/dev # shows loop devices that are created after the container starts
@@ -41,7 +41,7 @@ jobs:
         run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/setup-node@v5
         with:
-          node-version: 20
+          node-version: 26
       - run: npm install --global npm@11
       - name: Install micromamba, for SeaweedFS, DuckDB, RabbitMQ and Docker Compose
         if: matrix.lane == 'backups' || matrix.lane == 'clients' || matrix.lane == 'peers' || matrix.lane == 'packaging'

@@ -29,7 +29,7 @@ jobs:
           echo "VERSION=$version" >>"$GITHUB_ENV"
       - uses: actions/setup-go@v6
         with:
-          go-version: 1.26.x # go.mod would select 1.26.0, without the later security fixes
+          go-version: 1.27.x # go.mod would select 1.27.0, without the later security fixes
           check-latest: true
           cache: false
       - name: Build the packages and tarballs

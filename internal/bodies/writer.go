@@ -9,8 +9,7 @@ import (
 	"strconv"
 	"time"
 	"unicode/utf8"
-
-	"github.com/google/uuid"
+	"uuid"
 )
 
 const (

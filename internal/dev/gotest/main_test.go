@@ -13,7 +13,7 @@ import (
 // inModule makes the working directory a module with a test file in each of the given folders.
 func inModule(t *testing.T, sources map[string]string) {
 	t.Chdir(t.TempDir())
-	files := map[string]string{"go.mod": "module " + module + "\n\ngo 1.26\n"}
+	files := map[string]string{"go.mod": "module " + module + "\n\ngo 1.27\n"}
 	for dir, source := range sources {
 		files[dir+"/x_test.go"] = "package x\n\nimport \"testing\"\n" + source
 	}

@@ -37,7 +37,7 @@ func Start(cmd *exec.Cmd) (*Process, error) {
 	return p, nil
 }
 
-// keepTimerPending works around a race in the runtime of Go 1.26 and 1.27. Stopping the world can miss a goroutine that has just entered
+// keepTimerPending works around a race in the runtime of Go 1.27. Stopping the world can miss a goroutine that has just entered
 // a system call, and all goroutines then stay stopped until that call returns or any timer expires. The wait for a child may never
 // return, and the only other timer is often the caller's timeout.
 func (p *Process) keepTimerPending() {

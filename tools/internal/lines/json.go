@@ -2,12 +2,11 @@ package lines
 
 import (
 	"bytes"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"io"
 	"slices"
-
-	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/millrace-mq/millrace/internal/sys/textfile"
 )

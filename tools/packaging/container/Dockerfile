@@ -2,7 +2,7 @@
 #
 #   docker build -f tools/packaging/container/Dockerfile -t millrace .
 #   docker run -p 5672:5672 -v millrace:/var/lib/millrace -e MILLRACE_DEFAULT_USER=me -e MILLRACE_DEFAULT_PASS=secret millrace
-FROM golang:1.26-bookworm AS build
+FROM golang:1.27-bookworm AS build
 # Health checks and start commands in compose files need a shell.
 RUN apt-get update && apt-get install -y bash-static busybox-static
 WORKDIR /src

@@ -16,6 +16,6 @@
 //
 // # Adding a page
 //
-// In ui, with Node.js 20 and npm 11, run `npm ci`. `MILLRACE_API=http://127.0.0.1:15672 npx vite` previews changes with a broker's data. Run
+// In ui, with Node.js 26, run `npm ci`. `MILLRACE_API=http://127.0.0.1:15672 npx vite` previews changes with a broker's data. Run
 // `make console` and commit the embedded files. `make console-test` checks them in Chromium; PICTURES=docs/images also renews the screenshots.
 package console

@@ -23,7 +23,7 @@ export function withBodyAsText(line: string): string {
     if (depth === 1 && line.startsWith(key, i)) start = i;
     if (c === '{' || c === '[') depth++;
     if (c === '}' || c === ']') depth--;
-    if (c === '"') for (i++; i < line.length && line[i] !== '"'; ) i += line[i] === '\\' ? 2 : 1;
+    if (c === '"') for (i++; i < line.length && line[i] !== '"';) i += line[i] === '\\' ? 2 : 1;
   }
   return line;
 }
