@@ -137,7 +137,7 @@ func onBridge(c *cobra.Command, do func(ctx context.Context, a *client, kind, vh
 func completeBridge(c *cobra.Command, args []string, begun string) (names []string, _ cobra.ShellCompDirective) {
 	ctx, cancel := context.WithTimeout(c.Context(), completionTimeout)
 	defer cancel()
-	if a, err := connect(c.Flags(), command.IsReadOnly(c), io.Discard); err == nil && len(args) == 0 {
+	if a, err := connect(c.Flags(), io.Discard); err == nil && len(args) == 0 {
 		all, _ := list{vhost: c.Flag("vhost").Value.String()}.get(ctx, a, "bridges") // a shell cannot show an error
 		for _, b := range api.As[[]api.Bridge](all) {
 			if strings.HasPrefix(b.Name, begun) {

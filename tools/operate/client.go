@@ -35,12 +35,8 @@ type client struct {
 }
 
 // connect returns a client for the broker that the user has selected. Warnings go to stderr.
-func connect(flags *pflag.FlagSet, readOnly bool, stderr io.Writer) (*client, error) {
-	choose := choice.ToChange
-	if readOnly {
-		choose = choice.ToQuery
-	}
-	chosen, err := choose(flags)
+func connect(flags *pflag.FlagSet, stderr io.Writer) (*client, error) {
+	chosen, err := choice.Broker(flags)
 	if err != nil {
 		return nil, err
 	}
@@ -48,7 +44,6 @@ func connect(flags *pflag.FlagSet, readOnly bool, stderr io.Writer) (*client, er
 	if err != nil {
 		return nil, err
 	}
-	chosen.Warn(stderr)
 	broker.Warnings = stderr
 	return &client{broker: broker, chosen: chosen}, nil
 }

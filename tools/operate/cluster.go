@@ -32,7 +32,10 @@ func ClusterCommand(offline ...*cobra.Command) *cobra.Command {
 
 // changingFolder makes a command name the data folder that it changes.
 func changingFolder(c *cobra.Command) {
-	c.PreRun = func(c *cobra.Command, _ []string) { choice.Folder(c.Flags()).Warn(c.ErrOrStderr()) }
+	c.PreRunE = func(c *cobra.Command, _ []string) error {
+		_, err := choice.Folder(c.Flags())
+		return err
+	}
 	c.PostRun = func(c *cobra.Command, _ []string) {
 		choice.SayChangedFolder(c.ErrOrStderr(), c.Flag("data").Value.String())
 	}

@@ -70,7 +70,7 @@ func run(c *cobra.Command, do func(ctx context.Context, c *cobra.Command, a *cli
 		if yes != nil && isDryRun(c) {
 			_ = yes.Value.Set("false") // a valid boolean
 		}
-		a, err := connect(c.Flags(), command.IsReadOnly(c), c.ErrOrStderr())
+		a, err := connect(c.Flags(), c.ErrOrStderr())
 		if err != nil {
 			return err
 		}

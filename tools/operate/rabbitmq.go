@@ -62,7 +62,7 @@ func failedInJSON(o object) error {
 
 // ctlCommand is an emulated command.
 type ctlCommand struct {
-	name, args string // as in the usage line; each <argument> is required
+	name, args string // as in the usage line; each <argument> is required, and only one with … can be repeated
 	equivalent string // the millrace command, or a hint in parentheses
 	banner     string // printed first; see [ctl.expand]
 	do         func(*ctl) error
@@ -123,8 +123,8 @@ func RabbitMQ(ctx context.Context, program string, streams command.Streams, args
 	}
 	o := &commands[i]
 	c.args = c.args[1:]
-	if least := strings.Count(o.args, "<"); len(c.args) < least {
-		return c.exit(invalid("not enough arguments.\nUsage: %s %s %s", program, o.name, o.args))
+	if err := c.checkUsage(program, o); err != nil {
+		return c.exit(err)
 	}
 	return c.exit(c.run(o))
 }
@@ -138,6 +138,9 @@ func (c *ctl) run(o *ctlCommand) error {
 	}
 	if err := c.connectFor(o.name, c.options); err != nil {
 		return failed(codeUnavailable, "%s", err)
+	}
+	if err := c.checkNode(o.name); err != nil {
+		return err
 	}
 	c.announce(c.expand(o.banner))
 	if c.flags.dryRun {
@@ -158,15 +161,11 @@ func (c *ctl) run(o *ctlCommand) error {
 	return err
 }
 
-// changingVerbs are the first words of the emulated commands that change a broker.
-var changingVerbs = strings.Fields("add change clear close delete disable enable forget import purge restart set shutdown stop trace update")
-
 // connectFor finds the broker for a command. Start scripts enable plugins before they start the broker, and then wait for it.
 func (c *ctl) connectFor(name string, f *pflag.FlagSet) (err error) {
 	timeout := c.timeout(startTimeout)
-	verb, _, _ := strings.Cut(name, "_")
 	for {
-		switch c.client, err = connect(f, name == "disable" || !slices.Contains(changingVerbs, verb), c.streams.Err); {
+		switch c.client, err = connect(f, c.streams.Err); {
 		case err == nil:
 			return nil
 		case name == "enable":
@@ -185,7 +184,7 @@ func (c *ctl) connectFor(name string, f *pflag.FlagSet) (err error) {
 	}
 }
 
-// declare adds the flags of all commands, including those that are accepted and ignored.
+// declare adds the flags of all commands, including those that make no difference to Millrace. See also [ctlOptionUsers].
 func (c *ctl) declare(f *pflag.FlagSet) {
 	f.StringVarP(&c.flags.vhost, "vhost", "p", "/", "")
 	f.StringVar(&c.flags.formatter, "formatter", "table", "")

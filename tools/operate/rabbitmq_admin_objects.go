@@ -197,7 +197,7 @@ func (a *admin) definitionsPath() string {
 	if file := a.option("file"); file != "" {
 		a.args = []string{file}
 	}
-	if strings.HasSuffix(a.verb, "_vhost") || isV1 && a.verb == "export" && a.option("vhost") != "" {
+	if strings.HasSuffix(a.verb, "_vhost") || isV1 && a.option("vhost") != "" {
 		return path("definitions", a.fields.text("vhost"))
 	}
 	return path("definitions")

@@ -3,7 +3,9 @@ package operate
 import (
 	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"io/fs"
 	"net"
 	"net/url"
 	"os"
@@ -85,22 +87,92 @@ func (a *admin) parse(args []string) error {
 	return cmp.Or(err, a.readEnvironment(), a.readConfig(), a.readFields())
 }
 
+// readFields collects the fields from options and from field=value. It refuses what the command has no use for.
 func (a *admin) readFields() error {
-	given := []string{"vhost=" + cmp.Or(a.option("vhost"), "/")}
+	if _, err := a.action(); err != nil || a.isOn("help") {
+		return nil // the caller reports that first
+	}
+	var given []string
 	a.options.Visit(func(f *pflag.Flag) {
-		if slices.Contains(adminFields, f.Name) || f.Name == "tracing" {
+		if slices.Contains(adminFields, f.Name) || hasWord("tracing dry-run file", f.Name) {
 			given = append(given, f.Name+"="+f.Value.String())
 		}
 	})
 	if a.verb == "declare" || a.verb == "delete" {
 		given = append(given, a.args...)
+	} else if err := a.checkArguments(); err != nil {
+		return err
 	}
+	known := a.knownFields()
 	for _, arg := range given {
 		name, value, ok := strings.Cut(arg, "=")
-		if !ok {
+		switch name = strings.ReplaceAll(name, "-", "_"); {
+		case !ok:
 			return fmt.Errorf("%q is not field=value", arg)
+		case !hasWord(known, name):
+			return fmt.Errorf("this command has no field %q; it takes: %s", name, cmp.Or(strings.Join(strings.Fields(known), ", "), "none"))
+		case a.fields[name] != nil:
+			return fmt.Errorf("the field %q is given twice", name)
 		}
-		a.fields[strings.ReplaceAll(name, "-", "_")] = value
+		a.fields[name] = value
+	}
+	if a.fields["vhost"] == nil {
+		a.fields["vhost"] = cmp.Or(a.option("vhost"), "/")
+	}
+	return nil
+}
+
+// declaredFields are the fields that 'declare' takes, besides those in the path of the kind.
+var declaredFields = map[string]string{
+	"binding": "routing_key arguments", "exchange": "type durable auto_delete internal arguments",
+	"queue":  "type queue_type durable auto_delete arguments node",
+	"policy": "pattern definition priority apply_to", "operator_policy": "pattern definition priority apply_to",
+	"user": "password password_hash hashing_algorithm tags", "permission": "configure write read",
+	"vhost":     "tracing description tags default_queue_type",
+	"parameter": "value", "global_parameter": "value", "user_limit": "value", "vhost_limit": "value",
+}
+
+// verbFields are the fields of the other verbs.
+var verbFields = map[string]string{
+	"enable": "name", "enable_deletion_protection": "name", "disable_deletion_protection": "name",
+	"delete_multiple": "name_pattern dry_run", "salt_and_hash": "hashing_algorithm",
+	"import": "file", "import_into_vhost": "file", "export": "file", "export_from_vhost": "file",
+	"list": "component user", "list_all": "component", "list_in": "component apply_to", "list_matching_object": "name type",
+	"patch": "name definition", "declare_override": "name override_name definition", "declare_blanket": "name apply_to definition",
+	"update_definition": "name definition_key new_value", "delete_definition_keys": "name definition_keys",
+	"update_definitions_of_all": "definition_key new_value", "update_definitions_of_all_in": "definition_key new_value",
+	"delete_definition_keys_from_all": "definition_keys", "delete_definition_keys_from_all_in": "definition_keys",
+}
+
+// knownFields returns the names of the command's fields, with spaces between them.
+func (a *admin) knownFields() (known string) {
+	for _, part := range strings.Split(adminKinds[a.kind].one, "/$")[1:] {
+		known += strings.TrimSuffix(part, "/e") + " "
+	}
+	switch {
+	case a.verb == "declare":
+		return known + declaredFields[a.kind]
+	case a.verb == "delete" && a.kind == "binding":
+		return known + "routing_key arguments properties_key"
+	case a.verb == "delete":
+		return known
+	}
+	return verbFields[a.verb]
+}
+
+// checkArguments refuses extra arguments of a command that takes no field=value.
+func (a *admin) checkArguments() error {
+	most := 0
+	switch {
+	case strings.HasPrefix(a.verb, "list"), a.verb == "show", strings.HasPrefix(a.verb, "delete_definition_keys"): // columns or keys
+		if most = slices.IndexFunc(a.args, func(arg string) bool { return strings.Contains(arg, "=") }); most < 0 {
+			return nil
+		}
+	case a.kind == "password", a.kind == "definition" && a.option("file") == "":
+		most = 1
+	}
+	if len(a.args) > most {
+		return fmt.Errorf("unexpected argument %q", a.args[most])
 	}
 	return nil
 }
@@ -127,7 +199,7 @@ func (a *admin) decodeFields() error {
 func (a *admin) setDefault(name, value string) error {
 	switch flag := a.options.Lookup(name); {
 	case flag == nil:
-		fmt.Fprintf(a.streams.Err, "warning: the setting %q is ignored\n", name)
+		return fmt.Errorf("unknown setting %q in the configuration file or in a variable RABBITMQADMIN_…", name)
 	case !flag.Changed && value != "":
 		return a.options.Set(name, value)
 	}
@@ -144,35 +216,48 @@ func (a *admin) readEnvironment() (err error) {
 	return err
 }
 
-// readConfig reads a section of the configuration file, in INI or TOML. The default file may describe a RabbitMQ, so it needs --node.
+// readConfig reads a section of the configuration file, in INI or TOML. Only the default section of the default file may be missing.
 func (a *admin) readConfig() error {
-	if a.option("config") == "" && a.option("node") == "" {
-		return nil
-	}
 	text, err := os.ReadFile(cmp.Or(a.option("config"), filepath.Join(os.Getenv("HOME"), ".rabbitmqadmin.conf")))
-	heading := "[" + cmp.Or(a.option("node"), "default") + "]"
-	_, section, found := strings.Cut("\n"+string(text), "\n"+heading)
-	if !found {
-		return cmp.Or(err, fmt.Errorf("the configuration file has no section %s", heading))
+	optional := a.option("config") == "" && a.option("node") == ""
+	if err != nil && !(optional && errors.Is(err, fs.ErrNotExist)) {
+		return err
 	}
-	section, _, _ = strings.Cut(section, "\n[")
-	for line := range strings.Lines(section) {
-		if name, value, ok := strings.Cut(line, "="); ok && !strings.ContainsAny(name, "#;") {
-			err = cmp.Or(err, a.setDefault(strings.TrimSpace(name), strings.Trim(strings.TrimSpace(value), `"'`)))
+	wanted, section, found := cmp.Or(a.option("node"), "default"), "", false
+	for line := range strings.Lines(string(text)) {
+		line = strings.TrimSpace(line)
+		switch at := strings.IndexAny(line, "=:"); {
+		case line == "" || line[0] == '#' || line[0] == ';':
+		case line[0] == '[':
+			section, _, _ = strings.Cut(line[1:], "]")
+			section = strings.Trim(section, ` "'`)
+			found = found || section == wanted
+		case section != wanted:
+		case at < 0:
+			return fmt.Errorf("the section [%s] of the configuration file has a line without '='", wanted)
+		default:
+			if err := a.setDefault(strings.TrimSpace(line[:at]), strings.Trim(strings.TrimSpace(line[at+1:]), `"'`)); err != nil {
+				return err
+			}
 		}
 	}
-	return err
+	if !found && !optional {
+		return fmt.Errorf("the configuration file has no section [%s]", wanted)
+	}
+	return nil
 }
 
 // connect uses HTTP if the options name an address. Otherwise it finds the broker as the other commands do.
 func (a *admin) connect() (err error) {
 	if a.option("host")+a.option("port")+a.option("base-uri") != "" || a.isOn("use-tls") {
+		if a.options.Changed("url") || a.options.Changed("data") {
+			return failed(codeUsage, "an option, a variable or the configuration file names a broker already; leave out --url and --data")
+		}
 		if err := a.setURL(); err != nil {
 			return err
 		}
 	}
-	readOnly := strings.HasPrefix(a.verb, "list") || strings.HasPrefix(a.verb, "export") || a.verb == "show"
-	if a.client, err = connect(a.options, readOnly, a.streams.Err); err == nil && remote.IsURL(a.chosen.Address) {
+	if a.client, err = connect(a.options, a.streams.Err); err == nil && remote.IsURL(a.chosen.Address) {
 		if trust := (amqpclient.TLS{CA: a.option("tls-ca-cert-file"), Insecure: a.isOn("insecure")}); trust != (amqpclient.TLS{}) {
 			_, err = a.broker.AMQP(trust) // it sets the trust for all requests
 		}

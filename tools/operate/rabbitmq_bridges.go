@@ -23,7 +23,7 @@ var ctlBridges = []ctlCommand{
 		"delete_shovel", "<name>", "bridge delete", "Deleting shovel $1 in vhost $p",
 		missing(changing(http.MethodDelete, "/api/parameters/shovel/$p/$1", nil), codeUnavailable, noShovelToDelete),
 	},
-	{"federation_status", "[--only-down]", "bridge ls", "Listing federation links on node $l...", federationStatus},
+	{"federation_status", "", "bridge ls", "Listing federation links on node $l...", federationStatus},
 	{"restart_federation_link", "<link_id>", "bridge restart", "Restarting federation link $1 on node $l", restartFederationLink},
 }
 

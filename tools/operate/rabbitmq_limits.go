@@ -98,6 +98,9 @@ func setUserLimits(c *ctl) error {
 
 func clearUserLimits(c *ctl) error {
 	all := len(c.args) == 1 || c.args[1] == "all"
+	if !all && c.args[1] != "max-connections" && c.args[1] != "max-channels" {
+		return invalid("unknown limit %q; use max-connections, max-channels or all", c.args[1])
+	}
 	if all {
 		c.announce(c.expand(`Clearing all limits for user "$1" ...`))
 	} else {

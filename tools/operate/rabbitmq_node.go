@@ -3,17 +3,13 @@ package operate
 import (
 	"errors"
 	"net/http"
-	"slices"
 	"strconv"
-	"strings"
 	"syscall"
-
-	"github.com/millrace-mq/millrace/internal/api"
 )
 
 var ctlNode = []ctlCommand{
 	{"status", "", "status", "Status of node $l ...", status},
-	{"stop", "", "(SIGTERM)", "Stopping and halting node $n ...", stop},
+	{"stop", "[pid file]", "(SIGTERM)", "Stopping and halting node $n ...", stop},
 	{"shutdown", "", "(SIGTERM)", "Shutting down RabbitMQ node $n ...", stop},
 	{"wait", "[pid file]", "health", "", awaitReady},
 	{"hash_password", "[password]", "user password", "Will hash password ...", hashOf},
@@ -22,8 +18,8 @@ var ctlNode = []ctlCommand{
 	{"rotate_logs", "", "(not needed: the broker logs to stderr)", "Rotating logs for node $n ...", func(*ctl) error { return nil }},
 	{"trace_on", "", "vhost trace", `Starting tracing for vhost "$p" ...`, trace(true, "Trace enabled for vhost $p")},
 	{"trace_off", "", "vhost trace --off", `Stopping tracing for vhost "$p" ...`, trace(false, "Trace disabled for vhost $p")},
-	{"set_vm_memory_high_watermark", "<fraction>", "serve --memory-limit", "", instead("this limit cannot be changed at runtime; restart the broker with --memory-limit")},
-	{"set_disk_free_limit", "<limit>", "serve --disk-free-limit", "", instead("this limit cannot be changed at runtime; restart the broker with --disk-free-limit")},
+	{"set_vm_memory_high_watermark", "<fraction> [size]", "serve --memory-limit", "", instead("this limit cannot be changed at runtime; restart the broker with --memory-limit")},
+	{"set_disk_free_limit", "<limit> [fraction]", "serve --disk-free-limit", "", instead("this limit cannot be changed at runtime; restart the broker with --disk-free-limit")},
 	{"version", "", "version", "", showVersion},
 	{"server_version", "", "version", "Asking node $n for its RabbitMQ version...", overviewField("rabbitmq_version")},
 	{"list_feature_flags", "[column…]", "status", "Listing feature flags ...", listing("/api/feature-flags", "name", "state")},
@@ -76,10 +72,6 @@ func stop(c *ctl) error {
 		return err
 	}
 	if v != nil { // /api/nodes has the leader's process
-		_, named, _ := strings.Cut(c.option("node"), "@")
-		if named != v.Node && slices.ContainsFunc(v.Members, func(m api.MemberStatus) bool { return m.Name == named }) {
-			return failed(codeUnavailable, "this is node %s; to stop %s, run the command on its machine", v.Node, named)
-		}
 		if v.PID <= 0 {
 			return failed(codeUnavailable, "the node does not report its process id")
 		}

@@ -36,7 +36,7 @@ var ctlSettings = []ctlCommand{
 	{"log_location", "", "(stderr)", "Log file location(s) on node $n ...", func(c *ctl) error {
 		return c.answer("<stderr>", object{"result": "ok", "node_name": c.own, "paths": []string{"<stderr>"}})
 	}},
-	{"list_unresponsive_queues", "", "queue ls", "Listing unresponsive queues for vhost $p ...", func(c *ctl) error {
+	{"list_unresponsive_queues", "[column…]", "queue ls", "Listing unresponsive queues for vhost $p ...", func(c *ctl) error {
 		if err := c.get(nil, "whoami"); err != nil {
 			return err
 		}

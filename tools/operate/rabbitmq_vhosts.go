@@ -59,7 +59,7 @@ func putVHost(c *ctl) error {
 		}
 	}
 	if c.options.Changed("protected-from-deletion") || c.isOn("no-protected-from-deletion") {
-		metadata["protected_from_deletion"] = c.isOn("protected-from-deletion") && strings.Join(c.args[1:], "") != "false"
+		metadata["protected_from_deletion"] = c.isOn("protected-from-deletion")
 	}
 	return c.ask(http.MethodPut, path("vhosts", c.args[0]), metadata, nil)
 }

@@ -203,7 +203,7 @@ const completionTimeout = 2 * time.Second
 func completeTransaction(c *cobra.Command, args []string, begun string) (ids []string, _ cobra.ShellCompDirective) {
 	ctx, cancel := context.WithTimeout(c.Context(), completionTimeout)
 	defer cancel()
-	if a, err := connect(c.Flags(), command.IsReadOnly(c), io.Discard); err == nil && len(args) == 0 {
+	if a, err := connect(c.Flags(), io.Discard); err == nil && len(args) == 0 {
 		page, _, _ := a.transactions(ctx, c.Flag("vhost").Value.String(), url.Values{"prefix": {begun}}) // a shell cannot show an error
 		for _, t := range page.Items {
 			ids = append(ids, terminal.Safe(t.ID))

@@ -180,11 +180,7 @@ func showConnection(r *request) (any, error) {
 
 // closeText is the reason that the client receives (API-11).
 func (r *request) closeText() string {
-	const text = "Closed via management plugin"
-	if why := r.Header.Get("X-Reason"); why != "" {
-		return text + ": " + strings.ToValidUTF8(why, "?")
-	}
-	return text
+	return cmp.Or(strings.ToValidUTF8(r.Header.Get("X-Reason"), "?"), "Closed via management plugin")
 }
 
 func closeConnection(r *request) (any, error) {

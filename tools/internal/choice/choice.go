@@ -6,7 +6,6 @@ import (
 	"io"
 	"net/url"
 	"os"
-	"slices"
 	"strings"
 
 	"github.com/spf13/pflag"
@@ -25,8 +24,7 @@ type Choice struct {
 	Address string // a URL if Remote, which may have a password; otherwise a data folder
 	Origin  string // a flag, a variable or a context; empty for a local default
 
-	warning string
-	trust   client.TLS
+	trust client.TLS
 }
 
 const (
@@ -34,101 +32,52 @@ const (
 	urlVariable, dataVariable = "MILLRACE_URL", "MILLRACE_DATA"
 )
 
-// selected returns the brokers that the user has selected, in the order of the rule. After an error the list lacks only the context.
-func selected(flags *pflag.FlagSet) (all []Choice, err error) {
-	if flags.Changed("url") {
-		all = append(all, Choice{Remote: true, Address: flags.Lookup("url").Value.String(), Origin: urlFlag})
+// Broker applies the rule. Every command that uses a broker or a data folder must choose it here.
+func Broker(flags *pflag.FlagSet) (Choice, error) {
+	chosen, err := first(flags)
+	chosen.trust.CA, _ = flags.GetString("tls-ca") // a command without these flags gets zero values
+	chosen.trust.Insecure, _ = flags.GetBool("tls-insecure")
+	if err == nil && chosen.Address == "" { // a script's variable may be unset
+		err = command.Usagef("%s is empty", chosen.Origin)
 	}
-	if flags.Changed("data") {
-		all = append(all, Choice{Address: flags.Lookup("data").Value.String(), Origin: dataFlag})
-	}
-	if address := os.Getenv(urlVariable); address != "" && !flags.Changed("url") {
-		all = append(all, Choice{Remote: true, Address: address, Origin: urlVariable})
-	}
-	if folder := os.Getenv(dataVariable); folder != "" {
-		all = append(all, Choice{Address: folder, Origin: dataVariable})
+	return chosen, err
+}
+
+func first(flags *pflag.FlagSet) (Choice, error) {
+	switch {
+	case flags.Changed("url") && flags.Changed("data"):
+		return Choice{}, command.Usagef("use only one of --data and --url")
+	case flags.Changed("url"):
+		return Choice{Remote: true, Address: flags.Lookup("url").Value.String(), Origin: urlFlag}, nil
+	case flags.Changed("data"):
+		return Choice{Address: flags.Lookup("data").Value.String(), Origin: dataFlag}, nil
+	case os.Getenv(urlVariable) != "":
+		return Choice{Remote: true, Address: os.Getenv(urlVariable), Origin: urlVariable}, nil
+	case os.Getenv(dataVariable) != "":
+		return Choice{Address: os.Getenv(dataVariable), Origin: dataVariable}, nil
 	}
 	saved, err := contexts.Read()
 	if address := saved.URLs[saved.Current]; address != "" {
-		all = append(all, Choice{Remote: true, Address: address, Origin: fmt.Sprintf("context %q", saved.Current)})
+		return Choice{Remote: true, Address: address, Origin: fmt.Sprintf("context %q", saved.Current)}, nil
 	}
-	for i := range all { // a command without these flags gets zero values
-		all[i].trust.CA, _ = flags.GetString("tls-ca")
-		all[i].trust.Insecure, _ = flags.GetBool("tls-insecure")
-	}
-	return all, err
+	return Choice{Address: command.RunningDataFolder()}, err
 }
 
-// first applies the rule to the result of selected.
-func first(all []Choice, err error) (Choice, error) {
-	if len(all) == 0 {
-		return Choice{Address: command.RunningDataFolder()}, err
+// Folder is [Broker] for a command that cannot use a URL. It fails if the rule selects one.
+func Folder(flags *pflag.FlagSet) (Choice, error) {
+	chosen, err := Broker(flags)
+	if err == nil && chosen.Remote {
+		err = fmt.Errorf("this command cannot use %s; run it on the broker's machine, and specify the data folder with --data", chosen)
 	}
-	chosen := all[0]
-	if len(all) > 1 && all[1].Origin == dataFlag {
-		chosen.warning = fmt.Sprintf("--data is ignored, because --url selects %s", chosen)
-	}
-	return chosen, nil
-}
-
-// running is selected for the commands that talk to a running broker. Scripts pass them an empty --url to turn MILLRACE_URL off.
-func running(flags *pflag.FlagSet) ([]Choice, error) {
-	all, err := selected(flags)
-	return slices.DeleteFunc(all, func(c Choice) bool { return c.Remote && c.Address == "" }), err
-}
-
-// ToChange chooses the running broker for a command that may change it.
-func ToChange(flags *pflag.FlagSet) (Choice, error) { return first(running(flags)) }
-
-// ToQuery chooses the running broker for a read-only command. As in earlier releases, a context comes before MILLRACE_DATA.
-func ToQuery(flags *pflag.FlagSet) (Choice, error) {
-	all, err := running(flags)
-	if len(all) < 2 || all[0].Origin != dataVariable {
-		return first(all, err)
-	}
-	context := all[1]
-	context.warning = fmt.Sprintf("reading %s, but commands that change something use %s; choose with --data or --url", context, all[0])
-	return context, nil
-}
-
-// ToReadFiles chooses the broker whose log or files a command reads. As in earlier releases, MILLRACE_DATA and an existing
-// ./millrace-data come before MILLRACE_URL and a context.
-func ToReadFiles(flags *pflag.FlagSet) Choice {
-	if folder := Folder(flags); !flags.Changed("url") && (folder.Origin != "" || exists(folder.Address)) {
-		return folder
-	}
-	chosen, _ := first(selected(flags)) // under sudo, the contexts may be another user's and unreadable
-	return chosen
-}
-
-// Folder chooses the data folder for a command that cannot use a URL. It need not exist, and is the system service's only if the user
-// has named it.
-func Folder(flags *pflag.FlagSet) Choice {
-	all, _ := selected(flags) // a context would only cause the warning
-	folder := Choice{Address: command.DataFolder()}
-	if i := slices.IndexFunc(all, func(c Choice) bool { return !c.Remote }); i >= 0 {
-		folder = all[i]
-	}
-	if len(all) > 0 && all[0].Remote {
-		advice := "choose with --data or --url"
-		if flags.Lookup("url") == nil {
-			advice = "this command works only on a data folder, which --data names"
-		}
-		folder.warning = fmt.Sprintf("using the data folder %s%s, not %s; %s", folder.Address, folder.origin(), all[0], advice)
-	}
-	return folder
+	return chosen, err
 }
 
 // WarnIfContextOverridden tells a user who has just switched to a context that a variable comes before it.
 func WarnIfContextOverridden(stderr io.Writer) {
-	if all, _ := selected(new(pflag.FlagSet)); len(all) > 1 {
-		say(stderr, "warning: %s comes before the context; unset it", all[0].Origin)
+	saved, _ := contexts.Read() // the caller has just written them
+	if chosen, _ := first(new(pflag.FlagSet)); saved.Current != "" && (chosen.Origin == urlVariable || chosen.Origin == dataVariable) {
+		say(stderr, "warning: %s comes before the context; unset it", chosen.Origin)
 	}
-}
-
-func exists(path string) bool {
-	_, err := os.Lstat(path)
-	return err == nil
 }
 
 // Connect returns the broker's management API. If no broker answers in a data folder, the error is an [*Absent].
@@ -180,13 +129,6 @@ func (c Choice) origin() string {
 		return ""
 	}
 	return " (" + c.Origin + ")"
-}
-
-// Warn says if the choice passes over a broker that the user has selected.
-func (c Choice) Warn(stderr io.Writer) {
-	if c.warning != "" {
-		say(stderr, "warning: %s", c.warning)
-	}
 }
 
 // SayChanged says that the command has changed the broker.

@@ -15,14 +15,11 @@ import (
 // FindFolder returns the data folder of a command that has no remote broker. The system service's is the last choice, and never that of a
 // command that would rewrite its files.
 func FindFolder(c *cobra.Command) (choice.Choice, error) {
-	chosen := choice.ToReadFiles(c.Flags())
+	chosen, err := choice.Folder(c.Flags())
+	if err != nil || chosen.Origin != "" || exists(command.DataFolder()) {
+		return chosen, err
+	}
 	advice := "specify the broker's data folder with --data"
-	if chosen.Remote {
-		return chosen, fmt.Errorf("this command cannot use MILLRACE_URL or a context; run it on the broker's machine, and %s", advice)
-	}
-	if chosen.Origin != "" || exists(command.DataFolder()) {
-		return chosen, nil
-	}
 	if c.Flag("url") != nil {
 		advice += ", or its address with --url"
 	}

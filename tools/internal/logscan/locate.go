@@ -27,7 +27,7 @@ func GroupFlag(c *cobra.Command) {
 // SourceFlags gives a command --data and --url, and returns where the value of --data will be.
 func SourceFlags(c *cobra.Command) *string {
 	data := DataFlag(c)
-	c.Flags().String("url", "", "`URL` of a remote broker, as in http://user:password@host:15672; without a data folder, MILLRACE_URL or the current context")
+	c.Flags().String("url", "", "`URL` of a remote broker, as in http://user:password@host:15672; can also be set with MILLRACE_URL or a context")
 	c.Flags().StringArray(api.LogScopeFlag, nil, "read only the records of these queues")
 	c.Flags().Uint64(api.LogViewerFlag, 0, "name only the publishers with this login")
 	c.Flag(api.LogScopeFlag).Hidden, c.Flag(api.LogViewerFlag).Hidden = true, true
@@ -39,10 +39,9 @@ func Broker(c *cobra.Command) (*remote.Broker, error) {
 	if BackupOf(c) != nil {
 		return nil, nil
 	}
-	if c.Flags().Changed("url") && c.Flags().Changed("data") {
-		return nil, command.Usagef("use only one of --data and --url")
-	}
-	switch chosen := choice.ToReadFiles(c.Flags()); {
+	switch chosen, err := choice.Broker(c.Flags()); {
+	case err != nil:
+		return nil, err
 	case c.Flag("url") == nil:
 	case chosen.Remote:
 		return chosen.Connect()
@@ -93,7 +92,6 @@ func Locate(c *cobra.Command, broker *remote.Broker, args []string) (_ *Logs, er
 		if err != nil {
 			return nil, err
 		}
-		folder.Warn(c.ErrOrStderr())
 		l.data = folder.Address
 	}
 	if c.Flags().Changed("group") {

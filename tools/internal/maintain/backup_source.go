@@ -25,8 +25,10 @@ var errNoStream = errors.New("the broker cannot send a backup")
 // connect finds the broker, or the folder of a stopped one.
 func (b *backup) connect() (err error) {
 	c := b.command
-	chosen := choice.ToReadFiles(c.Flags())
-	chosen.Warn(c.ErrOrStderr())
+	chosen, err := choice.Broker(c.Flags())
+	if err != nil {
+		return err
+	}
 	if chosen.Remote {
 		b.source, err = chosen.Connect()
 		return err

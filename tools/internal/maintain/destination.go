@@ -53,7 +53,9 @@ func (d destination) check() error {
 
 // fill has write fill an empty folder like a data folder, and then syncs and installs its entries. If it fails, the old contents stay.
 func (d destination) fill(write func(staging string) error) (err error) {
-	choice.Folder(d.command.Flags()).Warn(d.command.ErrOrStderr())
+	if _, err := choice.Folder(d.command.Flags()); err != nil {
+		return err
+	}
 	if err := d.check(); err != nil {
 		return err
 	}

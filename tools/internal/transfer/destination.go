@@ -46,7 +46,7 @@ func (d *destination) find(c *cobra.Command, trust client.TLS) error {
 	if c.Flags().Changed(d.flag) {
 		return d.atFlag(trust)
 	}
-	chosen, err := choice.ToChange(c.Flags())
+	chosen, err := choice.Broker(c.Flags())
 	if err != nil {
 		return err
 	}

@@ -96,7 +96,10 @@ towards a quorum queue's delivery limit. That needs --force, even with --dry-run
 	r.selected = logscan.SelectionFlags(c)
 	heldFlags(c, &r.log)
 	r.log.command, r.archive.command, r.delivery.command = c, c, c
-	c.PreRun = func(*cobra.Command, []string) { r.chosen = choice.ToReadFiles(f) } // before --data is set to a group's folder
+	c.PreRunE = func(*cobra.Command, []string) (err error) { // before --data is set to a group's folder
+		r.chosen, err = choice.Broker(f)
+		return err
+	}
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		now := time.Now()
 		r.log.data, r.log.selected, r.log.now = *data, *r.selected, now

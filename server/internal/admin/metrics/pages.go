@@ -243,6 +243,9 @@ func (v view) runtime(p *page) {
 	}
 	families, _ := v.process.Gather() // what cannot be read is left out: the rest of the page is worth having
 	for _, f := range families {
-		p.write(f)
+		// OpenMetrics names a counter's family without _total, and a gauge has that name already.
+		if !p.openMetrics || f.GetName() != "go_memstats_alloc_bytes_total" {
+			p.write(f)
+		}
 	}
 }
