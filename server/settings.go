@@ -1,8 +1,14 @@
 package server
 
 import (
+	"crypto/sha256"
+	"encoding/hex"
 	"fmt"
 	"math"
+	"os"
+	"path/filepath"
+	"sync"
+	"syscall"
 
 	"github.com/millrace-mq/millrace/internal/bodies"
 	"github.com/millrace-mq/millrace/internal/policy"
@@ -39,7 +45,19 @@ func (c *Config) broker() broker.Config {
 		LoginWait: c.LoginWait, Version: c.Version, DefaultQueueType: queueType, TopicQueues: c.mqtt().TopicQueues(),
 		IgnoreTransactionHeaders: t.IgnoreHeaders, CheckAfter: t.CheckAfter, Checks: t.Checks, OutcomeTime: t.OutcomeTime,
 		MaxBranches: t.MaxOpen, MaxBranchMessages: t.MaxMessages, MaxBranchBytes: t.MaxSize, Temporary: c.Temporary,
+		Identity: sync.OnceValue(func() string { return folderIdentity(c.Data) }),
 	}
+}
+
+// folderIdentity returns a text that differs between copies of a data folder, and survives a restart.
+func folderIdentity(data string) string {
+	host, _ := os.Hostname() // each part may be missing
+	machine, _ := os.ReadFile("/etc/machine-id")
+	var folder syscall.Stat_t
+	_ = syscall.Stat(data, &folder)
+	path, _ := filepath.Abs(data)
+	sum := sha256.Sum256(fmt.Appendln(nil, host, machine, path, folder.Ino))
+	return hex.EncodeToString(sum[:8])
 }
 
 // bridgeHosts returns the hosts that bridges may dial.

@@ -64,18 +64,9 @@ func (s setting) String() string {
 	return "{" + strings.Join(names, ",") + "}"
 }
 
-// want returns the broker that the rule selects, and the one that a command must use. It restates "Reach the broker" of the manual.
-func (s setting) want(u use) (rule, used int) {
-	rule = s.first(byURLFlag, byDataFlag, byURLVariable, byDataVariable, byContext, byLeftover)
-	switch u {
-	case queries, sendsNothing:
-		return rule, s.first(byURLFlag, byDataFlag, byURLVariable, byContext, byDataVariable, byLeftover)
-	case readsLog, replays, backsUp:
-		return rule, s.first(byURLFlag, byDataFlag, byDataVariable, byLeftover, byURLVariable, byContext)
-	case readsFolder, changesFolder:
-		return rule, s.first(byDataFlag, byDataVariable, byLeftover)
-	}
-	return rule, rule
+// want returns the broker that the rule selects. It restates "Reach the broker" of the manual.
+func (s setting) want() int {
+	return s.first(byURLFlag, byDataFlag, byURLVariable, byDataVariable, byContext, byLeftover)
 }
 
 func TestEveryCommandHasAUse(t *testing.T) {
@@ -263,7 +254,7 @@ func (w *world) enter(t *testing.T, s setting) {
 // prepare reports whether the commands of a use can run without reaching a broker that is not the test's. It gives a log only to the
 // folder that they must read, so that they fail in any other. Those that change a folder find none, and name the folder in their error.
 func (w *world) prepare(t *testing.T, s setting, u use) bool {
-	_, used := s.want(u)
+	used := s.want()
 	for _, way := range []int{byDataFlag, byDataVariable, byLeftover} {
 		link := filepath.Join(w.addresses[way], "log")
 		if _ = os.Remove(link); way == used && u != changesFolder {
@@ -335,11 +326,12 @@ func (w *world) takeAsked() []int {
 
 // judge returns what is wrong with a command's outcome, or "".
 func (w *world) judge(s setting, u use, got brokertest.Result, asked []int) string {
-	rule, used := s.want(u)
+	used := s.want()
 	bothFlags := s.has(byURLFlag) && s.has(byDataFlag)
 	onFolder := u == readsFolder || u == changesFolder
-	misused := onFolder && s.has(byURLFlag) || bothFlags && (u == readsLog || u == replays || u == sends)
-	if misused || u == noBroker {
+	misused := onFolder && s.has(byURLFlag) || bothFlags && u != noBroker
+	lacksFolder := onFolder && (used == byURLVariable || used == byContext)
+	if misused || lacksFolder || u == noBroker {
 		used = nowhere
 	}
 	names := func(prefix string, way int) bool {
@@ -351,8 +343,10 @@ func (w *world) judge(s setting, u use, got brokertest.Result, asked []int) stri
 	switch {
 	case slices.ContainsFunc(asked, func(way int) bool { return way != used }):
 		return fmt.Sprintf("it has asked the brokers %v, want only that of %s", asked, wayNames[used])
-	case misused && got.Code != command.ExitUsage:
+	case misused && got.Code != command.ExitUsage && !strings.Contains(got.Stderr, "use only one of --data and --url"):
 		return "want a usage error"
+	case lacksFolder && (got.Code == 0 || !strings.Contains(got.Stderr, w.nameOf(s.want()))):
+		return "it must fail, and name the broker that it cannot use"
 	case used == nowhere && names("Changed ", nowhere):
 		return "it claims a change"
 	case used == nowhere:
@@ -365,10 +359,8 @@ func (w *world) judge(s setting, u use, got brokertest.Result, asked []int) stri
 		return "its error does not name the folder of " + wayNames[used]
 	case names("Changed ", used) != (u == changes || u == sends || u == replays):
 		return "it must name its broker if, and only if, it has changed it"
-	case used != rule && !(names("warning: ", used) && names("warning: ", rule)):
-		return "no warning names both its broker and that of " + wayNames[rule]
-	case used == rule && names("warning: ", nowhere) != bothFlags:
-		return "it must warn if, and only if, it ignores a flag"
+	case names("warning: ", nowhere):
+		return "it warns"
 	}
 	return ""
 }
@@ -382,4 +374,40 @@ func (w *world) nameOf(way int) string {
 		return "millrace-data"
 	}
 	return w.addresses[way]
+}
+
+// TestEveryCommandRefusesAnExtraArgument adds more words to each command line than any command has optional arguments.
+func TestEveryCommandRefusesAnExtraArgument(t *testing.T) {
+	w := newWorld(t)
+	s := setting(1 << byDataVariable)
+	w.enter(t, s)
+	root := main.RootCommand()
+	const extra = " extra extra extra extra"
+	for u, lines := range commandUses {
+		for _, line := range lines {
+			name, _, hasArguments := strings.Cut(line, ":")
+			if u == ownBroker || takesAList(root, name) {
+				continue
+			}
+			if !hasArguments {
+				line += ":"
+			}
+			w.takeAsked()
+			got := w.run(t, s, line+extra)
+			if asked := w.takeAsked(); got.Code != command.ExitUsage && got.Code != 64 || len(asked) > 0 {
+				t.Errorf("%s: exit code %d after asking %v; stderr %q", line, got.Code, asked, got.Stderr)
+			}
+		}
+	}
+}
+
+// takesAList reports whether a command's last argument can be repeated.
+func takesAList(root *cobra.Command, name string) bool {
+	if c, _, err := root.Find(strings.Fields(name)); err == nil && c.HasParent() {
+		return strings.Contains(c.Use, "…")
+	}
+	_, verb, _ := strings.Cut(name, " ")
+	return name == "rabbitmqadmin list" || slices.Contains(strings.Fields(`set_user_tags set_vhost_tags enable disable is_enabled list_queues
+		list_exchanges list_bindings list_connections list_channels list_consumers list_vhosts list_feature_flags list_deprecated_features
+		list_unresponsive_queues`), verb)
 }

@@ -24,6 +24,32 @@ func Federation(definition amqp.Table) (key, value string) {
 	return "", ""
 }
 
+// KeyAdditive marks a policy that only federates, and applies in addition to the one with the highest priority. Commands that federate on
+// a user's behalf set it. Copying the other policy's settings would miss later changes, and queues that are declared later.
+const KeyAdditive = "additive"
+
+// IsAdditive reports whether a definition has [KeyAdditive].
+func IsAdditive(definition amqp.Table) bool { return definition[KeyAdditive] == true }
+
+// AdditiveForExchange returns the names of the additive policies that match an exchange.
+func (s *Set) AdditiveForExchange(name string) []string {
+	return s.additive(name, func(a ApplyTo) bool { return name != "" && a.exchanges() })
+}
+
+// AdditiveForQueue returns the names of the additive policies that match a queue.
+func (s *Set) AdditiveForQueue(name string, t Type) []string {
+	return s.additive(name, func(a ApplyTo) bool { return a.queues(t) })
+}
+
+func (s *Set) additive(name string, covers func(ApplyTo) bool) (names []string) {
+	for i := range s.user {
+		if p := &s.user[i]; p.additive && covers(p.ApplyTo) && p.pattern.Match(name) {
+			names = append(names, p.Name)
+		}
+	}
+	return names
+}
+
 // UpstreamPattern compiles the value of [KeyUpstreamPattern]. It returns nil if that is invalid or too large.
 func UpstreamPattern(source string) *pattern.Pattern {
 	if len(source) > maxPattern || pattern.Size(source, maxCompiledPattern) > maxCompiledPattern {

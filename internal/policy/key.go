@@ -61,6 +61,8 @@ var keys = withArguments(map[string]key{
 	KeyUpstreamSet:     {everywhere, text(anyText), userKey("federation upstream set name")},
 	KeyUpstreamPattern: {everywhere, text(upstreamPattern), userKey("federation upstream pattern; expected a regular expression")},
 
+	KeyAdditive: {everywhere, boolean(func(*Settings, bool) {}), userKey("additive value; expected true or false")},
+
 	// Accepted but ignored.
 	"member-placement-tag":   {onQuorum, text(notEmpty), operatorKey("member-placement-tag value. Must be a non-empty string")},
 	"shards-per-node":        {0, number, userKey("number of shards")},
@@ -147,6 +149,9 @@ func invalidDefinition(definition amqp.Table, operator bool) string {
 	}
 	if len(unknown) > 0 {
 		return listTerm(unknown) + " are not recognised policy settings"
+	}
+	if IsAdditive(definition) && (federated != 1 || len(definition) != 2) {
+		return "an additive policy has one federation key and no other settings; put those in another policy"
 	}
 	return ""
 }

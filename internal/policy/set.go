@@ -22,6 +22,7 @@ type Compiled struct {
 	Policy
 	pattern   *pattern.Pattern
 	footprint router.Footprint
+	additive  bool
 }
 
 // Compile compiles the policy's pattern.
@@ -30,7 +31,7 @@ func (p Policy) Compile() (*Compiled, error) {
 	if err != nil {
 		return nil, fmt.Errorf("policy %q: %w", p.Name, err)
 	}
-	return &Compiled{p, compiled, p.Footprint()}, nil
+	return &Compiled{p, compiled, p.Footprint(), IsAdditive(p.Definition)}, nil
 }
 
 // Put adds a policy, or replaces the one of the same name in its list. The caller validates a new policy first.
@@ -52,8 +53,14 @@ func (s *Set) PutCompiled(c *Compiled) (replaced bool) {
 	return replaced
 }
 
-// precedence orders policies by descending priority, and then by name (POL-01).
+// precedence orders policies by descending priority, and then by name (POL-01). Additive policies come last, so they displace no other.
 func precedence(a, b Compiled) int {
+	switch {
+	case a.additive && !b.additive:
+		return 1
+	case b.additive && !a.additive:
+		return -1
+	}
 	return cmp.Or(-cmp.Compare(a.Priority, b.Priority), cmp.Compare(a.Name, b.Name))
 }
 

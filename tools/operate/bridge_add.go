@@ -15,7 +15,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace-mq/millrace/internal/api"
-	"github.com/millrace-mq/millrace/internal/units"
+	"github.com/millrace-mq/millrace/internal/pattern"
+	"github.com/millrace-mq/millrace/internal/policy"
 	"github.com/millrace-mq/millrace/tools/command"
 )
 
@@ -207,8 +208,8 @@ func upstreamAdd() *cobra.Command {
 		Long: "Add a federation upstream. A federated exchange also gets the messages that are published to the upstream's exchange of\n" +
 			"the same name. A federated queue fetches messages from the upstream's queue while its own consumers are idle.\n\n" +
 			"--exchanges and --queues set the policies federate-NAME-exchanges and federate-NAME-queues, which turn federation on.\n" +
-			"Only one policy applies to an exchange or queue. If it has one already, add federation-upstream=NAME to that instead;\n" +
-			"for several upstreams, use federation-upstream-pattern. With --replace, either flag replaces both policies.\n\n" +
+			"They are additive: an exchange or queue keeps its other policy and its other upstreams. With --replace, either flag\n" +
+			"replaces both policies.\n\n" +
 			"--set takes the keys of RabbitMQ's upstreams, such as max-hops, prefetch-count, expires and message-ttl.",
 		Example: "\n  millrace bridge add upstream paris amqps://berlin@paris.example.com/shop --password-file paris.txt --exchanges '^events$'",
 	}
@@ -238,58 +239,47 @@ func upstreamAdd() *cobra.Command {
 
 // federate sets the policy that applies an upstream to exchanges or queues.
 func (a *client) federate(ctx context.Context, c *cobra.Command, vhost, name, target string) error {
-	policy, pattern := federationPolicy(name, target), c.Flag(target).Value.String()
-	var before, after []object
-	policies := path(target, vhost) + "?columns=name,policy"
-	if err := a.do(ctx, http.MethodGet, policies, nil, &before); err != nil {
-		return err
-	}
-	next := object{"pattern": pattern, "apply-to": target, "definition": object{"federation-upstream": name}}
-	err := a.do(ctx, http.MethodPut, path("policies", vhost, policy), next, nil)
-	if answer, ok := errors.AsType[*refused](err); ok {
-		return fmt.Errorf("the upstream was added, but not its policy; repeat the command with --replace: %s", plainReason(answer.reason, "policy"))
-	}
-	if err == nil {
-		err = a.do(ctx, http.MethodGet, policies, nil, &after)
-	}
+	policyName, source := federationPolicy(name, target), c.Flag(target).Value.String()
+	at := path("policies", vhost, policyName)
+	previous, err := a.find(ctx, at)
 	if err != nil {
 		return err
 	}
-	reportFederated(c, name, target, before, after)
-	return nil
+	next := object{"pattern": source, "apply-to": target, "definition": object{policy.KeyUpstream: name, policy.KeyAdditive: true}}
+	if previous != nil && !onlyFederates(previous, name) {
+		if previous.text("pattern") == source && previous.text("definition."+policy.KeyUpstream) == name {
+			return nil
+		}
+		return fmt.Errorf("the upstream was added, but policy %q has other settings; change it with 'millrace policy set'", policyName)
+	}
+	err = a.do(ctx, http.MethodPut, at, next, nil)
+	if answer, ok := errors.AsType[*refused](err); ok {
+		return fmt.Errorf("the upstream was added, but not its policy; repeat the command with --replace: %s", plainReason(answer.reason, "policy"))
+	}
+	var all []object
+	if err == nil {
+		err = a.do(ctx, http.MethodGet, path(target, vhost)+"?columns=name", nil, &all)
+	}
+	if names, invalid := pattern.Compile(source); err == nil && invalid == nil &&
+		!slices.ContainsFunc(all, func(o object) bool { return names.Match(o.text("name")) }) {
+		note(c, "Policy %q matches no %s yet.", policyName, target)
+	}
+	return err
 }
 
-// reportFederated warns if an upstream's new policy applies to nothing, or has taken the place of other policies.
-func reportFederated(c *cobra.Command, name, target string, before, after []object) {
-	policy, previous := federationPolicy(name, target), make(map[string]string)
-	for _, o := range before {
-		previous[o.text("name")] = o.text("policy")
-	}
-	applies, displaced := 0, make(map[string]int)
-	for _, o := range after {
-		if o.text("policy") != policy {
-			continue
-		}
-		applies++
-		if other := previous[o.text("name")]; other != "" && other != policy {
-			displaced[other]++
-		}
-	}
-	if applies == 0 {
-		note(c, "Policy %q applies to no %s yet: none match, or other policies take precedence.", policy, target)
-	}
-	for _, other := range slices.Sorted(maps.Keys(displaced)) {
-		note(c, "warning: policy %q has displaced policy %q on %s. To have both, delete it and add federation-upstream=%s to %[2]q, "+
-			"or federation-upstream-pattern if that has an upstream already.",
-			policy, other, units.Count(displaced[other], strings.TrimSuffix(target, "s")), name)
-	}
+// onlyFederates reports whether a policy does nothing but apply an upstream.
+func onlyFederates(p object, upstream string) bool {
+	definition, _ := p["definition"].(map[string]any)
+	definition = maps.Clone(definition)
+	delete(definition, policy.KeyAdditive)
+	return len(definition) == 1 && definition[policy.KeyUpstream] == upstream
 }
 
 // dropFederationPolicy deletes a policy that federate has set, unless it has been given other settings since.
 func (a *client) dropFederationPolicy(ctx context.Context, vhost, name, target string) error {
 	at := path("policies", vhost, federationPolicy(name, target))
 	p, err := a.find(ctx, at)
-	if err != nil || compact(p["definition"]) != compact(object{"federation-upstream": name}) {
+	if err != nil || !onlyFederates(p, name) {
 		return err
 	}
 	return a.do(ctx, http.MethodDelete, at, nil, nil)

@@ -87,12 +87,12 @@ func bridgeDelete() *cobra.Command {
 	c := &cobra.Command{
 		Use: "delete NAME", Short: "delete a shovel or an upstream",
 		Long: "Delete a shovel, or an upstream with the policies that 'millrace bridge add upstream' made for it. Messages that a shovel\n" +
-			"has not forwarded stay in its source queue. Those that wait at an upstream for a federated exchange are deleted.",
+			"has not forwarded stay in its source queue. Those that wait at an upstream for a federated exchange stay in the link's\n" +
+			"queue there, until you add the upstream again or delete that queue.",
 		Example: "\n  millrace bridge delete orders-to-cloud",
 	}
 	dryRunFlag(c)
 	return onBridge(c, func(ctx context.Context, a *client, kind, vhost, name string) error {
-		// The upstream goes first: a link that loses only its policy leaves its backlog at the other broker.
 		err := deleteObject(ctx, c, a, bridgePath(kind, vhost, name), kind, name)
 		for _, target := range federated {
 			if err == nil && kind == api.Upstream {

@@ -3,6 +3,7 @@ package operate
 import (
 	"maps"
 	"net/http"
+	"slices"
 )
 
 var ctlLimits = []ctlCommand{
@@ -98,8 +99,8 @@ func setUserLimits(c *ctl) error {
 
 func clearUserLimits(c *ctl) error {
 	all := len(c.args) == 1 || c.args[1] == "all"
-	if !all && c.args[1] != "max-connections" && c.args[1] != "max-channels" {
-		return invalid("unknown limit %q; use max-connections, max-channels or all", c.args[1])
+	if !all && !slices.ContainsFunc(limitNames, func(l struct{ name, about string }) bool { return l.name == c.args[1] }) {
+		return invalid("unknown limit %q; 'millrace limits set --help' lists the limits", c.args[1])
 	}
 	if all {
 		c.announce(c.expand(`Clearing all limits for user "$1" ...`))

@@ -12,17 +12,35 @@ const BindingArgument = "x-bound-from"
 const (
 	ClusterField = "cluster-name"
 	VHostField   = "vhost"
+	// IdentityField is present if that broker is a Millrace. Several brokers may have one cluster name, but not one identity.
+	IdentityField = "cluster-identity"
 )
 
-// Check returns how many links a message has crossed, and whether it has been in the given virtual host of the given cluster. A header
-// that is not an array counts as none, as in RabbitMQ.
+// Check returns how many links a message has crossed, and whether it has been in the given virtual host of the given cluster, which is
+// a name or an identity. A header that is not an array counts as none, as in RabbitMQ.
 func Check(headers amqp.RawTable, cluster, vhost string) (hops int, visited bool) {
+	return check(headers, vhost, func(entry amqp.RawTable) bool {
+		return HasText(entry, ClusterField, cluster) || HasText(entry, IdentityField, cluster)
+	})
+}
+
+// CheckOwn is [Check] for a cluster that knows its name and its identity. The name counts only for entries without an identity.
+func CheckOwn(headers amqp.RawTable, name, identity, vhost string) (hops int, visited bool) {
+	return check(headers, vhost, func(entry amqp.RawTable) bool {
+		if _, identified, _ := entry.Lookup(IdentityField); identified && identity != "" {
+			return HasText(entry, IdentityField, identity)
+		}
+		return HasText(entry, ClusterField, name)
+	})
+}
+
+func check(headers amqp.RawTable, vhost string, isOfCluster func(entry amqp.RawTable) bool) (hops int, visited bool) {
 	value, _, _ := headers.Lookup(Header) // a malformed table has no trail
 	entries, _ := value.Array()
 	for entries.Next() {
 		hops++
 		entry, _ := entries.Value().Table()
-		visited = visited || HasText(entry, ClusterField, cluster) && HasText(entry, VHostField, vhost)
+		visited = visited || isOfCluster(entry) && HasText(entry, VHostField, vhost)
 	}
 	return hops, visited
 }

@@ -4,6 +4,8 @@ package amqp
 const (
 	// BridgeProperty is true in the server's properties if it has them. In AMQP 1.0 it names a link capability and a delivery annotation.
 	BridgeProperty = "millrace_bridge"
+	// IdentityProperty is a string in the server's properties that differs between brokers, even if they have the same cluster name.
+	IdentityProperty = "millrace_identity"
 	// MovedArgument is an argument of basic.consume, beside [OriginArgument]. It asks for [Origin.Moved].
 	MovedArgument = "x-transfer-moved"
 	// MaxTransferHeader is the size of the largest content header that such a broker takes from a client with [TransferProperty],

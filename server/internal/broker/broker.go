@@ -91,6 +91,8 @@ type Config struct {
 	NoFirstStart bool
 	// NewClusterName becomes the cluster name of a new data folder. If it is empty, the folder has access.DefaultClusterName.
 	NewClusterName string
+	// Identity returns the result of [Broker.Identity]. It may be nil.
+	Identity func() string
 	// LoopbackUsers may connect only from this machine. nil means guest; an empty list restricts no one.
 	LoopbackUsers []string
 	// Logins are the login backends, in order. The default is the broker's own users.
@@ -387,6 +389,15 @@ func (b *Broker) DamagedFiles() []string { return b.store.Scrubber.Damaged() }
 
 // NewView gives a connection's writer access to the log.
 func (b *Broker) NewView() *wal.View { return b.log.NewView() }
+
+// Identity tells this broker, or its cluster, from others that have the same cluster name. Unlike the name it is not in the log, so a
+// restore or an import does not copy it. It is empty if it is unknown.
+func (b *Broker) Identity() string {
+	if b.cfg.Identity == nil {
+		return ""
+	}
+	return b.cfg.Identity()
+}
 
 // SyncLevel names the durability that a confirm guarantees.
 func (b *Broker) SyncLevel() string { return b.cfg.Sync.String() }

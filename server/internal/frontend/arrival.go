@@ -18,6 +18,8 @@ type Reception struct {
 	Failures *backoff.Logins
 	// NodeName and SyncLevel are what a broker of this node would tell its clients.
 	NodeName, SyncLevel string
+	// Identity is [broker.Config.Identity].
+	Identity func() string
 }
 
 // Progress says what a [Reception] has done of a handshake, so that the broker does not do it again.
@@ -154,6 +156,17 @@ func (c *Config) NodeName() string {
 		return c.Reception.NodeName
 	}
 	return c.Broker.NodeName()
+}
+
+// Identity returns [broker.Broker.Identity].
+func (c *Config) Identity() string {
+	switch {
+	case c.Reception == nil:
+		return c.Broker.Identity()
+	case c.Reception.Identity == nil:
+		return ""
+	}
+	return c.Reception.Identity()
 }
 
 // SyncLevel returns the durability that a confirm guarantees.

@@ -30,6 +30,7 @@ func (m *member) lead(group int, takeover cluster.Takeover) (cluster.Leader, err
 	open := cfg.Broker
 	open.Cluster, open.Node, open.Clock.Start = takeover.Cluster, m.cfg.Name, takeover.Now
 	open.NoFirstStart = !takeover.Founding || n.definitions.hasUsers
+	open.Identity = m.clusterID
 	open.Alarms.Sources.Unread = m.unread.Memory
 	ctx, cancel := context.WithCancel(m.running)
 	open.Groups, open.ExportEvents = ownGroup{m, group, ctx}, m.exportEvents

@@ -15,7 +15,7 @@ func (m *member) newDesk(cfg *Settings) *reception.Desk {
 	n := m.node
 	return reception.New(reception.Config{
 		Lobby: &n.lobby, NodeName: monitor.NodePrefix + m.cfg.Name, SyncLevel: cfg.Broker.Sync.String(), ProxiesListed: n.ports.ProxiesListed,
-		LoginWait: cfg.Broker.LoginWait, Logger: n.logger,
+		Identity: m.clusterID, LoginWait: cfg.Broker.LoginWait, Logger: n.logger,
 	})
 }
 

@@ -9,7 +9,27 @@ import (
 )
 
 // place is an exchange anywhere.
-type place struct{ cluster, vhost, exchange string }
+type place struct {
+	cluster, vhost, exchange string
+	identity                 string // of the cluster; empty if its broker gives none
+}
+
+// entry adds the fields that name the place's virtual host to an entry of a trail.
+func (p place) entry(fields amqp.Table) amqp.Table {
+	fields[trail.ClusterField], fields[trail.VHostField] = p.cluster, p.vhost
+	if p.identity != "" {
+		fields[trail.IdentityField] = p.identity
+	}
+	return fields
+}
+
+// isIn reports whether an entry of a trail names the place's virtual host.
+func (p place) isIn(entry amqp.Table) bool {
+	if identity, ok := entry[trail.IdentityField]; ok && p.identity != "" {
+		return identity == p.identity && entry[trail.VHostField] == p.vhost
+	}
+	return entry[trail.ClusterField] == p.cluster && entry[trail.VHostField] == p.vhost
+}
 
 // bindingSet holds the bindings that a link needs at its upstream. Local bindings that differ only in their destination count as one. It
 // does no I/O, and belongs to one goroutine.
@@ -70,7 +90,7 @@ func (s *bindingSet) hopsLeft(arguments amqp.Table) int64 {
 	var hops int64
 	for i, item := range entries {
 		entry, _ := item.(amqp.Table)
-		if entry[trail.ClusterField] == s.upstream.cluster && entry[trail.VHostField] == s.upstream.vhost {
+		if s.upstream.isIn(entry) {
 			return 0
 		}
 		if i == 0 {
@@ -101,9 +121,8 @@ func (s *bindingSet) argumentsOf(b *neededBinding, letter string) amqp.Table {
 	earlier, _ := b.arguments[trail.BindingArgument].([]any)
 	arguments := make(amqp.Table, len(b.arguments)+1)
 	maps.Copy(arguments, b.arguments)
-	arguments[trail.BindingArgument] = append([]any{amqp.Table{
-		trail.ClusterField: s.local.cluster, trail.VHostField: s.local.vhost,
+	arguments[trail.BindingArgument] = append([]any{s.local.entry(amqp.Table{
 		"exchange": s.local.vhost + ":" + s.local.exchange + " " + letter, "hops": int16(b.hops),
-	}}, earlier...)
+	})}, earlier...)
 	return arguments
 }

@@ -29,7 +29,7 @@ func TestBindingGoesAsFarAsItsHops(t *testing.T) {
 		{[]any{}, 0},
 		{"far", 0},
 	} {
-		s := bindingSet{upstream: place{"up", "/", "x"}, maxHops: 3}
+		s := bindingSet{upstream: place{"up", "/", "x", ""}, maxHops: 3}
 		if got := s.hopsLeft(amqp.Table{"x-bound-from": c.boundFrom}); got != c.want {
 			t.Errorf("x-bound-from %v: %d hops, want %d", c.boundFrom, got, c.want)
 		}
@@ -37,7 +37,7 @@ func TestBindingGoesAsFarAsItsHops(t *testing.T) {
 }
 
 func TestEqualBindingsCountOnce(t *testing.T) {
-	s := bindingSet{local: place{"down", "v", "x"}, maxHops: 2}
+	s := bindingSet{local: place{"down", "v", "x", ""}, maxHops: 2}
 	narrow, wide := router.Binding{Key: "k", Arguments: amqp.Table{"n": int8(1)}}, router.Binding{Key: "k", Arguments: amqp.Table{"n": int64(1)}}
 	bind, _ := s.apply([]bindingChange{{narrow, 1}, {wide, 2}})
 	if len(bind) != 1 {
@@ -56,7 +56,7 @@ func TestEqualBindingsCountOnce(t *testing.T) {
 }
 
 func TestQueueNamesAreRabbitMQsIfTheyFit(t *testing.T) {
-	up := place{"up", "/", "x"}
+	up := place{"up", "/", "x", ""}
 	for local, want := range map[place]string{
 		{"down", "/", "x"}: "federation: x -> down",
 		{"down", "/", "y"}: "federation: x -> down:y",
@@ -67,7 +67,7 @@ func TestQueueNamesAreRabbitMQsIfTheyFit(t *testing.T) {
 		}
 	}
 	long := strings.Repeat("é", 127)
-	one, other := queueName(place{"down", "/", long + "1"}, up), queueName(place{"down", "/", long + "2"}, up)
+	one, other := queueName(place{"down", "/", long + "1", ""}, up), queueName(place{"down", "/", long + "2", ""}, up)
 	if one == other || len(one) > maxQueueName || !utf8.ValidString(one) {
 		t.Errorf("long names become %q and %q", one, other)
 	}

@@ -78,14 +78,14 @@ func (l exchangeLink) removeSite(ctx context.Context, a *bridge.Attempt) error {
 	if err := l.useFormerQueue(ctx, s); err != nil {
 		return err
 	}
-	return removeUnlessTakenOver(ctx, a, s, uri, l.mayReturn())
+	return removeUnlessTakenOver(ctx, a, s, uri)
 }
 
 // removeUnlessTakenOver removes a site, unless the link of another upstream leads to the same queue. That link may have no consumer yet.
 // One that cannot connect is judged by its addresses, so that it does not hold up the cleanup.
-func removeUnlessTakenOver(ctx context.Context, a *bridge.Attempt, s *site, uri spec.URI, keepMessages bool) error {
+func removeUnlessTakenOver(ctx context.Context, a *bridge.Attempt, s *site, uri spec.URI) error {
 	if s.queue != queueName(s.bindings.local, s.bindings.upstream) { // no new link has a name from before the cluster was renamed
-		return s.remove(keepMessages)
+		return s.remove()
 	}
 	for sibling := range a.Siblings {
 		other, ok := sibling.Link().(exchangeLink)
@@ -100,7 +100,7 @@ func removeUnlessTakenOver(ctx context.Context, a *bridge.Attempt, s *site, uri 
 			return cmp.Or(err, ctx.Err())
 		}
 	}
-	return s.remove(keepMessages)
+	return s.remove()
 }
 
 // mayReturn reports whether the link's exchange and its upstream still exist, the latter under any name. The link's end may then be an
@@ -142,7 +142,7 @@ func (l exchangeLink) Leave(ctx context.Context, a *bridge.Attempt, source spec.
 			return err
 		}
 	}
-	return removeUnlessTakenOver(ctx, a, s, source, true)
+	return removeUnlessTakenOver(ctx, a, s, source)
 }
 
 // leadsTo reports whether the link's upstream is the virtual host of a site. Neither addresses nor cluster names are unique, so it declares

@@ -90,8 +90,9 @@ func (l exchangeLink) connect(ctx context.Context, a *bridge.Attempt, uris []spe
 	if err != nil {
 		return nil, uri, err
 	}
-	here := place{l.broker.Access().ClusterName(), l.VHost, l.Local}
-	there := place{clusterOf(conn), uri.VHost, l.Remote}
+	here := place{l.broker.Access().ClusterName(), l.VHost, l.Local, l.broker.Identity()}
+	identity, _ := conn.Server()[amqp.IdentityProperty].(string)
+	there := place{clusterOf(conn), uri.VHost, l.Remote, identity}
 	return &site{
 		conn: conn, queue: queueName(here, there),
 		bindings: bindingSet{local: here, upstream: there, maxHops: int64(l.upstream.MaxHops)},

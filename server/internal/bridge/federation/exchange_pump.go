@@ -48,10 +48,9 @@ func (p exchangePump) rewriter() func(*forward.Message) error {
 	exchange := []byte(p.Local)
 	entries := make(map[bool]amqp.RawTable)
 	for _, redelivered := range []bool{false, true} {
-		entries[redelivered] = amqp.Table{ // RabbitMQ gives the local exchange's name too
+		entries[redelivered] = p.there.entry(amqp.Table{ // RabbitMQ gives the local exchange's name too
 			"uri": p.uri.String(), "exchange": p.Local, "redelivered": redelivered,
-			trail.ClusterField: p.there.cluster, trail.VHostField: p.there.vhost,
-		}.Raw()
+		}).Raw()
 	}
 	return func(m *forward.Message) error {
 		header, err := amqp.ParseHeader(m.Header)
@@ -60,7 +59,7 @@ func (p exchangePump) rewriter() func(*forward.Message) error {
 		}
 		// The upstream checks this too, unless it lacks the exchange type x-federation-upstream.
 		headers, _ := header.Headers()
-		if hops, visited := trail.Check(headers, p.here.cluster, p.here.vhost); hops >= p.upstream.MaxHops || visited {
+		if hops, visited := trail.CheckOwn(headers, p.here.cluster, p.here.identity, p.here.vhost); hops >= p.upstream.MaxHops || visited {
 			m.Dropped = true
 			return nil
 		}

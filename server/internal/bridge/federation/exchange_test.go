@@ -504,3 +504,36 @@ func TestAnotherAddressOfTheUpstreamKeepsTheQueue(t *testing.T) {
 	up.publish("a.1", "1")
 	down.wantOnly("q", "1")
 }
+
+func TestDistantBrokersMayShareAClusterName(t *testing.T) {
+	t.Parallel()
+	first, hub, last := startNode(t, "same"), startNode(t, "hub"), startNode(t, "same")
+	for _, link := range [][2]*node{{hub, first}, {last, hub}} {
+		link[0].upstream("u", link[1].AMQP, object{"max-hops": 2})
+		link[0].federate("topic", nil)
+		link[0].wantLink("running", "")
+	}
+	last.subscribe("q", "k")
+	first.wantBound("hub B k")
+	first.publish("k", "far")
+	last.wantOnly("q", "far")
+}
+
+func TestDeletionKeepsTheBacklogAtTheUpstream(t *testing.T) {
+	t.Parallel()
+	for _, path := range []string{"parameters/federation-upstream/%2F/u", "exchanges/%2F/x"} {
+		up, down := pair(t, nil)
+		down.put("policies/%2F/full", object{"pattern": "^q$", "definition": object{"max-length": 0, "overflow": "reject-publish"}})
+		up.publish("a.1", "waiting")
+		down.wantLink("stalled", "refused")
+		down.drop(path)
+		up.wantLeft("down")
+		down.drop("policies/%2F/full")
+		down.Must(down.ExchangeDeclare("x", "topic", true, false, false, false, nil))
+		down.drop("policies/%2F/federate")
+		down.subscribe("q", "a.#")
+		down.upstream("u", up.AMQP, nil)
+		down.federate("topic", nil)
+		down.wantOnly("q", "waiting")
+	}
+}

@@ -122,7 +122,11 @@ func wantedLinks(h *state.Host, inventory *state.Inventory, u upstreams) iter.Se
 	}
 	return func(yield func(wanted) bool) {
 		seen := make(map[bridge.Key]bool)
-		offer := func(kind bridge.Kind, local string, chosen []choice, x router.Exchange, q *queue.Queue) (more bool) {
+		offer := func(kind bridge.Kind, local string, policies []string, x router.Exchange, q *queue.Queue) (more bool) {
+			var chosen []choice
+			for _, name := range policies {
+				chosen = append(chosen, byPolicy[name]...)
+			}
 			for i := range chosen {
 				c := &chosen[i]
 				key := bridge.Key{Kind: kind, VHost: h.Name, Name: c.parameter.Name, Local: local, Remote: c.remoteName(kind, local)}
@@ -138,7 +142,8 @@ func wantedLinks(h *state.Host, inventory *state.Inventory, u upstreams) iter.Se
 				break
 			}
 			_, applied := inventory.Policies.EffectiveExchange(x.Name, x.Arguments) // none applies to the default exchange
-			if !x.Internal && !offer(bridge.FederatedExchange, x.Name, byPolicy[applied.Policy], x, nil) {
+			policies := append(inventory.Policies.AdditiveForExchange(x.Name), applied.Policy)
+			if !x.Internal && !offer(bridge.FederatedExchange, x.Name, policies, x, nil) {
 				return
 			}
 		}
@@ -146,10 +151,11 @@ func wantedLinks(h *state.Host, inventory *state.Inventory, u upstreams) iter.Se
 			if !forQueues {
 				break
 			}
-			_, applied := inventory.SettingsOf(h, &q.Declaration)
+			settings, applied := inventory.SettingsOf(h, &q.Declaration)
+			policies := append(inventory.Policies.AdditiveForQueue(name, settings.Type), applied.Policy)
 			// A stream's consumers take nothing away, and a name that the broker made means nothing at the upstream.
 			if _, internal := q.Arguments[purposeArgument]; !internal && !q.Stream && !q.ServerNamed && !aside.IsQueue(name) &&
-				!offer(bridge.FederatedQueue, name, byPolicy[applied.Policy], router.Exchange{}, q) {
+				!offer(bridge.FederatedQueue, name, policies, router.Exchange{}, q) {
 				return
 			}
 		}

@@ -1,6 +1,7 @@
 package federation
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -148,10 +149,14 @@ func (s *site) rebuild() error {
 // switchTo declares an internal exchange in place of the old one.
 func (s *site) switchTo(letter, old string) error {
 	local := s.bindings.local
+	downstream := local.cluster
+	if s.bindings.upstream.identity != "" { // by the name, it would also stop the messages of a distant broker that shares it
+		downstream = cmp.Or(local.identity, downstream)
+	}
 	x := router.Exchange{
 		Name: s.internal(letter), Type: router.FederationUpstream, Durable: true, AutoDelete: true, Internal: true,
 		Arguments: amqp.Table{
-			router.MaxHopsArgument: s.bindings.maxHops, router.DownstreamNameArgument: local.cluster,
+			router.MaxHopsArgument: s.bindings.maxHops, router.DownstreamNameArgument: downstream,
 			router.DownstreamVHostArgument: local.vhost, purposeArgument: purpose,
 		},
 	}
@@ -183,8 +188,8 @@ func (s *site) deleteExchange(letter string) error {
 	return err
 }
 
-// remove deletes the internal exchanges and the queue. With keepMessages a queue that has some stays, and the error says so.
-func (s *site) remove(keepMessages bool) error {
+// remove deletes the internal exchanges and the queue. A queue that has messages stays, and the error says so.
+func (s *site) remove() error {
 	kept := func(why string) error {
 		return forward.Final(fmt.Errorf("queue '%s' at the upstream is kept, because it has %s", s.queue, why))
 	}
@@ -199,16 +204,14 @@ func (s *site) remove(keepMessages bool) error {
 	if err := errors.Join(s.deleteExchange(letterA), s.deleteExchange(letterB)); err != nil {
 		return err
 	}
-	if keepMessages { // RabbitMQ's quorum queues do not support if-empty
-		if queue, err = s.findQueue(s.queue); queue == nil {
-			return err
-		}
-		if queue.MessageCount > 0 {
-			return kept(backlog)
-		}
+	if queue, err = s.findQueue(s.queue); queue == nil { // RabbitMQ's quorum queues do not support if-empty
+		return err
+	}
+	if queue.MessageCount > 0 {
+		return kept(backlog)
 	}
 	// Millrace does not count scheduled messages as ready.
-	_, err = s.ask(&amqp.QueueDelete{Queue: s.queue, IfEmpty: keepMessages && s.conn.Transfers()}, amqp.QueueDeleteOkID)
+	_, err = s.ask(&amqp.QueueDelete{Queue: s.queue, IfEmpty: s.conn.Transfers()}, amqp.QueueDeleteOkID)
 	if client.ClosedWith(err, amqp.PreconditionFailed) {
 		return kept(backlog)
 	}

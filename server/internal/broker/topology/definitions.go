@@ -35,6 +35,11 @@ func (r *Registry) ApplyDefinitions(d, previous *definitions.Definitions) error 
 	checkNames(&faults, d, next)
 	hosts := hostsOf(d, previous)
 	for _, defs := range hosts {
+		for _, p := range defs.policies {
+			if err := r.checkPolicyLevel(p.Definition); err != nil {
+				faults.Add(p.Where, "%v", err)
+			}
+		}
 		if _, ok := next.VHost(defs.name); ok && !isRemote(before, defs.name) {
 			r.dryRun(&faults, &skipped, defs, r.cfg.State.DefaultTypeIn(next, defs.name))
 		}

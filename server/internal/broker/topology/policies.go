@@ -9,6 +9,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
@@ -32,6 +33,9 @@ func (h *Host) completePolicy(p *policy.Policy) error {
 	if err := p.Validate(); err != nil {
 		return err
 	}
+	if err := h.of.checkPolicyLevel(p.Definition); err != nil {
+		return err
+	}
 	if p.Name == "" {
 		return &policy.Invalid{Faults: []string{"the policy name is empty"}}
 	}
@@ -39,6 +43,17 @@ func (h *Host) completePolicy(p *policy.Policy) error {
 		p.ApplyTo = policy.ApplyToAll
 	}
 	p.CoverJMS()
+	return nil
+}
+
+// checkPolicyLevel refuses an additive policy while a member of the cluster would let it displace other policies. No lock may be held.
+func (r *Registry) checkPolicyLevel(definition map[string]any) error {
+	if !policy.IsAdditive(definition) {
+		return nil
+	}
+	if c := r.cfg.Term.Cluster(); c != nil && c.Level() < group.LevelDefaults {
+		return &policy.Invalid{Faults: []string{"an additive policy needs all nodes of the cluster to be upgraded first"}}
+	}
 	return nil
 }
 

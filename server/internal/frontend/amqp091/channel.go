@@ -85,7 +85,10 @@ func (c *conn) closeChannel(e *channelError) error {
 	if ch == nil || ch.closing {
 		return nil
 	}
-	if !c.features.tickets || e.err.Code != amqp.NotFound || e.err.Method != amqp.QueueDeclareID { // our tools ask this way if a queue exists
+	// Our tools and bridges ask in these ways whether a queue exists, and whether it is a stream. They report real failures themselves.
+	isAnswer := e.err.Code == amqp.NotFound && e.err.Method == amqp.QueueDeclareID ||
+		e.err.Code == amqp.PreconditionFailed && e.err.Method == amqp.BasicConsumeID
+	if !c.features.tickets || !isAnswer {
 		c.Logger().Warn("closing channel", "channel", e.channel, "error", e.err.ReplyText())
 	}
 	ch.closing = true

@@ -8,12 +8,12 @@ import (
 
 // greeting holds all that connection.start depends on.
 type greeting struct {
-	cluster, version, sync, mechanisms string
-	old                                bool // for AMQP 0-8
+	cluster, identity, version, sync, mechanisms string
+	old                                          bool // for AMQP 0-8
 }
 
 func (c *conn) greeting() greeting {
-	return greeting{c.Config.Access().ClusterName(), c.cfg.Version, c.Config.SyncLevel(), c.cfg.SASL.OfferedText(c.Listener), c.old}
+	return greeting{c.Config.Access().ClusterName(), c.Config.Identity(), c.cfg.Version, c.Config.SyncLevel(), c.cfg.SASL.OfferedText(c.Listener), c.old}
 }
 
 type encodedGreeting struct {
@@ -67,5 +67,6 @@ func (g greeting) serverProperties() amqp.Table {
 		amqp.TransferProperty: true,
 		amqp.OnceProperty:     true,
 		amqp.BridgeProperty:   true,
+		amqp.IdentityProperty: g.identity,
 	}
 }

@@ -18,7 +18,8 @@ import (
 type Config struct {
 	// Lobby counts the connections. A referred connection stays in it.
 	Lobby *frontend.Lobby
-	// NodeName and SyncLevel are those of [frontend.Reception], and ProxiesListed is that of [frontend.Config].
+	// Identity, NodeName and SyncLevel are those of [frontend.Reception], and ProxiesListed is that of [frontend.Config].
+	Identity            func() string
 	NodeName, SyncLevel string
 	ProxiesListed       bool
 	// LoginWait is [backoff.Logins.Longest].
@@ -51,7 +52,7 @@ func New(cfg Config) *Desk {
 // Receive runs a client's handshake until a broker must take over. If it returns nil, it has closed the connection.
 func (d *Desk) Receive(directory *access.Control, s *Settings, conn net.Conn) *frontend.Arrival {
 	front := &frontend.Config{
-		Reception: &frontend.Reception{Control: directory, Failures: &d.failures, NodeName: d.cfg.NodeName, SyncLevel: d.cfg.SyncLevel},
+		Reception: &frontend.Reception{Control: directory, Failures: &d.failures, NodeName: d.cfg.NodeName, SyncLevel: d.cfg.SyncLevel, Identity: d.cfg.Identity},
 		Group:     &d.conns, Logger: d.cfg.Logger, ProxiesListed: d.cfg.ProxiesListed,
 		StallTimeout: -1, // the handshake has its own timeout
 	}

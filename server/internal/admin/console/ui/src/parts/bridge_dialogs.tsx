@@ -1,5 +1,5 @@
 import { useState } from 'preact/hooks';
-import { create, Failure, path, reason, send, warnings } from '../api';
+import { create, Failure, path, reason, send } from '../api';
 import type { Bridge, Policy } from '../types';
 import { Dialog, Field, HostField, table } from './dialog';
 
@@ -89,25 +89,20 @@ export function ShovelDialog({ onClose }: { onClose: () => void }) {
   );
 }
 
-/** appliedPolicies returns the policy of each exchange or queue. */
-async function appliedPolicies(vhost: string, target: string): Promise<Map<string, string | undefined>> {
-  const all = await send<{ name: string; policy?: string }[]>('GET', `/api${path(target, vhost)}?columns=name,policy`);
-  return new Map(all?.map((one) => [one.name, one.policy]));
+/** replaceable reports whether a policy of an upstream is missing, or does nothing but apply that upstream. */
+async function replaceable(vhost: string, name: string, target: string): Promise<boolean> {
+  const all = await send<Policy[]>('GET', `/api/policies${path(vhost)}`);
+  const found = all?.find((one) => one.name === policyName(name, target));
+  return Object.entries(found?.definition ?? {}).every(
+    ([key, value]) => key === 'additive' || (key === 'federation-upstream' && value === name),
+  );
 }
 
-/** federate sets a policy of an upstream. It returns a warning for each policy whose place that has taken. */
-async function federate(vhost: string, name: string, target: string, pattern: string): Promise<string[]> {
-  const own = policyName(name, target);
-  const before = await appliedPolicies(vhost, target);
-  await send('PUT', policy(vhost, name, target), { pattern, 'apply-to': target, definition: { 'federation-upstream': name } });
-  const after = await appliedPolicies(vhost, target);
-  const displaced = new Set(
-    [...before].filter(([one, was]) => was && was !== own && after.get(one) === own).map(([, was]) => was),
-  );
-  return [...displaced].map(
-    (other) =>
-      `policy "${own}" has displaced policy "${other}". To have both, delete it and add federation-upstream=${name} to "${other}"`,
-  );
+/** federate sets a policy of an upstream. It is additive, so that it displaces no other policy. */
+async function federate(vhost: string, name: string, target: string, pattern: string) {
+  if (!(await replaceable(vhost, name, target))) throw new Error(`"${policyName(name, target)}" exists with other settings.`);
+  const definition = { 'federation-upstream': name, additive: true };
+  await send('PUT', policy(vhost, name, target), { pattern, 'apply-to': target, definition });
 }
 
 export function UpstreamDialog({ onClose }: { onClose: () => void }) {
@@ -116,17 +111,15 @@ export function UpstreamDialog({ onClose }: { onClose: () => void }) {
     const uri = withPassword(fields['upstream-uri'] ?? '', fields['upstream-password']);
     const value = { uri, ...table(settings, 'Other settings') };
     await create(parameter('upstream', vhost, name), `Upstream "${name}"`, { value });
-    const displaced: string[] = [];
     try {
       for (const target of targets) {
         const pattern = fields[target];
-        if (pattern) displaced.push(...(await federate(vhost, name, target, pattern)));
+        if (pattern) await federate(vhost, name, target, pattern);
       }
     } catch (failed) {
       await deleteBridge({ kind: 'upstream', vhost, name }); // so that the corrected form can be sent again
       throw new Error(`The policy was refused: ${reason(failed)}`);
     }
-    if (displaced.length > 0) warnings.show(displaced.join('; '));
     return 'Upstream created.';
   };
   return (
@@ -140,10 +133,7 @@ export function UpstreamDialog({ onClose }: { onClose: () => void }) {
         <Field label="Federate exchanges" name="exchanges" mono hint="A regular expression for names." />
         <Field label="Federate queues" name="queues" mono hint="A regular expression for names." />
       </div>
-      <p class="hint">
-        Each expression becomes a policy, and only one policy applies to an exchange or queue. If it has one already, add the key
-        federation-upstream to that instead.
-      </p>
+      <p class="hint">Each expression becomes an additive policy: an exchange or queue keeps its other policy.</p>
       <Settings hint="max-hops, prefetch-count, expires, message-ttl" />
     </Dialog>
   );
@@ -153,9 +143,7 @@ export function UpstreamDialog({ onClose }: { onClose: () => void }) {
 export async function deleteBridge({ kind, vhost, name }: Pick<Bridge, 'kind' | 'vhost' | 'name'>): Promise<string> {
   for (const target of kind === 'upstream' ? targets : []) {
     try {
-      const found = await send<Policy>('GET', policy(vhost, name, target));
-      if (JSON.stringify(found?.definition) === JSON.stringify({ 'federation-upstream': name }))
-        await send('DELETE', policy(vhost, name, target));
+      if (await replaceable(vhost, name, target)) await send('DELETE', policy(vhost, name, target));
     } catch (failed) {
       if (!(failed instanceof Failure) || failed.status !== 404) throw failed;
     }

@@ -64,10 +64,9 @@ export default async function ({ step, page, broker, api, dialog, button, field,
     await seen('The policy was refused', dialog);
     await fill({ 'Federate exchanges': '^federated$' });
     await button('Create', dialog).click();
-    await seen('has displaced policy "weaker"');
-    await button('Dismiss').click();
-    await api('DELETE', '/api/policies/%2F/weaker');
     await seen('exchange federated', region('Federation'));
+    assert.equal((await api('GET', '/api/exchanges/%2F/federated')).policy, 'weaker');
+    await api('DELETE', '/api/policies/%2F/weaker');
     await seen(/^running$/, region('Federation'));
     await remove('near');
     await seen('No upstreams.');
