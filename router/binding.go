@@ -22,7 +22,7 @@ func (k Kind) String() string {
 	return "queue"
 }
 
-// Binding describes a binding; all its fields together are its identity (EXCH-20). The router keeps
+// Binding describes a binding; all its fields but Maker are its identity (EXCH-20). The router keeps
 // the argument map it is given: it must not be changed afterwards.
 type Binding struct {
 	Source          string
@@ -30,6 +30,8 @@ type Binding struct {
 	DestinationKind Kind
 	Key             string
 	Arguments       map[string]any
+	// Maker names the user who made the binding, or is empty. The router only stores it.
+	Maker string
 }
 
 // Same reports whether two descriptions name one binding. Integers of equal value are equal, whatever their types.

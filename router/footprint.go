@@ -21,7 +21,7 @@ func (f Footprint) Minus(g Footprint) Footprint { return Footprint{f.Heap - g.He
 // Measured sizes on a 64-bit machine, with the average unused space of maps and slices.
 const (
 	exchangeBytes  = 850
-	bindingBytes   = 440
+	bindingBytes   = 456
 	conditionBytes = 150 // an argument of a binding in the index of a headers exchange
 	nodeBytes      = 115 // of a topic trie
 	wordBytes      = 70  // of a topic trie, without the word's text

@@ -14,6 +14,9 @@ type Message struct {
 	// ExtraKeys are the keys of the CC and BCC headers (CC-01).
 	ExtraKeys [][]byte
 
+	// Skips, unless nil, tells which bindings of topic exchanges must not match. The caller must not use [Cache.Lookup] then.
+	Skips func(*Binding) bool
+
 	// The functions below are called only if an exchange on the path needs them. Route returns their
 	// errors unchanged (WIRE-14). A nil function means that the message has none of it.
 

@@ -58,6 +58,20 @@ func (m *topicMatcher[Q]) matchKey(s *Scratch[Q], key []byte) {
 	s.follow(&m.root, 0)
 }
 
+// takeNode takes the targets of the patterns that end at a node.
+func (s *Scratch[Q]) takeNode(n *topicNode[Q]) {
+	if s.message.Skips == nil {
+		s.take(n.targets)
+		return
+	}
+	s.dependOn(OnMessage)
+	for i, b := range n.bindings {
+		if !s.message.Skips(&b.declared) {
+			s.take(n.targets[i : i+1])
+		}
+	}
+}
+
 // follow continues from a node that is reached with exactly the first used words of the key.
 func (s *Scratch[Q]) follow(n *topicNode[Q], used int) {
 	if s.err != nil {
@@ -65,11 +79,11 @@ func (s *Scratch[Q]) follow(n *topicNode[Q], used int) {
 	}
 	words := s.walk.words
 	if used == len(words) {
-		s.take(n.targets)
+		s.takeNode(n)
 	}
 	if n.hash != nil {
 		// '#' stands for zero words too (TOPIC-03), so it is reached by all numbers from this one on.
-		s.take(n.hash.targets)
+		s.takeNode(n.hash)
 		if !n.hash.leaf() {
 			s.followSet(n.hash, s.prepareWalk(used))
 		}
@@ -95,7 +109,7 @@ func (s *Scratch[Q]) followSet(n *topicNode[Q], set int) {
 	}
 	w := &s.walk
 	if n.hash != nil {
-		s.take(n.hash.targets)
+		s.takeNode(n.hash)
 		if !n.hash.leaf() {
 			s.followSet(n.hash, w.stretch(set))
 			w.sets = w.sets[:set+w.size]
@@ -128,7 +142,7 @@ func (s *Scratch[Q]) step(n *topicNode[Q], set, places int) {
 	w := &s.walk
 	next, reached, whole := w.advance(set, places)
 	if whole {
-		s.take(n.targets)
+		s.takeNode(n)
 	}
 	if reached && !n.leaf() {
 		s.followSet(n, next)

@@ -43,7 +43,7 @@ func (o origins) check(r *http.Request) (admitted, trusted bool) {
 	if err != nil {
 		return len(o) == 0, false
 	}
-	admitted = len(o) == 0 || strings.EqualFold(page.Host, r.Host) && !mayBeRebound(r)
+	admitted = len(o) == 0 || isOwnOrigin(r)
 	for _, pattern := range o {
 		target, host := page.Host, pattern
 		if _, after, ok := strings.Cut(pattern, "://"); ok {
@@ -54,6 +54,15 @@ func (o origins) check(r *http.Request) (admitted, trusted bool) {
 		}
 	}
 	return admitted, trusted || page.Host != "" && frontend.IsLocalHost(page.Host) // any page can make its origin "null"
+}
+
+// isOwnOrigin reports whether a request's origin is the address that it was sent to.
+func isOwnOrigin(r *http.Request) bool {
+	page, err := url.Parse(r.Header.Get("Origin"))
+	if err != nil || mayBeRebound(r) {
+		return false
+	}
+	return strings.EqualFold(page.Host, r.Host)
 }
 
 // mayBeRebound reports whether a request's host may be the name of a foreign page that resolves to this broker (DNS rebinding). Some client

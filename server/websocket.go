@@ -19,7 +19,8 @@ var subprotocols = map[service][]string{
 }
 
 // webSocketServer serves a protocol over WebSocket, at any path. Without a list of origins any page may connect: permissions depend on
-// the login inside the protocol, not on cookies. A client certificate is the exception, because a browser may send one on its own.
+// the login inside the protocol, not on cookies. A browser adds its client certificate and its loopback address for any page, so
+// neither counts for a foreign one.
 func (s *Server) webSocketServer(l *listener) *http.Server {
 	options := &websocket.AcceptOptions{Subprotocols: subprotocols[l.service], InsecureSkipVerify: true} // upgrade checks the origin
 	server := s.httpServer(func(w http.ResponseWriter, r *http.Request) {
@@ -65,7 +66,7 @@ func (s *Server) upgrade(l *listener, w http.ResponseWriter, r *http.Request, op
 	below.Admit()           // the front end counts the connection from here on
 	r.Header = nil          // it may be large, and r lasts as long as the connection
 	socket.SetReadLimit(-1) // frames and packets have their own limits
-	c := webSocketConn{below: role.ConnOf(r), forwarded: forwarded}
+	c := webSocketConn{below: role.ConnOf(r), forwarded: forwarded, foreign: !trusted && !isOwnOrigin(r)}
 	if l.service == serviceSTOMP {
 		c.Conn = stompws.New(s.node.Context(), socket, c.below)
 	} else {
@@ -83,10 +84,14 @@ type webSocketConn struct {
 	below net.Conn // the TCP, PROXY or TLS connection
 
 	forwarded bool // opened by a reverse proxy, or by a browser for a foreign page
+	foreign   bool // opened by a browser for a foreign page
 }
 
 // Forwarded implements [frontend.Forwarder].
 func (c webSocketConn) Forwarded() bool { return c.forwarded }
+
+// Foreign implements [frontend.Forwarder].
+func (c webSocketConn) Foreign() bool { return c.foreign }
 
 // NetConn returns the connection that carries the WebSocket.
 func (c webSocketConn) NetConn() net.Conn { return c.below }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"encoding/gob"
 	"errors"
 	"io"
 	"os"
@@ -15,6 +16,19 @@ import (
 	"github.com/millrace-mq/millrace/tools/command"
 )
 
+// logToolArgument is the only argument of the log tool's process. The real ones follow on stdin, because every account can see a command
+// line, and a search may name a secret.
+const logToolArgument = "log-query"
+
+// arguments returns the command line, or the one that logTool has sent in its place.
+func arguments(args []string, stdin io.Reader) []string {
+	var sent []string
+	if len(args) == 1 && args[0] == logToolArgument && gob.NewDecoder(stdin).Decode(&sent) == nil {
+		return sent
+	}
+	return args
+}
+
 // logTool runs the API's queries (api.LogQuery) on a data folder. Each is a separate process with a low priority, so a search through a
 // large log takes neither memory nor CPU time from the broker, and stops as soon as its caller leaves.
 func logTool(data string) func(ctx context.Context, out io.Writer, args ...string) error {
@@ -25,9 +39,13 @@ func logTool(data string) func(ctx context.Context, out io.Writer, args ...strin
 		}
 		args = append([]string{"log", args[0], "--data=" + data, "--json"}, args[1:]...)
 		var told bytes.Buffer
-		c := exec.CommandContext(ctx, program, args...)
+		var query bytes.Buffer
+		if err := gob.NewEncoder(&query).Encode(args); err != nil {
+			return err
+		}
+		c := exec.CommandContext(ctx, program, logToolArgument)
 		c.Env = append(c.Environ(), "GOMAXPROCS=1") // a scan would use all cores
-		c.Stdout, c.Stderr = out, &told
+		c.Stdin, c.Stdout, c.Stderr = &query, out, &told
 		c.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // a priority belongs to one thread, unless it is set for a process group
 		if err := c.Start(); err != nil {
 			return err

@@ -38,7 +38,7 @@ func main() {
 			os.Exit(operate.RabbitMQ(ctx, name, streams, os.Args[i+1:]))
 		}
 	}
-	os.Exit(command.Run(ctx, rootCommand(), streams, os.Args[1:]))
+	os.Exit(command.Run(ctx, rootCommand(), streams, arguments(os.Args[1:], os.Stdin)))
 }
 
 // rootCommand holds all commands.

@@ -44,6 +44,8 @@ func (q LogQuery) Argv() []string {
 type LogScope struct {
 	All    bool
 	Queues []uint64 // ids, in any order
+	// Since has a time in ms for those of Queues whose older messages are hidden.
+	Since map[uint64]int64
 	// Viewer says whose connections are named as publishers, unless All is set: AnyLogin, or the hash of one login.
 	Viewer uint64
 }
@@ -61,7 +63,7 @@ const LogScopeFlag = "queue-ids"
 const idsPerFlag = 4096
 
 // lists returns the values of LogScopeFlag. "5,2,1" means 5, 7 and 8: each number is the difference to the previous id, so that 100,000
-// ids fit on a command line.
+// ids stay short. "2@1000" adds the queue's Since.
 func (s LogScope) lists() []string {
 	if s.All {
 		return nil
@@ -71,6 +73,9 @@ func (s LogScope) lists() []string {
 		steps, previous := make([]string, len(ids)), uint64(0)
 		for i, id := range ids {
 			steps[i], previous = strconv.FormatUint(id-previous, 10), id
+			if since := s.Since[id]; since != 0 {
+				steps[i] += "@" + strconv.FormatInt(since, 10)
+			}
 		}
 		lists = append(lists, strings.Join(steps, ","))
 	}
@@ -83,12 +88,21 @@ func ParseLogScope(lists []string) (LogScope, error) {
 	for _, list := range lists {
 		var id uint64
 		for field := range strings.SplitSeq(list, ",") {
+			field, since, limited := strings.Cut(field, "@")
 			step, err := strconv.ParseUint(field, 10, 64)
 			if err != nil {
 				return LogScope{}, fmt.Errorf("--%s: %w", LogScopeFlag, err)
 			}
 			if id += step; id != 0 {
 				s.Queues = append(s.Queues, id)
+			}
+			if limited {
+				if s.Since == nil {
+					s.Since = make(map[uint64]int64)
+				}
+				if s.Since[id], err = strconv.ParseInt(since, 10, 64); err != nil {
+					return LogScope{}, fmt.Errorf("--%s: %w", LogScopeFlag, err)
+				}
 			}
 		}
 	}

@@ -3,32 +3,30 @@ package wholefile
 import (
 	"bufio"
 	"errors"
-	"fmt"
 	"io"
 	"io/fs"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 
 	"github.com/millrace-mq/millrace/internal/sys/platform"
 )
 
-// Write makes or replaces the file at path. What write gives is buffered. After an error all is as it was.
+// Write creates or replaces the file at path. The output of write is buffered. After an error, nothing has changed.
 //
-// What is no file, as a pipe, a terminal or /dev/null, stays what it is and is written to.
-func Write(path string, write func(io.Writer) error) error { return put(path, write, 0o666, true) }
+// The file may hold messages or secrets, so only its owner can read it, whatever the mode of a file that it replaces. A pipe or device is
+// written to directly, not replaced.
+func Write(path string, write func(io.Writer) error) error { return put(path, write, true) }
 
-// WriteSecret writes as Write does what has passwords in it: a new file is its owner's alone.
+// WriteSecret is Write for data that is already in memory.
 func WriteSecret(path string, data []byte) error {
-	return put(path, func(w io.Writer) error { _, err := w.Write(data); return err }, 0o600, true)
+	return Write(path, func(w io.Writer) error { _, err := w.Write(data); return err })
 }
 
-// Create makes the file at path as Write does, and refuses to replace one in which there is something: the error matches
-// fs.ErrExist. An empty file, as mktemp makes it, is taken for the place that was meant.
-func Create(path string, write func(io.Writer) error) error { return put(path, write, 0o666, false) }
+// Create is Write, but refuses to replace a file that has contents: the error matches fs.ErrExist. It does replace an empty file, such as
+// one from mktemp.
+func Create(path string, write func(io.Writer) error) error { return put(path, write, false) }
 
-// put gives a new file the mode, less the umask.
-func put(path string, write func(io.Writer) error, mode fs.FileMode, replace bool) error {
+func put(path string, write func(io.Writer) error, replace bool) error {
 	empty := false
 	if real, err := filepath.EvalSymlinks(path); err == nil {
 		path = real // a link to the file stays one
@@ -40,9 +38,8 @@ func put(path string, write func(io.Writer) error, mode fs.FileMode, replace boo
 		if empty = before.Size() == 0; !empty && !replace {
 			return taken(path)
 		}
-		mode = before.Mode() & 0o666
 	}
-	f, err := create(path, mode)
+	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*.tmp") // with the mode 0600
 	if err != nil {
 		return err
 	}
@@ -95,15 +92,3 @@ func rename(from, to string, replace bool) error {
 }
 
 func taken(path string) error { return &fs.PathError{Op: "write", Path: path, Err: fs.ErrExist} }
-
-// create makes a file beside path that nobody else writes. It is not os.CreateTemp, whose files keep out whom the umask
-// lets in.
-func create(path string, mode fs.FileMode) (*os.File, error) {
-	for {
-		name := fmt.Sprintf(".%s.%08x.tmp", filepath.Base(path), rand.Uint32())
-		f, err := os.OpenFile(filepath.Join(filepath.Dir(path), name), os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
-		if !errors.Is(err, fs.ErrExist) {
-			return f, err
-		}
-	}
-}

@@ -19,15 +19,14 @@ func text(s string) func(io.Writer) error {
 }
 
 // Not parallel: the umask is the process's.
-func TestTheUmaskSaysWhoReadsAFile(t *testing.T) {
+func TestOnlyTheOwnerReadsAFile(t *testing.T) {
 	for _, c := range []struct {
 		umask        int
 		before, want fs.FileMode // before 0 = there is no file yet
 	}{
-		{0o022, 0, 0o644},
-		{0o027, 0, 0o640},
-		{0o077, 0, 0o600},
-		{0o002, 0, 0o664},
+		{0o022, 0, 0o600},
+		{0o002, 0, 0o600},
+		{0o022, 0o644, 0o600},
 		{0o022, 0o600, 0o600},
 		{0o077, 0o644, 0o600},
 	} {
@@ -73,11 +72,11 @@ func TestAFileIsWrittenWholeOrNotAtAll(t *testing.T) {
 
 func TestASecretIsItsOwners(t *testing.T) {
 	dir := t.TempDir()
-	shared := filepath.Join(dir, "shared") // by somebody who meant it
+	shared := filepath.Join(dir, "shared")
 	if err := errors.Join(os.WriteFile(shared, []byte("old"), 0o600), os.Chmod(shared, 0o640)); err != nil {
 		t.Fatal(err)
 	}
-	for path, want := range map[string]fs.FileMode{filepath.Join(dir, "new"): 0o600, shared: 0o640} {
+	for path, want := range map[string]fs.FileMode{filepath.Join(dir, "new"): 0o600, shared: 0o600} {
 		if err := WriteSecret(path, []byte("secret")); err != nil {
 			t.Fatal(err)
 		}

@@ -24,6 +24,9 @@ func Queue(carrier string) string {
 // MQTTQueue is Queue for an MQTT bridge. Like a session's queue, it is open only to users who may read all topics.
 func MQTTQueue(bridge string) string { return Queue(mqttPrefix + bridge) }
 
+// MoveQueue is Queue for a move from a queue. It is open only to users who may read that queue.
+func MoveQueue(source string) string { return Queue("move." + source) }
+
 // IsMQTTQueue reports whether a name is one that [MQTTQueue] returns.
 func IsMQTTQueue(name string) bool { return strings.HasPrefix(name, queuePrefix+mqttPrefix) }
 

@@ -1,6 +1,9 @@
 package access
 
-import "slices"
+import (
+	"cmp"
+	"slices"
+)
 
 // cacheSize is how many answers are remembered; it is RabbitMQ's number (AUTH-04).
 const cacheSize = 12
@@ -135,7 +138,7 @@ func (c *Cache) Check(o Operation, r Resource) error {
 	if err := c.permission.check(c.who, o, r); err != nil {
 		return err
 	}
-	if err := c.checkTopicQueue(o, r); err != nil {
+	if err := cmp.Or(c.checkTopicQueue(o, r), c.checkSetAside(o, r)); err != nil {
 		return err
 	}
 	c.allowed.add(want)

@@ -54,19 +54,31 @@ type SetUserLimits struct {
 }
 
 // SetPermission sets a user's permissions in a virtual host.
-type SetPermission struct{ Permission Permission }
+type SetPermission struct {
+	Permission Permission
+	Earlier    Earlier
+}
 
 // ClearPermission removes a user's permissions in a virtual host.
 type ClearPermission struct{ User, VHost string }
 
 // SetTopicPermission restricts the topics of a user in an exchange.
-type SetTopicPermission struct{ Permission TopicPermission }
+type SetTopicPermission struct {
+	Permission TopicPermission
+	Earlier    Earlier
+}
 
 // ClearTopicPermission ends the restriction of a user's topics in one exchange.
-type ClearTopicPermission struct{ User, VHost, Exchange string }
+type ClearTopicPermission struct {
+	User, VHost, Exchange string
+	Earlier               Earlier
+}
 
 // ClearTopicPermissions ends all restrictions of a user's topics in a virtual host.
-type ClearTopicPermissions struct{ User, VHost string }
+type ClearTopicPermissions struct {
+	User, VHost string
+	Earlier     Earlier
+}
 
 func (c PutVHost) validate(s *State) error    { return s.checkShardNames(&c.VHost) }
 func (c DeleteVHost) validate(s *State) error { return s.requireVHost(c.Name) }
@@ -180,7 +192,7 @@ func (c SetPermission) apply(d *draft) error {
 	}
 	a := d.account(c.Permission.User)
 	if _, ok := d.vhosts[c.Permission.VHost]; ok && a != nil {
-		a.permissions[c.Permission.VHost] = p
+		p.earlier, a.permissions[c.Permission.VHost] = c.Earlier, p
 	}
 	return nil
 }
@@ -200,6 +212,7 @@ func (c SetTopicPermission) apply(d *draft) error {
 	a := d.account(c.Permission.User)
 	if _, ok := d.vhosts[c.Permission.VHost]; ok && a != nil {
 		a.topics[topicKey{c.Permission.VHost, c.Permission.Exchange}] = p
+		a.noteEarlier(c.Permission.VHost, c.Earlier)
 	}
 	return nil
 }
@@ -207,6 +220,7 @@ func (c SetTopicPermission) apply(d *draft) error {
 func (c ClearTopicPermission) apply(d *draft) error {
 	if a := d.account(c.User); a != nil {
 		delete(a.topics, topicKey{c.VHost, c.Exchange})
+		a.noteEarlier(c.VHost, c.Earlier)
 	}
 	return nil
 }
@@ -214,6 +228,7 @@ func (c ClearTopicPermission) apply(d *draft) error {
 func (c ClearTopicPermissions) apply(d *draft) error {
 	if a := d.account(c.User); a != nil {
 		maps.DeleteFunc(a.topics, func(key topicKey, _ *topicPermission) bool { return key.vhost == c.VHost })
+		a.noteEarlier(c.VHost, c.Earlier)
 	}
 	return nil
 }

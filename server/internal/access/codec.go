@@ -80,6 +80,7 @@ func (c SetPermission) encode(t amqp.Table) {
 	p := c.Permission
 	t["user"], t["vhost_name"] = p.User, p.VHost
 	t["configure"], t["write"], t["read"] = p.Configure, p.Write, p.Read
+	c.Earlier.encode(t)
 }
 
 func (c ClearPermission) encode(t amqp.Table) { t["user"], t["vhost_name"] = c.User, c.VHost }
@@ -88,13 +89,26 @@ func (c SetTopicPermission) encode(t amqp.Table) {
 	p := c.Permission
 	t["user"], t["vhost_name"], t["exchange"] = p.User, p.VHost, p.Exchange
 	t["write"], t["read"] = p.Write, p.Read
+	c.Earlier.encode(t)
 }
 
 func (c ClearTopicPermission) encode(t amqp.Table) {
 	t["user"], t["vhost_name"], t["exchange"] = c.User, c.VHost, c.Exchange
+	c.Earlier.encode(t)
 }
 
-func (c ClearTopicPermissions) encode(t amqp.Table) { t["user"], t["vhost_name"] = c.User, c.VHost }
+func (c ClearTopicPermissions) encode(t amqp.Table) {
+	t["user"], t["vhost_name"] = c.User, c.VHost
+	c.Earlier.encode(t)
+}
+
+func (e Earlier) encode(t amqp.Table) {
+	if e != "" {
+		t["earlier"] = string(e)
+	}
+}
+
+func readEarlier(f *schema.Fields) Earlier { return Earlier(schema.Optional[string](f, "earlier")) }
 
 // EncodeTags returns tags as a field array.
 func EncodeTags(tags []string) []any {
@@ -150,17 +164,17 @@ func readChange(f *schema.Fields, op string) Change {
 	case schema.SetUserLimits:
 		return SetUserLimits{f.Text("user"), readLimits(f)}
 	case schema.SetPermission:
-		return SetPermission{Permission{f.Text("user"), f.Text("vhost_name"), f.Text("configure"), f.Text("write"), f.Text("read")}}
+		return SetPermission{Permission{f.Text("user"), f.Text("vhost_name"), f.Text("configure"), f.Text("write"), f.Text("read")}, readEarlier(f)}
 	case schema.ClearPermission:
 		return ClearPermission{f.Text("user"), f.Text("vhost_name")}
 	case schema.SetTopicPermission:
 		return SetTopicPermission{TopicPermission{
 			f.Text("user"), f.Text("vhost_name"), f.Text("exchange"), f.Text("write"), f.Text("read"),
-		}}
+		}, readEarlier(f)}
 	case schema.ClearTopicPermission:
-		return ClearTopicPermission{f.Text("user"), f.Text("vhost_name"), f.Text("exchange")}
+		return ClearTopicPermission{f.Text("user"), f.Text("vhost_name"), f.Text("exchange"), readEarlier(f)}
 	case schema.ClearTopicPermissions:
-		return ClearTopicPermissions{f.Text("user"), f.Text("vhost_name")}
+		return ClearTopicPermissions{f.Text("user"), f.Text("vhost_name"), readEarlier(f)}
 	case schema.SetParameter:
 		return SetParameter{Parameter{f.Text("name"), f.Text("value")}}
 	case schema.ClearParameter:

@@ -162,18 +162,18 @@ func diffAccount(changes []Change, old, next *account) []Change {
 		}
 	}
 	for vhost, p := range next.permissions {
-		if before := old.permissions[vhost]; before == nil || before.Permission != p.Permission {
-			changes = append(changes, SetPermission{p.Permission})
+		if before := old.permissions[vhost]; before == nil || before.Permission != p.Permission || before.earlier != p.earlier {
+			changes = append(changes, SetPermission{p.Permission, p.earlier})
 		}
 	}
 	for key := range old.topics {
 		if next.topics[key] == nil {
-			changes = append(changes, ClearTopicPermission{b.Name, key.vhost, key.exchange})
+			changes = append(changes, ClearTopicPermission{User: b.Name, VHost: key.vhost, Exchange: key.exchange})
 		}
 	}
 	for key, p := range next.topics {
 		if before := old.topics[key]; before == nil || before.TopicPermission != p.TopicPermission {
-			changes = append(changes, SetTopicPermission{p.TopicPermission})
+			changes = append(changes, SetTopicPermission{Permission: p.TopicPermission})
 		}
 	}
 	return changes

@@ -1,8 +1,6 @@
 package access
 
 import (
-	"strings"
-
 	"github.com/millrace-mq/millrace/internal/refusal"
 )
 
@@ -11,15 +9,8 @@ import (
 // the exchange's name. Errors are *refusal.Error.
 func (c *Cache) CheckEvents(exchange string) error {
 	s := c.control.State()
-	if c.all || len(s.vhosts) == 1 || c.who.Authority != nil && c.who.Monitors {
+	if c.all || len(s.vhosts) == 1 || c.who.Authority != nil && c.who.Monitors || c.who.Authority == nil && s.mayReadEvents(c.who, exchange) {
 		return nil
-	}
-	if c.who.Authority == nil {
-		user, _ := s.User(c.who.User)
-		p, _ := s.Permission(c.who.User, c.who.VHost)
-		if user.MayMonitor() || strings.Contains(strings.ReplaceAll(p.Read, `\`, ""), exchange) {
-			return nil
-		}
 	}
 	return refusal.Errorf(refusal.Forbidden,
 		"read access to exchange '%s' in vhost '%s' refused for user '%s': it needs the tag monitoring, or a read permission that names the exchange",

@@ -93,7 +93,7 @@ func (f FirstStart) Changes(random io.Reader) ([]Change, error) {
 	return []Change{
 		PutVHost{f.VHost},
 		PutUser{User{Name: f.User, PasswordHash: hash, Hashing: SHA256, Tags: f.Tags}},
-		SetPermission{Permission{
+		SetPermission{Permission: Permission{
 			User: f.User, VHost: f.VHost.Name,
 			Configure: f.Permission.Configure, Write: f.Permission.Write, Read: f.Permission.Read,
 		}},

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"iter"
 	"maps"
+	"slices"
+	"strings"
 	"unicode/utf8"
 
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
@@ -43,9 +45,32 @@ func (p Parameter) check() error {
 	return nil
 }
 
-// Parameters yields all parameters by name.
+// A note is a parameter in which the broker keeps a fact of its own. Users neither see nor change it.
+const notePrefix = "millrace_note."
+
+// IsNote reports whether a name is reserved for the broker's notes.
+func IsNote(name string) bool { return strings.HasPrefix(name, notePrefix) }
+
+// notes yields the names and values of the notes with a prefix, in no order.
+func (s *State) notes(prefix string) iter.Seq2[string, string] {
+	return func(yield func(name, value string) bool) {
+		for name, value := range s.parameters {
+			if strings.HasPrefix(name, prefix) && !yield(name, value) {
+				return
+			}
+		}
+	}
+}
+
+// Parameters yields the parameters by name, without the notes.
 func (s *State) Parameters() iter.Seq[Parameter] {
-	return byName(s.parameters, func(name string) Parameter { return Parameter{name, s.parameters[name]} })
+	return func(yield func(Parameter) bool) {
+		for _, name := range slices.Sorted(maps.Keys(s.parameters)) {
+			if !IsNote(name) && !yield(Parameter{name, s.parameters[name]}) {
+				return
+			}
+		}
+	}
 }
 
 // Parameter finds a parameter.

@@ -79,6 +79,7 @@ type Permission struct {
 type permission struct {
 	Permission
 	patterns [3]*pattern.Pattern // by Operation
+	earlier  Earlier
 }
 
 func (p Permission) compile() (*permission, error) {

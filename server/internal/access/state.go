@@ -154,13 +154,13 @@ func (s *State) Changes() iter.Seq[Change] {
 		}
 	}
 	for p := range s.Permissions() {
-		all = append(all, SetPermission{p})
+		all = append(all, SetPermission{p, s.earlier(p.User, p.VHost)})
 	}
 	for p := range s.TopicPermissions() {
-		all = append(all, SetTopicPermission{p})
+		all = append(all, SetTopicPermission{Permission: p})
 	}
-	for p := range s.Parameters() {
-		all = append(all, SetParameter{p})
+	for _, name := range slices.Sorted(maps.Keys(s.parameters)) {
+		all = append(all, SetParameter{Parameter{name, s.parameters[name]}})
 	}
 	for p := range s.VHostParameters() {
 		all = append(all, SetVHostParameter{p})
@@ -180,11 +180,11 @@ func (s *State) ChangesOf(vhost string) []Change {
 	}
 	for _, a := range s.users {
 		if p := a.permissions[vhost]; p != nil {
-			all = append(all, SetPermission{p.Permission})
+			all = append(all, SetPermission{p.Permission, cmp.Or(p.earlier, "[]")})
 		}
 		for key, p := range a.topics {
 			if key.vhost == vhost {
-				all = append(all, SetTopicPermission{p.TopicPermission})
+				all = append(all, SetTopicPermission{Permission: p.TopicPermission})
 			}
 		}
 	}

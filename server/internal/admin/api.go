@@ -174,8 +174,14 @@ func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	with, ok := credentials(r)
-	var owner access.Identity
-	inSession := !ok && a.sessions.read(r, &with, &owner)
+	var session *session
+	if !ok {
+		session = a.sessions.read(r)
+	}
+	inSession := session != nil
+	if inSession {
+		with.Name, with.Password = session.Name, session.Password
+	}
 	if !ok && !inSession {
 		if !a.serveIfPublic(w, r) {
 			askForLogin(w, r)
@@ -189,7 +195,7 @@ func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		with.VHost = a.vhostInPath(r, before)
 	}
 	user, err := a.logIn(r, with, inSession)
-	refused := err != nil || inSession && user.Identity() != owner
+	refused := err != nil || inSession && (user.Identity() != session.User || session.loggedOut(a.directory()))
 	if refused && a.serveIfPublic(w, r) {
 		return
 	}
@@ -204,7 +210,7 @@ func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	asked := &request{Request: r, api: a, user: user, client: clientOf(r)}
 	if a.Broker != nil || IsBackup(r) { // without a broker, no other request lasts
-		rights, ctx, stop := a.watchRights(r, with, user, before)
+		rights, ctx, stop := a.watchRights(r, with, session, user, before)
 		defer stop()
 		asked.Request, asked.rights = r.WithContext(ctx), rights
 	}

@@ -118,7 +118,9 @@ func (c *logCommand) write(w http.ResponseWriter, r *request) error {
 		if err := readable.find(ctx, r, r.URL.Query()["vhost"], nil); err != nil {
 			return err
 		}
-		c.query.Scope = readable.scope()
+		if c.query.Scope = readable.scope(); c.showsPresentContents() {
+			c.query.Scope.Since = nil
+		}
 	}
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
@@ -155,6 +157,13 @@ func (c *logCommand) write(w http.ResponseWriter, r *request) error {
 		return badRequest(err.Error())
 	}
 	return nil
+}
+
+// showsPresentContents reports whether the command shows only messages that are still in a queue. Any reader of the queue may have those,
+// however old they are.
+func (c *logCommand) showsPresentContents() bool {
+	flags := c.query.Flags
+	return !flags.Has("at") && !flags.Has("to") && (c.query.Command == "queue" || slices.Equal(flags["held"], []string{"true"}))
 }
 
 // admit applies the limits for tails, and for users who are not administrators.

@@ -162,6 +162,9 @@ func (r *request) globals(s *access.State) []object {
 
 // mayChangeGlobal leaves the parameters that the broker uses to administrators.
 func (r *request) mayChangeGlobal(name string) error {
+	if access.IsNote(name) {
+		return badRequest(fmt.Sprintf("the name %q is reserved for the broker", name))
+	}
 	if name == access.ClusterName || name == access.DefinitionsHash || strings.HasPrefix(name, mqttParameters) {
 		if failed := r.check(administrator); failed != nil {
 			return failed

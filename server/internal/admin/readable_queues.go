@@ -20,6 +20,7 @@ type readableQueues struct {
 type readableQueue struct {
 	vhost, name string
 	permits     *access.Cache
+	since       int64 // when the user got the permission, in ms
 }
 
 func (q readableQueue) stillReadable() bool {
@@ -39,6 +40,7 @@ func (s *readableQueues) find(ctx context.Context, r *request, vhosts, names []s
 		}
 		permits := r.permits(h.Name)
 		s.checked[permits] = permits.Generation()
+		grants := permits.Grants()
 		for q, length := range h.QueueLengths() {
 			if length.Holds != queue.ForConsumers || q.Exclusive || len(names) > 0 && !slices.Contains(names, q.Name) {
 				continue
@@ -49,7 +51,11 @@ func (s *readableQueues) find(ctx context.Context, r *request, vhosts, names []s
 			if permits.Check(access.Read, access.Queue(q.Name)) != nil {
 				continue
 			}
-			s.queues[q.ID] = readableQueue{h.Name, q.Name, permits}
+			readable := readableQueue{vhost: h.Name, name: q.Name, permits: permits}
+			if !q.Stream { // any consumer of a stream gets its older messages
+				readable.since = grants.Since(access.Queue(q.Name))
+			}
+			s.queues[q.ID] = readable
 			for _, id := range q.Restores().Predecessors() {
 				s.queues[id] = s.queues[q.ID]
 			}
@@ -60,9 +66,9 @@ func (s *readableQueues) find(ctx context.Context, r *request, vhosts, names []s
 
 // scope limits a command to the queues.
 func (s *readableQueues) scope() (scope api.LogScope) {
-	scope.Viewer = s.viewer
-	for id := range s.queues {
-		scope.Queues = append(scope.Queues, uint64(id))
+	scope.Viewer, scope.Since = s.viewer, make(map[uint64]int64)
+	for id, q := range s.queues {
+		scope.Queues, scope.Since[uint64(id)] = append(scope.Queues, uint64(id)), q.since
 	}
 	return scope
 }

@@ -22,12 +22,13 @@ const (
 var errRevoked = &failure{http.StatusUnauthorized, "not_authorised", "the user's login expired or its permissions changed during the request"}
 
 // rights ends a request when its user is deleted, gets another password, or loses a tag or a virtual host that the request has used, and
-// when its token expires. The request checks it after reading its body and before each write of a streamed answer.
+// when its token expires or its session is logged out. The request checks it after reading its body and before each write of a streamed answer.
 //
 // It is safe for concurrent use. A nil *rights, which the operator has, never ends.
 type rights struct {
 	control     func() *access.Control // returns nil while a cluster node changes its role
 	credentials access.Credentials
+	session     *session // nil if the request has none
 	loopback    bool
 	login       access.Login
 	cancel      context.CancelCauseFunc
@@ -43,8 +44,10 @@ type rights struct {
 
 // watchRights returns the rights of a request whose user has just logged in, and a context that ends with them. before is a state from
 // before the login. The caller must call stop.
-func (a *API) watchRights(r *http.Request, with access.Credentials, user access.Login, before *access.State) (g *rights, ctx context.Context, stop func()) {
-	g = &rights{control: a.control, credentials: with, loopback: clientOf(r).Loopback, login: user}
+func (a *API) watchRights(
+	r *http.Request, with access.Credentials, s *session, user access.Login, before *access.State,
+) (g *rights, ctx context.Context, stop func()) {
+	g = &rights{control: a.control, credentials: with, session: s, loopback: clientOf(r).Loopback, login: user}
 	g.mu.state, g.mu.authenticated, g.mu.vhosts = before, time.Now(), make(map[string]struct{})
 	ctx, g.cancel = context.WithCancelCause(r.Context())
 	var poll func()
@@ -108,7 +111,7 @@ func (g *rights) validLocked(now time.Time) bool {
 		ok, g.mu.authenticated = err == nil && current.Identity() == g.login.Identity(), now
 	}
 	lost := func(tag string) bool { return !current.Has(tag) }
-	if !ok || current.PasswordHash != g.login.PasswordHash || slices.ContainsFunc(g.login.Tags, lost) {
+	if !ok || g.session.loggedOut(state) || current.PasswordHash != g.login.PasswordHash || slices.ContainsFunc(g.login.Tags, lost) {
 		return false
 	}
 	for vhost := range g.mu.vhosts {

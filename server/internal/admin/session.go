@@ -27,7 +27,8 @@ const (
 
 // sessions are kept by the browsers, not here: a cookie holds name and password, encrypted with a key that only this process knows, or
 // only the nodes of its cluster. Each request is a login like any other, so a changed password or a deleted user ends a session at once.
-// So does the restart of a single node. A session never passes to another user with the same name and password.
+// So does the restart of a single node. A session never passes to another user with the same name and password. A logout is
+// noted in the log, so that a copy of the cookie is refused on every node.
 type sessions struct {
 	secrets func() [][]byte
 	path    string // of the cookie
@@ -85,23 +86,44 @@ func cookieName(r *http.Request) string {
 	return "millrace-" + port
 }
 
-// read fills in the credentials and the user of a request's session. It reports false if there is none.
-func (s sessions) read(r *http.Request, into *access.Credentials, user *access.Identity) bool {
+// read returns the session of a request, or nil if it has none.
+func (s sessions) read(r *http.Request) *session {
 	cookie, err := r.Cookie(cookieName(r))
 	if err != nil {
-		return false
+		return nil
 	}
 	sealed, err := base64.RawURLEncoding.DecodeString(cookie.Value)
 	if err != nil {
-		return false
+		return nil
 	}
 	text, ok := s.open(sealed)
 	var found session
 	if !ok || json.Unmarshal(text, &found) != nil || time.Now().After(found.Ends) {
-		return false
+		return nil
 	}
-	into.Name, into.Password, *user = found.Name, found.Password, found.User
-	return true
+	return &found
+}
+
+// loggedOut reports whether a session was ended. Either argument may be nil.
+func (s *session) loggedOut(state *access.State) bool {
+	return s != nil && state != nil && state.LoggedOut(access.Session{User: s.User, Ends: s.Ends})
+}
+
+// logOut ends the session of a request, and returns when that is safe.
+func (a *API) logOut(r *http.Request) *failure {
+	s := a.sessions.read(r)
+	switch {
+	case s == nil:
+		return nil
+	case a.Broker == nil:
+		return &failure{http.StatusServiceUnavailable, "no_leader", "this node has no leader"}
+	}
+	changes := a.Broker.Access().LogOut(access.Session{User: s.User, Ends: s.Ends}, time.Now())
+	if err := a.Broker.ChangeAccessBy(access.Author{User: s.User.Name, From: clientOf(r).Peer}, changes...); err != nil {
+		a.Logger.Warn("cannot log a logout", "user", s.User.Name, "error", err)
+		return &failure{http.StatusServiceUnavailable, "unavailable", "the session could not be ended; try again"}
+	}
+	return nil
 }
 
 // cookie makes the one that holds a session; an empty session ends the one that there is.
@@ -142,6 +164,10 @@ func (a *API) serveSession(w http.ResponseWriter, r *http.Request) {
 		http.SetCookie(w, cookie)
 		w.WriteHeader(http.StatusNoContent)
 	case remove:
+		if failed := a.logOut(r); failed != nil {
+			reply(w, failed)
+			return
+		}
 		http.SetCookie(w, a.sessions.cookie(r, session{}))
 		w.WriteHeader(http.StatusNoContent)
 	default:

@@ -34,11 +34,21 @@ func (p *Plan) asideQueue() string {
 type asideTarget struct {
 	vhost string
 	grows bool // no original leaves it, so its limits apply
+	// origin is the queue or exchange there whose readers may have the message. Its name is empty if there is none.
+	origin access.Resource
+}
+
+// originIn returns the queue or exchange to which a note returns its message.
+func originIn(note aside.Note) access.Resource {
+	if note.Queue != "" {
+		return access.Queue(note.Queue)
+	}
+	return access.Exchange(note.Exchange)
 }
 
 // SetAside copies the Header and Body of a message to the link's queue in its own virtual host, and returns when the copy is safe.
 func (a *Attempt) SetAside(ctx context.Context, m *forward.Message, note aside.Note) error {
-	return a.setAsideIn(ctx, asideTarget{a.job.VHost, note.Queue == ""}, m, note)
+	return a.setAsideIn(ctx, asideTarget{a.job.VHost, note.Queue == "", originIn(note)}, m, note)
 }
 
 // setAsideRefused is the engine's hook. The message stays in a virtual host where it was or was meant to be, if this broker has one. A
@@ -75,7 +85,13 @@ func (a *Attempt) setAsideRefused(ctx context.Context, m *forward.Message, cause
 	default:
 		note.Key = string(keys.RoutingKey())
 	}
-	return a.setAsideIn(ctx, asideTarget{vhost, grows}, stored, note)
+	origin := originIn(note)
+	if source != nil && a.job.Kind == Shovel && vhost == from.VHost {
+		if origin = access.Queue(a.sourceQueue(from)); from.Exchange != "" { // the shovel's own queue has a name that no permission expects
+			origin = access.Exchange(from.Exchange)
+		}
+	}
+	return a.setAsideIn(ctx, asideTarget{vhost, grows, origin}, stored, note)
 }
 
 // sourceQueue returns the name of the queue that a shovel reads, or "".
@@ -158,6 +174,12 @@ func (a *Attempt) publishAsBroker(ctx context.Context, in asideTarget, to broker
 	}
 	if !q.Durable {
 		return errors.New("it is not durable")
+	}
+	if in.origin.Name != "" && !aside.IsMQTTQueue(to.Queue) { // that one has a rule of its own
+		exists := func(queue string) bool { return c.Host.QueueNamed(queue) != nil }
+		if err := b.ChangeAccess(b.Access().NoteOrigin(in.vhost, to.Queue, in.origin, exists)...); err != nil {
+			return err
+		}
 	}
 	session, err := c.OpenSession(1)
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
 	"github.com/millrace-mq/millrace/server/internal/store"
@@ -35,7 +36,7 @@ func (c *Connection) Consume(name string, consumer *queue.Consumer, started func
 		vh.Topology.RLock() // so that the queue is not deleted meanwhile
 		q, err := c.FindLocked(name)
 		if err == nil {
-			err = vh.readArguments(q, consumer)
+			err = vh.readArguments(q, consumer, c.Permits)
 		}
 		enrols := err == nil && q.Stream && consumer.Reading.Remembered && q != enrolled
 		if err == nil && !enrols {
@@ -92,7 +93,7 @@ func (c *Connection) consumeLocked(q *queue.Queue, consumer *queue.Consumer, gen
 }
 
 // readArguments reads the arguments of a subscription (CONS-05). Errors are *refusal.Error.
-func (vh *VHost) readArguments(q *queue.Queue, c *queue.Consumer) error {
+func (vh *VHost) readArguments(q *queue.Queue, c *queue.Consumer, permits *access.Cache) error {
 	settings := policy.Defaults(policy.Classic)
 	switch {
 	case c.Chunks && !q.Stream:
@@ -124,7 +125,7 @@ func (vh *VHost) readArguments(q *queue.Queue, c *queue.Consumer) error {
 	case c.Browses:
 		c.Reading = &queue.Reading{Finder: &browser{host: vh, queue: q, selector: args.Selector, follows: c}}
 	default:
-		c.Reading, err = vh.observerReading(q, &args)
+		c.Reading, err = vh.observerReading(q, &args, permits)
 	}
 	return err
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/router/selector"
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker/past"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/wal"
@@ -48,7 +49,7 @@ const (
 
 // observerReading returns the state for a consumer that browses or replays its queue, or nil for any other consumer. Errors are
 // *refusal.Error.
-func (vh *VHost) observerReading(q *queue.Queue, args *policy.Consumer) (*queue.Reading, error) {
+func (vh *VHost) observerReading(q *queue.Queue, args *policy.Consumer, permits *access.Cache) (*queue.Reading, error) {
 	switch {
 	case args.Browse && args.ReplayFrom.OK:
 		return nil, refusal.Errorf(refusal.Precondition, "x-browse and x-replay-from cannot be used together for queue '%s' in vhost '%s'", q.Name, vh.Name)
@@ -68,6 +69,7 @@ func (vh *VHost) observerReading(q *queue.Queue, args *policy.Consumer) (*queue.
 	last := vh.broker.log.Barrier() // messages up to here are replayed; later ones are live
 	vh.broker.log.SyncSoon()        // only what is synced is replayed
 	r := &replay{lineage: lineage, start: past.Start{Record: from}, selector: args.Selector, fromOldest: asked.Kind == policy.FromFirst}
+	r.granted = permits.Grants().Since(access.Queue(q.Name))
 	switch asked.Kind {
 	case policy.FromTime:
 		r.start.Time = asked.Time.UnixMilli()
@@ -90,6 +92,7 @@ func (vh *VHost) observerReading(q *queue.Queue, args *policy.Consumer) (*queue.
 type replay struct {
 	lineage  []segment.QueueID // the queue and its predecessors, ascending
 	start    past.Start        // earlier records count only if their messages are due at its time or later
+	granted  int64             // when the user got the read permission, in ms; older messages are left out
 	next     segment.LSN
 	until    segment.LSN // the last record to replay, or 0 to continue with live messages
 	cursor   *wal.Cursor
@@ -153,7 +156,7 @@ func (p *replay) walk(dst []queue.Message, r search) (found []queue.Message, wai
 		if r.mayWait {
 			loaded += len(p.cursor.Record())
 		}
-		if p.cursor.Record().Kind() != segment.KindPublish {
+		if p.cursor.Record().Kind() != segment.KindPublish || p.cursor.Record().Time() < p.granted {
 			p.next++
 			continue
 		}

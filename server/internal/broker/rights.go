@@ -131,8 +131,9 @@ func (r *Rights) currentLocked(now int64) bool {
 
 // accessChanged reviews the connections of the users whose accounts have changed. The change is not reported as done until it returns.
 func (b *Broker) accessChanged(before, after *access.State) {
+	newOrigins := after.HasNewOrigins(before)
 	for _, c := range b.Connections() {
-		if !c.operator && c.Rights.login.Load().Authority == nil && !after.SameAccount(before, c.user.Name) {
+		if !c.operator && (newOrigins || c.Rights.login.Load().Authority == nil && !after.SameAccount(before, c.user.Name)) {
 			c.Rights.review()
 			c.Rights.offerAgain()
 		}

@@ -64,7 +64,11 @@ type RemoteHost struct {
 }
 
 // Forwarder is a connection whose peer may be acting for a client elsewhere. Such a client is not local, whatever the peer's address.
-type Forwarder interface{ Forwarded() bool }
+type Forwarder interface {
+	Forwarded() bool
+	// Foreign reports whether the peer is a browser that acts for an untrusted page. Its certificate is then not the client's.
+	Foreign() bool
+}
 
 // errNoTLS is the error of a TLS handshake with a client that speaks another protocol.
 var errNoTLS = errors.New("a client connected to the TLS port without TLS")
@@ -103,6 +107,9 @@ func Identify(nc net.Conn, proxiesListed bool) (o Origin, err error) {
 		return o, fmt.Errorf("TLS handshake: %w", err)
 	}
 	o.TLS = new(secure.ConnectionState())
+	if f, ok := nc.(Forwarder); ok && f.Foreign() {
+		o.TLS.PeerCertificates, o.TLS.VerifiedChains = nil, nil
+	}
 	return o, nil
 }
 

@@ -102,3 +102,15 @@ type StoredKey struct {
 	Key    string
 	Record segment.LSN
 }
+
+// MakerLocked returns the user who made a binding. If the log does not say, that is presumably the user who declared its queue. An MQTT
+// subscription has none, because each of its deliveries is checked. The topology lock is held.
+func (h *Host) MakerLocked(b *router.Binding) string {
+	if b.Maker != "" || b.DestinationKind != router.ToQueue || h.Control().IsTopicQueue(b.Destination) {
+		return b.Maker
+	}
+	if q, ok := h.Topology.Router.Queue(b.Destination); ok {
+		return q.User
+	}
+	return ""
+}

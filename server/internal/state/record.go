@@ -113,6 +113,9 @@ func (c *Change) AppendTo(dst []byte) []byte {
 		}
 		dst = amqp.AppendTextField(dst, "destination", c.Binding.Destination)
 		dst = amqp.AppendTextField(dst, "destination_type", c.Binding.DestinationKind.String())
+		if c.Op == schema.Bind && c.Binding.Maker != "" {
+			dst = amqp.AppendTextField(dst, "maker", c.Binding.Maker)
+		}
 		dst = c.appendOperation(dst)
 		dst = amqp.AppendTextField(dst, "routing_key", c.Binding.Key)
 		dst = amqp.AppendTextField(dst, "source", c.Binding.Source)

@@ -21,6 +21,7 @@ const privateFlags = segment.FlagBlindCopies | segment.FlagNative
 // contents of queues, but filters match none of the hidden ones.
 type restriction struct {
 	queues map[segment.QueueID]bool // nil is no restriction
+	since  map[uint64]int64         // see [api.LogScope.Since]
 	viewer uint64                   // see [api.LogScope.Viewer]
 
 	// Of the current record:
@@ -53,7 +54,9 @@ func (r *Reader) restrict(record segment.Record) {
 		for _, id := range r.Queues {
 			only.newest = max(only.newest, id.Plain())
 		}
-		r.Queues = slices.DeleteFunc(r.Queues, func(id segment.QueueID) bool { return !r.MayRead(id) })
+		tooOld := func(id segment.QueueID) bool { return record.Time() < only.since[uint64(id.Plain())] }
+		r.Queues = slices.DeleteFunc(r.Queues, func(id segment.QueueID) bool { return !r.MayRead(id) || tooOld(id) })
+		r.Restored = slices.DeleteFunc(r.Restored, func(q *Restored) bool { return tooOld(q.ID) })
 		only.hidden = len(r.Queues)+len(r.Restored) == 0 || only.clean(record, r.Queues) != nil
 	case segment.KindSettle:
 		s, err := record.Settle()
@@ -115,5 +118,5 @@ func restrictionOf(c *cobra.Command) (restriction, error) {
 		queues[segment.QueueID(id)] = true
 	}
 	viewer, err := c.Flags().GetUint64(api.LogViewerFlag)
-	return restriction{queues: queues, viewer: viewer}, err
+	return restriction{queues: queues, since: scope.Since, viewer: viewer}, err
 }

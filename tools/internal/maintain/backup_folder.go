@@ -108,10 +108,10 @@ func (b *backup) fill(ctx context.Context, to string, existed bool) (done backup
 // receive writes and syncs the files that the broker streams.
 func (b *backup) receive(ctx context.Context, to string, existed bool) (done backupstream.Summary, files []backupFile, err error) {
 	if !existed {
-		err = os.Mkdir(to, 0o750)
+		err = os.Mkdir(to, 0o700)
 	}
 	if err == nil {
-		err = os.Mkdir(logscan.LogDir(to), 0o750) // only one of two commands with the same destination succeeds
+		err = os.Mkdir(logscan.LogDir(to), 0o700) // only one of two commands with the same destination succeeds
 	}
 	if err != nil {
 		return done, nil, control.Refused(err)
@@ -144,14 +144,14 @@ func (b *backup) receive(ctx context.Context, to string, existed bool) (done bac
 
 // save links or writes one file. It reads the contents in both cases, for their checksum.
 func (b *backup) save(f backupstream.File, path string) error {
-	if err := os.MkdirAll(filepath.Dir(path), 0o750); err != nil {
+	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return err
 	}
 	if b.socket != nil && filepath.IsLocal(f.Staged) && os.Link(filepath.Join(b.data, f.Staged), path) == nil {
 		_, err := io.Copy(io.Discard, f)
 		return err
 	}
-	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o640)
+	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err
 	}

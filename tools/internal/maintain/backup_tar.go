@@ -22,7 +22,7 @@ func (b *backup) writeTar(ctx context.Context) (m manifest, err error) {
 	now := time.Now().Truncate(time.Second) // tar warns of a time that was rounded up
 	add := func(f backupstream.File) error {
 		begun = true
-		if err := out.WriteHeader(&tar.Header{Name: f.Name, Size: f.Size, Mode: 0o640, ModTime: now}); err != nil {
+		if err := out.WriteHeader(&tar.Header{Name: f.Name, Size: f.Size, Mode: 0o600, ModTime: now}); err != nil {
 			return err
 		}
 		_, err := io.Copy(out, f)
@@ -39,7 +39,7 @@ func (b *backup) writeTar(ctx context.Context) (m manifest, err error) {
 	}
 	if err != nil {
 		if begun { // tar accepts an archive that ends between two files, but not one that ends within a file
-			_ = out.WriteHeader(&tar.Header{Name: "log/incomplete", Size: 1, Mode: 0o640, ModTime: now})
+			_ = out.WriteHeader(&tar.Header{Name: "log/incomplete", Size: 1, Mode: 0o600, ModTime: now})
 		}
 		return m, err
 	}

@@ -110,7 +110,7 @@ func (m *manifest) write(dir string) error {
 		return err
 	}
 	path := filepath.Join(dir, manifestName)
-	file, err := os.OpenFile(path+".tmp", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o640)
+	file, err := os.OpenFile(path+".tmp", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return err
 	}

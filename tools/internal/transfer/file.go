@@ -52,7 +52,7 @@ continues where it stopped. A file that cannot be received stays in the queue, a
 	c.Flags().BoolVar(&r.force, "force", false, "overwrite files that exist")
 	return withFileBroker(c, func(b *fileBroker, args []string) (err error) {
 		folder := append(args, ".")[0]
-		if err := os.MkdirAll(folder, 0o777); err != nil {
+		if err := os.MkdirAll(folder, 0o700); err != nil {
 			return err
 		}
 		if r.folder, err = os.OpenRoot(folder); err != nil {

@@ -203,7 +203,7 @@ func (r *fileReceiver) checkFree(a *announcement) error {
 
 // download completes and checks the temporary file, and gives it its name.
 func (r *fileReceiver) download(conn fileConn, a *announcement) error {
-	part, err := r.folder.OpenFile(a.partName(), os.O_RDWR|os.O_CREATE, 0o666)
+	part, err := r.folder.OpenFile(a.partName(), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return err
 	}

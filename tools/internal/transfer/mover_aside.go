@@ -77,7 +77,7 @@ func (m *mover) passOver(ctx context.Context, u unacked, cause error) error {
 		if isClosed {
 			cause = errors.New(closed.Text)
 		}
-		queue := aside.Queue("move." + refused.Queues[0])
+		queue := aside.MoveQueue(refused.Queues[0])
 		err := m.copyAside(ctx, queue, refused, cause)
 		if err == nil {
 			m.reportRefusal(fmt.Errorf("%s is set aside: %w", name, cause))

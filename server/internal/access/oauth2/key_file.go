@@ -182,7 +182,7 @@ func parseSet(data []byte) (keys []jose.JSONWebKey, err error) {
 	}
 	for _, one := range set.Keys {
 		var key jose.JSONWebKey
-		if key.UnmarshalJSON(one) != nil {
+		if key.UnmarshalJSON(withoutCertificate(one)) != nil {
 			continue
 		}
 		if key = key.Public(); key.Valid() {
@@ -190,4 +190,18 @@ func parseSet(data []byte) (keys []jose.JSONWebKey, err error) {
 		}
 	}
 	return keys, nil
+}
+
+// withoutCertificate removes the optional certificate fields of a JWK (RFC 7517, sections 4.6 to 4.9). The broker does not use them, but
+// go-jose refuses the whole key if one has a flaw.
+func withoutCertificate(key json.RawMessage) json.RawMessage {
+	var fields map[string]json.RawMessage
+	if json.Unmarshal(key, &fields) != nil {
+		return key
+	}
+	for _, name := range []string{"x5u", "x5c", "x5t", "x5t#S256"} {
+		delete(fields, name)
+	}
+	key, _ = json.Marshal(fields) // it was JSON
+	return key
 }

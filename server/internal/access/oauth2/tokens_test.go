@@ -228,3 +228,11 @@ func TestAFileOfKeysMayChange(t *testing.T) {
 	rewrite(t, file, keySet(t, second))
 	f.login(second.token(t, good(nil)), "")
 }
+
+func TestAFlawInAKeysCertificateFieldsIsHarmless(t *testing.T) {
+	key := newRSA(t, "one")
+	for _, flaw := range []string{`"x5c":["AAAA"]`, `"x5t":"AAAAAAAAAAAAAAAAAAAAAAAAAAA="`, `"x5t#S256":"short"`, `"x5u":"::"`} {
+		set := strings.Replace(string(keySet(t, key)), `"kty"`, flaw+`,"kty"`, 1)
+		open(t, oauth2.Config{Keys: []string{write(t, []byte(set))}}).login(key.token(t, good(nil)), "")
+	}
+}

@@ -58,8 +58,14 @@ func (p *Publisher) ofAccess(before *access.State, change access.Change, by acce
 	case access.ClearTopicPermissions:
 		return one("topic.permission.deleted", amqp.Table{"user": c.User, "vhost": c.VHost})
 	case access.SetParameter:
+		if access.IsNote(c.Parameter.Name) {
+			return nil
+		}
 		return one("parameter.set", amqp.Table{"component": "global", "name": c.Parameter.Name, "value": withoutSecrets(c.Parameter.Name, c.Parameter.Value)})
 	case access.ClearParameter:
+		if access.IsNote(c.Name) {
+			return nil
+		}
 		return one("parameter.cleared", amqp.Table{"component": "global", "name": c.Name})
 	case access.SetVHostParameter:
 		p := c.Parameter

@@ -60,7 +60,7 @@ type Match struct {
 // Match finds the queues whose bindings match a message's routing key or one of the further keys, and sets its Delay. Errors are
 // [router.NoExchange], or say that the headers cannot be decoded.
 func (in *Intake) Match(h *state.Host, p *message.Message, further [][]byte) (Match, error) {
-	decision, cached, err := decide(in, h, p, p.Keys.RoutingKey(), further)
+	decision, cached, err := decide(in, h, p, p.Keys.RoutingKey(), further, namesakesOf(h, p, further...))
 	if err != nil {
 		return Match{}, err
 	}
@@ -92,16 +92,31 @@ func (in *Intake) Route(h *state.Host, p *message.Message) (*state.Route, error)
 	return &state.Route{}, err
 }
 
+// namesakesOf returns the users whose bindings must not match the plain key of an MQTT topic: see [access.State.Namesakes].
+func namesakesOf(h *state.Host, p *message.Message, exact ...[]byte) []string {
+	if len(exact) != 1 {
+		return nil
+	}
+	return h.Control().State().Namesakes(h.Name, p.RoutedFrom(), exact[0])
+}
+
 // decide asks the cache, and the router if necessary, where a message goes with the given keys. It is not a method, because its result
 // is generic: see [state.Router].
-func decide(in *Intake, h *state.Host, p *message.Message, key []byte, further [][]byte) (d router.Decision[*queue.Queue], cached bool, err error) {
+func decide(
+	in *Intake, h *state.Host, p *message.Message, key []byte, further [][]byte, namesakes []string,
+) (d router.Decision[*queue.Queue], cached bool, err error) {
 	if in.cache == nil || in.cache.host != h {
 		in.unpark(h)
 	}
 	routes, i := in.cache.routes.(*router.Cache[*queue.Queue]), &in.inquiry
 	i.Message.Exchange, i.Message.Key, i.Message.ExtraKeys = p.RoutedFrom(), key, further
 	i.Subject, i.Delay = p, 0
-	if d, cached = routes.Lookup(&i.Message); cached {
+	if len(namesakes) > 0 {
+		i.Message.Skips = func(b *router.Binding) bool {
+			return b.Source == string(p.RoutedFrom()) && slices.Contains(namesakes, h.MakerLocked(b))
+		}
+		defer func() { i.Message.Skips = nil }()
+	} else if d, cached = routes.Lookup(&i.Message); cached {
 		return d, true, nil
 	}
 	err = i.Ask(h, func() (err error) {
@@ -135,7 +150,7 @@ func (in *Intake) WithTopic(h *state.Host, p *message.Message, route *state.Rout
 		return route, err
 	}
 	for _, key := range [][]byte{[]byte(exact), message.RoutingKey(nil, p.Keys.RoutingKey())} {
-		decision, _, err := decide(in, h, p, key, nil)
+		decision, _, err := decide(in, h, p, key, nil, namesakesOf(h, p, []byte(exact)))
 		if err != nil {
 			return nil, err
 		}
@@ -153,7 +168,7 @@ type routeAndSet struct {
 // withSubscribers adds the MQTT queues of a topic to a route. The result is reused within a batch, because each new route with many queues
 // costs a record.
 func (in *Intake) withSubscribers(h *state.Host, p *message.Message, route *state.Route, exact []byte) (*state.Route, error) {
-	decision, cached, err := decide(in, h, p, exact, nil)
+	decision, cached, err := decide(in, h, p, exact, nil, nil)
 	if err != nil || len(decision.Set.Queues()) == 0 {
 		return route, err
 	}

@@ -1,6 +1,7 @@
 package past
 
 import (
+	"math"
 	"slices"
 
 	"github.com/millrace-mq/millrace/router"
@@ -12,14 +13,16 @@ import (
 type reader struct {
 	host    *state.Host
 	permits *access.Cache
+	grants  access.Grants
 
 	exchanges map[string]exchangeRights
-	topics    map[topic]bool
+	topics    map[topic]int64 // see topicSince
 }
 
 type exchangeRights struct {
 	readable   bool
-	someTopics bool // topic permissions apply
+	since      int64 // when the user got the permission, in ms
+	someTopics bool  // topic permissions apply, or did
 }
 
 type topic struct{ exchange, key string }
@@ -28,7 +31,7 @@ type topic struct{ exchange, key string }
 const mostAnswers = 1024
 
 func (h History) newReader(permits *access.Cache) *reader {
-	return &reader{host: h.Host, permits: permits, exchanges: make(map[string]exchangeRights), topics: make(map[topic]bool)}
+	return &reader{host: h.Host, permits: permits, grants: permits.Grants(), exchanges: make(map[string]exchangeRights), topics: make(map[topic]int64)}
 }
 
 func (r *reader) rights(exchange string) exchangeRights {
@@ -39,7 +42,8 @@ func (r *reader) rights(exchange string) exchangeRights {
 	x, _ := r.host.ExchangeNamed(exchange)
 	rights = exchangeRights{
 		readable:   r.permits.Check(access.Read, access.Exchange(exchange)) == nil,
-		someTopics: x.Type == router.Topic && r.permits.RestrictsTopics(exchange),
+		since:      r.grants.Since(access.Exchange(exchange)),
+		someTopics: x.Type == router.Topic && (r.permits.RestrictsTopics(exchange) || r.grants.RestrictedTopics(exchange)),
 	}
 	if len(r.exchanges) == mostAnswers {
 		clear(r.exchanges)
@@ -48,39 +52,46 @@ func (r *reader) rights(exchange string) exchangeRights {
 	return rights
 }
 
-// mayReadTopic reports whether the user's topic permissions allow a key.
-func (r *reader) mayReadTopic(exchange, key string) bool {
+// never is the time of a permission that the user lacks.
+const never = math.MaxInt64
+
+// topicSince returns the time in ms from which the user's topic permissions allow a key.
+func (r *reader) topicSince(exchange, key string) int64 {
 	if !r.rights(exchange).someTopics {
-		return true
+		return 0
 	}
-	allowed, known := r.topics[topic{exchange, key}]
+	since, known := r.topics[topic{exchange, key}]
 	if !known {
 		if len(r.topics) == mostAnswers {
 			clear(r.topics)
 		}
-		allowed = r.permits.CheckTopic(access.Read, exchange, key) == nil
-		r.topics[topic{exchange, key}] = allowed
+		if since = never; r.permits.CheckTopic(access.Read, exchange, key) == nil {
+			since = r.grants.TopicSince(exchange, key)
+		}
+		r.topics[topic{exchange, key}] = since
 	}
-	return allowed
+	return since
 }
 
 // mayBind reports whether the user has the read permissions that a binding needs.
 func (r *reader) mayBind(b *router.Binding) bool {
-	return r.rights(b.Source).readable && r.mayReadTopic(b.Source, b.Key)
+	return r.rights(b.Source).readable && r.topicSince(b.Source, b.Key) != never
 }
 
 // narrow removes the keys that the user may not read in an exchange from the routing of p. It reports whether a key is left.
 func (r *reader) narrow(m *router.Message, p *published, exchange string) bool {
-	if !r.rights(exchange).someTopics {
+	rights := r.rights(exchange)
+	if rights.readable && p.Time < rights.since {
+		return false
+	}
+	if !rights.someTopics {
 		return true
 	}
-	if len(m.ExtraKeys) > 0 && p.message.FromMQTT() { // two spellings of one MQTT topic
-		if r.permits.Subject().ClientID != "" {
-			return r.mayReadTopic(exchange, string(m.ExtraKeys[0]))
-		}
-		return r.mayReadTopic(exchange, string(m.Key))
+	refused := func(key []byte) bool { return p.Time < r.topicSince(exchange, string(key)) }
+	if len(m.ExtraKeys) > 0 && p.message.FromMQTT() { // two spellings of one MQTT topic, of which the second is exact
+		return !refused(m.ExtraKeys[0])
 	}
-	keys := slices.DeleteFunc(append(m.ExtraKeys, m.Key), func(key []byte) bool { return !r.mayReadTopic(exchange, string(key)) })
+	keys := slices.DeleteFunc(append(m.ExtraKeys, m.Key), refused)
 	if len(keys) == 0 {
 		return false
 	}

@@ -72,9 +72,16 @@ func (r *Registry) ChangeAccessBy(author access.Author, changes ...access.Change
 
 // changeDirectory makes the changes that plan returns, and gives parameters their ids. plan is called with the write lock held.
 func (r *Registry) changeDirectory(author access.Author, plan func() ([]access.Change, error)) error {
+	dated := r.hasDefaultsLevel()
 	r.write.Lock()
 	before := r.Access()
-	lsn, err := r.changeAccessLocked(author, plan)
+	lsn, err := r.changeAccessLocked(author, func() ([]access.Change, error) {
+		changes, err := plan()
+		if dated {
+			before.WithEarlier(changes, r.cfg.Now())
+		}
+		return changes, err
+	})
 	after := r.Access()
 	r.write.Unlock()
 	if err != nil {
@@ -133,6 +140,10 @@ func (r *Registry) logAccessLocked(author access.Author, changes []access.Change
 	}
 	if err != nil {
 		return 0, fmt.Errorf("change users or permissions: %w", err)
+	}
+	// This comes before the events, which such a binding might pass on. The next start repeats it.
+	if err := r.UnbindWithdrawn(before); err != nil {
+		r.cfg.Logger.Error("cannot remove the bindings of withdrawn permissions", "error", err)
 	}
 	if r.isDirectory() { // a copy would repeat the events, without their author
 		r.cfg.Events.ChangedAccess(before, changes, author)

@@ -99,6 +99,9 @@ func (c *Caller) vetRoutes(u *UndoneRoutes, force bool) (ends map[string]*queue.
 		return !force && (!inherits || taken(b.Source))
 	})
 	u.Withheld = all - len(u.Bindings)
+	for i := range u.Bindings { // the first maker may have lost the permission
+		u.Bindings[i].Maker = c.maker()
+	}
 	return ends, err
 }
 

@@ -62,7 +62,11 @@ func amqpRows() []row {
 		method("queue.bind: to an MQTT session", own|write|topics, changes, &amqp.QueueBind{Queue: deviceQueue, Exchange: "mine"}),
 		method("queue.bind: traces", own|read, changes, bindMine("amq.rabbitmq.trace", "#", nil)),
 		method("queue.bind: events", own|read|monitor, changes, bindMine("amq.rabbitmq.event", "#", nil)).in("/"),
-		method("queue.bind: backfill", own|read|topics, shows(secretBody), bindMine("events", "plant.#", amqp.Table{"x-backfill-from": "1h"}), get("mine")),
+		method("queue.bind: backfill", own|read|topics, shows(secretBody), bindMine("events", "plant.#", amqp.Table{"x-backfill-from": "1h"}), get("mine")).
+			after(sendOrder),
+		method("queue.bind: backfill from before the grant", own|read|topics|administer, shows(secretBody),
+			bindMine("events", "plant.#", amqp.Table{"x-backfill-from": "1h"}), get("mine")),
+		{name: "queue.bind: a binding that was made before", needs: own | read | topics, effect: shows(laterSecret), play: useOwnBinding},
 		method("queue.bind: rescue", own|read|topics, shows(secretBody), bindMine("events", "plant.#", amqp.Table{"x-rescue": true}), get("mine"), get("mine")).
 			after(sendUnroutable),
 		method("queue.unbind", write|read|topics, changes, &amqp.QueueUnbind{Queue: "orders", Exchange: "events", RoutingKey: "plant.orders"}),
@@ -77,9 +81,13 @@ func amqpRows() []row {
 			v.admin("PUT /api/queues/{vhost}/set-aside.mqtt.cloud", `{"durable": true}`)
 			v.send("", "set-aside.mqtt.cloud", secretBody)
 		}),
+		method("basic.get: set aside by a move from an MQTT session", read|topics, shows(secretBody), get("set-aside.move."+deviceQueue)).after(func(v *tenant) {
+			v.admin("PUT /api/queues/{vhost}/set-aside.move."+deviceQueue, `{"durable": true}`)
+			v.send("", "set-aside.move."+deviceQueue, secretBody)
+		}),
 		consume("basic.consume", "orders", nil),
 		consume("basic.consume: stream", "journal", amqp.Table{"x-stream-offset": "first"}),
-		consume("basic.consume: replay", "orders", amqp.Table{"x-replay-from": "1h"}),
+		consume("basic.consume: replay", "orders", amqp.Table{"x-replay-from": "1h"}).after(sendOrder),
 		consume("basic.consume: browse", "orders", amqp.Table{"x-browse": true}),
 		consume("basic.consume: transfer", "orders", amqp.Table{amqp.TransferArgument: true}),
 		consume("basic.consume: move", "orders", amqp.Table{amqp.TransferArgument: true, amqp.TransferToArgument: "amqp://elsewhere"}),
@@ -146,6 +154,24 @@ func publishAsRetained(c *cell) {
 	conn.publish("amq.topic", "plant."+secretName, "forged", &amqp.Properties{Headers: amqp.Table{"x-millrace-mqtt": []byte{qos2 | retain}}})
 	if retained := c.admin("GET /api/mqtt-retained/{vhost}", nil); !bytes.Contains(retained, []byte(secretBody)) {
 		c.t.Errorf("the retained messages are now %s", retained)
+	}
+}
+
+// sendOrder adds a secret to the history that follows the user's grant.
+func sendOrder(v *tenant) {
+	v.owner.publish("events", "plant.orders", secretBody, &amqp.Properties{MessageID: secretID, CorrelationID: v.vhost})
+}
+
+// useOwnBinding reads a message that is published after the user has bound its own queue to the tenant's exchange.
+func useOwnBinding(c *cell) {
+	conn := c.amqp()
+	conn.call(&amqp.QueueBind{Queue: "mine", Exchange: "events", RoutingKey: "plant.later"})
+	c.changed()
+	c.begin()
+	c.before = nil
+	c.send("events", "plant.later", laterSecret)
+	for range 2 { // the queue has one message already
+		conn.call(&amqp.BasicGet{Queue: []byte("mine"), NoAck: true})
 	}
 }
 
