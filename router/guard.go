@@ -121,5 +121,5 @@ func (b *binding[Q]) passesGuard(m *Message) bool {
 		return true
 	}
 	e := selector.Evaluator[selector.Message]{Message: m.content()}
-	return e.Matches(b.source.guards.list[b.guard-1].selector)
+	return e.Admits(b.source.guards.list[b.guard-1].selector)
 }

@@ -46,6 +46,9 @@ type Message struct {
 	// reports whether the router is unchanged (see Generation); if not, Route returns ErrChanged. With nil the lock is never
 	// released.
 	Pause func() (unchanged bool)
+
+	// Untested is set by Route if a selector has let the message pass because it was too costly to test. Route never clears it.
+	Untested bool
 }
 
 // Dependence tells what a routing result depends on, apart from the state of the router. Each value

@@ -109,7 +109,11 @@ func (s *Scratch[Q]) satisfies(condition *selector.Selector) bool {
 	if s.content.Message == nil {
 		s.content.Message = s.message.content()
 	}
-	return s.content.Matches(condition)
+	matches := s.content.Matches(condition)
+	if s.content.GaveUp() {
+		matches, s.message.Untested = true, true
+	}
+	return matches
 }
 
 func (m *Message) content() selector.Message {

@@ -40,7 +40,7 @@ type MQTTConfig struct {
 	ClientIDFrom string
 	// CertificateLogin lets clients without a user name log in with their certificate.
 	CertificateLogin bool
-	// MaxSessionExpiry limits how long the session of a disconnected client is kept. Zero means one day, negative means forever.
+	// MaxSessionExpiry limits how long the session of a disconnected client is kept. Zero or less means no limit.
 	MaxSessionExpiry time.Duration
 	// WebSocketOrigins are the origins of the web pages that may connect; empty allows all.
 	WebSocketOrigins []string

@@ -17,6 +17,7 @@ type Recovery struct {
 	Garbled     bool        // the end of the log looks damaged rather than unfinished, so synced records may be lost
 	Beyond      []string    // segment files wholly behind the end of the log; Start sets them aside
 	Quarantined []Quarantine
+	Missing     []int    // the indexes in Quarantined of files that are missing; there, Path is the next file
 	Unreadable  []string // newest files in which nothing can be read: never written, or ruined
 	Duration    time.Duration
 }
@@ -166,7 +167,6 @@ type logEnd struct {
 	empty    *candidate   // the file behind them, if it holds no whole batch
 	beyond   []*candidate // files behind the end
 	recovery Recovery
-	gaps     []int // the indexes of missing files in recovery.Quarantined
 
 	unreadable []*candidate // in the middle of the log; their records are lost
 }
@@ -191,7 +191,7 @@ func findEnd(candidates []*candidate) (logEnd, error) {
 		}
 		if _, told := candidates[max(i-1, 0)].lastLSN(); c.base > next && told {
 			// The scan of an unsealed segment has reported the missing records already.
-			end.gaps = append(end.gaps, len(end.recovery.Quarantined))
+			end.recovery.Missing = append(end.recovery.Missing, len(end.recovery.Quarantined))
 			end.quarantine(c.path, 0, next, c.base-1, "segment missing before this one")
 		}
 		if c.old != nil && c.unused {

@@ -40,17 +40,27 @@ func Repair(ctx context.Context, dir, aside string, logger *slog.Logger, did fun
 	if err != nil || len(report.Faults) == 0 {
 		return err
 	}
+	faulty := map[string]bool{}
+	for _, f := range report.Faults {
+		if !f.gap {
+			faulty[f.Path] = true
+		}
+	}
+	return replaceFiles(ctx, dir, aside, logger, faulty, did)
+}
+
+// FillGaps is the part of [Repair] that replaces missing and wholly unreadable files. It does not verify the others.
+func FillGaps(dir, aside string, did func(Repaired) error) error {
+	return replaceFiles(context.Background(), dir, aside, slog.New(slog.DiscardHandler), nil, did)
+}
+
+func replaceFiles(ctx context.Context, dir, aside string, logger *slog.Logger, faulty map[string]bool, did func(Repaired) error) error {
 	l, err := Open(Config{Dir: dir, Repair: true, Logger: logger})
 	if err != nil {
 		return err
 	}
 	defer l.Close()
-	m := repairer{log: l, ctx: ctx, aside: aside, did: did, faulty: map[string]bool{}, maxTime: math.MinInt64}
-	for _, f := range report.Faults {
-		if !f.gap {
-			m.faulty[f.Path] = true
-		}
-	}
+	m := repairer{log: l, ctx: ctx, aside: aside, did: did, faulty: faulty, maxTime: math.MinInt64}
 	if err := m.run(); err != nil {
 		return fmt.Errorf("repair %s: %w", dir, err)
 	}

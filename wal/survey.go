@@ -153,7 +153,7 @@ func (v *survey) end(dir string, candidates []*candidate) (end logEnd) {
 		v.fault(dir, 0, 0, err.Error())
 	}
 	for i, q := range end.recovery.Quarantined {
-		v.faults = append(v.faults, Fault{Path: q.Path, Offset: q.Offset, Reason: quarantineReason(q), gap: slices.Contains(end.gaps, i)})
+		v.faults = append(v.faults, Fault{Path: q.Path, Offset: q.Offset, Reason: quarantineReason(q), gap: slices.Contains(end.recovery.Missing, i)})
 	}
 	return end
 }

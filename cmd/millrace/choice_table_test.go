@@ -35,7 +35,8 @@ var commandUses = map[use][]string{
 		"rescue: --yes", "undo: --queue q --yes", "topic-permission clear: guest", "topic-permission set: guest amq.topic a b",
 		"transaction commit: --record 1", "transaction rollback: --record 1",
 		"user add: ann", "user delete: guest", "user password: guest", "user tags: guest monitoring",
-		"vhost add: v", "vhost delete: old", "vhost ignore-header: old x-sequence", "vhost trace: old",
+		"vhost add: v", "vhost delete: old", "vhost ignore-header: old x-sequence", "vhost use-header: old x-sequence",
+		"vhost trace: old",
 
 		"rabbitmqadmin declare: queue name=q", "rabbitmqadmin import: $DEFINITIONS", "rabbitmqadmin delete: queue name=q",
 		"rabbitmqctl update_vhost_metadata: old", "rabbitmqctl set_permissions_globally: guest a b c",

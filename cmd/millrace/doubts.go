@@ -65,7 +65,7 @@ var plausibleValues = map[string]plausible{
 	"cluster-groups":           {zeroIsDefault: true},
 	"cluster-rebalance-after":  {least: "1s"},
 
-	"mqtt-session-expiry":    {least: "1s", zeroIsDefault: true},
+	"mqtt-session-expiry":    {least: "1s"},
 	"mqtt-prefetch":          {zeroIsDefault: true},
 	"mqtt-receive-maximum":   {zeroIsDefault: true},
 	"mqtt-topic-aliases":     {},

@@ -126,6 +126,7 @@ func (c releasedAMQP) decide(outcome, id string) {
 }
 
 func createTransactions(b *releasedBroker) {
+	b.inHost(`PUT /api/vhosts/HOST {"ignore_transaction_id":false}`)
 	c := b.dialAdmin()
 	for _, queue := range []string{"orders", "debits", "checks"} {
 		c.declare(queue, nil)

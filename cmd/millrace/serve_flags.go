@@ -51,7 +51,7 @@ func (f *serveFlags) declare(flags *pflag.FlagSet) {
 	flags.BoolVar(&f.cfg.DefinitionsStrict, "definitions-strict", false,
 		"fail if any part of the definitions would be skipped")
 	flags.BoolVar(&f.cfg.Repair, "repair", false,
-		"start even if log files are unreadable or have damaged headers; records in unreadable files are lost")
+		"start even if log files are missing, unreadable or have damaged headers; their unreadable records are lost")
 	flags.StringVar(&f.logLevel, "log-level", "info", "minimum log `level`: debug, info, warn or error")
 	flags.StringVar(&f.logFormat, "log-format", "text", "log `format`: text or json")
 }

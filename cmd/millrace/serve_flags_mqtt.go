@@ -19,7 +19,7 @@ func (f *serveFlags) declareMQTT(flags *pflag.FlagSet) {
 	flags.StringVar(&m.VHost, "mqtt-vhost", "/", "virtual host for MQTT clients, unless they log in as VHOST:USER")
 	flags.BoolVar(&m.NoAnonymous, "mqtt-no-anonymous", false, "refuse MQTT clients that send no user name")
 	flags.BoolVar(&m.CertificateLogin, "mqtt-cert-login", false, "log in MQTT clients that send no user name by their TLS certificate")
-	flags.DurationVar(&m.MaxSessionExpiry, "mqtt-session-expiry", 24*time.Hour, "maximum time to keep the session of an offline MQTT client; a negative value keeps it forever")
+	flags.DurationVar(&m.MaxSessionExpiry, "mqtt-session-expiry", 0, "maximum time to keep the session of an offline MQTT client; 0 means no limit")
 	flags.StringVar(&m.WebSocketTLSListen, "mqtt-wss", "", "`address` for MQTT over WebSocket with TLS, usually port 15676")
 	flags.StringSliceVar(&m.WebSocketOrigins, "mqtt-ws-origins", nil, "`origins` allowed to connect over WebSocket, such as https://shop.example; by default all are")
 	flags.StringVar(&m.Exchange, "mqtt-exchange", "amq.topic", "topic exchange that MQTT clients publish and subscribe to")

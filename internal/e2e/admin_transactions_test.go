@@ -15,6 +15,7 @@ import (
 func TestOnlyCommittedMessagesAreFoundAndReplayed(t *testing.T) {
 	t.Parallel()
 	b, api := startManaged(t)
+	brokertest.UseHeader(t, b.Dir, "x-transaction-id")
 	c := b.Connect(t)
 	c.ConfirmMode()
 	c.Declare("orders", brokertest.QueueSpec{Durable: true})

@@ -32,6 +32,8 @@ type shopRecording struct {
 func recordShop(t *testing.T) *shopRecording {
 	t.Helper()
 	site := brokertest.StartSite(t, nil)
+	brokertest.UseHeader(t, site.Millrace.Dir, "x-sequence")
+	brokertest.UseHeader(t, site.Millrace.Dir, "x-transaction-id")
 	r := &shopRecording{site: site, folder: site.Millrace.Dir, archive: filepath.Join(t.TempDir(), "shop.archive")}
 	c := site.Connect(t, "/")
 	c.ConfirmMode()

@@ -38,6 +38,7 @@ func TestBranchesAreWholeAfterKills(t *testing.T) {
 	playBranches(t, cmp.Or(*branchKills, testsize.Pick(len(branchWrites), 3*len(branchWrites), 1000)), func(t *testing.T) branchTarget {
 		n := &killedNode{t: t}
 		n.start(t.TempDir())
+		brokertest.UseHeader(t, n.Dir, "x-transaction-id")
 		t.Cleanup(func() { n.Finish(t) })
 		return n
 	})
@@ -53,6 +54,7 @@ func TestBranchesAreWholeAfterChangesOfLeader(t *testing.T) {
 			n.Flags = branchFlags()
 		}
 		c.Start(t)
+		check(t, c.Leader(t).Request("PUT", "/api/vhosts/%2F", map[string]bool{"ignore_transaction_id": false}, nil))
 		return c
 	})
 }

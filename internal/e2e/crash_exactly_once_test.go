@@ -29,6 +29,7 @@ var shortHistory = []string{"--segment-size", "4MiB", "--retain-bytes", "8MiB"}
 
 func singleVictim(t *testing.T) *victim {
 	b := brokertest.Start(t, t.TempDir(), shortHistory...)
+	brokertest.UseHeader(t, b.Dir, "x-sequence")
 	return &victim{url: func() string { return b.URL }, kill: func() {
 		b.Kill()
 		b = brokertest.Start(t, b.Dir, shortHistory...)
@@ -37,6 +38,7 @@ func singleVictim(t *testing.T) *victim {
 
 func clusterVictim(t *testing.T) *victim {
 	cluster := brokertest.StartCluster(t, shortHistory...)
+	check(t, cluster.Leader(t).Request("PUT", "/api/vhosts/%2F", map[string]bool{"ignore_sequence": false}, nil))
 	return &victim{url: func() string { return cluster.Leader(t).URL }, kill: func() {
 		leader := cluster.Leader(t)
 		leader.Kill()

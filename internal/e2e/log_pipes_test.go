@@ -104,6 +104,7 @@ func TestImportPublishesPlainLinesFromAPipe(t *testing.T) {
 func TestImportedLinesFollowCopiesAndDeduplicationOnlyAsPublished(t *testing.T) {
 	t.Parallel()
 	b := brokertest.Start(t, t.TempDir())
+	brokertest.UseHeader(t, b.Dir, "x-sequence")
 	c := b.Connect(t)
 	c.ConfirmMode()
 	c.Declare("q", brokertest.QueueSpec{Durable: true})

@@ -36,6 +36,7 @@ func startWithOrders(t *testing.T, flags ...string) (*brokertest.Broker, *broker
 	t.Helper()
 	brokertest.NeedsProcess(t)
 	b := brokertest.Start(t, t.TempDir(), flags...)
+	brokertest.UseHeader(t, b.Dir, "x-transaction-id")
 	c := b.Connect(t)
 	c.ConfirmMode()
 	c.Declare("orders", brokertest.QueueSpec{Durable: true})

@@ -55,8 +55,7 @@ func namesAField(section wire.Value) bool {
 	return entries.Lookup(HeaderGroupID) != nil || entries.Lookup(headerMessageID) != nil || entries.Lookup(headerCorrelationID) != nil
 }
 
-// Fit returns a content header of at most limit bytes, by leaving out headers that do not fit. AMQP 1.0 allows properties of any size, but
-// a client of AMQP 0-9-1 closes its connection if a content header exceeds a frame.
+// Fit returns a content header of at most limit bytes, by leaving out headers that do not fit. The caller must tell its user.
 func Fit(raw []byte, limit int) []byte {
 	h, err := amqp.ParseHeader(raw)
 	if err != nil || len(raw) <= limit {

@@ -8,7 +8,7 @@ import (
 )
 
 // Evaluate reports whether s is true for a stored message, and the steps that it took, each about a nanosecond. A nil selector matches
-// every message. A record that is not a message does not match.
+// every message. A message that is too costly to test matches, and a record that is not a message does not.
 //
 // now is in milliseconds since 1970, and failures counts the earlier deliveries that failed.
 func Evaluate(s *selector.Selector, record segment.Record, now, failures int64) (matches bool, work int) {
@@ -25,7 +25,7 @@ func Evaluate(s *selector.Selector, record segment.Record, now, failures int64) 
 	}
 	e := selector.Evaluator[msgfield.Message]{Message: msgfield.New(amqp.Keys(stored.Keys), &header, record.Flags(), stored.Body)}
 	e.Message.Now, e.Message.Failures = now, failures
-	return e.Matches(s), e.Work()
+	return e.Admits(s), e.Work()
 }
 
 // Content returns the message as selectors see it. The result borrows from m, and allocates only for a body in several pieces.
@@ -39,7 +39,7 @@ func (m *Message) Content() selector.Message {
 // Matches reports whether a selector wants a message that has not been delivered yet.
 func (m *Message) Matches(s *selector.Selector) bool {
 	e := selector.Evaluator[selector.Message]{Message: m.Content()}
-	return e.Matches(s)
+	return e.Admits(s)
 }
 
 // content is a message whose body is in at most one piece.

@@ -66,6 +66,12 @@ func (n *node) comparesHeader() bool {
 	return f.header != "" && f.path == nil && f.property == noProperty && !f.application
 }
 
+// GaveUp reports whether the last call of Matches returned false because it reached [MaxWork].
+func (e *Evaluator[M]) GaveUp() bool { return e.left < 0 }
+
+// Admits is Matches for a caller that must not lose a message: one that is too costly to test passes.
+func (e *Evaluator[M]) Admits(s *Selector) bool { return e.Matches(s) || e.GaveUp() }
+
 // Work returns the steps that the last call of Matches took. A step takes about a nanosecond.
 func (e *Evaluator[M]) Work() int { return MaxWork - e.left - e.free }
 

@@ -12,7 +12,7 @@ const (
 	MaxLength = 4096
 	// MaxDepth is how deeply parentheses, NOT and signs may nest.
 	MaxDepth = 64
-	// MaxWork is the most steps that one evaluation may take. A step is about one byte read. A message that needs more does not match.
+	// MaxWork is the most steps that one evaluation may take. A step is about one byte read. For a message that needs more, see [Evaluator.GaveUp].
 	MaxWork = 1 << 24
 )
 

@@ -2,7 +2,6 @@ package operate
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 
@@ -18,7 +17,7 @@ func vhostCommands() []*cobra.Command {
 		listerOf("ls", "list virtual hosts", listVHosts, text("NAME", "name"), optional(text("GROUP", "group")), optional(text("SHARDS", "shards")),
 			ifKnown("READY", "messages_ready"), ifKnown("UNACKED", "messages_unacknowledged"),
 			text("DEFAULT TYPE", "default_queue_type"), text("DESCRIPTION", "description")),
-		vhostAdd(), vhostTrace(), vhostIgnoreHeader(), vhostDelete(),
+		vhostAdd(), vhostTrace(), vhostUseHeader(), vhostIgnoreHeader(), vhostDelete(),
 	}
 }
 
@@ -89,32 +88,45 @@ func traceHost(ctx context.Context, a *client, name string, on bool) error {
 // headerSettings are the settings of a virtual host that turn headers off.
 var headerSettings = map[string]string{"x-transaction-id": "ignore_transaction_id", "x-producer": "ignore_sequence", "x-sequence": "ignore_sequence"}
 
+// setHeader turns a header of a virtual host on or off.
+func setHeader(ctx context.Context, a *client, vhost, header string, on bool) error {
+	at, setting := path("vhosts", vhost), headerSettings[header]
+	if setting == "" {
+		return command.Usagef("HEADER must be x-transaction-id, x-producer or x-sequence, not %q", header)
+	}
+	if err := a.do(ctx, http.MethodGet, at, nil, nil); err != nil { // the PUT would create it
+		return err
+	}
+	return a.do(ctx, http.MethodPut, at, object{setting: !on}, nil)
+}
+
+func vhostUseHeader() *cobra.Command {
+	c := &cobra.Command{
+		Use: "use-header NAME HEADER", Short: "let x-transaction-id hold messages, or x-sequence drop duplicates", Args: command.Args("NAME", "HEADER"),
+		Long: "Turn on a header in a virtual host. x-transaction-id then holds a message until its commit,\n" +
+			"and x-producer with x-sequence drops a repeated number. Until then they are ordinary headers.",
+		Example: "\n  millrace vhost use-header shop x-sequence",
+	}
+	return run(c, func(ctx context.Context, _ *cobra.Command, a *client, args []string) error {
+		return setHeader(ctx, a, args[0], args[1], true)
+	})
+}
+
 func vhostIgnoreHeader() *cobra.Command {
 	c := &cobra.Command{
 		Use: "ignore-header NAME HEADER", Short: "treat x-transaction-id or x-sequence as an ordinary header", Args: command.Args("NAME", "HEADER"),
-		Long: "Treat x-transaction-id, or x-producer with x-sequence, as ordinary headers in a virtual host.\n" +
+		Long: "Treat x-transaction-id, or x-producer with x-sequence, as ordinary headers in a virtual host again.\n" +
 			"A message that also has x-transaction-check stays transactional.",
-		Example: "\n  millrace vhost ignore-header --release shop x-transaction-id\n  millrace vhost ignore-header --off shop x-sequence",
+		Example: "\n  millrace vhost ignore-header --release shop x-transaction-id",
 	}
-	off := c.Flags().Bool("off", false, "give the header its effect again")
+	off := c.Flags().Bool("off", false, "turn the header on, as use-header does")
 	release := c.Flags().Bool("release", false, "also deliver the messages that x-transaction-id alone has held")
 	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
-		at, setting := path("vhosts", args[0]), headerSettings[args[1]]
-		if setting == "" {
-			return command.Usagef("HEADER must be x-transaction-id, x-producer or x-sequence, not %q", args[1])
-		}
 		if *release && (*off || args[1] != "x-transaction-id") {
 			return command.Usagef("--release works only with x-transaction-id, and without --off")
 		}
-		var v object
-		if err := a.do(ctx, http.MethodGet, at, nil, &v); err != nil { // the PUT would create it
-			return err
-		}
-		if v[setting] == nil {
-			return errors.New("this broker cannot ignore headers; upgrade it")
-		}
 		// The setting comes first: a transactional message with the id of a released one would be refused.
-		if err := a.do(ctx, http.MethodPut, at, object{setting: !*off}, nil); err != nil || !*release {
+		if err := setHeader(ctx, a, args[0], args[1], *off); err != nil || !*release {
 			return err
 		}
 		var released api.UncheckedRelease

@@ -118,7 +118,7 @@ func orInfinity(l line, f file) (string, error) {
 	return atMost(math.MaxInt32)(l, f)
 }
 
-// sessionExpiry reads seconds or infinity. To the flag 0 is the default of one day, so it becomes the shortest time.
+// sessionExpiry reads seconds or infinity. To the flag 0 means no limit, so it becomes the shortest time.
 func sessionExpiry(l line, f file) (string, error) {
 	switch n, ok := integer(l.value); {
 	case strings.EqualFold(l.value, "infinity") || n >= math.MaxUint32:

@@ -112,3 +112,9 @@ func LogCommand(t *testing.T, dir string, args ...string) []string {
 	}
 	return slices.Collect(strings.Lines(got.Stdout))
 }
+
+// UseHeader turns on x-transaction-id or x-sequence in the virtual host / of the broker with a data folder.
+func UseHeader(t *testing.T, dir, header string) {
+	t.Helper()
+	(&Broker{Dir: dir}).Operate(t, "vhost", "use-header", "/", header)
+}

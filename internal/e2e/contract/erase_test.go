@@ -175,6 +175,7 @@ type leak struct {
 
 func (s *site) newLeak(t *testing.T, arguments amqp.Table) *leak {
 	c := &leak{s.newCell(t), newMarker()}
+	c.must(`PUT /api/vhosts/$vhost {"ignore_transaction_id":false}`)
 	c.variables["marker"], c.variables["file"] = c.marker, filepath.Join(t.TempDir(), "archive")
 	c.Declare("orders", brokertest.QueueSpec{Durable: true, Args: arguments})
 	c.Declare("dead", brokertest.QueueSpec{Durable: true})

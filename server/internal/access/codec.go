@@ -47,8 +47,12 @@ func (c PutVHost) encode(t amqp.Table) {
 	if c.VHost.Shards != nil {
 		t["shards"], t["shard"] = schema.EncodeShards(c.VHost.Shards), int64(c.VHost.Shard)
 	}
-	if ignores := c.VHost.Ignores; ignores != (IgnoredHeaders{}) {
-		t["ignore_transaction_id"], t["ignore_sequence"] = ignores.TransactionID, ignores.Sequence
+	uses := c.VHost.Headers
+	if uses.TransactionID == HeaderOff || uses.Sequence == HeaderOff {
+		t["ignore_transaction_id"], t["ignore_sequence"] = uses.TransactionID == HeaderOff, uses.Sequence == HeaderOff
+	}
+	if uses.AnyOn() {
+		t["use_transaction_id"], t["use_sequence"] = uses.TransactionID == HeaderOn, uses.Sequence == HeaderOn
 	}
 	if c.VHost.Cluster != "" {
 		t["cluster"] = c.VHost.Cluster
@@ -148,7 +152,7 @@ func readChange(f *schema.Fields, op string) Change {
 			Tracing: schema.Optional[bool](f, "tracing"), Protected: schema.Optional[bool](f, "protected"),
 			Group: int(schema.Optional[int64](f, "group")), Cluster: schema.Optional[string](f, "cluster"), Remote: schema.Optional[bool](f, "remote"),
 			Shards: f.Shards(), Shard: int(f.OptionalInt("shard")), Undos: int(f.OptionalInt("undos")), Undoing: schema.Optional[bool](f, "undoing"),
-			Ignores: IgnoredHeaders{schema.Optional[bool](f, "ignore_transaction_id"), schema.Optional[bool](f, "ignore_sequence")},
+			Headers: HeaderUses{readHeaderUse(f, "transaction_id"), readHeaderUse(f, "sequence")},
 		}}
 	case schema.DeleteVHost:
 		return DeleteVHost{f.Text("name")}
@@ -213,4 +217,14 @@ func readLimits(f *schema.Fields) Limits {
 		limits[Limit(name)] = n
 	}
 	return limits
+}
+
+func readHeaderUse(f *schema.Fields, header string) HeaderUse {
+	switch off, on := schema.Optional[bool](f, "ignore_"+header), schema.Optional[bool](f, "use_"+header); {
+	case off:
+		return HeaderOff
+	case on:
+		return HeaderOn
+	}
+	return HeaderUnset
 }

@@ -21,8 +21,8 @@ type VHost struct {
 	// Protected hosts are not to be deleted before the protection is lifted. Operators are told so by
 	// their tools; a change that deletes the host is not refused.
 	Protected bool
-	// Ignores are the headers that have no effect in this host.
-	Ignores IgnoredHeaders
+	// Headers says which of the broker's headers an operator has turned on or off.
+	Headers HeaderUses
 	// Group is the raft group that holds the host's queues. It never changes.
 	Group int
 	// Shards has the group of each shard, beginning with Group. It is nil unless the host is sharded, and never changes. For a new host
@@ -40,10 +40,31 @@ type VHost struct {
 	Undoing bool
 }
 
-// IgnoredHeaders says which of the broker's headers are ordinary ones, because applications use the same names for their own purposes.
-type IgnoredHeaders struct {
-	TransactionID bool // x-transaction-id, unless the message has x-transaction-check or is a decision
-	Sequence      bool // x-producer with x-sequence
+// HeaderUses has the settings of the headers that applications may also use for their own purposes.
+type HeaderUses struct {
+	TransactionID HeaderUse // x-transaction-id, unless the message has x-transaction-check or is a decision
+	Sequence      HeaderUse // x-producer with x-sequence
+}
+
+// AnyOn reports whether an operator has turned a header on.
+func (u HeaderUses) AnyOn() bool { return u.TransactionID == HeaderOn || u.Sequence == HeaderOn }
+
+// HeaderUse says whether a header turns on its feature.
+type HeaderUse uint8
+
+// The settings of a header.
+const (
+	HeaderUnset HeaderUse = iota // off, unless the host has inherited the feature from an earlier release
+	HeaderOff
+	HeaderOn
+)
+
+// UseUnless converts the flags ignore_transaction_id and ignore_sequence of the API.
+func UseUnless(ignored bool) HeaderUse {
+	if ignored {
+		return HeaderOff
+	}
+	return HeaderOn
 }
 
 // AnyGroup as the Group of a new virtual host lets the broker choose the group with the fewest hosts.
@@ -65,7 +86,7 @@ func (v VHost) check() error {
 func (v *VHost) equal(w *VHost) bool {
 	return v.Name == w.Name && v.ID == w.ID && v.Description == w.Description && slices.Equal(v.Tags, w.Tags) &&
 		v.DefaultQueueType == w.DefaultQueueType && v.Tracing == w.Tracing && v.Protected == w.Protected &&
-		v.Group == w.Group && v.Cluster == w.Cluster && v.Remote == w.Remote && v.Ignores == w.Ignores &&
+		v.Group == w.Group && v.Cluster == w.Cluster && v.Remote == w.Remote && v.Headers == w.Headers &&
 		v.Shard == w.Shard && slices.Equal(v.Shards, w.Shards) && v.Undos == w.Undos && v.Undoing == w.Undoing
 }
 

@@ -71,7 +71,7 @@ func (r *request) exportDirectory(s *access.State) export {
 		e.add("users", r.userObject(s, u))
 	}
 	for v := range s.VHosts() {
-		o := exportedSettings(r.withDefaultType(v))
+		o := r.exportedSettings(v)
 		if o["name"] = v.Name; v.Shards != nil {
 			o["shards"] = len(v.Shards)
 		} else if r.api.hasGroups() {
@@ -96,20 +96,20 @@ func exportHost(r *request) (any, error) {
 	}
 	s, e := r.api.Broker.Access(), r.newExport()
 	v, _ := s.VHost(h.Name)
-	maps.Copy(e, exportedSettings(r.withDefaultType(v)))
+	maps.Copy(e, r.exportedSettings(v))
 	e["rabbitmq_definition_format"], e["original_vhost_name"] = "single_virtual_host", h.Name
 	exportContents(h, s, e.add)
 	return object(e), nil
 }
 
 // exportedSettings returns the settings of a virtual host. Its limits are exported as a parameter.
-func exportedSettings(v access.VHost) object {
-	meta := metadata(v)
+func (r *request) exportedSettings(v access.VHost) object {
+	meta := metadata(r.withDefaultType(v))
 	if v.Protected {
 		meta["protected_from_deletion"] = true
 	}
-	if v.Ignores != (access.IgnoredHeaders{}) {
-		meta["ignore_transaction_id"], meta["ignore_sequence"] = v.Ignores.TransactionID, v.Ignores.Sequence
+	if uses := r.headersOf(&v); uses != (access.HeaderUses{}) {
+		meta["ignore_transaction_id"], meta["ignore_sequence"] = uses.TransactionID != access.HeaderOn, uses.Sequence != access.HeaderOn
 	}
 	return object{
 		"description": v.Description, "tags": listOf(v.Tags), "default_queue_type": meta["default_queue_type"], "metadata": meta,

@@ -29,14 +29,15 @@ func TestMessagesHeldByATracingHeaderNeedAttention(t *testing.T) {
 	})
 }
 
-func TestOnlyHostsThatRabbitMQsExportCreatesIgnoreTheTransactionID(t *testing.T) {
+func TestHostsIgnoreHeadersUnlessTheirDefinitionsTurnThemOn(t *testing.T) {
 	f, copied := newFixture(t), newFixture(t)
 	f.want(204, "POST", "/api/definitions", `{"rabbit_version":"3.8.0","vhosts":[{"name":"/"},{"name":"rabbit"},{"name":"set","ignore_transaction_id":false}]}`)
-	f.want(204, "POST", "/api/definitions", `{"vhosts":[{"name":"typed"},{"name":"rabbit","description":"changed"}]}`)
+	f.want(204, "POST", "/api/definitions", `{"vhosts":[{"name":"typed"},{"name":"set","description":"changed"}]}`)
+	f.want(204, "PUT", "/api/vhosts/set", `{"description":"again"}`)
 	copied.want(204, "POST", "/api/definitions", f.want(200, "GET", "/api/definitions", ""))
 	for _, f := range []*fixture{f, copied} {
 		for _, v := range get[[]map[string]any](f, "/api/vhosts") {
-			if v["ignore_transaction_id"] != (v["name"] == "rabbit") || v["ignore_sequence"] != false {
+			if v["ignore_transaction_id"] != (v["name"] != "set") || v["ignore_sequence"] != true {
 				t.Errorf("got %v", v)
 			}
 		}

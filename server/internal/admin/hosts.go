@@ -84,8 +84,8 @@ var hostColumns = columns[virtualHost]{
 	"metadata":                func(r *request, v *virtualHost) any { return metadata(r.withDefaultType(v.VHost)) },
 	"tracing":                 func(_ *request, v *virtualHost) any { return v.Tracing },
 	"protected_from_deletion": func(_ *request, v *virtualHost) any { return v.Protected },
-	"ignore_transaction_id":   func(_ *request, v *virtualHost) any { return v.Ignores.TransactionID },
-	"ignore_sequence":         func(_ *request, v *virtualHost) any { return v.Ignores.Sequence },
+	"ignore_transaction_id":   func(r *request, v *virtualHost) any { return r.headersOf(&v.VHost).TransactionID != access.HeaderOn },
+	"ignore_sequence":         func(r *request, v *virtualHost) any { return r.headersOf(&v.VHost).Sequence != access.HeaderOn },
 	"cluster_state":           func(r *request, v *virtualHost) any { return r.nodeStates(&v.VHost) },
 	"group":                   func(r *request, v *virtualHost) any { return orAbsent(v.Group, r.api.hasGroups()) },
 	"shards":                  func(_ *request, v *virtualHost) any { return orAbsent(len(v.Shards), v.Shards != nil) },
@@ -125,6 +125,14 @@ func (r *request) withDefaultType(v access.VHost) access.VHost {
 		v.DefaultQueueType = r.api.Broker.DefaultQueueType().String()
 	}
 	return v
+}
+
+// headersOf returns the settings of a host's headers, with the features that it has inherited. Only the host's own group knows those.
+func (r *request) headersOf(v *access.VHost) access.HeaderUses {
+	if h := r.api.Monitor.Host(v.Name); h != nil {
+		return h.Headers()
+	}
+	return v.Headers
 }
 
 func metadata(v access.VHost) object {
@@ -169,8 +177,12 @@ func putHost(r *request, b *body) (_ any, err error) {
 	}
 	v.Tracing = b.flag("tracing", v.Tracing)
 	v.Protected = b.flag("protected_from_deletion", v.Protected)
-	v.Ignores.TransactionID = b.flag("ignore_transaction_id", v.Ignores.TransactionID)
-	v.Ignores.Sequence = b.flag("ignore_sequence", v.Ignores.Sequence)
+	if b.has("ignore_transaction_id") {
+		v.Headers.TransactionID = access.UseUnless(b.flag("ignore_transaction_id", true))
+	}
+	if b.has("ignore_sequence") {
+		v.Headers.Sequence = access.UseUnless(b.flag("ignore_sequence", true))
+	}
 	if v.Shards, err = shardsOfHost(b, v, existed); err != nil {
 		return nil, cmp.Or(b.fault, err)
 	}

@@ -17,9 +17,6 @@ func (b *Broker) begin() error {
 			return err
 		}
 	}
-	if err := b.keepOldHeaders(); err != nil {
-		return err
-	}
 	if err := b.logStart(b.Now()); err != nil {
 		return err
 	}

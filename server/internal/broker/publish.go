@@ -207,7 +207,7 @@ func (s *Session) withoutFull(p *message.Message, r *state.Route, fate intake.Fa
 	if s.Confirms.isEnabled() {
 		s.Confirms.declineAt(a.Full[0].Name, before)
 	}
-	if fate == intake.Moved && p.Mandatory { // it will be sent again, so the other queues would get a copy with each attempt
+	if s.AllOrNone || fate == intake.Moved && p.Mandatory { // it will be sent again, so the other queues would get a copy with each attempt
 		return r.Without(c.host, func(*queue.Queue) bool { return true })
 	}
 	return a.Open

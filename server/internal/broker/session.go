@@ -38,6 +38,8 @@ type Session struct {
 
 	// SkipsOffline keeps the next publishes out of the queues of MQTT clients that are away. The reader owns it.
 	SkipsOffline bool
+	// AllOrNone keeps the next publishes out of all their queues if a full one refuses them. The reader owns it.
+	AllOrNone bool
 }
 
 // OpenSession adds a channel to the connection. Errors are *refusal.Error.

@@ -175,6 +175,7 @@ func TestBadStampsAreRefused(t *testing.T) {
 
 func TestNumbersBesideMessagesAreRememberedInPlaceOfTheirHeaders(t *testing.T) {
 	f := coretest.Open(t)
+	f.UseHeaders()
 	c := f.Client()
 	c.Exchange(topology.ExchangeDeclaration{Name: "later", Type: "x-delayed-message", Durable: true, Arguments: amqp.Table{"x-delayed-type": "direct"}})
 	c.DurableBound("later", "out", "")

@@ -72,8 +72,13 @@ func (vh *VHost) enrol(q *queue.Queue, c *queue.Consumer) error {
 		return err
 	}
 	vh.LockQueues()
-	unlogged := q.AsStream().Enrol(c)
+	fits := q.AsStream().HasRoomForTag(c.Tag)
+	unlogged := fits && q.AsStream().Enrol(c)
 	vh.UnlockAndDispatch()
+	if !fits {
+		return refusal.AtLimit(refusal.Precondition, "stream '%s' has offsets for the maximum of %d consumer tags; give an x-stream-offset, "+
+			"or remove unused tags with 'millrace offset delete'", q.Name, queue.MaxPlaces)
+	}
 	if unlogged {
 		if written, err := b.journal.awaitUnlessFull(); !written {
 			return err

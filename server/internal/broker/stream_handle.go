@@ -91,15 +91,12 @@ func (s Stream) StoreOffset(name string, offset uint64) error {
 		}
 	}
 	err := s.locked(func(stream *queue.Stream) error {
-		if !logged && stream.NeedsEviction(name) {
-			stream.EvictStored()
-			vh.Evictions.Note(state.EvictedOffsets, s.Queue.Name)
-		}
 		if before, _ := stream.Stored(name); offset < before || len(stream.State().Stored) <= promptOffsets {
 			stream.LogStored()
 		}
 		if !stream.Store(name, offset) {
-			return refusal.AtLimit(refusal.Precondition, "stream '%s' has the maximum of %d stored offsets", s.Queue.Name, queue.MaxStoredOffsets)
+			return refusal.AtLimit(refusal.Precondition, "stream '%s' has the maximum of %d stored offsets; remove unused ones with 'millrace offset delete'",
+				s.Queue.Name, queue.MaxStoredOffsets)
 		}
 		return nil
 	})

@@ -6,62 +6,15 @@ import (
 	"slices"
 
 	"github.com/millrace-mq/millrace/internal/message"
-	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/state"
-	"github.com/millrace-mq/millrace/wal"
 )
 
-// x-transaction-id is also a common tracing header. A virtual host can therefore ignore it, and release what it has held because of it.
+// x-transaction-id is also a common tracing header. A virtual host therefore ignores it unless it is turned on, and can release what it has
+// held because of it.
 
 // ignoresID reports whether a message's x-transaction-id is an ordinary header.
 func (vh *VHost) ignoresID(p *message.Message) bool {
 	return vh.broker.cfg.IgnoreTransactionHeaders || vh.IgnoresTransactionID() && p.HasOnlyID()
-}
-
-// keepOldHeaders makes the virtual hosts ignore x-transaction-id if the folder comes from a version without transactional messages. It must
-// log the first records of a start: any other record shows that a newer version has served the folder, even after a crash.
-func (b *Broker) keepOldHeaders() error {
-	if old, err := predatesTransactions(b.log); !old || err != nil {
-		return err
-	}
-	if slices.ContainsFunc(b.Hosts(), func(h *state.Host) bool { return h.Branches.InUse() }) { // a file with a damaged header looks old too
-		return nil
-	}
-	var changes []access.Change
-	for v := range b.Access().VHosts() {
-		v.Ignores.TransactionID = true
-		changes = append(changes, access.PutVHost{VHost: v})
-	}
-	return b.registry.ChangeAccess(changes...)
-}
-
-// predatesTransactions reports whether the last broker that started on a log had no transactional messages. The releases without them are
-// those that reused ids.
-func predatesTransactions(log *wal.Log) (bool, error) {
-	var lastOld segment.LSN
-	for _, f := range log.Segments() {
-		if f.ReusedIDs {
-			lastOld = f.Last
-		}
-	}
-	if lastOld == 0 {
-		return false, nil
-	}
-	cursor := log.Cursor(lastOld + 1)
-	defer cursor.Close()
-	served := false
-	for !served && cursor.Next() {
-		if err := cursor.Use(func(r segment.Record) error {
-			served = r.Kind() != segment.KindTopologySnapshot && r.Kind() != segment.KindHorizon && r.Kind() != segment.KindMembers
-			return nil
-		}); err != nil {
-			return false, err
-		}
-		lastOld++
-		served = served || cursor.LSN() != lastOld // compaction has removed newer records
-	}
-	return !served, cursor.Err()
 }
 
 // warnOfTracing logs that messages seem to be held because of a tracing header. It runs with the rounds of check-backs.

@@ -12,8 +12,8 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/rigs/coretest"
 )
 
-func ignoreHeaders(f *coretest.Fixture, headers access.IgnoredHeaders) error {
-	return f.Broker.ChangeAccess(access.PutVHost{VHost: access.VHost{Name: "/", Ignores: headers}})
+func ignoreHeaders(f *coretest.Fixture, headers access.HeaderUses) error {
+	return f.Broker.ChangeAccess(access.PutVHost{VHost: access.VHost{Name: "/", Headers: headers}})
 }
 
 func TestTracingHeaderIsLoggedAndItsMessagesAreReleased(t *testing.T) {
@@ -24,7 +24,7 @@ func TestTracingHeaderIsLoggedAndItsMessagesAreReleased(t *testing.T) {
 		order(c, "second", "")
 		coretest.Elapse(9 * time.Second)
 		coretest.Want(t, "warnings", strings.Count(log.String(), "ignore-header --release / x-transaction-id"), 1)
-		f.Succeeds(ignoreHeaders(f, access.IgnoredHeaders{TransactionID: true}))
+		f.Succeeds(ignoreHeaders(f, access.HeaderUses{TransactionID: access.HeaderOff}))
 		n, err := c.VHost().ReleaseUnchecked(coretest.AnOperator)
 		coretest.Want(t, "released", []any{n, err}, []any{2, nil})
 		f.Crash(coretest.LoseIndex)

@@ -74,7 +74,8 @@ func (s *Session) publishTransactional(p *message.Message, nested bool) (routed 
 	return routed, err
 }
 
-// checkQueueOf returns the queue for check-backs, if the user may write to it. It need not exist yet.
+// checkQueueOf returns the queue for check-backs, if the user may write to it. In a host that expects no transactions the queue must
+// exist: its declaration shows that the application means these headers as the broker does.
 func (t *transactional) checkQueueOf(name []byte) (string, error) {
 	if name == nil {
 		return "", nil
@@ -82,7 +83,14 @@ func (t *transactional) checkQueueOf(name []byte) (string, error) {
 	if t.checkQueue != string(name) {
 		t.checkQueue = router.CleanName(string(name))
 	}
-	return t.checkQueue, t.conn.MayUse(access.Write, access.Queue(t.checkQueue))
+	if err := t.conn.MayUse(access.Write, access.Queue(t.checkQueue)); err != nil {
+		return "", err
+	}
+	if vh := t.conn.vhost; !vh.ExpectsTransactions() && vh.QueueNamed(t.checkQueue) == nil {
+		return "", refusal.Errorf(refusal.Precondition, "the header '%s' names no queue of vhost '%s'; declare queue '%s' to send transactional messages",
+			message.HeaderTransactionCheck, vh.Name, t.checkQueue)
+	}
+	return t.checkQueue, nil
 }
 
 // publishDecision stages a message to the exchange of transactions.

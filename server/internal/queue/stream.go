@@ -95,7 +95,7 @@ type StreamState struct {
 	Unstored []string
 	// Whole says that Places and Stored replace all earlier ones. Otherwise an older snapshot would bring deleted names back.
 	Whole bool
-	// EvictsPlaces says that places are deleted because of MaxPlaces. It is not logged.
+	// EvictsPlaces says that places are deleted because of MaxRandomPlaces. It is not logged.
 	EvictsPlaces bool
 }
 

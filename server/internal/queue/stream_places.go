@@ -1,8 +1,10 @@
 package queue
 
 import (
+	"cmp"
 	"maps"
 	"slices"
+	"strings"
 )
 
 // ForgottenPlace is the offset that deletes a stored place.
@@ -14,9 +16,24 @@ const placesInterval = 1000
 // storeRequested in Stream.storeAt means that the journal writer is about to take the places.
 const storeRequested = -1
 
-// MaxPlaces bounds a stream's stored places, because many clients make a new tag for each subscription. The lowest offsets are dropped
-// first, but never those of subscribed consumers.
-const MaxPlaces = 1000
+// MaxPlaces bounds a stream's stored places. A new tag is refused beyond it, because a consumer whose place is forgotten skips messages.
+const MaxPlaces = 20_000
+
+// MaxRandomPlaces bounds the places of random tags, which some libraries make for each subscription. The lowest offsets are dropped first,
+// but never those of subscribed consumers. They are stored at all because a library may reuse its tag when it reconnects.
+const MaxRandomPlaces = 1000
+
+// isRandomTag recognizes the tags that pika and aio-pika make if the application gives none: ctag, the channel, a dot and 32 hex digits.
+func isRandomTag(tag string) bool {
+	channel, random, _ := strings.Cut(tag, ".")
+	return len(random) == 32 && strings.TrimRight(channel, "0123456789") == "ctag" && strings.TrimLeft(random, "0123456789abcdef") == ""
+}
+
+// HasRoomForTag reports whether the stream has a place for a tag, or may add one.
+func (s *Stream) HasRoomForTag(tag string) bool {
+	_, known := s.placeOf(tag)
+	return known || len(s.State().Places)+len(s.enrolled) < MaxPlaces
+}
 
 // Enrol gives a new consumer's tag a place at the end of the stream, unless the tag has one or the stream will refuse the consumer. It
 // reports whether the log lacks the tag's place; the journal then writes it next.
@@ -124,16 +141,16 @@ func (s *Stream) TakePlaces() *StreamState {
 	return &StreamState{End: s.tail, Places: places, Stored: s.loggingStored, Unstored: slices.Sorted(maps.Keys(s.loggingUnstored)), EvictsPlaces: evicts}
 }
 
-// dropPlaces adds a ForgottenPlace to changed for each place beyond MaxPlaces, and reports whether there was one.
+// dropPlaces adds a ForgottenPlace to changed for each place beyond MaxRandomPlaces, and reports whether there was one.
 func (s *Stream) dropPlaces(known, changed map[string]uint64) bool {
-	if len(known)+len(changed) <= MaxPlaces {
+	if len(s.enrolled) == 0 || len(known)+len(changed) <= MaxRandomPlaces {
 		return false
 	}
 	all := make(map[string]uint64, len(known)+len(changed))
 	maps.Copy(all, known)
 	maps.Copy(all, changed)
-	maps.DeleteFunc(all, func(_ string, at uint64) bool { return at == ForgottenPlace })
-	excess := max(0, len(all)-MaxPlaces)
+	maps.DeleteFunc(all, func(tag string, at uint64) bool { return at == ForgottenPlace || !isRandomTag(tag) })
+	excess := max(0, len(all)-MaxRandomPlaces)
 	for tag := range s.enrolled { // about to subscribe
 		delete(all, tag)
 	}
@@ -142,7 +159,8 @@ func (s *Stream) dropPlaces(known, changed map[string]uint64) bool {
 			delete(all, c.Tag)
 		}
 	}
-	tags := furthestBehind(all, excess)
+	tags := slices.SortedFunc(maps.Keys(all), func(a, b string) int { return cmp.Or(cmp.Compare(all[a], all[b]), cmp.Compare(a, b)) })
+	tags = tags[:min(excess, len(tags))]
 	for _, tag := range tags {
 		changed[tag] = ForgottenPlace
 	}

@@ -2,8 +2,6 @@ package queue
 
 import (
 	"cmp"
-	"maps"
-	"math"
 	"slices"
 	"strings"
 )
@@ -45,7 +43,7 @@ func (s *StreamState) Positions() []Position {
 	return all
 }
 
-// Operators and limits change positions through the methods below, with the state lock held. The next journal write logs the changes, in
+// Operators change positions through the methods below, with the state lock held. The next journal write logs the changes, in
 // order with those of consumers.
 
 // End returns the offset of the stream's next message.
@@ -68,7 +66,10 @@ func (s *Stream) PositionInUse(p Position) bool {
 func (s *Stream) SetPosition(p Position) bool {
 	s.q.agenda.scheduleJournal(s.q)
 	if !p.IsTag {
-		return !s.NeedsEviction(p.Name) && s.Store(p.Name, p.Offset)
+		return s.Store(p.Name, p.Offset)
+	}
+	if p.Offset != ForgottenPlace && !s.HasRoomForTag(p.Name) {
+		return false
 	}
 	s.moved = slices.DeleteFunc(s.moved, func(c *Consumer) bool { return c.Tag == p.Name })
 	if s.enrolled == nil {
@@ -90,35 +91,4 @@ func (s *Stream) DeletePosition(p Position) {
 	s.unstoring[p.Name] = true
 	delete(s.storing, p.Name)
 	s.q.agenda.scheduleJournal(s.q)
-}
-
-// NeedsEviction reports whether storing an offset under a name would exceed MaxStoredOffsets.
-func (s *Stream) NeedsEviction(name string) bool {
-	if len(s.State().Stored)-len(s.unstoring) < MaxStoredOffsets {
-		return false
-	}
-	_, known := s.Stored(name)
-	return !known
-}
-
-// EvictStored deletes the stored offsets that are furthest behind. It deletes several at once, so that few new names pay for the search.
-func (s *Stream) EvictStored() {
-	const spare = MaxStoredOffsets / 200
-	all := make(map[string]uint64, MaxStoredOffsets)
-	for name := range s.State().Stored {
-		if offset, ok := s.Stored(name); ok && strings.HasPrefix(name, CopyNotes) {
-			all[name] = math.MaxUint64
-		} else if ok {
-			all[name] = offset
-		}
-	}
-	for _, name := range furthestBehind(all, len(all)-MaxStoredOffsets+spare) {
-		s.DeletePosition(Position{Name: name})
-	}
-}
-
-// furthestBehind returns up to n names with the lowest offsets.
-func furthestBehind(offsets map[string]uint64, n int) []string {
-	names := slices.SortedFunc(maps.Keys(offsets), func(a, b string) int { return cmp.Or(cmp.Compare(offsets[a], offsets[b]), cmp.Compare(a, b)) })
-	return names[:min(max(n, 0), len(names))]
 }

@@ -15,7 +15,7 @@ type Sequence struct {
 	Record    segment.LSN // the bundle with that id
 }
 
-// MaxPublishers bounds the named publishers that a stream remembers. The leader enforces it with a logged change: see [Sequences.Keeping].
+// MaxPublishers bounds the named publishers that a stream remembers. The leader refuses a new name beyond it.
 const MaxPublishers = 200_000
 
 // Sequences holds the newest sequence of each named publisher. Immutable; the zero value is empty.

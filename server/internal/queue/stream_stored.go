@@ -5,7 +5,7 @@ import "maps"
 // Clients of the stream protocol store offsets under names of their choice. These are logged with the places, but the
 // broker resumes no consumer from them.
 
-// MaxStoredOffsets bounds the names of a stream's stored offsets: see [Stream.EvictStored].
+// MaxStoredOffsets bounds the names of a stream's stored offsets. A new name is refused beyond it.
 const MaxStoredOffsets = 20_000
 
 // storedWith returns the stored offsets after a change. It does not modify them.
@@ -30,7 +30,7 @@ func storedWith(stored map[string]uint64, c *StreamState) map[string]uint64 {
 // Store stores an offset. It returns false if the name is new and the stream has no room for it. A new name is logged at once.
 func (s *Stream) Store(name string, offset uint64) bool {
 	if _, known := s.Stored(name); !known {
-		if max(len(s.State().Stored), len(s.storing)) >= MaxStoredOffsets+MaxStoredOffsets/10 { // deletions may not be logged yet
+		if max(len(s.State().Stored), len(s.storing)) >= MaxStoredOffsets { // each connection may add one name that is not logged yet
 			return false
 		}
 		s.q.agenda.scheduleJournal(s.q)

@@ -6,24 +6,16 @@ import (
 )
 
 // Most limits refuse a request, which tells its client and the log. A few make room by forgetting something instead. No client hears of
-// that, so all of them report it here.
+// that, so all of them report it here. None may forget the offset of a named consumer, or the last id of a named publisher.
 
 // Eviction is a limit that makes the broker forget something, in an operator's words.
 type Eviction struct{ Text, Advice string }
 
 // The evictions.
 var (
-	EvictedPublishers = &Eviction{
-		"the stream has forgotten the named publishers that were silent for longest; their resent messages would be stored twice",
-		"give publishers names that last, spread them over more streams, or raise max-object-memory; a cluster must have finished its upgrade",
-	}
-	EvictedOffsets = &Eviction{
-		"the stream has too many stored offsets, and has deleted those that were furthest behind",
-		"give consumers names that last, and remove unused ones with 'millrace offset delete'",
-	}
 	EvictedTags = &Eviction{
-		"the stream has offsets for too many consumer tags, and has deleted the inactive ones that were furthest behind",
-		"give consumers tags that last, or an x-stream-offset; remove unused tags with 'millrace offset delete'",
+		"the stream has offsets for too many random consumer tags, and has deleted the inactive ones that were furthest behind",
+		"give consumers tags that last, or an x-stream-offset",
 	}
 	EvictedOutcomes = &Eviction{
 		"outcomes of transactions are forgotten before --transaction-outcome-time is over; a repeated decision then gets 'not found'",

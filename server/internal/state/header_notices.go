@@ -8,8 +8,8 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/rules/dedup"
 )
 
-// An application may use x-transaction-id, or x-producer and x-sequence, without knowing what they mean here. Its messages are then
-// confirmed and not delivered. This file finds the signs of that.
+// Where x-transaction-id, or x-producer and x-sequence, are turned on, another application may use them for its own purposes. Its messages are
+// then confirmed and not delivered. This file finds the signs of that.
 
 // TracingAfter is how long a message is held before its id is suspected of being a tracing header, in ms.
 const TracingAfter = 5000

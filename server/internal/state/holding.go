@@ -94,6 +94,9 @@ func (h *Host) applyDeclareHolding(c *Change, lsn segment.LSN) error {
 	h.addQueueLocked(q)
 	h.Topology.Holding[key] = q
 	h.Memory.charge(router.Footprint{}, holdingFootprint(key))
+	if s := h.switchOf(key); s != nil {
+		s.inherited.Store(!c.optIn)
+	}
 	if key == clientStateKey {
 		h.ClientKeys.setQueue(q)
 	} else if key == keysKey {
@@ -114,7 +117,7 @@ func (h *Host) holdOnce(log Log, route *atomic.Pointer[Route], purpose queue.Hol
 	if route.Load() != nil || h.Topology.Deleted {
 		return nil
 	}
-	_, err := h.Commit(log, nil, &Change{Op: schema.DeclareHolding, holds: purpose})
+	_, err := h.Commit(log, nil, &Change{Op: schema.DeclareHolding, holds: purpose, optIn: h.of.HeadersAreOptIn()})
 	return err
 }
 

@@ -36,8 +36,9 @@ type Host struct {
 	of        *State
 	leader    Leader
 
-	traced, ignoresTransactionID, ignoresSequence atomic.Bool  // written under the same locks as State.Control
-	shard, shards                                 atomic.Int32 // likewise
+	traced                  atomic.Bool  // written under the same locks as State.Control
+	transactionID, sequence headerSwitch // likewise
+	shard, shards           atomic.Int32 // likewise
 
 	// Transfers is read-locked from taking messages for a move or for dead-lettering until the log has their copies. An undo that
 	// removes copies locks it, so that none moves on unseen. It comes before the topology lock.
@@ -165,9 +166,6 @@ func (h *Host) Traced() bool { return h.traced.Load() }
 
 // Shard returns the number of the shard that this group holds, and how many the virtual host has. That is 1 unless it is sharded.
 func (h *Host) Shard() (own, count int) { return int(h.shard.Load()), max(int(h.shards.Load()), 1) }
-
-// IgnoresTransactionID reports whether x-transaction-id alone is an ordinary header.
-func (h *Host) IgnoresTransactionID() bool { return h.ignoresTransactionID.Load() }
 
 // Count updates the exchange and queue counts and the event host. The caller must be allowed to read the topology.
 func (h *Host) Count() {

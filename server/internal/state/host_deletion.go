@@ -47,6 +47,7 @@ const maxHostDefinition = 64 << 20
 
 // Define fills in Topology. The caller must hold the topology lock.
 func (d *HostDeletion) Define(h *Host) {
+	d.VHost.Headers = h.Headers() // an undo declares new hidden queues, which inherit nothing
 	all := h.Inventory()
 	for _, p := range slices.Concat(all.Policies.List(false), all.Policies.List(true)) {
 		d.Topology = append(d.Topology, &Change{Op: schema.PutPolicy, Policy: p})

@@ -23,8 +23,8 @@ func (s *State) ApplyHost(c access.Change) {
 		h.shards.Store(int32(len(c.VHost.Shards)))
 		h.traced.Store(c.VHost.Tracing)
 		h.WasDeleted.Store(c.VHost.Undos > 0)
-		h.ignoresTransactionID.Store(c.VHost.Ignores.TransactionID)
-		h.ignoresSequence.Store(c.VHost.Ignores.Sequence)
+		h.transactionID.set.Store(uint32(c.VHost.Headers.TransactionID))
+		h.sequence.set.Store(uint32(c.VHost.Headers.Sequence))
 	case access.DeleteVHost:
 		i := slices.IndexFunc(s.Hosts(), func(h *Host) bool { return h.Name == c.Name })
 		if i < 0 {

@@ -55,7 +55,8 @@ func (v *View) Payloads(yield func(payload []byte)) {
 			}
 		}
 		for key, q := range h.holding {
-			put(&Change{Op: schema.DeclareHolding, VHost: h.ID, holds: key.Purpose, Queue: q.Declaration})
+			optIn := key == branchesKey && h.branchesOptIn || key == keysKey && h.keysOptIn
+			put(&Change{Op: schema.DeclareHolding, VHost: h.ID, holds: key.Purpose, optIn: optIn, Queue: q.Declaration})
 		}
 		for _, q := range h.router.Queues() {
 			untimed := h.staleRules || q.Untimed()

@@ -25,6 +25,7 @@ type Change struct {
 	Binding  router.Binding
 	Policy   policy.Policy
 	holds    queue.HoldingPurpose // the purpose of a holding queue, which has its exchange's name
+	optIn    bool                 // the holding queue's use turns on no header: see headerSwitch
 	// Only topology snapshots carry these four. horizon is the queue's delivery horizon, whose own record may be gone.
 	horizon segment.LSN
 	gaps    segment.Gaps
@@ -106,6 +107,9 @@ func (c *Change) AppendTo(dst []byte) []byte {
 		dst = c.appendID(dst)
 		dst = amqp.AppendTextField(dst, "keeps", c.holds.String())
 		dst = c.appendOperation(dst)
+		if c.optIn {
+			dst = amqp.AppendField(dst, "opt_in", true)
+		}
 	case schema.Bind, schema.Unbind:
 		dst = amqp.AppendTableField(dst, "arguments", c.Binding.Arguments)
 		if c.Op == schema.Unbind && !schema.IsMQTTQueue(c.Binding.Destination) { // devices unsubscribe all day
@@ -238,6 +242,7 @@ func DecodeChange(t amqp.Table) (Change, error) {
 		c.Op, c.Queue.ID, c.Stream = schema.NoteStream, segment.QueueID(f.Int("id")), readStream(f)
 	case schema.DeclareHolding:
 		c.Queue.Name, c.Queue.ID = f.Text("exchange"), segment.QueueID(f.OptionalInt("id"))
+		c.optIn = schema.Optional[bool](f, "opt_in")
 		purpose, ok := f.Text("keeps"), false
 		if c.holds, ok = queue.ParsePurpose(purpose); !ok && f.Err == nil {
 			return Change{}, fmt.Errorf("exchange %q keeps messages for %q; it was written by a newer millrace", c.Queue.Name, purpose)

@@ -71,6 +71,8 @@ type Config struct {
 	Follows bool
 	// Clustered makes every durable queue deliver only safe messages.
 	Clustered bool
+	// HeadersAreOptIn, if set, returns false while a cluster may have nodes of 0.2.0: see headerSwitch.
+	HeadersAreOptIn func() bool
 	// Interrupted, if set, returns an error once requests should stop waiting for a checkpoint.
 	Interrupted func() error
 

@@ -32,6 +32,8 @@ type hostView struct {
 	router   routerSnapshot
 	// staleRules is true if some queues may not have the rules of these policies yet. Their deadlines must then be computed again.
 	staleRules bool
+	// branchesOptIn and keysOptIn are the Change.optIn of those holding queues.
+	branchesOptIn, keysOptIn bool
 }
 
 // viewLocked takes a view. The append lock is held.
@@ -50,7 +52,8 @@ func (h *Host) viewLocked() hostView {
 	t := &h.Topology
 	return hostView{
 		ID: h.ID, policies: t.Policies, holding: maps.Clone(t.Holding), router: new(RouterOf(h).Snapshot()),
-		staleRules: h.rulesApplied.Load() != h.policyChanges,
+		staleRules:    h.rulesApplied.Load() != h.policyChanges,
+		branchesOptIn: !h.transactionID.inherited.Load(), keysOptIn: !h.sequence.inherited.Load(),
 	}
 }
 

@@ -192,7 +192,7 @@ func (b *Batch) beginClaims() *claims {
 func (b *Batch) identify(h *Host, p *message.Message, r *Route) error {
 	table, _ := p.Header.Headers()
 	var producer message.Producer
-	if p.Sequenced && !h.ignoresSequence.Load() {
+	if p.Sequenced && h.sequence.isOn() {
 		var err error
 		if producer, err = message.ProducerOf(table); err != nil {
 			return err

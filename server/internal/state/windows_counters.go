@@ -54,7 +54,7 @@ func (b *Batch) checkCountersLocked(h *Host, one []claim, now int64) {
 func (ws *Windows) CounterRestarts(now int64) (found []CounterRestart) {
 	ws.host.LockQueues()
 	defer ws.host.UnlockQuiet()
-	if ws.warnedAt == 0 || ws.host.ignoresSequence.Load() {
+	if ws.warnedAt == 0 || !ws.host.sequence.isOn() {
 		return nil
 	}
 	for _, w := range ws.byID {

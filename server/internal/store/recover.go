@@ -43,7 +43,9 @@ func (s *Store) recover() error {
 		return err
 	}
 	s.Recovery.Rebuilt = s.IndexFolder.wasSetAside() || s.Index.Mark() == 0 && s.Log.Last() > 0
-	s.Scrubber.findMissingOldest()
+	if err := s.checkMissingFiles(); err != nil {
+		return err
+	}
 	return s.Log.Start()
 }
 

@@ -3,7 +3,6 @@ package store
 import (
 	"cmp"
 	"errors"
-	"fmt"
 	"io/fs"
 	"maps"
 	"slices"
@@ -123,27 +122,6 @@ func (c *Scrubber) findMissing() {
 	c.store.Log.WriteBack()
 	for _, path := range c.store.Log.MissingFiles() {
 		c.report(path, errors.New("the file was removed"))
-	}
-}
-
-// findMissingOldest reports queued messages that are older than the log. Files that are missing there leave no gap for the log to notice.
-// Call it before anything can be retired.
-func (c *Scrubber) findMissingOldest() {
-	files, oldest := c.store.Log.Segments(), segment.LSN(0)
-	if len(files) == 0 || files[0].Base == 1 {
-		return
-	}
-	for _, h := range c.store.Hosts() {
-		for q := range h.QueuesInTurn {
-			for level := range q.Levels() {
-				if head, ok := level.Head(); ok && head < files[0].Base && q.Has(head) {
-					oldest = head
-				}
-			}
-		}
-	}
-	if oldest != 0 {
-		c.report(files[0].Path, fmt.Errorf("files before this one are missing: a queue needs record %d", oldest))
 	}
 }
 

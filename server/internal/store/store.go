@@ -158,7 +158,7 @@ func (s *Store) Open() (err error) {
 		if s.lock, err = lockFolder(s.cfg.Data); err != nil {
 			return err
 		}
-		steps = append(steps, s.IndexFolder.move, s.IndexFolder.discardDamaged, s.IndexFolder.open)
+		steps = append(steps, s.IndexFolder.move, s.IndexFolder.discardDamaged, s.IndexFolder.open, s.fillGaps)
 	}
 	for _, step := range append(steps, s.openLog, s.recover, s.Erasures.open) {
 		if err := step(); err != nil {

@@ -4,6 +4,7 @@ import "testing"
 
 func TestOpenTransactionsAreCounted(t *testing.T) {
 	f := newFixture(t)
+	f.do("PUT", "/api/vhosts/%2F", `{"ignore_transaction_id":false}`)
 	f.do("PUT", "/api/queues/%2F/q", "")
 	for _, id := range []string{"a", "a", "b"} {
 		f.do("POST", "/api/exchanges/%2F/amq.default/publish",

@@ -42,13 +42,13 @@ func (m *Monitor) limitFindings(queues []Queue, pass func(string) bool, machine 
 }
 
 func streamUsage(s *queue.StreamState) []broker.Usage {
-	const advice = "remove unused ones with 'millrace offset delete'; at the limit, those that are furthest behind are deleted"
+	const advice = "remove unused ones with 'millrace offset delete'; at the limit, new consumers are refused"
 	return []broker.Usage{
 		{What: "stored offsets", Used: int64(len(s.Stored)), Limit: queue.MaxStoredOffsets, Advice: advice},
 		{What: "offsets of consumer tags", Used: int64(len(s.Places)), Limit: queue.MaxPlaces, Advice: advice},
 		{
 			What: "named publishers", Used: int64(s.Sequences.Len()), Limit: queue.MaxPublishers,
-			Advice: "spread them over more streams, or run 'millrace offset forget-publishers'; at the limit, those that were silent for longest are forgotten",
+			Advice: "spread them over more streams, or run 'millrace offset forget-publishers'; at the limit, new publishers are refused",
 		},
 	}
 }

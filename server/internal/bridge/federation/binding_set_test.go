@@ -58,9 +58,9 @@ func TestEqualBindingsCountOnce(t *testing.T) {
 func TestQueueNamesAreRabbitMQsIfTheyFit(t *testing.T) {
 	up := place{"up", "/", "x", ""}
 	for local, want := range map[place]string{
-		{"down", "/", "x"}: "federation: x -> down",
-		{"down", "/", "y"}: "federation: x -> down:y",
-		{"down", "v", "x"}: "federation: x -> down:v:x",
+		{"down", "/", "x", ""}: "federation: x -> down",
+		{"down", "/", "y", ""}: "federation: x -> down:y",
+		{"down", "v", "x", ""}: "federation: x -> down:v:x",
 	} {
 		if got := queueName(local, up); got != want {
 			t.Errorf("%v: %q, want %q", local, got, want)

@@ -69,6 +69,9 @@ func TestAMQP10SubscriberGetsTheBareMessageUnchanged(t *testing.T) {
 func TestCommittedTransactionalMessageIsNotHeldAgain(t *testing.T) {
 	t.Parallel()
 	up, down := pair(t, nil)
+	for _, n := range []*node{up, down} {
+		n.put("vhosts/%2F", object{"ignore_transaction_id": false})
+	}
 	id := amqp.Table{"x-transaction-id": "t"}
 	up.SendConfirmed("x", "a.1", amqp.Publishing{Body: []byte("1"), Headers: id})
 	up.SendConfirmed("amq.transaction", "commit", amqp.Publishing{Headers: id})

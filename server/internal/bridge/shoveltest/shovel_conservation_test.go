@@ -71,6 +71,7 @@ func (s *site) awaitOwnQueues(n int) (names []string) {
 func TestShovelledMessageDoesNotWaitAgain(t *testing.T) {
 	t.Parallel()
 	near, far := newSite(t, server.Config{Transactions: server.Transactions{IgnoreHeaders: true}}), newSite(t, server.Config{})
+	far.API(t, "PUT", "vhosts/%2F", object{"ignore_transaction_id": false}, nil)
 	eachWay(func(q string, between func(_, _, _, _ string) object) {
 		near.fill(q)
 		far.fill(q)
@@ -97,6 +98,7 @@ func TestShovelMayDelayByItsOwnSettings(t *testing.T) {
 func TestMessageThatIsShovelledBackIsNoDuplicate(t *testing.T) {
 	t.Parallel()
 	home, away := newSite(t, server.Config{}), newSite(t, server.Config{})
+	home.API(t, "PUT", "vhosts/%2F", object{"ignore_sequence": false}, nil)
 	eachWay(func(q string, between func(_, _, _, _ string) object) {
 		for _, s := range []*site{home, away} {
 			s.Declare(q, brokertest.QueueSpec{Durable: true, Args: amqp.Table{"x-deduplicate-ids": "1d", "x-message-deduplication": true, "x-cache-size": 9}})

@@ -187,6 +187,9 @@ func (r *Registry) planHosts(changes []access.Change, groups int) (err error) {
 				return fmt.Errorf("virtual host %q: unsupported default queue type %q", v.Name, v.DefaultQueueType)
 			}
 			placed, exists := hosts[v.Name]
+			if v.Headers.AnyOn() && !r.cfg.State.HeadersAreOptIn() {
+				return fmt.Errorf("virtual host %q: a header can be turned on only after all nodes of the cluster are upgraded", v.Name)
+			}
 			if !exists {
 				if v.Shards == nil {
 					placed.Group, err = chooseGroup(v, hosts, groups)

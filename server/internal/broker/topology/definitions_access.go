@@ -54,7 +54,6 @@ func (a *accessPlan) hosts(d *definitions.Definitions, first access.VHost, group
 		present, ok := a.state.VHost(v.Name)
 		if !ok {
 			present.Group = access.AnyGroup
-			present.Ignores.TransactionID = v.FromRabbitMQ
 		}
 		switch { // only warnings, because an export must also fit a cluster with fewer groups
 		case v.Group == nil || *v.Group == present.Group:

@@ -40,18 +40,13 @@ func (t Tracking) Extend() error {
 	return t.log(&queue.StreamState{Extended: true})
 }
 
-// AdmitPublisher makes room for a publisher's name that the stream does not know. An application that makes a new name at each start must
-// neither be locked out nor use up its host's memory, so the tenth of the publishers that have been silent for longest are forgotten.
+// AdmitPublisher refuses a publisher's name that the stream does not know, if there is no room for it. Forgetting another publisher would
+// store its resent messages twice. An application that makes a new name at each start must leave its host a tenth of the memory.
 func (t Tracking) AdmitPublisher(reference string) error {
-	h, known := t.Caller.Host, t.logged().Sequences
-	if keep := known.Len() - known.Len()/10; keep >= state.FewPublishers {
-		used, limit := h.Memory.Objects.Usage()
-		if known.Len() >= queue.MaxPublishers || used >= limit-limit/10 {
-			if err := t.log(&queue.StreamState{Sequences: known.Keeping(keep)}); err != nil {
-				return err
-			}
-			h.Evictions.Note(state.EvictedPublishers, t.Stream.Name)
-		}
+	h, known := t.Caller.Host, t.logged().Sequences.Len()
+	if used, limit := h.Memory.Objects.Usage(); known >= queue.MaxPublishers || known >= state.FewPublishers && used >= limit-limit/10 {
+		return refusal.AtLimit(refusal.Precondition, "stream '%s' has %d named publishers, and no room for another; "+
+			"remove unused ones with 'millrace offset forget-publishers'", t.Stream.Name, known)
 	}
 	return h.Memory.CheckStoredOffset(t.Stream, reference)
 }

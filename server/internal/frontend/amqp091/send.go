@@ -26,6 +26,8 @@ func (c *conn) send(channel uint16, m amqp.Method) {
 func (c *conn) AppendHeartbeat(dst []byte) []byte { return amqp.AppendHeartbeat(dst) }
 
 // AppendDelivery implements [frontend.Encoder]: basic.deliver or basic.get-ok, then the header and body from the log.
+//
+// A content header cannot be split (WIRE-06), so one that exceeds the frame size is sent whole. A client then gets every header or fails.
 func (c *conn) AppendDelivery(out *frontend.Output, d *queue.Delivery, record segment.Record) error {
 	p, err := record.Publish()
 	if err != nil {
@@ -45,11 +47,11 @@ func (c *conn) AppendDelivery(out *frontend.Output, d *queue.Delivery, record se
 	}
 	buf = amqp.EndFrame(buf, start)
 	header := p.Header
-	if message.HasHidden(record.Flags()) || c.exceedsAnyFrame(header) {
+	if message.HasHidden(record.Flags()) {
 		header = c.visible(d, header, record.Flags())
 	}
 	if d.Annotations != nil && (d.Consumer == nil || !d.Consumer.Transfers) {
-		header = c.fit(message.WithAnnotations(header, d.Annotations.Encoded), segment.FlagAMQP1)
+		header = message.WithAnnotations(header, d.Annotations.Encoded)
 	}
 	if d.Returns > 0 {
 		header = c.withReturns(d, header, p.Due())
@@ -77,23 +79,7 @@ func (c *conn) visible(d *queue.Delivery, header []byte, flags segment.Flags) []
 	if d.Consumer != nil && d.Consumer.Transfers {
 		return message.ForBroker(header, flags)
 	}
-	return c.fit(message.Visible(header, flags), flags)
-}
-
-// fit shortens the content header of a message from another protocol to one frame, with room for the headers that a delivery adds.
-func (c *conn) fit(header []byte, flags segment.Flags) []byte {
-	const added = 128
-	if limit := amqp.MaxBody(c.frameMax) - added; len(header) > limit && (flags&(segment.FlagAMQP1|segment.FlagNative) != 0 || c.exceedsAnyFrame(header)) {
-		return message.Fit(header, limit)
-	}
-	return header
-}
-
-// exceedsAnyFrame reports whether a content header is too large to be from a publisher of AMQP 0-9-1, even as a dead letter. A message of
-// MQTT that was moved here has no other sign of its protocol.
-func (c *conn) exceedsAnyFrame(header []byte) bool {
-	const deaths = 1 << 10
-	return len(header) > int(c.cfg.FrameMax)+deaths
+	return message.Visible(header, flags)
 }
 
 // withReturns adds the delivery counts, or the offset in a stream, to a content header. A client that copies a scheduled
@@ -161,7 +147,7 @@ func (c *conn) Content(channel uint16, p *message.Message) []byte {
 
 // appendContent appends the content frames of a message that is not in the log.
 func (c *conn) appendContent(dst []byte, channel uint16, p *message.Message) []byte {
-	header := c.fit(p.VisibleHeader(), p.Flags)
+	header := p.VisibleHeader()
 	if len(p.Body) == 1 { // as every large body is
 		return amqp.AppendContent(dst, channel, header, p.Body[0], c.frameMax)
 	}

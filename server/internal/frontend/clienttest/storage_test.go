@@ -22,6 +22,7 @@ var overHeadroom = strings.Repeat("m", 1100<<10)
 func startLimited(t *testing.T) *servertest.Server {
 	t.Parallel()
 	s := servertest.Start(t, server.Config{})
+	s.API(t, "PUT", "vhosts/%2F", object{"ignore_transaction_id": false}, nil)
 	s.API(t, "PUT", "vhost-limits/%2F/max-stored-bytes", object{"value": 1000}, nil)
 	s.API(t, "PUT", "queues/%2F/q", object{"durable": true}, nil)
 	return s

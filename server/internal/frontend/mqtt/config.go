@@ -114,7 +114,7 @@ func (c Config) WithDefaults() Config {
 	c.Prefetch = cmp.Or(c.Prefetch, 100)
 	c.ReceiveMaximum = cmp.Or(c.ReceiveMaximum, 1024)
 	c.TopicAliases = cmp.Or(c.TopicAliases, 16)
-	c.MaxSessionExpiry = cmp.Or(c.MaxSessionExpiry, 24*60*60)
+	c.MaxSessionExpiry = cmp.Or(c.MaxSessionExpiry, NeverExpires)
 	c.MaxPacket = cmp.Or(c.MaxPacket, 16<<20)
 	c.MaxFirstPacket = cmp.Or(c.MaxFirstPacket, 64<<10)
 	c.LoginTimeout = cmp.Or(c.LoginTimeout, 10*time.Second)

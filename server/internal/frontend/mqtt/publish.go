@@ -82,7 +82,7 @@ func (c *conn) publishOnce(m *mqtt.Publish) error {
 		if c.bridge { // see topicfilter.BridgeProperty
 			fault.Code = mqtt.ImplementationError
 		}
-		if c.version == mqtt.V5 && m.QoS > 0 {
+		if m.QoS > 0 { // an ack would promise that the message is retained
 			return c.refusePublish(m, fault)
 		}
 		c.publishUnretained(m, fault)
@@ -115,9 +115,9 @@ func (c *conn) publishOnce(m *mqtt.Publish) error {
 		ack.Code = mqtt.NoMatchingSubscribers
 	}
 	if c.channel.Confirms.Refused() {
-		// A refused message is sent again, and the queues that took it would get it twice. QoS 2 forbids that. Before 5.0 a refusal
+		// A refused message is sent again, and the queues that took it get it twice; with QoS 2 of 5.0, none has. Before 5.0 a refusal
 		// also ends the connection, so one full queue would have the others flooded with copies. So would a bridge, which retries.
-		if m.QoS == 1 && c.version == mqtt.V5 && !c.bridge || !c.channel.Confirms.AcceptPartial() {
+		if c.hearsOfFullQueues() || !c.channel.Confirms.AcceptPartial() {
 			return c.refuseForFullQueue(ack)
 		}
 		c.drop("a queue is full; the other queues still get the message", m.Topic)
@@ -137,6 +137,9 @@ func (c *conn) publishOnce(m *mqtt.Publish) error {
 	c.out.await(answer{seq: c.channel.Confirms.Numbered(), ack: ack})
 	return nil
 }
+
+// hearsOfFullQueues reports whether the client is told of every queue that refuses its message.
+func (c *conn) hearsOfFullQueues() bool { return c.version == mqtt.V5 && !c.bridge }
 
 const queueFull = "a queue is full"
 
@@ -206,6 +209,7 @@ func (c *conn) stage(m *mqtt.Publish) (routed bool, err error) {
 		return false, err
 	}
 	c.channel.SkipsOffline = m.QoS == 0 && c.server.cfg.SkipOfflineQoS0
+	c.channel.AllOrNone = m.QoS == 2 && m.ID != 0 && c.hearsOfFullQueues() // a will has no id, and is never sent again
 	if routed, err = c.channel.Publish(p); err == nil && m.Retain && len(m.Payload) == 0 {
 		c.channel.Forget(kept) // after the message, which subscribers still receive
 	}

@@ -55,25 +55,27 @@ func TestManyNamedPublishersStoreNothingTwice(t *testing.T) {
 	})
 }
 
-func TestPublishersAreForgottenWithAWarningWhenMemoryIsShort(t *testing.T) {
+func TestNewPublishersAreRefusedWhenMemoryIsShort(t *testing.T) {
 	s := startStreams(t, nil)
 	empty := s.objectMemory()
-	s.API(t, "PUT", "vhost-limits/%2F/max-object-memory", map[string]int{"value": 300_000}, nil)
-	s.dial().PublishAsDevices(events, 0, 4000, 7)
-	equal(t, "the warning", s.hasLimitFinding("limit-evicted", "named publishers"), true)
-	last := func(device string) uint64 { return s.dial().Must(wire.QuerySequence, device, events).Uint64() }
+	s.dial().PublishAsDevices(events, 0, 2000, 7)
 	used := s.objectMemory()
+	s.API(t, "PUT", "vhost-limits/%2F/max-object-memory", map[string]int{"value": used + used/20}, nil)
+	last := func(device string) uint64 { return s.dial().Must(wire.QuerySequence, device, events).Uint64() }
 	s.inEveryLife(func() {
-		equal(t, "last ids", []uint64{last("device-0"), last("device-3000")}, []uint64{0, 7})
+		s.dial().WantCode(wire.PreconditionFailed, wire.DeclarePublisher, uint8(0), "new", events)
+		s.dial().Must(wire.DeclarePublisher, uint8(0), "device-0", events)
+		equal(t, "last ids", []uint64{last("device-0"), last("device-1999")}, []uint64{7, 7})
 		equal(t, "memory", s.objectMemory(), used)
 	})
 	s.deleteTracking("stream-sequences/%2F/events?keep=1")
-	s.inEveryLife(func() { equal(t, "last ids", []uint64{last("device-3998"), last("device-3999")}, []uint64{0, 7}) })
+	s.inEveryLife(func() { equal(t, "last ids", []uint64{last("device-1998"), last("device-1999")}, []uint64{0, 7}) })
+	s.dial().Must(wire.DeclarePublisher, uint8(0), "new", events)
 	equal(t, "forgotten", s.deleteTracking("stream-sequences/%2F/events?keep=0").Deleted, 1)
 	equal(t, "memory", s.objectMemory(), empty)
 }
 
-func TestNewConsumerCanStoreItsOffsetInAFullStream(t *testing.T) {
+func TestFullStreamRefusesANewOffsetAndKeepsTheOthers(t *testing.T) {
 	s := startStreams(t, nil)
 	pods := make([]*streamtest.Client, 200)
 	for i := range pods {
@@ -88,13 +90,13 @@ func TestNewConsumerCanStoreItsOffsetInAFullStream(t *testing.T) {
 	equal(t, "the early warning", s.hasLimitFinding("limit-near", "stored offsets"), true)
 	pods[0].Must(wire.QueryOffset, "pod-0", events)
 	pods[0].Check(pods[0].Send(wire.StoreOffset, "new", events, uint64(0)))
-	pods[0].Must(wire.StreamStats, events)
-	equal(t, "the warning", s.hasLimitFinding("limit-evicted", "stored offsets"), true)
+	if _, err := pods[0].Expect(wire.Close); err != nil {
+		t.Errorf("the client was not told: %v", err)
+	}
 	s.inEveryLife(func() {
 		c := s.dial()
-		c.Must(wire.QueryOffset, "new", events)
-		c.Must(wire.QueryOffset, "pod-100", events)
-		c.WantCode(wire.NoOffset, wire.QueryOffset, "pod-0", events)
+		c.WantCode(wire.NoOffset, wire.QueryOffset, "new", events)
+		c.Must(wire.QueryOffset, "pod-0", events)
 	})
 	s.deleteTracking(offsetsPath + "?prefix=pod-")
 	equal(t, "the early warning", s.hasLimitFinding("limit-near", "stored offsets"), false)
@@ -133,14 +135,20 @@ func TestOperatorSetsAndDeletesOffsetsOfBothProtocols(t *testing.T) {
 	s.inEveryLife(func() { equal(t, "offsets", s.listOffsets(), nil) })
 }
 
-func TestForgottenConsumerTagsAreReported(t *testing.T) {
+func TestOnlyRandomConsumerTagsAreForgotten(t *testing.T) {
 	s := startStreams(t, nil)
 	c := s.amqp()
-	for n := range queue.MaxPlaces + 1 {
-		c.NewConsumer(events, brokertest.ConsumerSpec{Tag: fmt.Sprint("pod-", n)})
-		c.Must(c.Cancel(fmt.Sprint("pod-", n), false))
+	for n := range queue.MaxRandomPlaces + 2 {
+		tag := fmt.Sprintf("ctag1.%032x", n)
+		if n == 0 {
+			tag = "billing"
+		}
+		c.NewConsumer(events, brokertest.ConsumerSpec{Tag: tag})
+		c.Must(c.Cancel(tag, false))
 	}
 	equal(t, "the warning", s.hasLimitFinding("limit-evicted", "consumer tags"), true)
+	offsets := s.listOffsets()
+	equal(t, "offsets", []any{len(offsets), offsets[0]}, []any{queue.MaxRandomPlaces + 1, "billing amqp 0"})
 }
 
 func TestNearlyReachedLimitsNeedAttention(t *testing.T) {

@@ -54,7 +54,7 @@ func (r *run) ratePerHost() float64 { return float64(r.rate) / float64(r.groups+
 
 // createHost creates the virtual host, checks its group, and lets the clients' user in.
 func (l *load) createHost(ctx context.Context, via *node) error {
-	if _, err := via.Request(ctx, http.MethodPut, "/api/vhosts/"+l.vhost, fmt.Sprintf(`{"group": %d}`, l.group)); err != nil {
+	if _, err := via.Request(ctx, http.MethodPut, "/api/vhosts/"+l.vhost, fmt.Sprintf(`{"group": %d, "ignore_transaction_id": false}`, l.group)); err != nil {
 		return err
 	}
 	body, err := via.Request(ctx, http.MethodGet, "/api/vhosts/"+l.vhost, "")

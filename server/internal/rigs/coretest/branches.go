@@ -115,7 +115,7 @@ func WithCheckBacks(t *testing.T, cfg broker.Config, test func(t *testing.T, f *
 	synctest.Test(t, func(t *testing.T) {
 		cfg.Checks, cfg.Alarms = cmp.Or(cfg.Checks, 3), alarm.Config{Every: time.Hour}
 		cfg.Replicate = func(committed func()) { go committed() } // the times are exact, so MILLRACE_LAG must not add to them
-		f := OpenWith(t, cfg)
+		f := OpenWith(t, cfg).UseHeaders()
 		c := f.Client()
 		c.Durable("orders")
 		c.Durable("checks")
@@ -127,4 +127,13 @@ func WithCheckBacks(t *testing.T, cfg broker.Config, test func(t *testing.T, f *
 func Elapse(d time.Duration) {
 	time.Sleep(d)
 	synctest.Wait()
+}
+
+// UseHeaders turns on x-transaction-id and x-sequence in the virtual host /.
+func (f *Fixture) UseHeaders() *Fixture {
+	f.Helper()
+	v, _ := f.Broker.Access().VHost("/")
+	v.Headers = access.HeaderUses{TransactionID: access.HeaderOn, Sequence: access.HeaderOn}
+	f.Succeeds(f.Broker.ChangeAccess(access.PutVHost{VHost: v}))
+	return f
 }

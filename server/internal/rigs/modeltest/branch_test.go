@@ -143,6 +143,9 @@ func publishHeld(r *run) {
 }
 
 func (r *run) sendHeld(h *model.Host, b *model.Branch, m model.Message, version string) {
+	if h.Ignores.TransactionID && r.oneIn(2) { // the header is off in a new host, and most runs should hold messages
+		r.setHeaders(h, model.IgnoredHeaders{Sequence: h.Ignores.Sequence})
+	}
 	take := b.Hold
 	if h.Ignores.TransactionID {
 		take = h.Publish
@@ -208,7 +211,11 @@ func (r *run) decideAsOperator(h *model.Host, b *model.Branch, action string) {
 
 func ignoreHeaders(r *run) {
 	h := r.host()
-	h.Ignores = model.IgnoredHeaders{TransactionID: !h.Ignores.TransactionID && r.oneIn(2), Sequence: r.oneIn(2)}
+	r.setHeaders(h, model.IgnoredHeaders{TransactionID: !h.Ignores.TransactionID && r.oneIn(2), Sequence: !h.Ignores.Sequence && r.oneIn(2)})
+}
+
+func (r *run) setHeaders(h *model.Host, ignored model.IgnoredHeaders) {
+	h.Ignores = ignored
 	r.plan("%s: ignore the headers %+v", h.Name, h.Ignores)
 	r.call("PUT", path("vhosts", h.Name), h.Ignores, nil)
 }

@@ -228,8 +228,11 @@ func gotDefinitions(r *run, f *facts) {
 		}
 		VHosts []struct {
 			Name        string
-			DefaultType string `json:"default_queue_type"`
-			Metadata    model.IgnoredHeaders
+			DefaultType string   `json:"default_queue_type"`
+			Metadata    struct { // a missing flag is true
+				TransactionID any `json:"ignore_transaction_id"`
+				Sequence      any `json:"ignore_sequence"`
+			}
 		}
 		Permissions []struct {
 			VHost, User string
@@ -265,7 +268,7 @@ func gotDefinitions(r *run, f *facts) {
 		f.add("user", u.Name, passwordOf(u.Hash), u.Tags)
 	}
 	for _, h := range all.VHosts {
-		f.add("vhost", h.Name, h.DefaultType, h.Metadata)
+		f.add("vhost", h.Name, h.DefaultType, model.IgnoredHeaders{TransactionID: h.Metadata.TransactionID != false, Sequence: h.Metadata.Sequence != false})
 	}
 	for _, p := range all.Permissions {
 		f.add("permission", p.VHost, p.User, p.Permission)

@@ -72,7 +72,9 @@ func combinations(seed uint64) (all [][]feature) {
 
 func playPairs(r *run) {
 	r.client.Transport = &http.Transport{DisableCompression: true, MaxIdleConnsPerHost: 32}
-	r.call("PUT", path("vhosts", farHost), object{}, nil)
+	for _, host := range []string{nearHost, farHost} {
+		r.call("PUT", path("vhosts", host), model.IgnoredHeaders{}, nil)
+	}
 	r.putPermission(farHost, model.Admin, allRights)
 	proxy := brokertest.StartProxy(r.test, r.entry().amqp)
 	var apps []*app

@@ -52,7 +52,7 @@ const (
 
 // tenantDefinitions declares a tenant. The objects named mine are for the user who plays the rows.
 const tenantDefinitions = `{
-	"vhosts": [{"name": "{vhost}", "description": "secret-name"}],
+	"vhosts": [{"name": "{vhost}", "description": "secret-name", "ignore_transaction_id": false}],
 	"users": [
 		{"name": "{owner}", "password_hash": "{hash}", "tags": ["policymaker"]},
 		{"name": "{user}", "password_hash": "{hash}", "tags": [], "limits": {"max-channels": 100}},

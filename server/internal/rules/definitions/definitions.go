@@ -69,10 +69,8 @@ type VHost struct {
 	Tags               []string
 	DefaultQueueType   *string
 	Tracing, Protected *bool
-	// IgnoreTransactionID and IgnoreSequence are the fields of [access.IgnoredHeaders].
+	// IgnoreTransactionID and IgnoreSequence set the fields of [access.HeaderUses].
 	IgnoreTransactionID, IgnoreSequence *bool
-	// FromRabbitMQ says that RabbitMQ exported the host, so its clients know no transactional messages.
-	FromRabbitMQ bool
 	// Group is the raft group for a new host. It is ignored if the cluster has no such group.
 	Group *int
 	// Shards is the number of shards for a new host, or 0.
@@ -91,9 +89,16 @@ func (v *VHost) ApplyTo(present access.VHost) access.VHost {
 	applySetting(&present.DefaultQueueType, v.DefaultQueueType, v.OnlyUnset)
 	applySetting(&present.Tracing, v.Tracing, v.OnlyUnset)
 	applySetting(&present.Protected, v.Protected, v.OnlyUnset)
-	applySetting(&present.Ignores.TransactionID, v.IgnoreTransactionID, v.OnlyUnset)
-	applySetting(&present.Ignores.Sequence, v.IgnoreSequence, v.OnlyUnset)
+	applyHeader(&present.Headers.TransactionID, v.IgnoreTransactionID, v.OnlyUnset)
+	applyHeader(&present.Headers.Sequence, v.IgnoreSequence, v.OnlyUnset)
 	return present
+}
+
+// applyHeader with onlyUnset can only turn a header on, because the host's applications may rely on it.
+func applyHeader(present *access.HeaderUse, ignored *bool, onlyUnset bool) {
+	if ignored != nil && (!onlyUnset || !*ignored) {
+		*present = access.UseUnless(*ignored)
+	}
 }
 
 func applySetting[T comparable](present, defined *T, onlyUnset bool) {
@@ -106,7 +111,7 @@ func applySetting[T comparable](present, defined *T, onlyUnset bool) {
 // Changes reports whether ApplyTo would change an existing host.
 func (v *VHost) Changes(present access.VHost) bool {
 	next := v.ApplyTo(present)
-	return next.Description != present.Description || !slices.Equal(next.Tags, present.Tags) || next.Ignores != present.Ignores ||
+	return next.Description != present.Description || !slices.Equal(next.Tags, present.Tags) || next.Headers != present.Headers ||
 		next.DefaultQueueType != present.DefaultQueueType || next.Tracing != present.Tracing || next.Protected != present.Protected
 }
 
@@ -193,14 +198,9 @@ func ParseInto(vhost, file string, data []byte) (*Definitions, error) {
 		return nil, &d.faults
 	}
 	r := top.record()
-	r.markKnown("product_version", "rabbitmq_definition_format", "original_cluster_name", "explanation")
+	r.markKnown("rabbit_version", "rabbitmq_version", "product_version", "rabbitmq_definition_format", "original_cluster_name", "explanation")
 	if product, ok := r.field("product_name"); ok {
-		d.exported, d.fromRabbitMQ = product.value.text == "Millrace", product.value.text == "RabbitMQ"
-	}
-	for _, name := range []string{"rabbit_version", "rabbitmq_version"} { // not every export names its product
-		if _, ok := r.field(name); ok {
-			d.fromRabbitMQ = !d.exported
-		}
+		d.exported = product.value.text == "Millrace"
 	}
 	if original, ok := r.field("original_vhost_name"); ok && original.is(text) {
 		d.origin = original.value.text

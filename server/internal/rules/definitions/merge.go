@@ -65,8 +65,7 @@ func mergeUser(earlier, later User) User {
 }
 
 func mergeVHost(earlier, later VHost) VHost {
-	later.FromRabbitMQ = earlier.FromRabbitMQ // the first file creates the host
-	if later.OnlyUnset {                      // it only fills gaps
+	if later.OnlyUnset { // it only fills gaps
 		earlier, later = later, earlier
 	}
 	later.Description = cmp.Or(later.Description, earlier.Description)

@@ -12,7 +12,6 @@ type document struct {
 	data []byte
 	// into is the virtual host that replaces those in the file, and origin the one that a single-host export came from. Both may be empty.
 	into, origin string
-	fromRabbitMQ bool // RabbitMQ wrote it
 	exported     bool // Millrace wrote the file
 	faults       Faults
 	// notes list ignored fields that make no difference, skipped the definitions that the broker will not have.

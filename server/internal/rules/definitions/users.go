@@ -41,7 +41,6 @@ func (d *Definitions) readSingleVHost(r *record, name string) {
 
 // describe reads the settings of a virtual host. Those in its metadata take precedence.
 func (v *VHost) describe(r *record) {
-	v.FromRabbitMQ = r.document.fromRabbitMQ
 	v.readSettings(r)
 	if m, ok := r.field("metadata"); ok {
 		metadata := m.record()

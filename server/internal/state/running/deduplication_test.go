@@ -112,7 +112,7 @@ func TestWindowsOutlastTheirMessagesAndTheBroker(t *testing.T) {
 
 func TestEachQueueAndExchangeDecidesForItself(t *testing.T) {
 	t.Parallel()
-	f := coretest.Open(t)
+	f := coretest.Open(t).UseHeaders()
 	c := f.Client()
 	c.DurableExchange("all", "fanout")
 	c.Exchange(topology.ExchangeDeclaration{Name: "once", Type: "direct", Durable: true, Arguments: byQueued})
@@ -135,7 +135,7 @@ func TestEachQueueAndExchangeDecidesForItself(t *testing.T) {
 
 func TestBackfillDoesNotBringADuplicateBack(t *testing.T) {
 	t.Parallel()
-	f := coretest.Open(t)
+	f := coretest.Open(t).UseHeaders()
 	c := f.Client()
 	c.Deduplicating("q", byIDs)
 	c.DurableBound("amq.fanout", "other", "")
@@ -148,7 +148,7 @@ func TestBackfillDoesNotBringADuplicateBack(t *testing.T) {
 func TestRacingConnectionsStoreOneCopy(t *testing.T) {
 	t.Parallel()
 	const n = 300
-	f := coretest.Open(t)
+	f := coretest.Open(t).UseHeaders()
 	f.Client().Deduplicating("q", byIDs)
 	var racers sync.WaitGroup
 	for range 4 {
@@ -196,7 +196,7 @@ func TestPersistentMessageIsNoDuplicateOfATransientOne(t *testing.T) {
 
 func TestDeliveryModeDoesNotMatterInAQueueThatIsNotDurable(t *testing.T) {
 	t.Parallel()
-	f := coretest.Open(t)
+	f := coretest.Open(t).UseHeaders()
 	c := f.Client()
 	for name, arguments := range map[string]amqp.Table{"ids": byIDs, "cache": coretest.ByCache(9), "queued": byQueued} {
 		c.Queue(topology.QueueDeclaration{Name: name, Arguments: arguments})
@@ -210,7 +210,7 @@ func TestDeliveryModeDoesNotMatterInAQueueThatIsNotDurable(t *testing.T) {
 
 func TestDuplicateIsConfirmedOnceItsOriginalIsSafe(t *testing.T) {
 	t.Parallel()
-	f := coretest.Open(t)
+	f := coretest.Open(t).UseHeaders()
 	first, second := f.Client(), f.Client()
 	first.Deduplicating("q", byIDs)
 	sendKeys(first, "", "q", "a") // without confirms, so it causes no sync
@@ -226,7 +226,7 @@ func TestDuplicateIsConfirmedOnceItsOriginalIsSafe(t *testing.T) {
 func TestOnlyStoredMessagesEnterAWindow(t *testing.T) {
 	t.Parallel()
 	t.Run("nack", func(t *testing.T) {
-		f := coretest.Open(t)
+		f := coretest.Open(t).UseHeaders()
 		c := f.Client()
 		c.Exchange(topology.ExchangeDeclaration{Name: "x", Type: "fanout", Durable: true, Arguments: byQueued})
 		c.Deduplicating("small", amqp.Table{"x-deduplicate-ids": "1h", "x-max-length": int32(2), "x-overflow": "reject-publish"})
@@ -243,7 +243,7 @@ func TestOnlyStoredMessagesEnterAWindow(t *testing.T) {
 		coretest.Want(t, "the other queue", c.Empty("large"), "a b c")
 	})
 	t.Run("rollback", func(t *testing.T) {
-		f := coretest.Open(t)
+		f := coretest.Open(t).UseHeaders()
 		c, other := f.Client(), f.Client()
 		c.Deduplicating("q", amqp.Table{"x-deduplicate-ids": "1h", "x-max-length": int32(2), "x-overflow": "reject-publish"})
 		c.Durable("in")
@@ -290,7 +290,7 @@ func TestOnlyStoredMessagesEnterAWindow(t *testing.T) {
 
 func TestBrokerNeverDropsItsOwnCopies(t *testing.T) {
 	t.Parallel()
-	f := coretest.Open(t)
+	f := coretest.Open(t).UseHeaders()
 	c := f.Client()
 	c.Deduplicating("q", amqp.Table{"x-deduplicate-ids": "1h", "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "q"})
 	c.Durable("aside")
@@ -306,7 +306,7 @@ func TestBrokerNeverDropsItsOwnCopies(t *testing.T) {
 
 func TestDelayedMessagesAreCheckedOnceAtEachPlace(t *testing.T) {
 	t.Parallel()
-	f := coretest.Open(t)
+	f := coretest.Open(t).UseHeaders()
 	c := f.Client()
 	c.Exchange(topology.ExchangeDeclaration{
 		Name: "later", Type: "x-delayed-message", Durable: true, Arguments: amqp.Table{"x-delayed-type": "fanout", "x-message-deduplication": true},
@@ -365,7 +365,7 @@ func TestWindowsEnd(t *testing.T) {
 
 func TestFullWindowRefusesNewKeysOnly(t *testing.T) {
 	t.Parallel()
-	f := coretest.Open(t)
+	f := coretest.Open(t).UseHeaders()
 	c := f.Client()
 	c.Deduplicating("q", byIDs)
 	c.Durable("plain")
@@ -387,7 +387,7 @@ func TestFullWindowRefusesNewKeysOnly(t *testing.T) {
 
 func TestNonsenseForDeduplicationIsRefused(t *testing.T) {
 	t.Parallel()
-	f := coretest.Open(t)
+	f := coretest.Open(t).UseHeaders()
 	c := f.Client()
 	for _, bad := range []struct {
 		name   string

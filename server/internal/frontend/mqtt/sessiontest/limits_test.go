@@ -49,7 +49,8 @@ func TestRetainedMessagesAreReplacedAndClearedAtTheLimit(t *testing.T) {
 	c, old := client(t, s.address, mqtt.V5, "c"), client(t, s.address, mqtt.V311, "old")
 	c.retain(numbered("t/%03d", 500)...)
 	c.refuses(t, mqtt.Publish{Topic: []byte("t/new"), Payload: []byte("x"), QoS: 1, Retain: true}, "max-object-memory of vhost '/'")
-	old.retain("t/old")
+	old.Send(old.PublishPacket(mqtt.Publish{Topic: []byte("t/old"), Payload: []byte("x"), QoS: 1, ID: 1, Retain: true}))
+	old.ExpectClose()
 	if got := s.api("GET", "mqtt-retained?name=t/old", ""); got != "[]" {
 		t.Errorf("a client of 3.1.1 has passed the limit: %s", got)
 	}

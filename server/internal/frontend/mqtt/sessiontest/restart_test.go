@@ -57,7 +57,8 @@ func (s *timedSite) open(downtime time.Duration) {
 	})
 	s.check(err)
 	m, err := frontmqtt.New(frontmqtt.Config{
-		Anonymous: access.Credentials{Name: "guest", Password: "guest"}, Clustered: s.grace != 0, WillGrace: s.grace,
+		MaxSessionExpiry: 24 * 60 * 60,
+		Anonymous:        access.Credentials{Name: "guest", Password: "guest"}, Clustered: s.grace != 0, WillGrace: s.grace,
 	}, b)
 	s.check(err)
 	l, err := net.Listen("tcp", "127.0.0.1:0")

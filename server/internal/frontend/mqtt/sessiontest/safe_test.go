@@ -211,21 +211,31 @@ func TestMessageAndPacketIDAreOneBatch(t *testing.T) {
 var refusesAll = amqp.Table{"x-max-length": int32(0), "x-overflow": "reject-publish"}
 
 func TestPartialRefusalKeepsThePacketID(t *testing.T) {
-	for _, v := range []mqtt.Version{mqtt.V311, mqtt.V5} {
-		t.Run(v.String(), func(t *testing.T) {
-			g := startGated(t, broker.Config{})
-			g.queue("full", refusesAll, "a")
-			g.queue("q", nil, "a")
-			for i := range 3 {
-				p := g.connect(v, "device")
-				p.Send(numberedPublish(p, "a", 2, 1, i > 0))
-				if code := p.ExpectAck(mqtt.PUBREC, 1).Code; code != mqtt.Success {
-					t.Errorf("PUBREC says %v, which frees the identifier", code)
-				}
-			}
-			g.wantReady("q", 1)
-		})
+	g := startGated(t, broker.Config{})
+	g.queue("full", refusesAll, "a")
+	g.queue("q", nil, "a")
+	for i := range 3 {
+		p := g.connect(mqtt.V311, "device")
+		p.Send(numberedPublish(p, "a", 2, 1, i > 0))
+		p.ExpectAck(mqtt.PUBREC, 1)
 	}
+	g.wantReady("q", 1)
+}
+
+func TestNoQueueTakesAQoS2MessageOfMQTT5ThatOneRefuses(t *testing.T) {
+	g := startGated(t, broker.Config{})
+	g.queue("full", refusesAll, "a")
+	g.queue("q", nil, "a")
+	p := g.connect(mqtt.V5, "device")
+	for qos, ack := range map[uint8]mqtt.Type{1: mqtt.PUBACK, 2: mqtt.PUBREC} {
+		p.Send(numberedPublish(p, "a", qos, 1, false))
+		if code := p.ExpectAck(ack, 1).Code; code != mqtt.QuotaExceeded {
+			t.Errorf("%v says %v", ack, code)
+		}
+	}
+	p.Send(numberedPublish(p, "elsewhere", 1, 2, false))
+	p.ExpectAck(mqtt.PUBACK, 2)
+	g.wantReady("q", 1) // that of QoS 1
 }
 
 func TestPubackOfAPartialRefusalWaitsForSafe(t *testing.T) {

@@ -49,9 +49,16 @@ func wantBodies(t *testing.T, ch *amqp091.Channel, queue, want string) {
 	}
 }
 
+// startDeduplicating starts a server whose virtual host has turned x-sequence on.
+func startDeduplicating(t *testing.T) (_ *server.Server, address string) {
+	s := newSite(t, server.Config{})
+	s.api("PUT", "vhosts/%2F", `{"ignore_sequence":false}`)
+	return s.server, s.address
+}
+
 func TestQueuesDeduplicateByUserProperties(t *testing.T) {
 	t.Parallel()
-	s, address := start(t, server.Config{})
+	s, address := startDeduplicating(t)
 	ch := channel(t, s)
 	boundQueue(t, ch, "by header", "amq.topic", "orders.*", amqp091.Table{"x-message-deduplication": true, "x-cache-size": 10}, nil)
 	boundQueue(t, ch, "plain", "amq.topic", "orders.*", nil, nil)
@@ -93,7 +100,7 @@ func TestQueuesDeduplicateByUserProperties(t *testing.T) {
 
 func TestSubscriberGetsARepeatedSequenceNumberOnce(t *testing.T) {
 	t.Parallel()
-	_, address := start(t, server.Config{})
+	_, address := startDeduplicating(t)
 	subscriber, publisher := dial(t, address, mqtt.V311), dial(t, address, mqtt.V5)
 	subscriber.ConnectWith(hello(mqtt.V311, "subscriber", kept))
 	subscriber.subscribe("t:1")

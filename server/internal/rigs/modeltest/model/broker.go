@@ -117,7 +117,7 @@ func (b *Broker) PutHost(name string, defaultType Type) {
 			Queues:    map[string]*Queue{}, Policies: map[string]Policy{}, OperatorPolicies: map[string]Policy{}, Parameters: map[ParameterName]Parameter{},
 			Channels: map[Seq]*Channel{}, Sessions: map[string]*Session{}, Retained: map[string]*Message{}, Branches: map[Seq]*Branch{},
 			declared: map[string]Seq{}, tenants: map[string]Seq{}, unroutable: map[Seq]bool{}, stranded: map[Seq]*Loss{},
-			lastStranded: map[string]Seq{},
+			lastStranded: map[string]Seq{}, Ignores: IgnoredHeaders{true, true},
 		}
 	}
 	b.Hosts[name].DefaultType = defaultType

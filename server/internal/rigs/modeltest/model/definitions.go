@@ -18,7 +18,7 @@ func (h *Host) Import(from *Host) {
 		}
 	}
 	h.unspecifiedIf(!empty && len(from.Policies) > 0 && len(from.OperatorPolicies) > 0, "the order of imported policies matters")
-	h.Ignores = IgnoredHeaders{h.Ignores.TransactionID || from.Ignores.TransactionID, h.Ignores.Sequence || from.Ignores.Sequence}
+	h.Ignores = IgnoredHeaders{h.Ignores.TransactionID && from.Ignores.TransactionID, h.Ignores.Sequence && from.Ignores.Sequence}
 	h.importParameters(from)
 	merge(h.Policies, from.Policies)
 	merge(h.OperatorPolicies, from.OperatorPolicies)
