@@ -159,7 +159,7 @@ func TestBridgeDoublesNothingBetweenBrokers(t *testing.T) {
 func TestBridgeDoublesNothingWithPriorities(t *testing.T) {
 	t.Parallel()
 	b, faults := newFaultyBridge(t, "source"), max(faultsPerBridge(), 4)
-	b.to.Operate(t, "vhost", "use-header", "/", "x-sequence")
+	b.to.Put(t, "/api/vhosts/%2F", map[string]any{"ignore_sequence": false})
 	count, keys := faults*messagesPerFault, []string{"even", "odd"}
 	from, to := b.from.Connect(t, "/"), b.to.Connect(t, "/")
 	from.ConfirmMode()

@@ -116,7 +116,7 @@ func some[T any](value T) Optional[T] { return Optional[T]{Value: value, OK: tru
 const (
 	// NoLimit disables a limit.
 	NoLimit = -1
-	// DefaultDeliveryLimit is how often a quorum queue redelivers a message by default.
+	// DefaultDeliveryLimit is how often a quorum queue redelivers a message by default, before it dead-letters or parks it.
 	DefaultDeliveryLimit = 20
 	// maxNamePrefix is the maximum length of x-name-prefix in bytes (QUEUE-03).
 	maxNamePrefix = 64

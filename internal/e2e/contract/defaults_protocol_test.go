@@ -51,7 +51,8 @@ func protocolOwnHeaders(c *cell) {
 	c.WantReady("orders", 6)
 	ch := c.NewChannel()
 	ch.SendMessage("", "orders", amqp.Publishing{Headers: amqp.Table{"x-transaction-id": "trace", "x-transaction-check": "passed"}})
-	brokertest.WantError(c.t, brokertest.ErrorOf(brokertest.Await(c.t, "channel.close", ch.ChanClosed)), 406, "names no queue")
+	brokertest.WantError(c.t, brokertest.ErrorOf(brokertest.Await(c.t, "channel.close", ch.ChanClosed)), 406,
+		"PRECONDITION_FAILED - the header 'x-transaction-check' names no queue of vhost '"+c.vhost+"'; declare queue 'passed' to send transactional messages")
 
 	c.must(`PUT /api/vhosts/$vhost {"ignore_transaction_id":false,"ignore_sequence":false}`)
 	send()
@@ -81,7 +82,8 @@ func protocolCostlySelector(t *testing.T) {
 	c.Must(c.QueueBind("orders", "", "select", false, selector))
 	ch := c.NewChannel()
 	ch.SendMessage("select", "", large)
-	brokertest.WantError(t, brokertest.ErrorOf(brokertest.Await(t, "channel.close", ch.ChanClosed)), 406, "selector")
+	brokertest.WantError(t, brokertest.ErrorOf(brokertest.Await(t, "channel.close", ch.ChanClosed)), 406, "PRECONDITION_FAILED - invalid message: a selector of exchange 'select' needs more than 16777216 steps for it; "+
+		"move the tested fields to headers, or to the start of the body")
 
 	c.SendConfirmed("", "orders", large)
 	if got := c.NewConsumer("orders", brokertest.ConsumerSpec{Args: selector}).Next(); len(got.Body) != len(large.Body) {
@@ -105,7 +107,7 @@ func protocolMissingFile(t *testing.T, file int) {
 	}
 	aside := b.Dir + "/aside"
 	rename(path, aside)
-	brokertest.Run(t, brokertest.ServeArgs(b.Dir, flags...)...).WantRefusal(t, 1, "missing", "--repair")
+	brokertest.Run(t, brokertest.ServeArgs(b.Dir, append(flags, "--log-level", "error")...)...).WantRefusal(t, 1, "missing", "--repair")
 	rename(aside, path)
 	b = brokertest.Start(t, b.Dir, flags...)
 	b.Connect(t).WantReady("orders", messages)

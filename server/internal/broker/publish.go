@@ -114,6 +114,9 @@ func (s *Session) route(p *message.Message, f *findings) (route *state.Route, er
 	if route = f.known; route == nil {
 		route, err = s.findRoute(p, f)
 	}
+	if err == nil && p.Due != 0 {
+		err = checkDelay(route)
+	}
 	if err == nil && s.tx != nil {
 		err = s.tx.checkRoom(c.vhost, p, route)
 	}
@@ -121,6 +124,17 @@ func (s *Session) route(p *message.Message, f *findings) (route *state.Route, er
 		return nil, err
 	}
 	return route, s.batch().Identify(c.host, p, route)
+}
+
+// checkDelay refuses a scheduled message that is routed to a stream. Readers get a stream in the order of its offsets, so it cannot hold
+// one message back.
+func checkDelay(route *state.Route) error {
+	for _, q := range route.Queues {
+		if q.Stream {
+			return refusal.Errorf(refusal.Precondition, "stream '%s' cannot delay a message; publish it to a delayed exchange with x-delay", q.Name)
+		}
+	}
+	return nil
 }
 
 // findRoute asks the exchange, and then checks the properties and topics: PUB-02 reports a missing exchange first.

@@ -41,7 +41,7 @@
 //	grace.go          expiry and limits while a consumer waits for the broker
 //	wind_down.go      deliveries before a planned disconnect
 //	flagged.go        messages that were erased in flight (erase.go) or acked late (timeout.go)
-//	retime.go         deadlines after a change of TTL
+//	retime*.go        deadlines after a change of TTL
 //	journal.go        settlements that are not logged yet
 //	horizon*.go       the redelivered flag after a crash: Queue.Horizon
 //	restores.go       undo and backfill: Queue.Restores

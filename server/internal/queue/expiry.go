@@ -3,7 +3,15 @@ package queue
 import "github.com/millrace-mq/millrace/index"
 
 // deadline returns when a message expires (TTL-01), or 0 for never. The TTL of a scheduled message counts from its due time.
-func (r *Rules) deadline(m *Message, stream bool) int64 {
+func (q *Queue) deadline(m *Message) int64 {
+	if q.stream != nil { // STR-09
+		return 0
+	}
+	return q.rules.deadline(m, q)
+}
+
+// deadline is [Queue.deadline] under these rules. q has the earlier TTLs; it is nil if the queue is yet to be declared.
+func (r *Rules) deadline(m *Message, q *Queue) int64 {
 	switch r.Holds {
 	case ForLater:
 		return max(m.Time+m.Delay+1, 1) // Time was truncated to ms; round up so that it is never early
@@ -11,10 +19,12 @@ func (r *Rules) deadline(m *Message, stream bool) int64 {
 		return 0
 	}
 	wait := m.Expiration
-	if ttl := r.TTL; ttl >= 0 && (wait < 0 || ttl < wait) {
-		wait = ttl
+	if r.TTL >= 0 {
+		if ttl := q.EarlierTTLs().of(m.LSN, r.TTL); outlasts(wait, ttl) {
+			wait = ttl
+		}
 	}
-	if wait < 0 || stream { // STR-09
+	if wait < 0 {
 		return 0
 	}
 	return max(max(m.Time, m.Due)+wait, 1)

@@ -49,18 +49,21 @@ func (u *unsettled) fails(o Outcome) bool {
 // mayFail reports whether delivery limits and retries apply to the delivery.
 func (u *unsettled) mayFail() bool { return u.consumer == nil || !u.consumer.NeverFails }
 
-// classify turns Closed, Abandoned and timedOut into Failed or Untouched, and notes the consumer's progress. It must see the deliveries of a
-// consumer that stops in order, the oldest first.
+// classify turns Closed, Abandoned and timedOut into Failed, Returned or Untouched, and notes the consumer's progress. It must see the
+// deliveries of a consumer that stops in order, the oldest first.
 func (s *Session) classify(u *unsettled, o Outcome) Outcome {
 	switch c := u.consumer; {
 	case o == Closed || o == Abandoned || o == timedOut:
 		if o != Closed && !u.returned {
 			u.queue.doubts.extendTo(u.entry.lsn)
 		}
-		if s.wasWorkingOn(u, o) {
-			return Failed
+		switch {
+		case !s.wasWorkingOn(u, o):
+			return Untouched
+		case o == timedOut: // as in RabbitMQ 4.3, a slow consumer says nothing about its message
+			return Returned
 		}
-		return Untouched
+		return Failed
 	case c == nil:
 	case o == Acked || o == Rejected:
 		c.progress.stoppedAt, c.progress.prefetchedTo, c.progress.finished = 0, 0, true

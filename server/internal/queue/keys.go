@@ -10,7 +10,7 @@ import (
 )
 
 // Groups and last values both use one header's value, whose hash is in the index. The queue scans all its messages in log order, and builds
-// its maps in memory: see keys_groups.go and dropReplaced. They are not stored, and rescan may discard them at any time.
+// its maps in memory: see keys_groups.go and keys_last_values.go. They are not stored, and rescan may discard them at any time.
 //
 // Messages get their keys when they arrive. If the scan meets one without, because a policy has changed or the message was restored, it
 // stops until the broker has read the key from the log: see [Agenda.TakeKeyRequest].
@@ -36,6 +36,8 @@ type keys struct {
 
 	groups *groups             // nil in a queue with last values
 	newest map[Key]segment.LSN // nil in a queue with groups
+	// supersedes has, for a message, the previous value of its key if a consumer held that when the message arrived.
+	supersedes map[segment.LSN]segment.LSN
 }
 
 // started reports whether a scan has found anything. On a follower none ever has.
@@ -128,7 +130,7 @@ func (q *Queue) KeyMemory() int64 {
 	if q.keys == nil {
 		return 0
 	}
-	return perKey * int64(len(q.keys.newest))
+	return perKey * int64(len(q.keys.newest)+len(q.keys.supersedes))
 }
 
 // prepare brings the keys up to date for a dispatch, and reports whether the dispatch may continue.
@@ -166,22 +168,26 @@ func (k *keys) scan(from segment.LSN, in index.States) (*lane, index.Entry, inde
 	return l, e, state, key, nil
 }
 
-// ready is called for an entry that has become ready or due.
+// ready is called for an entry that has become ready.
 func (k *keys) ready(e entry) {
 	if k.groups != nil {
 		k.groups.ready(e)
-	} else if e.lsn < k.next {
-		k.keepNewest(e, k.of(e))
+	} else {
+		k.dropIfSuperseded(e)
 	}
 }
 
-// leave is called for an entry that is about to leave the queue, or has been parked.
+// leave is called for an entry that is about to leave the queue, or has been parked in a queue with groups.
 func (k *keys) leave(e entry) {
 	if key := k.of(e); key > NoKey && k.groups != nil {
 		k.groups.endKeeping(key, e.lsn)
 		k.groups.leave(key, e.lsn)
 	} else if k.newest[key] == e.lsn {
 		delete(k.newest, key)
+	}
+	if older, ok := k.supersedes[e.lsn]; ok {
+		delete(k.supersedes, e.lsn)
+		k.markSuperseded(older)
 	}
 }
 
@@ -234,53 +240,4 @@ func (r *KeyRequest) Answer(keys []Key) {
 	}
 	q.keys.requested = false
 	q.agenda.schedule(q)
-}
-
-// A queue with a last-value key keeps only the newest ready message of each key. keys.newest has that message for every key, or one that
-// has been delivered since. A scheduled message is as new as its due time.
-
-// dropReplaced drops the messages that newer ones have replaced. Nothing may be delivered after an error, which is that of scan.
-//
-// A message that waits for a sync replaces nothing yet, unless the queue needs the room. Otherwise a key that changes faster than the log
-// is synced would never be delivered.
-func (k *keys) dropReplaced() error {
-	for {
-		l, e, state, key, err := k.scan(k.next, index.StatesAll)
-		if l == nil {
-			return err
-		}
-		if k.q.rules.AfterSync && e.LSN > k.q.agenda.syncing.synced && !k.q.limits.exceeded() {
-			k.q.awaitSync(e.LSN)
-			return nil
-		}
-		if k.next = e.LSN + 1; state&readyStates != 0 {
-			k.keepNewest(l.entry(&e), key)
-		}
-	}
-}
-
-// keepNewest drops the older of a ready message and the one that was ready with its key before.
-func (k *keys) keepNewest(e entry, key Key) {
-	switch {
-	case key == 0: // the index has lost the key
-		k.q.rescan()
-		return
-	case key == NoKey:
-		return
-	case k.newest == nil:
-		k.newest = make(map[Key]segment.LSN)
-	}
-	var older entry
-	if lsn := k.newest[key]; lsn != 0 && lsn != e.lsn {
-		if l, other, state := k.q.lanes.lookup(lsn); state&readyStates != 0 {
-			older = l.entry(&other)
-			if this, _ := k.q.lanes.of(e.level).Entry(e.position); precedes(&this, &other) {
-				older, e = e, older
-			}
-		}
-	}
-	if k.newest[key] = e.lsn; older.lsn != 0 {
-		k.q.remove(older, segment.RemovedReplaced, nil)
-	}
-	k.peak = max(k.peak, len(k.newest))
 }

@@ -21,18 +21,7 @@ type Excess struct {
 // isLower reports whether a limit is stricter than another. Negative values are no limit.
 func isLower(limit, than int64) bool { return limit >= 0 && (than < 0 || limit < than) }
 
-// AgeLimit returns how long a queue or stream keeps a message, in ms, or -1.
-func (r *Rules) AgeLimit(stream bool) int64 {
-	switch {
-	case !stream:
-		return r.TTL
-	case r.MaxAge > 0:
-		return r.MaxAge
-	}
-	return -1
-}
-
-// ExcessUnder returns what a queue would lose under other rules. firstYounger is the first record of the log within their AgeLimit,
+// ExcessUnder returns what a queue would lose under other rules. firstYounger is the first record of the log within their MaxAge,
 // and now is in ms. The caller must hold the state lock.
 func (ls *Limits) ExcessUnder(next *Rules, firstYounger segment.LSN, now int64) Excess {
 	e := ls.localExcessUnder(next, firstYounger)
@@ -59,7 +48,7 @@ func (ls *Limits) ExcessUnder(next *Rules, firstYounger segment.LSN, now int64) 
 func (ls *Limits) localExcessUnder(next *Rules, firstYounger segment.LSN) (e Excess) {
 	q := ls.q
 	now := q.rules
-	ages := isLower(next.AgeLimit(q.Stream), now.AgeLimit(q.Stream))
+	ages := q.Stream && next.MaxAge > 0 && (now.MaxAge <= 0 || next.MaxAge < now.MaxAge) // a shorter TTL spares queued messages
 	shortens := next.limited() && (now.Rejects || !q.Stream && isLower(next.MaxLength, now.MaxLength) || isLower(next.MaxBytes, now.MaxBytes))
 	e.Limits = ages || shortens
 	e.Expires = next.Expires > 0 && (now.Expires == 0 || next.Expires < now.Expires) && q.Consumers() == 0

@@ -132,6 +132,8 @@ type Queue struct {
 	// Publishers and topology snapshots read these without the state lock.
 	deduplication atomic.Pointer[Deduplication] // points to rules.Deduplication
 	rejects       atomic.Bool                   // a copy of rules.Rejects
+	ttl           atomic.Int64                  // a copy of rules.TTL
+	earlierTTLs   atomic.Pointer[EarlierTTLs]
 	paused        atomic.Bool
 
 	seeking    SeekPhase
@@ -151,6 +153,7 @@ func New(d Declaration, entries *index.Queue, agenda *Agenda) *Queue {
 	q.lanes.base.Queue = entries
 	q.stats, q.waits, q.usage, q.limits = newStats(q), newWaits(q), Usage{q: q}, Limits{q: q}
 	q.horizon.init(q)
+	q.ttl.Store(NoRules.TTL)
 	if d.Stream {
 		q.stream = newStream(q, entries)
 	}
@@ -251,7 +254,7 @@ func (q *Queue) push(m *Message) (*lane, index.Position) {
 	}
 	l := q.lane(m)
 	item := index.Item{
-		LSN: m.LSN, Size: m.Size, Deadline: q.rules.deadline(m, q.stream != nil), Wait: q.waits.firstWait(l, m),
+		LSN: m.LSN, Size: m.Size, Deadline: q.deadline(m), Wait: q.waits.firstWait(l, m),
 		Transient: m.Transient && !q.keepsTransient(m.LSN), Redelivered: m.Redelivered,
 	}
 	if q.stream != nil && CountsOverhead(&q.Declaration, q.stream.State(), m.LSN) {
@@ -326,6 +329,8 @@ func (q *Queue) requeue(u *unsettled, o Outcome, by *ConsumerRef, logged *Settle
 	counts := q.rules.countsReturns(u) && o != Interrupted
 	if counts {
 		returns = lane.CountReturn(e.position, countReturn(failed))
+	} else if o == Returned || o == Failed {
+		returns = q.waits.countRepeat(u)
 	}
 	what := *logged
 	switch {
@@ -414,8 +419,9 @@ func (q *Queue) rescan() {
 func (q *Queue) SetRules(r Rules, now int64) {
 	before := q.rules
 	q.rules = q.agenda.shareRules(r)
+	q.ttl.Store(r.TTL)
 	if q.hasRules && r.TTL != before.TTL {
-		q.retime(r.TTL < 0 || before.TTL >= 0 && r.TTL > before.TTL)
+		q.retime(outlasts(r.TTL, before.TTL))
 	}
 	if r.KeyHeader != before.KeyHeader || r.Groups != before.Groups {
 		q.rescan()

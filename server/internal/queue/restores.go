@@ -102,7 +102,7 @@ func (q *Queue) byLane(messages *segment.RestoreList, do func(*lane, []index.Ent
 		l := q.lane(&m)
 		level := l.Level()
 		byLevel[level] = append(byLevel[level], index.Entry{
-			LSN: r.LSN, Size: r.Size, Deadline: q.rules.deadline(&m, q.stream != nil), Wait: q.waits.restoredWait(l, &m, latestDue),
+			LSN: r.LSN, Size: r.Size, Deadline: q.deadline(&m), Wait: q.waits.restoredWait(l, &m, latestDue),
 			Transient: r.Transient && !q.keepsTransient(r.LSN), Redelivered: r.Redelivered,
 		})
 		latestDue = max(latestDue, m.Due)

@@ -2,8 +2,9 @@ package queue
 
 import "github.com/millrace-mq/millrace/segment"
 
-// A changed TTL also applies to the messages already in the queue (POL-04). Their deadlines are recomputed from their arrival times, which
-// only the log has. The TTL updater reads those in batches, between [Retiming.Next] and [Retiming.Update].
+// A longer TTL also applies to the messages already in the queue, but a shorter one does not (POL-04): see retime_earlier.go. Deadlines are
+// recomputed from the arrival times, which only the log has. The TTL updater reads those in batches, between [Retiming.Next] and
+// [Retiming.Update].
 
 // Retiming is the part of a queue that updates its deadlines. Guarded by the state lock.
 type Retiming struct {
@@ -24,7 +25,7 @@ type Entered struct {
 	Time, Expiration, Due int64
 }
 
-// retime starts to recompute all deadlines. tooEarly is set if the old ones may be too early.
+// retime starts to recompute the deadlines. tooEarly is set if the old ones may be too early.
 func (q *Queue) retime(tooEarly bool) {
 	running := q.retiming.Load()
 	r := running
@@ -32,9 +33,13 @@ func (q *Queue) retime(tooEarly bool) {
 		r = &Retiming{q: q}
 	}
 	r.lanes, r.tooEarly = nil, r.tooEarly || tooEarly
+	var unchanged segment.LSN
+	if earlier := q.EarlierTTLs(); running == nil && !tooEarly && len(earlier) > 0 {
+		unchanged = earlier[len(earlier)-1].UpTo // later messages arrived between the policy's record and its rules
+	}
 	for l := range q.lanes.each {
-		if _, ok := l.Head(); ok {
-			r.lanes = append(r.lanes, retimedLane{lane: l, last: l.Last()})
+		if _, ok := l.Head(); ok && l.Last() > unchanged {
+			r.lanes = append(r.lanes, retimedLane{lane: l, done: unchanged, last: l.Last()})
 		}
 	}
 	if len(r.lanes) == 0 {
@@ -84,8 +89,8 @@ func (r *Retiming) Update(entered []Entered) {
 	lsns, deadlines := make([]segment.LSN, len(entered)), make([]int64, len(entered))
 	for i := range entered {
 		e := &entered[i]
-		m := Message{Time: q.restores.Renewal().start(e), Expiration: e.Expiration, Due: e.Due}
-		lsns[i], deadlines[i] = e.LSN, q.rules.deadline(&m, q.stream != nil)
+		m := Message{LSN: e.LSN, Time: q.restores.Renewal().start(e), Expiration: e.Expiration, Due: e.Due}
+		lsns[i], deadlines[i] = e.LSN, q.deadline(&m)
 	}
 	r.lanes[0].lane.Retime(lsns, deadlines)
 	q.agenda.schedule(q)

@@ -29,6 +29,10 @@ type Rules struct {
 	LettersOnDelete bool
 	// DeliveryLimit is how often a delivery may fail; negative is no limit (QQ-03).
 	DeliveryLimit int64
+	// DefaultLimit: nobody has chosen DeliveryLimit, so it drops no message. One whose dead letter no queue takes is parked.
+	DefaultLimit bool
+	// BacksOff: a message that keeps coming back waits before its next delivery. See backOff.
+	BacksOff bool
 	// MaxPriority is the highest priority that messages can have, 0 if they have none (PRIO-01).
 	MaxPriority uint8
 	// MinPriority is the priority that lower ones count as.
@@ -47,7 +51,7 @@ type Rules struct {
 	// AckTimeout is how long a delivery may be unsettled, in milliseconds; 0 is for ever (CONS-12).
 	AckTimeout int64
 	// RetryFailed and RetryReturned delay messages that are requeued with and without a failure (QQ-07). The delay in ms is RetryMin times the
-	// number of returns, capped by RetryMax unless that is 0. RetryMin is at most ten years.
+	// number of failures, but at least RetryMin and at most RetryMax. RetryMin is at most ten years.
 	RetryFailed, RetryReturned bool
 	RetryMin, RetryMax         int64
 	// RetryDelays are the waits of a message that is rejected again and again. After the last it dies, or without DeadLetters is parked.

@@ -76,11 +76,12 @@ func (r *Rules) DropRank(d *Declaration, restored *segment.Restored) uint8 {
 	return ^priority
 }
 
-// ExpiredBy returns a function that reports whether a restored message would have expired by now under these rules.
-func (r Rules) ExpiredBy(now int64) func(*segment.Restored) bool {
+// ExpiredBy returns a function that reports whether a restored message would have expired by now under these rules. q is nil
+// if the queue is yet to be declared.
+func (r Rules) ExpiredBy(now int64, q *Queue) func(*segment.Restored) bool {
 	return func(restored *segment.Restored) bool {
 		m := messageOf(restored)
-		deadline := r.deadline(&m, false)
+		deadline := r.deadline(&m, q)
 		return deadline != 0 && deadline <= now
 	}
 }

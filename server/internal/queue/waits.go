@@ -19,6 +19,8 @@ type Waits struct {
 	used bool     // a message has waited
 	ids  *idIndex // nil unless waiting messages were looked up by id
 
+	backingOff bool // the latest retry was one that nobody had asked for: see backOff
+
 	released map[segment.LSN]bool // not woken yet: see waits_early.go
 }
 
@@ -56,6 +58,7 @@ type Waiting struct {
 	Scheduled, Retrying, Parked int
 	BlockedGroups               int   // groups that a retry holds back
 	Bytes                       int64 // of the messages' bodies
+	BackingOff                  bool  // the retrying messages wait because they keep coming back, and not by a setting
 }
 
 // Total returns the number of messages that wait.
@@ -70,6 +73,7 @@ func (q *Queue) Waiting() (w Waiting) {
 	w.Retrying, _ = q.waits.count(index.StatesRetrying)
 	w.Parked, _ = q.waits.count(index.StateParked)
 	_, w.Bytes = q.waits.count(index.StatesWaiting)
+	w.BackingOff = q.waits.backingOff && w.Retrying > 0
 	if q.rules.Groups {
 		w.BlockedGroups, _ = q.waits.count(index.StateRetryInGroup)
 	}
@@ -118,7 +122,7 @@ func (q *Queue) allowsScheduling() bool { return q.stream == nil && q.rules.Hold
 
 // start begins the wait of an entry in flight. If the index cannot be read, the entry is ready as soon as it can.
 func (ws *Waits) start(e entry, w segment.Wait) {
-	if ws.q.dropIfErased(e) {
+	if ws.q.dropIfErased(e) || ws.q.keys.hasLastValues() && w.Kind() != segment.WaitScheduled && ws.q.keys.dropIfSuperseded(e) {
 		return
 	}
 	l := ws.q.lanes.of(e.level)
@@ -132,7 +136,7 @@ func (ws *Waits) start(e entry, w segment.Wait) {
 	ws.used = true
 	ws.q.stats.changing()
 	ws.q.agenda.schedule(ws.q) // sets the timer
-	if w.Kind() == segment.WaitParked && ws.q.keys != nil {
+	if w.Kind() == segment.WaitParked && ws.q.keys.grouped() != nil {
 		ws.q.keys.leave(e)
 	}
 }

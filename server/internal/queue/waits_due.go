@@ -147,7 +147,7 @@ func (ws *Waits) fallDue(l *lane, e entry, at int64) {
 		ws.q.setGrace(0, at)
 	}
 	if ws.q.keys.hasLastValues() {
-		ws.q.keys.ready(e)
+		ws.q.keys.fallDue(e)
 	}
 }
 

@@ -9,7 +9,7 @@ import (
 )
 
 // Two rules make a message wait before it is delivered again. Rules.RetryDelays is for messages that are rejected, and Rules.RetryMin for
-// those that are requeued (QQ-07).
+// those that are requeued (QQ-07). Without either, a message that keeps coming back still backs off.
 
 // Delays is a list of durations. It is a string so that Rules can be compared.
 type Delays string
@@ -48,28 +48,68 @@ func (ws *Waits) afterReturn(u *unsettled, returns uint32, failed bool) Settleme
 			return Settlement{Reason: segment.SettleWait, Mark: returns, Wait: ws.parkingWait(&current)}
 		}
 	}
-	var asked int64 // the delay that the consumer wants (A1-OUT-17)
-	if due := ws.q.annotated.dueAgain(u.entry.lsn); due != 0 {
-		asked = due - ws.q.agenda.now()
+	delay, backsOff := ws.retryDelay(u, Returns(returns), failed), false
+	if delay <= 0 {
+		delay, backsOff = ws.backOff(u, Returns(returns), failed), true
 	}
-	if asked <= 0 && (returns == 0 || r.RetryMin == 0 || !u.mayFail() || failed && !r.RetryFailed || !failed && !r.RetryReturned) {
+	if delay <= 0 {
 		return atOnce
 	}
 	current, ok := l.Entry(u.entry.position)
 	if !ok {
 		return atOnce
 	}
-	delay := r.RetryMin * Returns(returns).Acquisitions() // cannot overflow: see Rules
-	if r.RetryMax > 0 {
-		delay = min(delay, r.RetryMax)
+	wait := ws.retryAfter(delay, current.Wait.Attempts(), &current, l)
+	ws.backingOff = backsOff
+	return Settlement{Reason: segment.SettleWait, Mark: returns, Wait: wait}
+}
+
+// retryDelay returns the delay in ms that the consumer (A1-OUT-17) or the queue's settings ask for, or 0.
+func (ws *Waits) retryDelay(u *unsettled, returns Returns, failed bool) int64 {
+	if due := ws.q.annotated.dueAgain(u.entry.lsn); due != 0 && due > ws.q.agenda.now() {
+		return due - ws.q.agenda.now()
 	}
-	if asked > 0 {
-		delay = asked
+	r := ws.q.rules
+	if returns == 0 || !u.mayFail() || failed && !r.RetryFailed || !failed && !r.RetryReturned {
+		return 0
 	}
-	return Settlement{Reason: segment.SettleWait, Mark: returns, Wait: ws.retryAfter(delay, current.Wait.Attempts(), &current, l)}
+	return min(r.RetryMin*max(returns.Failures(), 1), r.RetryMax) // cannot overflow: see Rules
+}
+
+// A message may come back freeReturns times without a delay. Each further return adds backOffStep, up to maxBackOff. A consumer that holds
+// a message for pacedAfter does not spin. Times are in ms.
+const (
+	freeReturns = 20
+	backOffStep = 100
+	maxBackOff  = 5000
+	pacedAfter  = 1000
+)
+
+// backOff returns the delay in ms of a message that no delivery limit will stop, or 0. Without it, the message would spin between queue and
+// consumer, and hold back those behind it. A consumer that paces its requeues may rely on their order, so only its counted failures back off.
+func (ws *Waits) backOff(u *unsettled, returns Returns, failed bool) int64 {
+	r, n := ws.q.rules, returns.Acquisitions()
+	if n <= freeReturns || !r.BacksOff || !u.mayFail() || failed && r.DeliveryLimit >= 0 {
+		return 0
+	}
+	if ws.q.agenda.now()-u.since >= pacedAfter {
+		n = returns.Failures()
+	}
+	return min(max(n-freeReturns, 0)*backOffStep, maxBackOff)
+}
+
+// countRepeat counts the return of a delivery for backOff alone, and returns the new counts. A first return is not counted, so the usual
+// requeue costs the index and the log nothing.
+func (ws *Waits) countRepeat(u *unsettled) uint32 {
+	l := ws.q.lanes.of(u.entry.level)
+	if current, ok := l.Entry(u.entry.position); !ok || !current.Redelivered || !ws.q.rules.BacksOff || !u.mayFail() {
+		return 0
+	}
+	return l.CountReturn(u.entry.position, countOther)
 }
 
 func (ws *Waits) retryAfter(delay int64, attempts uint8, e *index.Entry, l *lane) segment.Wait {
+	ws.backingOff = false
 	kind := segment.WaitRetry
 	if ws.q.rules.Groups && ws.q.keys.of(l.entry(e)) > NoKey {
 		kind = segment.WaitRetryInGroup
@@ -112,7 +152,13 @@ func (r *Rules) parks() bool { return r.RetryDelays != "" && !r.DeadLetters }
 
 // protects reports whether a message must stay in the queue if it dies and no other queue takes it.
 func (ws *Waits) protects(e *index.Entry, cause Cause) bool {
-	return e.Wait.Released() || ws.q.rules.RetryDelays != "" && (e.Wait.Retried() || cause == CauseDeliveryLimit || ws.mayHaveFailed(e))
+	r := ws.q.rules
+	return e.Wait.Released() || r.protectsAll(cause) || r.RetryDelays != "" && (e.Wait.Retried() || ws.mayHaveFailed(e))
+}
+
+// protectsAll reports whether every message that dies of a cause is protected.
+func (r *Rules) protectsAll(cause Cause) bool {
+	return cause == CauseDeliveryLimit && (r.DefaultLimit || r.RetryDelays != "")
 }
 
 // mayHaveFailed reports whether a message may have been retried or parked before a restore, which keeps only its redelivered flag.
@@ -140,7 +186,7 @@ func (q *Queue) exceedsDeliveryLimit(e entry, returns uint32) bool {
 
 // park parks a dying entry if the queue protects it, and reports whether it did.
 func (ws *Waits) park(e entry, cause Cause, by *ConsumerRef) bool {
-	if ws.q.deleted || !ws.used && ws.q.rules.RetryDelays == "" {
+	if ws.q.deleted || !ws.used && ws.q.rules.RetryDelays == "" && !ws.q.rules.protectsAll(cause) {
 		return false
 	}
 	l := ws.q.lanes.of(e.level)

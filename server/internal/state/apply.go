@@ -61,7 +61,7 @@ func (h *Host) apply(c *Change, lsn segment.LSN, at int64) error {
 		h.dropHolding(exchanges)
 		return err
 	case schema.PutPolicy, schema.DeletePolicy:
-		return h.applyPolicy(c, at)
+		return h.applyPolicy(c, lsn, at)
 	default:
 		return fmt.Errorf("operation %q cannot be applied to a virtual host", c.Op)
 	}
@@ -90,6 +90,7 @@ func (h *Host) applyDeclareQueue(c *Change, lsn segment.LSN, at int64) error {
 	defer h.UnlockAndDispatch()
 	// The time only starts the queue's expiry timer, which restarts with the broker.
 	q.SetRules(*c.prepared.rules, at)
+	q.SetEarlierTTLs(c.earlierTTLs)
 	q.Pause(c.paused)
 	if c.untimed {
 		q.Retime()

@@ -12,7 +12,7 @@ import (
 // applyPolicy applies a policy change. A leader holds the append lock here and may have many queues, so package topology calls ApplyRules
 // afterwards, before it replies. So does a follower, after the batch. A recovery calls it at once: no client waits, and the next messages
 // need the new rules for their deadlines.
-func (h *Host) applyPolicy(c *Change, at int64) error {
+func (h *Host) applyPolicy(c *Change, lsn segment.LSN, at int64) error {
 	t := &h.Topology
 	c.Policy.VHost = h.Name
 	before := t.Policies.Footprint(c.Policy.Name, c.Policy.Operator)
@@ -25,6 +25,7 @@ func (h *Host) applyPolicy(c *Change, at int64) error {
 	}
 	h.Memory.charge(before, t.Policies.Footprint(c.Policy.Name, c.Policy.Operator))
 	h.policyChanges++
+	h.lastPolicy = max(h.lastPolicy, lsn)
 	if h.of.recovery() != nil {
 		h.ApplyRules(at, func() {})
 	}
@@ -104,7 +105,7 @@ func (h *Host) applyToQueues(queues []*queue.Queue, at int64) {
 	h.LockQueues()
 	for i, q := range queues {
 		if !q.Deleted() && q.Rules() != rules[i] {
-			q.SetRules(rules[i], at)
+			q.SetRulesAfter(h.lastPolicy, rules[i], at)
 			q.Stats().NotePolicy()
 			h.Windows.reviewLocked(q)
 			if rules[i].Groups {

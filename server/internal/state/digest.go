@@ -80,8 +80,9 @@ func (d *Digest) hashView(v *View) (err error) {
 		delete(t, "horizon")
 		delete(t, "horizon_gaps")
 		delete(t, "untimed")
-		delete(t, "whole") // older versions do not write it
-		delete(t, "marks") // a replay adds one wherever this node's files begin
+		delete(t, "earlier_ttls") // a node may apply several policies in one step
+		delete(t, "whole")        // older versions do not write it
+		delete(t, "marks")        // a replay adds one wherever this node's files begin
 		hash := sha256.Sum256(t.Raw())
 		sum := &topology
 		if op == schema.NoteStream || op == schema.NoteBundles || op == schema.NoteCold {

@@ -79,6 +79,7 @@ type Host struct {
 	hadHistoryTime atomic.Bool // a queue has had that rule since the start
 
 	policyChanges uint64        // counts applied policy records; guarded like Topology
+	lastPolicy    segment.LSN   // the record of the latest of policyChanges
 	rulesApplied  atomic.Uint64 // the value of policyChanges whose rules all queues have
 
 	Retimed atomic.Uint64 // counts queues that finished updating their deadlines; snapshots mark the unfinished ones

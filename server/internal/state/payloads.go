@@ -59,10 +59,13 @@ func (v *View) Payloads(yield func(payload []byte)) {
 			put(&Change{Op: schema.DeclareHolding, VHost: h.ID, holds: key.Purpose, optIn: optIn, Queue: q.Declaration})
 		}
 		for _, q := range h.router.Queues() {
-			untimed := h.staleRules || q.Untimed()
+			untimed, earlier := h.staleRules || q.Untimed(), q.EarlierTTLs()
+			if h.staleRules {
+				earlier = q.EarlierTTLsBefore(h.lastPolicy)
+			}
 			put(&Change{
 				Op: schema.DeclareQueue, VHost: h.ID, Queue: q.Declaration,
-				horizon: q.Horizon().Logged(), gaps: q.Horizon().LoggedGaps(), untimed: untimed, paused: q.Paused(),
+				horizon: q.Horizon().Logged(), gaps: q.Horizon().LoggedGaps(), untimed: untimed, earlierTTLs: earlier, paused: q.Paused(),
 			})
 			if at := q.Restores().Last(); at != 0 {
 				restore := &Restore{At: at, Predecessors: q.Restores().Predecessors(), Renewal: q.Restores().Renewal()}

@@ -26,11 +26,12 @@ type Change struct {
 	Policy   policy.Policy
 	holds    queue.HoldingPurpose // the purpose of a holding queue, which has its exchange's name
 	optIn    bool                 // the holding queue's use turns on no header: see headerSwitch
-	// Only topology snapshots carry these four. horizon is the queue's delivery horizon, whose own record may be gone.
+	// Only topology snapshots carry these five. horizon is the queue's delivery horizon, whose own record may be gone.
 	horizon segment.LSN
 	gaps    segment.Gaps
 	// untimed is set if the queue has deadlines from an earlier TTL: see package queue.
-	untimed bool
+	untimed     bool
+	earlierTTLs queue.EarlierTTLs
 	// paused is set if consumers get no deliveries.
 	paused bool
 	// Stream is the changed part of a stream's state, or all of it in a snapshot.
@@ -147,6 +148,9 @@ func (c *Change) appendQueue(dst []byte) []byte {
 		dst = amqp.AppendFlagField(dst, "counts_headers", true)
 	}
 	dst = amqp.AppendFlagField(dst, "durable", c.Queue.Durable)
+	if len(c.earlierTTLs) > 0 {
+		dst = amqp.AppendTextField(dst, "earlier_ttls", c.earlierTTLs.Encode())
+	}
 	dst = amqp.AppendFlagField(dst, "exclusive", c.Queue.Exclusive)
 	if c.horizon != 0 {
 		dst = amqp.AppendInt64Field(dst, "horizon", int64(c.horizon))
@@ -224,6 +228,10 @@ func DecodeChange(t amqp.Table) (Change, error) {
 		c.Op, c.horizon = schema.DeclareQueue, segment.LSN(f.OptionalInt("horizon"))
 		c.gaps = segment.Gaps(schema.Optional[string](f, "horizon_gaps"))
 		c.untimed, c.paused = schema.Optional[bool](f, "untimed"), schema.Optional[bool](f, "paused")
+		var ok bool
+		if c.earlierTTLs, ok = queue.DecodeEarlierTTLs(schema.Optional[string](f, "earlier_ttls")); !ok {
+			return Change{}, fmt.Errorf("topology record: queue %q has malformed earlier_ttls", c.Queue.Name)
+		}
 	case schema.DeleteQueue, schema.PauseQueue, schema.ResumeQueue, schema.PurgeQueue, schema.ReleaseWaiting, schema.CancelWaiting:
 		c.Queue.Name, c.Queue.ID = f.Text("name"), segment.QueueID(f.OptionalInt("id"))
 		c.Exchange.Name = schema.Optional[string](f, "exchange")

@@ -161,6 +161,9 @@ func rules(s *policy.Settings) queue.Rules {
 		r.LettersAtLeastOnce = s.DeadLetterStrategy.Value == policy.AtLeastOnce && r.Rejects
 	}
 	setRetries(&r, s)
+	if r.DefaultLimit = s.Type == policy.Quorum && !s.DeliveryLimit.OK; r.DefaultLimit && !r.DeadLetters && r.RetryDelays == "" {
+		r.DeliveryLimit = policy.NoLimit // the message has nowhere to go, so it backs off instead
+	}
 	if r.Groups, r.KeyHeader = s.MessageGroups.Value, s.LastValueKey.Value; r.Groups {
 		r.KeyHeader = cmp.Or(s.GroupHeader.Value, message.HeaderGroupID)
 	}
@@ -173,7 +176,9 @@ func setRetries(r *queue.Rules, s *policy.Settings) {
 	r.RetryFailed = retry == policy.RetryAll || retry == policy.RetryFailed
 	r.RetryReturned = retry == policy.RetryAll || retry == policy.RetryReturned
 	r.RetryMin = min(s.DelayedRetryMin.Value.Milliseconds(), maxRetry)
-	r.RetryMax = s.DelayedRetryMax.Value.Milliseconds()
+	r.RetryMax = cmp.Or(s.DelayedRetryMax.Value.Milliseconds(), r.RetryMin)
+	// A classic queue with a single active consumer promises an order, which a delay would break.
+	r.BacksOff = s.Type == policy.Quorum || !s.SingleActiveConsumer
 	r.CountsReturns = r.CountsReturns || retry != policy.RetryDisabled // the wait grows with the count
 	if s.RetryDelays.OK {
 		steps, _ := policy.ParseDelays(s.RetryDelays.Value) // checked when it was set

@@ -32,6 +32,7 @@ type hostView struct {
 	router   routerSnapshot
 	// staleRules is true if some queues may not have the rules of these policies yet. Their deadlines must then be computed again.
 	staleRules bool
+	lastPolicy segment.LSN
 	// branchesOptIn and keysOptIn are the Change.optIn of those holding queues.
 	branchesOptIn, keysOptIn bool
 }
@@ -52,7 +53,7 @@ func (h *Host) viewLocked() hostView {
 	t := &h.Topology
 	return hostView{
 		ID: h.ID, policies: t.Policies, holding: maps.Clone(t.Holding), router: new(RouterOf(h).Snapshot()),
-		staleRules:    h.rulesApplied.Load() != h.policyChanges,
+		staleRules: h.rulesApplied.Load() != h.policyChanges, lastPolicy: h.lastPolicy,
 		branchesOptIn: !h.transactionID.inherited.Load(), keysOptIn: !h.sequence.inherited.Load(),
 	}
 }

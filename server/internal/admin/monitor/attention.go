@@ -212,6 +212,12 @@ func (q *Queue) finding() (Finding, bool) {
 	in, out, known := q.Rates()
 	grows := known && (in-out)*60 >= minBacklog
 	switch {
+	case q.Waiting.BackingOff:
+		return Finding{
+			Kind: PoisonMessage, Urgent: q.Activity.Lately.Acked == 0,
+			Text:   units.Count(q.Waiting.Retrying, "message") + " requeued again and again; the queue keeps them, and slows their redelivery",
+			Advice: "inspect them with 'millrace queue waiting' and fix the consumer, or remove them with 'millrace queue cancel'",
+		}, true
 	case q.poisoned():
 		return Finding{
 			Kind: PoisonMessage, Urgent: true,

@@ -74,7 +74,7 @@ func (h History) Forecast(t Target, messages *state.Messages) (*Forecast, error)
 		return nil, err
 	}
 	room.messages, room.bytes = room.messages-displaced.Messages, room.bytes-displaced.Bytes
-	f, expired := &Forecast{Displaced: displaced.Messages}, t.Rules.ExpiredBy(t.Now)
+	f, expired := &Forecast{Displaced: displaced.Messages}, t.Rules.ExpiredBy(t.Now, t.Queue)
 	var m segment.Restored // escapes, so there is only one
 	for m = range values.preloading(t.byPrecedence(messages)) {
 		over, replaced := expired(&m), false

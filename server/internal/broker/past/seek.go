@@ -69,7 +69,7 @@ func (h History) Seek(q *queue.Queue, c *Cut, now int64) (*Sought, error) {
 	if gone.IsEmpty() {
 		return found, nil
 	}
-	expired, pinned := h.Host.QueueRules(q).ExpiredBy(now), pinnedIn(h.Host.History().Pins, had.lineage)
+	expired, pinned := h.Host.QueueRules(q).ExpiredBy(now, q), pinnedIn(h.Host.History().Pins, had.lineage)
 	err = h.messages(segment.LSN(gone.Minimum()), segment.LSN(gone.Maximum()), func(p *published) error {
 		c.dues.apply(p, had.lineage)
 		switch {

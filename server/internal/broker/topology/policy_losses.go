@@ -67,8 +67,8 @@ func (h *Host) policyLossesLocked(changes ...*state.Change) (losses []PolicyLoss
 			continue
 		}
 		l := PolicyLoss{Queue: q, Rules: all.RulesOf(h.Host, &q.Declaration)}
-		age := l.Rules.AgeLimit(q.Stream)
-		if _, known := firstYounger[age]; !known && age >= 0 { // this may read the log, so the state lock is free
+		age := l.Rules.MaxAge
+		if _, known := firstYounger[age]; !known && age > 0 { // this may read the log, so the state lock is free
 			firstYounger[age] = h.of.cfg.Log().Find(time.UnixMilli(now - age + 1))
 		}
 		h.LockQueues()

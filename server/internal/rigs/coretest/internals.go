@@ -118,6 +118,7 @@ func (f *Fixture) TopologyEntries() (entries []string) {
 			}
 			delete(t, "horizon")
 			delete(t, "untimed")
+			delete(t, "earlier_ttls")
 			delete(t, "end_after") // the end of a stream is logged with a delay
 			delete(t, "end_offset")
 			entries = append(entries, string(t.Raw()))
