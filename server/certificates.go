@@ -30,6 +30,7 @@ func (c Config) httpsTLS() TLSConfig {
 	own := c.HTTPS
 	own.CertificateFile, own.KeyFile = cmp.Or(own.CertificateFile, c.TLS.CertificateFile), cmp.Or(own.KeyFile, c.TLS.KeyFile)
 	own.AuthorityFile, own.MinVersion = cmp.Or(own.AuthorityFile, c.TLS.AuthorityFile), cmp.Or(own.MinVersion, c.TLS.MinVersion)
+	own.Ciphers, own.MaxChain = c.TLS.Ciphers, c.TLS.MaxChain
 	return own
 }
 

@@ -1,11 +1,13 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"log/slog"
+	"math"
 	"net"
 	"slices"
 	"time"
@@ -17,6 +19,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/frontend/amqp010"
 	"github.com/millrace-mq/millrace/server/internal/frontend/amqp091"
 	"github.com/millrace-mq/millrace/server/internal/frontend/amqpmux"
+	"github.com/millrace-mq/millrace/server/internal/rules/definitions"
 	"github.com/millrace-mq/millrace/wal"
 )
 
@@ -80,9 +83,13 @@ type Config struct {
 	// Mechanisms are the SASL mechanisms for AMQP clients; empty means PLAIN, AMQPLAIN, EXTERNAL and ANONYMOUS. Unless it is the only
 	// one, AMQPLAIN is not offered to AMQP 1.0 clients, nor ANONYMOUS to AMQP 0-9-1 clients.
 	Mechanisms []string
-	// First is the user created in a data folder that has none; empty fields default to those of guest (AUTH-06). Its virtual
-	// host is also that of AMQP 1.0 clients that name none.
+	// First is the user created in a data folder that has none; empty fields default to those of guest (AUTH-06), but any other user
+	// needs a password. Its virtual host is also that of AMQP 1.0 clients that name none.
 	First FirstStart
+	// VHostDefaults are the limits and operator policies of new virtual hosts.
+	VHostDefaults []VHostDefault
+	// ChannelMax limits the channels of an AMQP 0-9-1 or 0-10 connection. The default is 2047.
+	ChannelMax int
 	// LoopbackUsers may connect from this machine only. Nil means guest; an empty list restricts no user.
 	LoopbackUsers []string
 	// BridgeHosts are the hosts that shovels and federation links may connect to: names, patterns such as *.example.com, addresses and
@@ -118,7 +125,7 @@ type Config struct {
 	// Definitions names a file of users, permissions, policies and so on in RabbitMQ's JSON format, or a folder of such files. It is
 	// applied before clients are served. Empty means none.
 	Definitions string
-	// DefinitionsStrict rejects a definitions file if any part of it would be skipped.
+	// DefinitionsStrict also refuses the harmless parts of an export that would be skipped.
 	DefinitionsStrict bool
 	// DefinitionsSkipIfUnchanged applies the definitions only if they differ from the last ones applied.
 	DefinitionsSkipIfUnchanged bool
@@ -172,6 +179,13 @@ func (c Config) Validate() error {
 	if c.Heartbeat < 0 || c.Heartbeat > maxHeartbeat || c.Heartbeat%time.Second != 0 {
 		faults = append(faults, fmt.Errorf("heartbeat %v must be whole seconds, at most %v", c.Heartbeat, maxHeartbeat))
 	}
+	if c.ChannelMax < 0 || c.ChannelMax > math.MaxUint16 {
+		faults = append(faults, fmt.Errorf("maximum of %d channels per connection is not between 0 and %d", c.ChannelMax, math.MaxUint16))
+	}
+	if guest := access.DefaultFirstStart().User; cmp.Or(c.First.User, guest) != guest && c.First.Password == "" {
+		faults = append(faults, fmt.Errorf("the default user %q has no password; set MILLRACE_DEFAULT_PASS or default-pass", c.First.User))
+	}
+	faults = append(faults, definitions.HostDefaults(c.VHostDefaults).Validate())
 	_, gatewayErr := c.MQTT.SN.gateway()
 	faults = append(faults, c.validatePortLimits(), gatewayErr)
 	if c.CheckpointEvery < 0 {
@@ -247,7 +261,7 @@ func (c Config) validateAddresses() error {
 // amqp returns the settings of AMQP connections. Those of 0-10 log in like those of 1.0, and have the limits of 0-9-1.
 func (c Config) amqp() *amqpmux.Config {
 	cfg := amqp091.Config{
-		MaxMessageSize: uint64(c.MaxMessageSize), Heartbeat: c.Heartbeat, Version: c.Version, SASL: c.saslWithout(access.Anonymous),
+		ChannelMax: c.ChannelMax, MaxMessageSize: uint64(c.MaxMessageSize), Heartbeat: c.Heartbeat, Version: c.Version, SASL: c.saslWithout(access.Anonymous),
 	}.WithDefaults()
 	if c.NoHeartbeat {
 		cfg.Heartbeat = 0

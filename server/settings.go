@@ -41,7 +41,7 @@ func (c *Config) broker() broker.Config {
 		RetainTime: c.RetainTime, CheckpointEvery: c.CheckpointEvery, Repair: c.Repair, Logger: c.Logger, Logs: c.Cluster.Groups,
 		ConsumerTimeout: c.ConsumerTimeout, HeavyRate: c.HeavyRate, KeepUnroutable: c.KeepUnroutable, SyncGather: c.SyncGather,
 		EveryReturnFails: c.NackCounts, Alarms: alarm.Config{Memory: c.MemoryLimit, DiskFree: uint64(c.DiskFreeLimit)},
-		FirstStart: c.First.access(), NewClusterName: c.First.clusterName(), LoopbackUsers: c.loopbackUsers(), Limits: access.NodeLimits(c.Limits),
+		HostDefaults: c.VHostDefaults, FirstStart: c.First.access(), NewClusterName: c.First.clusterName(), LoopbackUsers: c.loopbackUsers(), Limits: access.NodeLimits(c.Limits),
 		LoginWait: c.LoginWait, Version: c.Version, DefaultQueueType: queueType, TopicQueues: c.mqtt().TopicQueues(),
 		IgnoreTransactionHeaders: t.IgnoreHeaders, CheckAfter: t.CheckAfter, Checks: t.Checks, OutcomeTime: t.OutcomeTime,
 		MaxBranches: t.MaxOpen, MaxBranchMessages: t.MaxMessages, MaxBranchBytes: t.MaxSize, Temporary: c.Temporary,

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
+	"strings"
 
 	"github.com/millrace-mq/millrace/internal/sys/certfile"
 )
@@ -31,6 +33,11 @@ type TLSConfig struct {
 	Verify        VerifyMode
 	// MinVersion is the oldest TLS version accepted: 1.2 (the default) or 1.3.
 	MinVersion string
+	// Ciphers is a comma-separated list of the cipher suites to accept, by their OpenSSL or IANA names. Those that Go lacks or deems insecure are left out.
+	// Empty means Go's defaults.
+	Ciphers string
+	// MaxChain limits the certificates from a client's own to the CA's, both included. Zero is no limit.
+	MaxChain int
 }
 
 // Validate reports all errors together. It does not read the files.
@@ -54,7 +61,42 @@ func (c TLSConfig) Validate() error {
 	if c.MinVersion != "" && c.MinVersion != "1.2" && c.MinVersion != "1.3" {
 		faults = append(faults, fmt.Errorf("tls: unknown minimum version %q; use 1.2 or 1.3", c.MinVersion))
 	}
-	return errors.Join(faults...)
+	_, err := c.cipherSuites()
+	return errors.Join(append(faults, err)...)
+}
+
+// plainCipher removes what differs between the OpenSSL and IANA names of a suite.
+var plainCipher = strings.NewReplacer("TLS_", "", "WITH", "", "CBC", "", "POLY1305_SHA256", "POLY1305", "_", "", "-", "", " ", "")
+
+// cipherSuites returns the listed suites of TLS 1.2. Go always offers all those of TLS 1.3, so the list must have all of them or none.
+func (c TLSConfig) cipherSuites() (ids []uint16, err error) {
+	var listed13, missing13 []string
+	for _, suite := range tls.CipherSuites() {
+		listed := slices.Contains(strings.Split(plainCipher.Replace(c.Ciphers), ","), plainCipher.Replace(suite.Name))
+		switch is13 := slices.Contains(suite.SupportedVersions, tls.VersionTLS13); {
+		case is13 && listed:
+			listed13 = append(listed13, suite.Name)
+		case is13:
+			missing13 = append(missing13, suite.Name)
+		case listed:
+			ids = append(ids, suite.ID)
+		}
+	}
+	switch {
+	case len(listed13) > 0 && len(missing13) > 0:
+		return nil, fmt.Errorf("tls: the cipher suites of TLS 1.3 cannot be turned off; add %s", strings.Join(missing13, " and "))
+	case c.Ciphers != "" && len(ids)+len(listed13) == 0:
+		return nil, errors.New("tls: none of the cipher suites is supported; add one such as ECDHE-RSA-AES256-GCM-SHA384")
+	}
+	return ids, nil
+}
+
+// checkChain refuses a client whose certificate needs too many intermediate ones.
+func (c TLSConfig) checkChain(s tls.ConnectionState) error {
+	if len(s.VerifiedChains) > 0 && !slices.ContainsFunc(s.VerifiedChains, func(chain []*x509.Certificate) bool { return len(chain) <= c.MaxChain }) {
+		return errors.New("tls: the client's certificate chain is longer than --tls-depth allows")
+	}
+	return nil
 }
 
 // Load reads the files. Errors are one line and name the file.
@@ -70,8 +112,12 @@ func (c TLSConfig) Load() (*tls.Config, error) {
 		Certificates: []tls.Certificate{certificate},
 		MinVersion:   tls.VersionTLS12, // older ones are broken, and no client needs them
 	}
-	if c.MinVersion == "1.3" {
+	config.CipherSuites, _ = c.cipherSuites() // already validated
+	if c.MinVersion == "1.3" || c.Ciphers != "" && len(config.CipherSuites) == 0 {
 		config.MinVersion = tls.VersionTLS13
+	}
+	if c.MaxChain > 0 {
+		config.VerifyConnection = c.checkChain
 	}
 	switch c.Verify {
 	case VerifyPeer:

@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"errors"
 	"io"
 	"os"
 	"path/filepath"
@@ -58,10 +59,36 @@ func configFiles(path string) (files, notes []string, err error) {
 	if _, missing := os.Stat(path); os.IsNotExist(missing) && len(additional) > 0 { // RabbitMQ's Docker image has only a conf.d
 		files = nil
 	}
-	if files = append(files, additional...); len(files) == 0 && cmp.Or(path, more) != "" {
-		notes = append(notes, "no configuration files found in "+cmp.Or(path, more))
+	if files = append(files, additional...); len(files) == 0 && cmp.Or(path, more) != "" && err == nil {
+		err = errors.New("no configuration files found in " + cmp.Or(path, more))
 	}
 	return files, notes, err
+}
+
+// checkErlangFiles refuses the files that RabbitMQ would read beside the configuration, unless they set nothing that matters.
+func checkErlangFiles(files []string) (err error) {
+	var folders []string
+	for _, name := range files {
+		if filepath.Base(name) == "rabbitmq.conf" {
+			folders = append(folders, filepath.Dir(name))
+		} else if filepath.Base(filepath.Dir(name)) == "conf.d" {
+			folders = append(folders, filepath.Dir(filepath.Dir(name)))
+		}
+	}
+	if image.Active() {
+		folders = append(folders, image.RabbitMQConfig)
+	}
+	names := []string{os.Getenv("RABBITMQ_ADVANCED_CONFIG_FILE")}
+	for _, folder := range slices.Compact(slices.Sorted(slices.Values(folders))) {
+		names = append(names, folder+"/advanced.config", folder+"/rabbitmq.config", folder+"/rabbitmq-env.conf")
+	}
+	for _, name := range names {
+		if isFile(name) {
+			text, fault := readConfig(name)
+			err = errors.Join(err, cmp.Or(fault, settings.CheckUnread(name, text)))
+		}
+	}
+	return err
 }
 
 // globFiles returns the regular files that match a pattern. Like a shell, it matches hidden files only by a leading dot. Unlike

@@ -53,7 +53,9 @@ func configure(commandLine *pflag.FlagSet, path string) (configuration, error) {
 	if err != nil {
 		return configuration{serveFlags: new(serveFlags)}, fmt.Errorf("configuration: %w", err)
 	}
-	given, fileNotes, fileErr := settings.FromFiles(files, known, thisMachine)
+	machine := thisMachine
+	machine.Clustered = commandLine.Changed("cluster-peers") || os.Getenv(settings.Variable("cluster-peers")) != ""
+	given, fileNotes, fileErr := settings.FromFiles(files, known, machine)
 	secrets, secretErr := settings.FromSecretFiles(thisMachine)
 	variables := settings.FromEnvironment(known, os.LookupEnv)
 	if slices.ContainsFunc(given, func(s settings.Setting) bool { return s.Flag == "listen" }) {
@@ -63,7 +65,8 @@ func configure(commandLine *pflag.FlagSet, path string) (configuration, error) {
 	given = slices.Concat(given, secrets, variables, settings.FromCommandLine(commandLine))
 	environ := os.Environ()
 	if image.Active() {
-		erlang, erlangNotes := settings.FromErlangArguments(new(serveFlags).newSet(), thisMachine)
+		erlang, erlangNotes, erlangErr := settings.FromErlangArguments(known, machine)
+		fileErr = errors.Join(fileErr, erlangErr)
 		var imageNotes []string
 		given, imageNotes = image.Root.Settings(append(erlang, given...), path != "")
 		notes, environ = slices.Concat(notes, erlangNotes, imageNotes), image.Environ()
@@ -71,10 +74,9 @@ func configure(commandLine *pflag.FlagSet, path string) (configuration, error) {
 	given, temporaryErr := withTemporary(given)
 	given, tlsNotes := withoutUnusedTLS(given)
 	c, faults, wrong := newConfiguration(given)
-	c.MQTT.Optional = c.MQTT.Optional || c.places["mqtt"] == image.Default
-	c.files, c.notes = files, slices.Concat(notes, fileNotes, tlsNotes, settings.MisspeltVariables(known, environ), c.doubts())
-	c.notes = append(c.notes, settings.EmptySecrets(c.flags, given, os.LookupEnv)...)
-	return c, errors.Join(fileErr, secretErr, temporaryErr, wrong, blame(given, faults))
+	variableNotes, variableErr := settings.CheckVariables(known, environ)
+	c.files, c.notes = files, slices.Concat(notes, fileNotes, tlsNotes, variableNotes, c.doubts())
+	return c, errors.Join(fileErr, checkErlangFiles(files), variableErr, secretErr, settings.CheckSecrets(c.flags, given, os.LookupEnv), temporaryErr, wrong, blame(given, faults))
 }
 
 // withoutUnusedTLS drops RabbitMQ's TLS options if no port uses TLS. RabbitMQ accepts that; with Millrace's own names it is an error.

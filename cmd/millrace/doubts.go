@@ -42,16 +42,18 @@ var plausibleValues = map[string]plausible{
 	"auth-ldap-timeout":   {least: "100ms", most: "10m", zeroIsDefault: true},
 	"auth-http-cache-ttl": {zeroIsDefault: true},
 	"tls-cert-san-index":  {},
+	"tls-depth":           {},
 
-	"max-connections":           {},
-	"http-max-connections":      {},
-	"https-max-connections":     {},
-	"mqtt-max-connections":      {},
-	"mqtt-ws-max-connections":   {},
-	"max-channels":              {},
-	"max-consumers-per-channel": {},
-	"max-queues":                {},
-	"max-exchanges":             {least: "7"}, // the built-in ones count
+	"max-connections":             {},
+	"http-max-connections":        {},
+	"https-max-connections":       {},
+	"mqtt-max-connections":        {},
+	"mqtt-ws-max-connections":     {},
+	"max-channels":                {},
+	"max-channels-per-connection": {},
+	"max-consumers-per-channel":   {},
+	"max-queues":                  {},
+	"max-exchanges":               {least: "7"}, // the built-in ones count
 
 	"transaction-check-after":  {least: "100ms"},
 	"transaction-checks":       {},

@@ -5,8 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"math/bits"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -25,6 +27,8 @@ type serveFlags struct {
 	amqp1               amqp1Flags
 	http, mqtt, sync    string
 	logLevel, logFormat string
+	vhostDefaults       string
+	tlsDepth            int
 	// As flags, 0 disables these; in server.Config, 0 selects the default.
 	consumerTimeout, loginWait, stallTimeout, rebalanceAfter time.Duration
 	heavyRate                                                int64
@@ -49,7 +53,7 @@ func (f *serveFlags) declare(flags *pflag.FlagSet) {
 		"definitions `file` in RabbitMQ's export format, or a folder of such files; applied at startup and on SIGHUP")
 	flags.BoolVar(&f.cfg.DefinitionsSkipIfUnchanged, "definitions-skip-if-unchanged", false, "apply the definitions only if they differ from the last ones applied")
 	flags.BoolVar(&f.cfg.DefinitionsStrict, "definitions-strict", false,
-		"fail if any part of the definitions would be skipped")
+		"also refuse the harmless parts of an export that would be skipped")
 	flags.BoolVar(&f.cfg.Repair, "repair", false,
 		"start even if log files are missing, unreadable or have damaged headers; their unreadable records are lost")
 	flags.StringVar(&f.logLevel, "log-level", "info", "minimum log `level`: debug, info, warn or error")
@@ -111,6 +115,8 @@ func (f *serveFlags) tls(flags *pflag.FlagSet) {
 	flags.StringVar(&f.cfg.CertificateSANType, "tls-cert-san-type", "dns", "`type` of the subject alternative name to use: dns, ip, email or uri")
 	flags.IntVar(&f.cfg.CertificateSANIndex, "tls-cert-san-index", 0, "which subject alternative name of that type to use, counting from 0")
 	flags.StringVar(&tls.MinVersion, "tls-min-version", "", "oldest TLS `version` accepted: 1.2 (the default) or 1.3")
+	flags.StringVar(&tls.Ciphers, "tls-ciphers", "", "cipher `suites` accepted on all TLS ports, comma-separated, by their OpenSSL or IANA names; empty means Go's defaults")
+	flags.IntVar(&f.tlsDepth, "tls-depth", -1, "maximum number of intermediate certificates in a client's chain; negative means no limit")
 	https := &f.cfg.HTTPS
 	flags.StringVar(&https.CertificateFile, "https-cert", "", "certificate `file` for --https; defaults to --tls-cert")
 	flags.StringVar(&https.KeyFile, "https-key", "", "private key `file` for --https; defaults to --tls-key")
@@ -123,8 +129,9 @@ func (f *serveFlags) access(flags *pflag.FlagSet) {
 	first := &f.cfg.First
 	flags.StringVar(&first.User, "default-user", "guest", "`name` of the administrator created on the first start")
 	flags.StringVar(&first.Password, "default-pass", "",
-		"`password` of the default user, guest if not set; use MILLRACE_DEFAULT_PASS to keep it out of the process list")
+		"`password` of the default user, required unless that is guest; use MILLRACE_DEFAULT_PASS to keep it out of the process list")
 	flags.StringVar(&first.VHost, "default-vhost", "/", "virtual host created on the first start, with full permissions for the default user; also used by AMQP 1.0 and 0-10 clients that name none")
+	flags.StringVar(&f.vhostDefaults, "vhost-defaults", "", "limits and operator policies for new virtual hosts, as a `JSON` list")
 	flags.StringSliceVar(&f.cfg.Mechanisms, "auth-mechanisms", []string{"PLAIN", "AMQPLAIN", "EXTERNAL", "ANONYMOUS"},
 		"SASL `mechanisms` offered to AMQP clients; EXTERNAL only on ports that verify client certificates, ANONYMOUS only for AMQP 1.0 and 0-10")
 	flags.StringSliceVar(&f.cfg.BridgeHosts, "bridge-hosts", nil,
@@ -138,6 +145,7 @@ func (f *serveFlags) limits(flags *pflag.FlagSet) {
 	flags.IntVar(&limits.Connections, "max-connections", 0, "maximum number of connections; 0 means no limit")
 	flags.IntVar(&limits.Channels, "max-channels", 0,
 		"maximum number of channels across all connections; 0 means no limit")
+	flags.IntVar(&f.cfg.ChannelMax, "max-channels-per-connection", 2047, "maximum number of channels on an AMQP 0-9-1 or 0-10 connection; 0 means 65535")
 	flags.IntVar(&limits.ConsumersPerChannel, "max-consumers-per-channel", 0,
 		"maximum number of consumers per channel; 0 means no limit")
 	flags.IntVar(&limits.Queues, "max-queues", 0, "maximum number of queues across all virtual hosts; 0 means no limit")
@@ -210,7 +218,7 @@ func (f *serveFlags) config() (server.Config, error) {
 		cfg.TLS.Verify = ""
 	}
 	cfg.HTTPListen, cfg.HTTPOptional = f.http, !f.flags.Changed("http")
-	cfg.MQTT.Listen, cfg.MQTT.Optional = f.mqtt, !f.flags.Changed("mqtt")
+	cfg.MQTT.Listen, cfg.MQTT.Optional = f.mqtt, !f.asksForMQTT()
 	for _, address := range []*string{
 		&cfg.Listen, &cfg.TLSListen, &cfg.WebSocketListen, &cfg.WebSocketTLSListen, &cfg.HTTPListen, &cfg.HTTPSListen, &cfg.MetricsListen,
 		&cfg.MQTT.Listen, &cfg.MQTT.TLSListen, &cfg.MQTT.WebSocketListen, &cfg.MQTT.WebSocketTLSListen,
@@ -226,6 +234,10 @@ func (f *serveFlags) config() (server.Config, error) {
 	if groups := cfg.Cluster.Groups; groups > 4 && !f.flags.Changed("segment-size") { // each group reserves four files, even while idle
 		cfg.SegmentSize = max(16<<20, int64(256<<20)>>bits.Len(uint(groups-1)))
 	}
+	if f.tlsDepth >= 0 {
+		cfg.TLS.MaxChain = f.tlsDepth + 2
+	}
+	cfg.ChannelMax = cmp.Or(cfg.ChannelMax, math.MaxUint16)
 	cfg.NoHeartbeat = cfg.Heartbeat == 0
 	cfg.HeavyRate = cmp.Or(f.heavyRate, -1)
 	cfg.SyncGather = cmp.Or(cfg.SyncGather, -1)
@@ -233,6 +245,10 @@ func (f *serveFlags) config() (server.Config, error) {
 	cfg.MQTT.TopicAliases, cfg.MQTT.SysInterval = cmp.Or(cfg.MQTT.TopicAliases, -1), cmp.Or(cfg.MQTT.SysInterval, -1)
 	var faults []error
 	cfg.AMQP1, faults = f.amqp1.config(f.flags)
+	var err error
+	if cfg.VHostDefaults, err = server.ParseVHostDefaults(f.vhostDefaults); err != nil {
+		faults = append(faults, err)
+	}
 	for _, d := range []struct {
 		flag  string
 		given time.Duration
@@ -278,6 +294,15 @@ func (f *serveFlags) config() (server.Config, error) {
 		faults = append(faults, fmt.Errorf("--log-format is %q, not text or json", f.logFormat))
 	}
 	return cfg, errors.Join(append(faults, cfg.Validate())...)
+}
+
+// asksForMQTT reports whether a setting shows that clients need the plain MQTT port. The broker must then not start without it.
+func (f *serveFlags) asksForMQTT() (asks bool) {
+	others := slices.ContainsFunc([]string{"mqtt-tls", "mqtt-ws", "mqtt-wss", "mqtt-sn"}, f.flags.Changed)
+	f.flags.VisitAll(func(flag *pflag.Flag) {
+		asks = asks || flag.Changed && (flag.Name == "mqtt" || !others && strings.HasPrefix(flag.Name, "mqtt-"))
+	})
+	return asks
 }
 
 func (f *serveFlags) level() (level slog.Level, err error) {

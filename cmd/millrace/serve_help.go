@@ -16,7 +16,7 @@ var subjects = []command.Subject{
 	{Name: "management", Title: "Management API and metrics", Flags: "http https http-* https-max-connections metrics* schema"},
 	{Name: "tls", Title: "Certificates", Flags: "tls-* https-*"},
 	{Name: "proxies", Title: "Proxies", Flags: "*-proxy-protocol trusted-proxies"},
-	{Name: "users", Title: "Users and definitions", Flags: "default-* loopback-users auth-mechanisms definitions* bridge-hosts"},
+	{Name: "users", Title: "Users and definitions", Flags: "default-* vhost-defaults loopback-users auth-mechanisms definitions* bridge-hosts"},
 	{Name: "storage", Title: "Storage", Flags: "data sync* direct-writes segment-size retain-* undo-time max-history-time keep-unroutable checkpoint-every repair"},
 	{Name: "backup", Title: "Continuous backup", Flags: "backup-* cold-from"},
 	{Name: "cluster", Title: "Cluster", Flags: "cluster-peers node-name cluster-*"},

@@ -20,6 +20,7 @@ type Listener struct {
 }
 
 var listeners = []Listener{
+	{"mqtt", "1883", []string{"rabbitmq_mqtt", "rabbitmq_web_mqtt"}},
 	{"mqtt-ws", "15675", []string{"rabbitmq_web_mqtt"}},
 	{"stomp", "61613", []string{"rabbitmq_stomp", "rabbitmq_web_stomp"}},
 	{"stomp-ws", "15674", []string{"rabbitmq_web_stomp"}},

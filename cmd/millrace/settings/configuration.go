@@ -6,20 +6,19 @@ import (
 	"strings"
 
 	"github.com/spf13/pflag"
-
-	"github.com/millrace-mq/millrace/tools/command"
 )
 
 // Machine gives access to what a file may refer to.
 type Machine struct {
 	Variable func(name string) (value string, ok bool) // like os.LookupEnv
 	Memory   func() uint64                             // bytes that the process may use
+	// Clustered says that a flag or a variable names the peers of a cluster.
+	Clustered bool
 	// Read returns a file, or its first MaxFile+1 bytes. Glob returns the regular files that match a pattern, sorted. Without these
 	// two, a file cannot refer to others.
 	Read func(name string) ([]byte, error)
 	Glob func(pattern string) ([]string, error)
 }
-
 
 // FromFiles is FromFile for several files that form one configuration. Later files override earlier ones.
 func FromFiles(names []string, flags *pflag.FlagSet, on Machine) (given []Setting, notes []string, err error) {
@@ -36,7 +35,7 @@ func interpret(d *loader, flags *pflag.FlagSet) (given []Setting, notes []string
 	d.dropRepeated()
 	substitute(d.lines, d.on)
 	lines := withoutAuthCache(d.lines)
-	r := reading{file: file{lines, d.on.Memory}, flags: flags, notes: d.notes, set: make(map[string]Setting)}
+	r := reading{file: file{lines, d.on.Memory, d.on.Clustered}, flags: flags, notes: d.notes, set: make(map[string]Setting)}
 	for _, l := range lines {
 		if err := r.take(l); err != nil {
 			r.faults = append(r.faults, at(l.place(), l.key, err))
@@ -83,7 +82,9 @@ func (r *reading) take(l line) error {
 	case err != nil:
 		return err
 	case flag == "":
-		return r.takeUnsupported(l)
+		why, err := checkUnsupported(l, r.file, r.flags)
+		r.ignore(l, why)
+		return err
 	case l.warning != "":
 		r.note(l, "%s", l.warning)
 	}
@@ -106,26 +107,8 @@ func (r *reading) give(l line, flag, value string) {
 	r.set[flag], r.given = s, append(r.given, s)
 }
 
-// takeUnsupported handles a line that sets no flag.
-func (r *reading) takeUnsupported(l line) error {
-	why := whyIgnored(strings.ToLower(l.key))
-	switch admitted, meant := admittedWithout(l, r.file), nearMiss(l.key, r.flags, why != ""); {
-	case admitted != "":
-		r.note(l, "is NOT ENFORCED: %s", admitted)
-	case strings.HasPrefix(meant, "cluster-"): // a standalone broker would start in place of a cluster node
-		return fmt.Errorf("unknown setting; did you mean %q?", meant)
-	case meant != "":
-		r.note(l, "is unknown and ignored; did you mean %q?", meant)
-	case why == "":
-		r.note(l, "is unknown and ignored%s", command.Suggestion(l.key, keys(r.flags)))
-	default:
-		r.ignore(l, why)
-	}
-	return nil
-}
-
 func (r *reading) ignore(l line, why string) {
-	if why != "" && !isUsual(l) {
+	if why != "" {
 		r.ignored = append(r.ignored, ignoredLine{l, why})
 	}
 }

@@ -5,8 +5,8 @@
 // flag validates the value. So a new flag works in all three places at once.
 //
 // The file has the format of rabbitmq.conf: lines of `key = value`. The parser is our own, because no library for this
-// format reports line numbers. The table in rabbitmq.go translates the RabbitMQ keys that apply to Millrace. Other keys
-// are ignored with a warning, unless they look like a typo of a cluster setting.
+// format reports line numbers. The table in rabbitmq.go translates the RabbitMQ keys that apply to Millrace. Any other
+// key is an error, unless rabbitmq_unsupported.go knows it to be harmless.
 //
 // The package reaches files and the environment only through [Machine]. cmd/millrace calls it at startup and on SIGHUP.
 //

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -88,39 +89,47 @@ func FromSecretFiles(on Machine) (given []Setting, err error) {
 	return given, err
 }
 
-// otherVariables are the prefixes of MILLRACE_ variables that are not settings. Kubernetes sets some for a service called millrace.
-var otherVariables = []string{"CA_FILE", "CONFIG", "IMAGE", "URL", "TEST_", "SERVICE_", "PORT", "DEFAULT_USER_FILE", "DEFAULT_PASS_FILE", "DEFAULT_VHOST_FILE"}
+// otherVariables match the MILLRACE_ variables that are not settings, without that prefix.
+var otherVariables = regexp.MustCompile(`^(` +
+	`CA_FILE|CONFIG|IMAGE|URL|VERSION|DEFAULT_(USER|PASS|VHOST)_FILE|` +
+	`TEST_.*|API|LAG|QUICK|RESULTS|SLOW_DISK|SOAK|SRC|` + // of tests
+	`(.*_)?(SERVICE_HOST|SERVICE_PORT(_.*)?|PORT_\d+_(TCP|UDP|SCTP)(_.*)?)|NAME|ENV_.*` + // of Kubernetes' services and Docker's links
+	`)$`)
 
-// imageVariables match the variables from which the scripts of RabbitMQ's images write settings.
-var imageVariables = []string{
-	"RABBITMQ_SSL_*", "RABBITMQ_MANAGEMENT_SSL_*", "RABBITMQ_*_PORT_NUMBER", "RABBITMQ_MANAGEMENT_BIND_IP", "RABBITMQ_MANAGEMENT_ALLOW_WEB_ACCESS",
-	"RABBITMQ_VM_MEMORY_*", "RABBITMQ_DISK_FREE_*", "RABBITMQ_LOAD_DEFINITIONS", "RABBITMQ_DEFINITIONS_FILE", "RABBITMQ_ENABLE_LDAP",
-	"RABBITMQ_CLUSTER_NODE_NAME", "RABBITMQ_ADVANCED_CONFIG_FILE",
-}
+// serviceURL is the value of the variable NAME_PORT that Kubernetes sets for a service.
+var serviceURL = regexp.MustCompile(`^(tcp|udp|sctp)://`)
 
-// MisspeltVariables returns notes about variables that look like settings and have no effect. environ is as from os.Environ.
-func MisspeltVariables(flags *pflag.FlagSet, environ []string) (notes []string) {
-	var names, foreign []string
-	flags.VisitAll(func(f *pflag.Flag) { names = append(names, Variable(f.Name)) })
+// imageVariables match the variables from which the scripts of RabbitMQ's images write settings. The harmless ones only get a warning.
+var (
+	imageVariables = []string{
+		"RABBITMQ_SSL_*", "RABBITMQ_MANAGEMENT_SSL_*", "RABBITMQ_MANAGEMENT_BIND_IP", "RABBITMQ_VM_MEMORY_*", "RABBITMQ_DISK_FREE_*",
+		"RABBITMQ_LOAD_DEFINITIONS", "RABBITMQ_DEFINITIONS_FILE", "RABBITMQ_ENABLE_LDAP", "RABBITMQ_CLUSTER_NODE_NAME",
+	}
+	harmlessImageVariables = []string{"RABBITMQ_*_PORT_NUMBER", "RABBITMQ_MANAGEMENT_ALLOW_WEB_ACCESS"}
+)
+
+// CheckVariables refuses the variables that look like settings and would have no effect. environ is as from os.Environ.
+func CheckVariables(flags *pflag.FlagSet, environ []string) (notes []string, err error) {
+	var names []string
+	flags.VisitAll(func(f *pflag.Flag) { names = append(names, strings.TrimPrefix(Variable(f.Name), variablePrefix)) })
+	var faults []error
 	for _, one := range environ {
 		name, value, _ := strings.Cut(one, "=")
-		if on, ok := boolean(value); value != "" && (on || !ok) && slices.ContainsFunc(imageVariables, func(p string) bool { return matches(p, name) }) ||
-			name == ErlangVariable && strings.Contains(value, "-rabbit") {
-			foreign = append(foreign, name)
-		}
 		own, ours := strings.CutPrefix(name, variablePrefix)
-		if !ours || slices.Contains(names, name) || slices.ContainsFunc(otherVariables, func(other string) bool { return strings.HasPrefix(own, other) }) {
-			continue
+		isIn := func(patterns []string) bool {
+			on, isBoolean := boolean(value)
+			return (on || !isBoolean) && slices.ContainsFunc(patterns, func(p string) bool { return matches(p, name) })
 		}
-		alike := slices.DeleteFunc(slices.Clone(names), func(other string) bool { // the prefix must not make them alike
-			return command.Suggestion(own, []string{strings.TrimPrefix(other, variablePrefix)}) == ""
-		})
-		if len(alike) > 0 {
-			notes = append(notes, name+" is unknown and ignored"+command.Suggestion(name, alike))
+		switch {
+		case value == "", strings.HasSuffix(name, "_PORT") && serviceURL.MatchString(value):
+		case isIn(harmlessImageVariables):
+			notes = append(notes, name+" is ignored; put its setting in the configuration file")
+		case isIn(imageVariables), name == ErlangVariable && strings.Contains(value, "-rabbit"):
+			faults = append(faults, errors.New(name+": Millrace does not read this variable; unset it, and put its setting in the configuration file"))
+		case ours && !slices.Contains(names, own) && !otherVariables.MatchString(own):
+			advice := strings.ReplaceAll(command.Suggestion(own, names), ` "`, ` "`+variablePrefix) // the prefix must not make names alike
+			faults = append(faults, errors.New(name+": unknown setting"+cmp.Or(advice, "; correct it or unset it")))
 		}
 	}
-	if len(foreign) > 0 {
-		notes = append(notes, "these variables are ignored; put their settings in the configuration file: "+strings.Join(foreign, ", "))
-	}
-	return notes
+	return notes, joinFaults(faults)
 }

@@ -2,6 +2,7 @@ package settings
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"regexp"
 	"strings"
@@ -12,27 +13,22 @@ import (
 // ErlangVariable holds arguments for RabbitMQ's runtime, such as "-rabbit heartbeat 30".
 const ErlangVariable = "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS"
 
-// FromErlangArguments returns the settings among the Erlang arguments in the environment, and tries their values on flags. An
-// unreadable argument only gets a note, because released images start with it.
-func FromErlangArguments(flags *pflag.FlagSet, on Machine) (given []Setting, notes []string) {
+// FromErlangArguments returns the settings among the Erlang arguments in the environment.
+func FromErlangArguments(flags *pflag.FlagSet, on Machine) (given []Setting, notes []string, err error) {
 	for _, variable := range []string{ErlangVariable, "RABBITMQ_SERVER_START_ARGS"} {
 		text, _ := on.Variable(variable)
 		a := erlangArguments{loader{on: on}, variable}
-		a.parse(text)
-		found, more, err := interpret(&a.loader, flags)
-		if notes = append(notes, more...); err != nil {
-			notes = append(notes, "ignored: "+err.Error())
+		if !a.parse(text) {
+			err = errors.Join(err, errors.New(variable+": the brackets do not match"))
 		}
+		found, more, fault := interpret(&a.loader, flags)
+		notes, err = append(notes, more...), errors.Join(err, fault)
 		for _, s := range found {
 			s.From = Place{Variable: variable, Key: s.From.Key}
-			if err := Fill(flags, []Setting{s}); err != nil {
-				notes = append(notes, "ignored: "+err.Error())
-			} else {
-				given = append(given, s)
-			}
+			given = append(given, s)
 		}
 	}
-	return given, notes
+	return given, notes, err
 }
 
 // erlangArguments turns the arguments in a variable into lines of rabbitmq.conf.
@@ -43,14 +39,12 @@ type erlangArguments struct {
 
 var erlangFlag = regexp.MustCompile(`^[-+][A-Za-z]\w*`)
 
-func (a *erlangArguments) parse(text string) {
+// parse reports whether the brackets match.
+func (a *erlangArguments) parse(text string) bool {
 	if text = strings.TrimSpace(text); strings.IndexAny(text, `"'`) == 0 { // a list in a compose file keeps its quotes
 		text = strings.TrimSuffix(text[1:], text[:1])
 	}
 	terms, ok := parseTerms(text)
-	if !ok {
-		a.notes = append(a.notes, a.variable+": the brackets do not match; the rest is ignored")
-	}
 	var skipped []string
 	for len(terms) > 0 {
 		end := 1
@@ -63,6 +57,7 @@ func (a *erlangArguments) parse(text string) {
 	if len(skipped) > 0 {
 		a.notes = append(a.notes, a.variable+": these arguments are ignored: "+strings.Join(skipped, ", "))
 	}
+	return ok
 }
 
 // addFlag reads "-application key value…". It returns the names that it skips, without their values, which may be secret.

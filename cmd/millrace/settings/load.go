@@ -68,8 +68,8 @@ func (d *loader) include(l line) error {
 	if err != nil {
 		return at(l.place(), "include", err)
 	}
-	if len(names) == 0 && !strings.Contains(l.include, "*") { // RabbitMQ starts too
-		d.notes = append(d.notes, fmt.Sprintf("%v: include is ignored: file %s not found", l.place(), l.include))
+	if len(names) == 0 && !strings.Contains(l.include, "*") {
+		return at(l.place(), "include", fmt.Errorf("file %s not found; correct the name or remove the line", l.include))
 	}
 	for _, name := range names {
 		if err := d.read(name); err != nil {

@@ -2,6 +2,7 @@ package settings
 
 import (
 	"errors"
+	"math"
 	"path"
 	"slices"
 	"strings"
@@ -48,6 +49,8 @@ var translations = slices.Concat([]translation{
 	{"ssl_options.verify", "tls-verify", verification},
 	{"ssl_options.fail_if_no_peer_cert", "tls-verify", verification},
 	{"ssl_options.versions.*", "tls-min-version", minVersion},
+	{"*ssl*.ciphers.*", "tls-ciphers", ciphers},
+	{"*ssl*.depth", "tls-depth", depth},
 	{"ssl_cert_login_from", "tls-cert-name", certificateField},
 	{"ssl_cert_login_san_type", "tls-cert-san-type", ifLoginBySAN},
 	{"ssl_cert_login_san_index", "tls-cert-san-index", ifLoginBySAN},
@@ -57,6 +60,8 @@ var translations = slices.Concat([]translation{
 	{"loopback_users.*", "loopback-users", loopbackUsers},
 	{"auth_mechanisms.*", "auth-mechanisms", mechanisms},
 	{"default_queue_type", "default-queue-type", lowerCase},
+	{limitKeys + ".*", "vhost-defaults", vhostDefaults},
+	{policyKeys + ".*", "vhost-defaults", vhostDefaults},
 	{"load_definitions", "definitions", nil},
 	{"management.load_definitions", "definitions", unless("load_definitions", asItIs)},
 	{"definitions.local.path", "definitions", nil},
@@ -70,6 +75,7 @@ var translations = slices.Concat([]translation{
 	{"web_mqtt.max_connections", "mqtt-ws-max-connections", orInfinity},
 	{"management.tcp.max_connections", "http-max-connections", orInfinity},
 	{"management.ssl.max_connections", "https-max-connections", orInfinity},
+	{"channel_max", "max-channels-per-connection", atMost(math.MaxUint16)},
 	{"channel_max_per_node", "max-channels", orInfinity},
 	{"consumer_max_per_channel", "max-consumers-per-channel", orInfinity},
 	{"cluster_queue_limit", "max-queues", orInfinity},
@@ -161,8 +167,9 @@ var translations = slices.Concat([]translation{
 
 // file is the whole configuration, for translations that depend on several keys.
 type file struct {
-	lines  []line
-	memory func() uint64 // bytes that the process may use
+	lines     []line
+	memory    func() uint64 // bytes that the process may use
+	clustered bool          // see Machine
 }
 
 // last returns the final value of a key, or "".

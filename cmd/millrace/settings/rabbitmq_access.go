@@ -110,37 +110,3 @@ func backendName(value string) string {
 	}
 	return name
 }
-
-// admittedWithout says which clients that RabbitMQ keeps out get in if an unsupported setting is ignored, or returns "".
-func admittedWithout(l line, f file) (admitted string) {
-	key := strings.ToLower(l.key)
-	section, name := splitKey(key)
-	switch on, isBoolean := boolean(l.value); {
-	case name == "crl_check" && (section == "ssl_options" || section == "management.listener.ssl_opts"):
-		if (on || !isBoolean) && f.is(section+".verify", "verify_peer") {
-			admitted = "revoked client certificates are accepted"
-		}
-	case key == "management.disable_basic_auth" && on:
-		admitted = "the management API accepts passwords"
-	case matches("http_dispatch.auth_backends.*", key):
-		if extra := backendsBeyond(f, "http_dispatch.auth_backends.*"); extra != "" {
-			admitted = "users of the backend " + extra + " can log in to the management API"
-		}
-	}
-	return admitted
-}
-
-// backendsBeyond returns an auth backend of the broker that the keys of a pattern do not list, or "".
-func backendsBeyond(f file, pattern string) string {
-	backends := f.withKeys("auth_backends.*")
-	if len(backends) == 0 {
-		backends = []line{{value: "internal"}}
-	}
-	listed := f.withKeys(pattern)
-	for _, b := range backends {
-		if !slices.ContainsFunc(listed, func(l line) bool { return backendName(l.value) == backendName(b.value) }) {
-			return backendName(b.value)
-		}
-	}
-	return ""
-}

@@ -26,9 +26,9 @@ var ldapTranslations = []translation{
 	{"auth_ldap.ssl_options.cacertfile", "auth-ldap-ca", nil},
 }
 
-// usesLDAP reports whether the backend is enabled. Otherwise its keys must not prevent a start.
-func (f file) usesLDAP() bool {
-	return slices.ContainsFunc(f.withKeys("auth_backends.*"), func(l line) bool { return backendName(l.value) == "ldap" })
+// usesBackend reports whether an auth backend is enabled. Otherwise its keys must not prevent a start.
+func (f file) usesBackend(name string) bool {
+	return slices.ContainsFunc(f.withKeys("auth_backends.*"), func(l line) bool { return backendName(l.value) == name })
 }
 
 func ldapURLs(_ line, f file) (string, error) {
@@ -45,7 +45,7 @@ func ldapURLs(_ line, f file) (string, error) {
 
 // ldapQuery refuses a rule that would keep users out, because ignoring it could let them in.
 func ldapQuery(_ line, f file) (string, error) {
-	if !f.usesLDAP() {
+	if !f.usesBackend("ldap") {
 		return "", ignore("the LDAP backend is not enabled")
 	}
 	return "", errors.New("LDAP only checks passwords; remove the query, and give the broker's own users their permissions and tags")
@@ -59,7 +59,7 @@ func ldapTimeout(l line, f file) (string, error) {
 }
 
 func ldapPassword(l line, f file) (string, error) {
-	if !f.usesLDAP() {
+	if !f.usesBackend("ldap") {
 		return l.value, nil
 	}
 	return notEncrypted(l, f)

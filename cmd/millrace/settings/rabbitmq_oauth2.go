@@ -22,11 +22,9 @@ var oauth2Translations = []translation{
 	{"auth_oauth2.algorithms.*", "auth-oauth2-algorithms", rootAlgorithms},
 	{"auth_oauth2.discovery_endpoint_path", "auth-oauth2-discovery-path", nil},
 	{"auth_oauth2.discovery_endpoint_params.*", "auth-oauth2-discovery-params", rootDiscoveryParams},
-	{"auth_oauth2.*_endpoint", "auth-oauth2-issuer", ignoredBecause("the web console has no single sign-on")},
 	{"auth_oauth2.https.cacertfile", "auth-oauth2-ca", nil},
 	{"auth_oauth2.https.verify", "auth-oauth2-verify-tls", verifiesPeer},
 	{"auth_oauth2.https.peer_verification", "auth-oauth2-verify-tls", unless("auth_oauth2.https.verify", verifiesPeer)},
-	{"auth_oauth2.https.*", "auth-oauth2-ca", ignoredBecause("Millrace uses Go's TLS defaults")},
 	{"auth_oauth2.default_oauth_provider", "auth-oauth2-default-provider", nil},
 	{"auth_oauth2.oauth_providers.*.*", "auth-oauth2-providers", providers},
 	{"auth_oauth2.resource_servers.*.*", "auth-oauth2-resource-servers", resourceServers},
@@ -153,8 +151,11 @@ func (s section) named(single []string, lists func(section) map[string][]string)
 	return joinList(all)
 }
 
-func providers(_ line, f file) (string, error) {
+func providers(l line, f file) (string, error) {
 	single := []string{"issuer", "jwks_uri", "discovery_endpoint_path", "https.cacertfile", "https.verify"}
+	if !isNamedKey(l, single, "signing_keys", "algorithms", "discovery_endpoint_params", "default_key") {
+		return "", errNextRow
+	}
 	return oauth2Section(f).below("oauth_providers").named(single, func(s section) map[string][]string {
 		return map[string][]string{
 			"signing_keys": s.below("signing_keys").values(), "algorithms": s.algorithms(), "discovery_endpoint_params": s.discoveryParams(),
@@ -162,8 +163,18 @@ func providers(_ line, f file) (string, error) {
 	}), nil
 }
 
-func resourceServers(_ line, f file) (string, error) {
+// isNamedKey reports whether the part of a key after the name of its provider or resource server is one of single, or begins with one of lists.
+func isNamedKey(l line, single []string, lists ...string) bool {
+	key := strings.SplitN(strings.ToLower(l.key), ".", 4)[3]
+	first, _, _ := strings.Cut(key, ".")
+	return slices.Contains(single, key) || slices.Contains(lists, first)
+}
+
+func resourceServers(l line, f file) (string, error) {
 	single := []string{"id", "resource_server_type", "scope_prefix", "additional_scopes_key", "oauth_provider_id"}
+	if !isNamedKey(l, single, "scope_aliases", "preferred_username_claims") {
+		return "", errNextRow
+	}
 	return oauth2Section(f).below("resource_servers").named(single, func(s section) map[string][]string {
 		return map[string][]string{"scope_aliases": s.aliases(), "preferred_username_claims": s.below("preferred_username_claims").values()}
 	}), nil

@@ -1,7 +1,9 @@
 package settings
 
 import (
+	"errors"
 	"slices"
+	"strconv"
 	"strings"
 )
 
@@ -26,7 +28,7 @@ func verification(l line, f file) (string, error) {
 // minVersion finds the oldest of the listed TLS versions that Millrace supports.
 func minVersion(l line, f file) (string, error) {
 	section, _ := splitKey(l.key)
-	if !slices.ContainsFunc(f.withKeys(section+".*"), func(other line) bool { return !strings.EqualFold(other.value, "tlsv1.3") }) {
+	if f.allowsOnlyTLS13(section) {
 		return "1.3", nil
 	}
 	if version := strings.ToLower(l.value); version != "tlsv1.2" && version != "tlsv1.3" {
@@ -62,4 +64,56 @@ func ifLoginBySAN(l line, f file) (string, error) {
 		return "", ignore("ssl_cert_login_from is not subject_alternative_name")
 	}
 	return lowerCase(l, f)
+}
+
+// allowsOnlyTLS13 reports whether a list of versions has only that one.
+func (f file) allowsOnlyTLS13(list string) bool {
+	versions := f.withKeys(list + ".*")
+	return len(versions) > 0 && !slices.ContainsFunc(versions, func(l line) bool { return !strings.EqualFold(l.value, "tlsv1.3") })
+}
+
+func isOfServerTLS(l line, name string) bool {
+	section, _, _ := strings.Cut(strings.ToLower(l.key), "."+name)
+	return slices.Contains(strings.Fields(serverTLS), section)
+}
+
+// ciphers lists the cipher suites that every section with such a list allows, since all ports share the setting.
+func ciphers(l line, f file) (string, error) {
+	if !isOfServerTLS(l, "ciphers") {
+		return "", errNextRow
+	}
+	var common []string
+	for name := range strings.FieldsSeq(serverTLS) {
+		switch listed := section(f.withKeys(name + ".ciphers.*")).values(); {
+		case len(listed) == 0:
+		case common == nil:
+			common = listed
+		default:
+			common = slices.DeleteFunc(common, func(suite string) bool { return !slices.Contains(listed, suite) })
+		}
+	}
+	if len(common) == 0 {
+		return "", errors.New("all TLS ports use the same cipher suites, but their lists have none in common")
+	}
+	return strings.Join(common, ","), nil
+}
+
+// depth finds the lowest depth of the sections that verify clients.
+func depth(l line, f file) (string, error) {
+	if !isOfServerTLS(l, "depth") {
+		return "", errNextRow
+	}
+	if _, ok := integer(l.value); !ok {
+		return "", errNotAllowed(l.value, "a whole number")
+	}
+	var depths []int64
+	for name := range strings.FieldsSeq(serverTLS) {
+		if n, ok := integer(f.last(name + ".depth")); ok && f.is(name+".verify", "verify_peer") {
+			depths = append(depths, n)
+		}
+	}
+	if len(depths) == 0 {
+		return "", ignore("")
+	}
+	return strconv.FormatInt(slices.Min(depths), 10), nil
 }

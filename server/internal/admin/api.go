@@ -146,6 +146,7 @@ type request struct {
 	view    *clusterView    // caches cluster
 	ownView *clusterView    // caches replicas
 	changed []access.Change // made by the request
+	skipped []string        // the parts of an import that were left out
 
 	scope scope
 	// place is the virtual host as the path has it, which may be the name of a shard. names has the host's own name.
@@ -371,6 +372,7 @@ func (a *API) serve(out http.ResponseWriter, r *request) {
 		answer, err := r.run(e)
 		if err == nil {
 			r.warnOfReverts(w.Header())
+			r.warnOfSkipped(w.Header())
 			warnOfInput(w.Header(), r)
 		}
 		a.answer(w, r, answer, err)

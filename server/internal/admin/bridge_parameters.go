@@ -137,7 +137,6 @@ func (r *request) lacksQueue(vhost, name string) bool {
 // checkImportedBridges refuses an import with a bridge that is malformed or may not reach its host.
 func (a *API) checkImportedBridges(d *definitions.Definitions) error {
 	var faults definitions.Faults
-	faults.Join(&d.BadBridges)
 	for _, b := range d.Bridges {
 		if err := a.checkBridgeHosts(b.URIs...); err != nil {
 			faults.Add(b.Where, "%s", err)

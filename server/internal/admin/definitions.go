@@ -238,6 +238,7 @@ func (r *request) importInto(vhost string) (any, error) {
 		err = r.api.checkImportedBridges(d)
 	}
 	if err == nil {
+		d.Warn = func(lines []string) { r.skipped = slices.Concat(d.Skipped.Lines(), lines) }
 		r.changed, err = accessChanges(d), r.api.Broker.ApplyDefinitions(d, nil)
 	}
 	if faults, ok := errors.AsType[*definitions.Faults](err); ok {

@@ -39,6 +39,16 @@ func (r *request) warnOfReverts(h http.Header) {
 	}
 }
 
+// warnOfSkipped names the harmless parts of an export that an import has left out.
+func (r *request) warnOfSkipped(h http.Header) {
+	for _, line := range r.skipped[:min(len(r.skipped), maxWarnings)] {
+		h.Add(api.WarningHeader, "skipped: "+line)
+	}
+	if more := len(r.skipped) - maxWarnings; more > 0 {
+		h.Add(api.WarningHeader, "more parts were skipped; the broker's log names them")
+	}
+}
+
 // topologyRevert describes how the definitions would undo the request's change to a policy, queue, exchange or binding, or returns "".
 func (r *request) topologyRevert(d *definitions.Definitions) string {
 	vhost := r.names["vhost"]
@@ -98,17 +108,8 @@ func (r *request) bindingRevert(d *definitions.Definitions) string {
 	return ""
 }
 
-// accessChanges names the users, permissions, virtual hosts and bridges that an import sets.
+// accessChanges names the virtual hosts and bridges that an import sets.
 func accessChanges(d *definitions.Definitions) (changes []access.Change) {
-	for _, u := range d.Users {
-		changes = append(changes, access.PutUser{User: u.User}, access.SetUserLimits{User: u.Name})
-	}
-	for _, p := range d.Permissions {
-		changes = append(changes, access.SetPermission{Permission: p.Permission})
-	}
-	for _, p := range d.TopicPermissions {
-		changes = append(changes, access.SetTopicPermission{Permission: p.TopicPermission})
-	}
 	for _, v := range d.VHosts {
 		changes = append(changes, access.PutVHost{VHost: access.VHost{Name: v.Name}})
 	}

@@ -126,7 +126,9 @@ func memoryGroups(root, line string) iter.Seq2[string, uint64] {
 		}
 		for group = filepath.Clean("/" + group); ; group = filepath.Dir(group) {
 			dir := filepath.Join(root, group)
-			if !yield(dir, cmp.Or(number(filepath.Join(dir, name), ""), math.MaxUint64)) || group == "/" {
+			// A container cannot see the groups around it, but version 1 reports the limit that it inherits from them.
+			own, inherited := number(filepath.Join(dir, name), ""), number(filepath.Join(dir, "memory.stat"), "hierarchical_memory_limit ")
+			if !yield(dir, min(cmp.Or(own, math.MaxUint64), cmp.Or(inherited, math.MaxUint64))) || group == "/" {
 				return
 			}
 		}

@@ -22,6 +22,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/broker/tiering"
 	"github.com/millrace-mq/millrace/server/internal/broker/topology"
 	"github.com/millrace-mq/millrace/server/internal/group"
+	"github.com/millrace-mq/millrace/server/internal/rules/definitions"
 	"github.com/millrace-mq/millrace/server/internal/state"
 	"github.com/millrace-mq/millrace/server/internal/store"
 	"github.com/millrace-mq/millrace/wal"
@@ -87,6 +88,8 @@ type Config struct {
 	Repair bool
 	// FirstStart is the user created in a data folder that has none. Without a name it is guest, who is created only once (AUTH-06).
 	FirstStart access.FirstStart
+	// HostDefaults are the limits and operator policies of new virtual hosts.
+	HostDefaults definitions.HostDefaults
 	// NoFirstStart skips that user, because the caller is about to import users.
 	NoFirstStart bool
 	// NewClusterName becomes the cluster name of a new data folder. If it is empty, the folder has access.DefaultClusterName.
@@ -343,7 +346,7 @@ func newBroker(cfg Config) *Broker {
 	})
 	b.events = events.New(events.Config{Node: cfg.Node, State: b.state, Log: b.term, Now: b.Now, Export: cfg.ExportEvents, Logger: cfg.Logger})
 	b.registry = topology.New(topology.Config{
-		State: b.state, Log: func() *wal.Log { return b.log }, Letters: b.letters, Events: b.events, Alarms: b.alarms, Limits: &b.limits, FirstStart: cfg.FirstStart,
+		State: b.state, Log: func() *wal.Log { return b.log }, Letters: b.letters, Events: b.events, Alarms: b.alarms, Limits: &b.limits, FirstStart: cfg.FirstStart, HostDefaults: cfg.HostDefaults,
 		Groups: cfg.Groups, Term: b.term, Now: b.Now, Gone: b.closeGone, AccessChanged: b.accessChanged, Changed: b.topologyChanged, Stop: b.stop, Logger: cfg.Logger,
 		KeepHistory:  func() func() { return b.store.KeepHistory() },
 		AwaitJournal: func() error { _, err := b.store.AwaitSettlements(); return err },

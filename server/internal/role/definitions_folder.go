@@ -3,6 +3,7 @@ package role
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -47,7 +48,7 @@ func (r *fileVersion) load(path string, logger *slog.Logger) (err error) {
 		r.Files = append(r.Files, definitionsText{entry.Name(), text})
 	}
 	if len(r.Files) == 0 {
-		logger.Warn("definitions: the folder has no JSON files", "folder", path)
+		return fmt.Errorf("the folder %s has no JSON files; add some, or remove the setting", path)
 	}
 	return nil
 }

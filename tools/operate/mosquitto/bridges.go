@@ -48,9 +48,23 @@ var bridgeAdvice = map[string]string{
 	"local_username":             "the bridge has the permissions of the user who loads the definitions",
 	"local_clientid":             "the local session is named after the bridge",
 	"round_robin":                "each connection tries the addresses in their order",
-	"bridge_capath":              "join the certificates in one file, and name it in the URI's option cacertfile; without that, the system's are trusted",
+	"bridge_capath":              "join the certificates in one file for bridge_cafile; without that, the system's are trusted",
 	"bridge_tls_version":         "the bridge uses TLS 1.2 or 1.3",
 	"bridge_attempt_unsubscribe": "the bridge ends only the subscriptions that it has made itself",
+}
+
+// isHarmless reports whether a bridge may run without an option: it then trusts no more peers, and carries no more topics.
+func (c *conversion) isHarmless(b *bridge, key string) bool {
+	switch key {
+	case "local_username", "local_password":
+		return c.ACL == nil
+	case "bridge_tls_version":
+		return b.options[key].word() != "tlsv1.3"
+	case "bridge_capath":
+		return b.first("bridge_cafile") != "" || filepath.Clean(b.first(key)) == "/etc/ssl/certs" // the system's
+	}
+	return slices.Contains(convertedBridgeKeys, key) || slices.Contains(strings.Fields(`cleansession local_cleansession local_clientid round_robin
+		bridge_attempt_unsubscribe idle_timeout threshold bridge_tcp_keepalive bridge_tcp_user_timeout bridge_reload_type`), key)
 }
 
 // uncommented returns the words before a comment.
@@ -75,14 +89,14 @@ func (c *conversion) bridges() (all []parameter) {
 	host, _ := os.Hostname() // Mosquitto's default client ID begins with it
 	for _, b := range c.Config.bridges {
 		if slices.ContainsFunc(all, func(p parameter) bool { return p.Name == b.name }) {
-			c.notef("the second bridge %.100q is not converted: give it another name", b.name)
+			c.faults = append(c.faults, fmt.Errorf("there are two bridges %.100q; give the second another name", b.name))
 			continue
 		}
 		clientID := cmp.Or(b.first("remote_clientid", "clientid"), host+"."+b.name)
 		p, ofFiles, err := c.shovel(b, clientID)
 		switch {
 		case err != nil:
-			c.notef("bridge %.100q is not converted: %v", b.name, err)
+			c.faults = append(c.faults, fmt.Errorf("bridge %.100q cannot be converted: %w", b.name, err))
 			continue
 		case ofFiles != nil:
 			c.notef("bridge %.100q cannot connect until the broker can use its files: %v", b.name, ofFiles)
@@ -92,7 +106,11 @@ func (c *conversion) bridges() (all []parameter) {
 		}
 		all = append(all, p)
 		for _, key := range slices.Sorted(maps.Keys(b.options)) {
-			if difference := b.difference(key); difference != "" {
+			switch difference := b.difference(key); {
+			case difference == "":
+			case !c.isHarmless(b, key):
+				c.faultf(b.options[key], "%.100q cannot be enforced: %s; remove this line from a copy of the file", key, difference)
+			default:
 				c.notef("%s: %.100q is not converted: %s", b.options[key].where, key, difference)
 			}
 		}

@@ -47,7 +47,8 @@ type listener struct {
 // listenerKeys are the options that belong to a listener. securityKeys do too, if per_listener_settings is true.
 var (
 	listenerKeys = strings.Fields(`protocol certfile keyfile cafile capath crlfile require_certificate use_identity_as_username
-		use_subject_as_username use_username_as_clientid psk_hint bind_interface mount_point max_connections max_qos max_topic_alias http_dir`)
+		use_subject_as_username use_username_as_clientid psk_hint bind_interface mount_point max_connections max_qos max_topic_alias http_dir
+		tls_version ciphers socket_domain`)
 	securityKeys = strings.Fields(`allow_anonymous password_file acl_file`)
 	bridgeKeys   = strings.Fields(`address addresses topic cleansession local_cleansession idle_timeout keepalive_interval local_clientid
 		local_username local_password notifications notifications_local_only notification_topic remote_clientid remote_username
@@ -137,12 +138,29 @@ func (c *Config) active() []*listener {
 	case c.isLocalOnly():
 		first.port, first.host = "1883", "127.0.0.1"
 	case first.port != "":
-	case slices.ContainsFunc(listenerKeys, func(key string) bool { return first.options[key].value != "" }):
+	case slices.ContainsFunc(listenerKeys, first.opensPort):
 		first.port = "1883"
 	default:
 		return c.listeners[1:]
 	}
 	return append([]*listener{&first}, c.listeners[1:]...)
+}
+
+// opensPort reports whether an option before the first listener line makes Mosquitto 2.0 open a listener of its own. One that repeats
+// its default does not.
+func (l *listener) opensPort(key string) bool {
+	o, set := l.options[key]
+	switch key {
+	case "bind_interface", "max_topic_alias", "http_dir", "tls_version":
+		return false
+	case "protocol":
+		return set && o.word() != "mqtt"
+	case "max_connections":
+		return set && !strings.HasPrefix(o.value, "-")
+	case "max_qos":
+		return set && o.word() != "2"
+	}
+	return set && !l.isFalse(key)
 }
 
 func (c *Config) isLocalOnly() bool { return len(c.listeners) == 1 && c.listeners[0].port == "" }

@@ -90,10 +90,15 @@ type conversion struct {
 	rules     *acl
 	anonymous string // the user of anonymous clients; empty if they are refused
 	notes     []string
+	faults    []error
 }
 
 func (c *conversion) notef(format string, args ...any) {
 	c.notes = append(c.notes, fmt.Sprintf(format, args...))
+}
+
+func (c *conversion) faultf(o option, format string, args ...any) {
+	c.faults = append(c.faults, fmt.Errorf("%s: "+format, append([]any{o.where}, args...)...))
 }
 
 // Migrate converts Mosquitto's files. Its error names all lines that cannot be converted.
@@ -112,18 +117,18 @@ func Migrate(s Source) (result Result, err error) {
 		return result, err
 	}
 	if s.Config != nil {
-		if result.Settings, err = c.settingsFile(); err != nil {
-			return Result{}, err
-		}
+		result.Settings = c.settingsFile()
 	}
 	c.addUsersOfACL()
 	result.Definitions, err = json.MarshalIndent(c.definitions(), "", "  ")
-	faults, _ := c.check(result.Definitions, result.Settings)
-	for _, fault := range faults {
-		c.notef("the broker will not accept this, so correct it: %v", fault)
+	if err = errors.Join(append(c.faults, err)...); err != nil {
+		return Result{}, err
+	}
+	if faults, _ := c.check(result.Definitions, result.Settings); len(faults) > 0 {
+		return Result{}, fmt.Errorf("the broker would not accept the result: %w", errors.Join(faults...))
 	}
 	result.Notes = c.notes
-	return result, err
+	return result, nil
 }
 
 // check asks the broker's code about two files. It returns a fault in a bridge's certificate files separately, because the definitions load

@@ -2,7 +2,6 @@ package mosquitto
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"maps"
 	"math"
@@ -13,13 +12,14 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/millrace-mq/millrace/tools/command"
 )
 
 // settings builds the broker's configuration file from mosquitto.conf.
 type settings struct {
 	*conversion
 	values map[string]string
-	faults []error
 }
 
 // defaults are the settings for Mosquitto's defaults. Rare checkpoints spare an SD card; Mosquitto saves every 30 minutes.
@@ -28,12 +28,16 @@ var defaults = map[string]string{
 	"mqtt-plain-user-names": "true", "mqtt-prefetch": "20", "checkpoint-every": "1m",
 }
 
-// alike has the values of other options with which Mosquitto behaves like the broker.
+// alike has the options that restrict clients, each with the value that restricts nothing. Any other value stops the conversion.
 var alike = map[string]string{
-	"allow_zero_length_clientid": "true", "auto_id_prefix": "auto-", "allow_duplicate_messages": "false", "retain_available": "true", "max_qos": "2",
-	"upgrade_outgoing_qos": "false", "use_username_as_clientid": "false", "check_retain_source": "false",
-	"max_queued_messages": "0", "max_queued_bytes": "0", "max_inflight_bytes": "0", "max_connections": "-1", "memory_limit": "0",
-	"socket_domain": "ipv4",
+	"allow_zero_length_clientid": "true", "retain_available": "true", "max_qos": "2", "use_username_as_clientid": "false",
+	"check_retain_source": "false", "socket_domain": "ipv4",
+}
+
+// harmless has the options that neither restrict, protect nor join, each with its default. Another value gets a note.
+var harmless = map[string]string{
+	"auto_id_prefix": "auto-", "allow_duplicate_messages": "false", "upgrade_outgoing_qos": "false", "max_queued_messages": "0", "max_queued_bytes": "0",
+	"max_inflight_bytes": "0", "dhparamfile": "", "http_dir": "", "websockets_headers_size": "", "retry_interval": "", "store_clean_interval": "",
 }
 
 // limits are the numeric options that have a setting. A value is clamped to the range of the setting.
@@ -46,6 +50,8 @@ var limits = []struct {
 	{"max_keepalive", "mqtt-max-keep-alive", "s", 1, math.MaxUint16, ""},
 	{"max_topic_alias", "mqtt-topic-aliases", "", 1, math.MaxUint16, "0"},
 	{"sys_interval", "mqtt-sys-interval", "s", 1, math.MaxUint16, "0s"},
+	{"max_connections", "mqtt-max-connections", "", 1, math.MaxInt32, ""},
+	{"memory_limit", "memory-limit", "", 64 << 20, 1 << 50, ""},
 	{"message_size_limit", "max-message-size", "", 1 << 10, 256 << 20, ""},
 	{"max_packet_size", "max-message-size", "", 1 << 10, 256 << 20, ""},
 }
@@ -54,33 +60,30 @@ var limits = []struct {
 var convertedKeys = strings.Fields(`listener protocol certfile keyfile cafile capath require_certificate use_identity_as_username
 	use_subject_as_username psk_hint bind_interface allow_anonymous password_file acl_file per_listener_settings persistent_client_expiration
 	persistence persistence_file persistence_location autosave_interval autosave_on_changes pid_file user set_tcp_nodelay
-	connection_messages log_dest log_type log_facility log_timestamp log_timestamp_format websockets_log_level queue_qos0_messages tls_version`)
+	connection_messages log_dest log_type log_facility log_timestamp log_timestamp_format websockets_log_level queue_qos0_messages tls_version
+	ciphers`)
 
 // advice explains options that have no setting.
 var advice = map[string]string{
-	"max_queued_messages": "set a policy with max-length for the queues ^mqtt-",
-	"max_queued_bytes":    "set a policy with max-length-bytes for the queues ^mqtt-",
-	"max_connections":     "mqtt-max-connections limits all MQTT ports together",
-	"memory_limit":        "memory-limit is similar, but Millrace needs at least 64 MiB",
-	"crlfile":             "revoked certificates are accepted; delete their users",
-	"socket_domain":       "give the listener an IPv6 address, such as ::",
-	"psk_file":            "TLS with pre-shared keys is not supported",
+	"max_queued_messages":      "set a policy with max-length for the queues ^mqtt-",
+	"max_queued_bytes":         "set a policy with max-length-bytes for the queues ^mqtt-",
+	"crlfile":                  "delete the users of revoked certificates instead",
+	"use_username_as_clientid": "write %u for %c in the ACL instead",
+	"socket_domain":            "give the listener an IPv6 address, such as ::",
+	"psk_file":                 "TLS with pre-shared keys is not supported",
 }
 
 // settingsFile returns a configuration file that makes the broker behave like Mosquitto.
-func (c *conversion) settingsFile() ([]byte, error) {
+func (c *conversion) settingsFile() []byte {
 	s := &settings{conversion: c, values: maps.Clone(defaults)}
 	if c.Config.global.isTrue("queue_qos0_messages") {
 		delete(s.values, "mqtt-skip-offline-qos0")
-	}
-	if c.Config.global["tls_version"].value == "tlsv1.3" {
-		s.values["tls-min-version"] = "1.3"
 	}
 	s.addListeners()
 	s.addLogins()
 	s.addLimits()
 	s.addExpiry()
-	s.noteTheRest()
+	s.checkTheRest()
 	file := []byte("# Converted from mosquitto.conf by 'millrace definitions mosquitto'.\n")
 	for _, key := range slices.Sorted(maps.Keys(s.values)) {
 		value := s.values[key]
@@ -91,17 +94,14 @@ func (c *conversion) settingsFile() ([]byte, error) {
 		}
 		file = fmt.Appendf(file, "%s = %s\n", key, value)
 	}
-	return file, errors.Join(s.faults...)
+	return file
 }
 
 var (
 	plainValue = regexp.MustCompile(`^[-\w./:,\[\]]+$`)
+	cipherList = regexp.MustCompile(`^\w+-[-\w]+(:\w+[-_][-\w]+)*$`)
 	hostName   = regexp.MustCompile(`^\w[-\w.]*$`)
 )
-
-func (s *settings) faultf(o option, format string, args ...any) {
-	s.faults = append(s.faults, fmt.Errorf("%s: "+format, append([]any{o.where}, args...)...))
-}
 
 func (s *settings) addListeners() {
 	addresses, seen := make(map[string][]string), make(map[string]bool)
@@ -121,14 +121,14 @@ func (s *settings) addListeners() {
 		case port == 0:
 			s.notef("%s: the listener is not converted: Unix sockets are not supported", line.where)
 		case l.options["psk_hint"].value != "" && !secure:
-			s.notef("%s: the listener is not converted: %s", l.options["psk_hint"].where, advice["psk_file"])
+			s.faultf(l.options["psk_hint"], "%s; remove this listener from a copy of the file", advice["psk_file"])
 		case notIP != nil && !hostName.MatchString(host) || strings.ContainsAny(host, ", "):
 			s.faultf(line, "%.100q is not a host name or an IP address", host)
 		case seen[address]:
 			s.faultf(line, "another listener already uses %s", address)
 		default:
 			names := [2]string{"mqtt", "mqtt-tls"}
-			if l.options["protocol"].value == "websockets" {
+			if l.options["protocol"].word() == "websockets" {
 				names = [2]string{"mqtt-ws", "mqtt-wss"}
 			}
 			name := names[0]
@@ -154,6 +154,8 @@ func (s *settings) addTLS(l *listener) {
 			s.faultf(l.options["certfile"], "this listener also needs a %s", key)
 		case s.values[setting] == "":
 			s.values[setting] = path
+		case s.values[setting] != path && key == "cafile":
+			s.faultf(o, "all TLS ports trust one cafile, and an earlier listener has %q; merge the files if each port may admit all clients", s.values[setting])
 		case s.values[setting] != path:
 			s.notef("%s: %s is not converted: all TLS ports use %q", o.where, key, s.values[setting])
 		}
@@ -161,6 +163,16 @@ func (s *settings) addTLS(l *listener) {
 	earlier, required := s.values["tls-cert"] != "", s.values["tls-verify"] != ""
 	file("certfile", "tls-cert")
 	file("keyfile", "tls-key")
+	if l.options["tls_version"].word() == "tlsv1.3" {
+		s.values["tls-min-version"] = "1.3"
+	}
+	if o, ok := l.options["ciphers"]; ok {
+		list := strings.ReplaceAll(o.value, ":", ",")
+		if !cipherList.MatchString(o.value) || cmp.Or(s.values["tls-ciphers"], list) != list {
+			s.faultf(o, "ciphers must name single suites, as 'openssl ciphers' prints them, and be the same on all listeners")
+		}
+		s.values["tls-ciphers"] = list
+	}
 	if earlier && required != l.isTrue("require_certificate") {
 		s.notef("%s: only some TLS listeners require a client certificate; now all do", l.options["certfile"].where)
 	}
@@ -169,10 +181,16 @@ func (s *settings) addTLS(l *listener) {
 	}
 	file("cafile", "tls-ca")
 	s.values["tls-verify"] = "require"
+	name := ""
 	if l.isTrue("use_identity_as_username") {
-		s.values["mqtt-cert-login"], s.values["tls-cert-name"] = "true", "common_name"
+		name = "common_name"
 	} else if l.isTrue("use_subject_as_username") {
-		s.values["mqtt-cert-login"], s.values["tls-cert-name"] = "true", "distinguished_name"
+		name = "distinguished_name"
+	}
+	if required && s.values["tls-cert-name"] != name {
+		s.faultf(l.options["require_certificate"], "all listeners that require a certificate must take the user name from the same place")
+	} else if name != "" {
+		s.values["mqtt-cert-login"], s.values["tls-cert-name"] = "true", name
 	}
 }
 
@@ -243,7 +261,6 @@ var expiryHours = map[string]uint64{"h": 1, "d": 24, "w": 7 * 24, "m": 30 * 24, 
 // addExpiry converts persistent_client_expiration. Without it, Mosquitto keeps sessions forever.
 func (s *settings) addExpiry() {
 	const forever = 100 * 365 * 24
-	s.values["mqtt-session-expiry"] = "-1s"
 	o, ok := s.Config.global["persistent_client_expiration"]
 	if !ok {
 		return
@@ -257,18 +274,30 @@ func (s *settings) addExpiry() {
 	}
 }
 
-// noteTheRest names every option that was not converted.
-func (s *settings) noteTheRest() {
+// checkTheRest refuses every option that was not converted, unless it is harmless.
+func (s *settings) checkTheRest() {
 	converted := slices.Clone(convertedKeys)
 	for _, limit := range limits {
 		converted = append(converted, limit.key)
 	}
+	known := slices.Concat(converted, slices.Collect(maps.Keys(alike)), slices.Collect(maps.Keys(harmless)))
 	for _, scope := range s.scopes() {
 		for _, key := range slices.Sorted(maps.Keys(scope)) {
-			if !slices.Contains(converted, key) && (alike[key] == "" || alike[key] != scope[key].value) {
-				s.notef("%s: %.100q is not converted: %s", scope[key].where, key, cmp.Or(advice[key], "there is no such setting"))
+			o := scope[key]
+			usual, isHarmless := harmless[key]
+			switch usual = cmp.Or(usual, alike[key]); {
+			case slices.Contains(converted, key), usual != "" && o.word() == usual, usual == "true" && o.isTrue(), usual == "false" && scope.isFalse(key):
+			case isHarmless:
+				s.notef("%s: %.100q is not converted: %s", o.where, key, cmp.Or(advice[key], "there is no such setting"))
+			case usual != "" || advice[key] != "":
+				s.faultf(o, "%s cannot be enforced: %s, and remove this line from a copy of the file", key, cmp.Or(advice[key], "decide whether you can do without it"))
+			default:
+				s.faultf(o, "%.100q is unknown or cannot be enforced%s", key, cmp.Or(command.Suggestion(key, known), "; remove this line from a copy of the file"))
 			}
 		}
+	}
+	if len(s.Config.active()) > 1 && s.values["mqtt-max-connections"] != "" {
+		s.notef("the lowest max_connections now limits all MQTT ports together")
 	}
 	s.notef("unlike Mosquitto by default, Millrace keeps any number of QoS 1 and 2 messages for an offline client, keeps sessions and retained " +
 		"messages through a restart, sends a retained message whose publisher has lost access, needs TLS 1.2, and refuses a login with code 4, not 5")

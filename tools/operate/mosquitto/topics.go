@@ -14,8 +14,8 @@ func (c *conversion) topics(b *bridge) (lines []string) {
 		if line, ok := topicLine(o.value); ok && c.takesTopic(line) {
 			lines = append(lines, line)
 		} else {
-			c.notef("%s: topic %.100q is not converted: it needs a filter of up to 255 bytes, a direction in, out or both, "+
-				"a QoS from 0 to 2, and prefixes without wildcards; a shared filter needs a group and one direction", o.where, o.value)
+			c.faultf(o, "topic %.100q cannot be converted: it needs a filter of up to 255 bytes, a direction in, out or both, "+
+				"a QoS from 0 to 2, and prefixes without wildcards; a shared filter needs a group and one direction", o.value)
 		}
 	}
 	return lines

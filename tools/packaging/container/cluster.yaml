@@ -14,6 +14,7 @@ x-node: &node
     dockerfile: tools/packaging/container/Dockerfile
   environment:
     # A node finds itself in this list by its hostname.
+    MILLRACE_MQTT: 0.0.0.0:1883
     MILLRACE_CLUSTER_PEERS: mq-1:5680,mq-2:5680,mq-3:5680
     MILLRACE_CLUSTER_LISTEN: 0.0.0.0:5680
     MILLRACE_CLUSTER_SECRET_FILE: /run/secrets/cluster

@@ -13,12 +13,14 @@ import (
 )
 
 const (
-	marker         = "MILLRACE_IMAGE" // set by the Dockerfile
-	dataVariable   = "MILLRACE_DATA"
-	ownData        = "/var/lib/millrace"
-	rabbitMQData   = "/var/lib/rabbitmq"
-	rabbitMQConfig = "/etc/rabbitmq"
+	marker       = "MILLRACE_IMAGE" // set by the Dockerfile
+	dataVariable = "MILLRACE_DATA"
+	ownData      = "/var/lib/millrace"
+	rabbitMQData = "/var/lib/rabbitmq"
 )
+
+// RabbitMQConfig is the folder of RabbitMQ's configuration.
+const RabbitMQConfig = "/etc/rabbitmq"
 
 // Active reports whether the process runs in the image.
 func Active() bool {
@@ -60,10 +62,10 @@ func (f Files) SelectDataFolder() {
 
 // ConfigFiles fills in RabbitMQ's defaults for the main configuration file and the pattern of additional ones, if such files exist.
 func (f Files) ConfigFiles(main, more string) (string, string) {
-	if standard := rabbitMQConfig + "/rabbitmq.conf"; main == "" && f.has(standard) {
+	if standard := RabbitMQConfig + "/rabbitmq.conf"; main == "" && f.has(standard) {
 		main = standard
 	}
-	if standard := rabbitMQConfig + "/conf.d/*.conf"; more == "" && f.has(standard) {
+	if standard := RabbitMQConfig + "/conf.d/*.conf"; more == "" && f.has(standard) {
 		more = standard
 	}
 	return main, more
@@ -79,11 +81,6 @@ func (f Files) ignoredFiles() (notes []string) {
 	for _, name := range f.plugins() {
 		if !slices.Contains(plugins.BuiltIn, name) {
 			notes = append(notes, plugins.File()+": "+name+" is not supported and is ignored")
-		}
-	}
-	for _, name := range []string{"rabbitmq.config", "advanced.config", "rabbitmq-env.conf"} {
-		if name = rabbitMQConfig + "/" + name; f.has(name) {
-			notes = append(notes, name+" is ignored; put its settings in rabbitmq.conf")
 		}
 	}
 	if f.has(rabbitMQData + "/mnesia/*@*") {

@@ -27,7 +27,6 @@ func (f Files) Settings(given []settings.Setting, ownConfig bool) (all []setting
 	listen("listen", "5672", ownConfig)
 	listen("http", "15672", ownConfig)
 	listen("metrics", "15692", ownConfig)
-	listen("mqtt", "1883", false)
 	for _, l := range plugins.Listeners(f.plugins()) {
 		listen(l.Flag, l.Port, false)
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/policy"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/rules/definitions"
 	"github.com/millrace-mq/millrace/server/internal/state"
 	"github.com/millrace-mq/millrace/wal"
 )
@@ -62,12 +63,18 @@ func (r *Registry) ChangeAccessBy(author access.Author, changes ...access.Change
 		return r.cfg.Groups.Forward(author, changes)
 	}
 	groups := r.countGroups(changes)
-	return r.changeDirectory(author, func() ([]access.Change, error) {
-		changes := slices.Clone(changes)
-		err := r.planHosts(changes, groups)
-		r.planUsers(changes)
-		return changes, err
+	var defaults *definitions.Definitions
+	err := r.changeDirectory(author, func() (planned []access.Change, err error) {
+		if planned, defaults, err = r.withDefaultLimits(slices.Clone(changes)); err != nil {
+			return nil, err
+		}
+		r.planUsers(planned)
+		return planned, r.planHosts(planned, groups)
 	})
+	if err != nil || defaults == nil {
+		return err
+	}
+	return r.setDefaultPolicies(defaults)
 }
 
 // changeDirectory makes the changes that plan returns, and gives parameters their ids. plan is called with the write lock held.

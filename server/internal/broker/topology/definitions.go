@@ -17,9 +17,12 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
-// ApplyDefinitions creates and updates what d defines, and returns when that is on disk. Existing queues and exchanges are kept, even if
-// d defines them differently. previous is the last version of the same file, or nil: users, permissions, limits, policies and bridges that
-// only it has are removed. Unsupported definitions are skipped and logged, or are errors if d is strict.
+// ApplyDefinitions creates and updates what d defines, and returns when that is on disk. previous is the last version of the same file, or
+// nil: users, permissions, limits, policies and bridges that only it has are removed. Harmless leftovers of an export are skipped and
+// logged, or are errors if d is strict.
+//
+// An existing queue or exchange that differs from its definition is an error. If the configured file has been applied before, a client
+// has replaced it since. That is only logged, because a client must not keep the broker from starting.
 //
 // Everything is validated first, so a *definitions.Faults means that nothing has changed. Memory limits are checked batch by batch, so a
 // *refusal.Error may leave d partly applied. Calls must not overlap. In a cluster, only group 0 may be called.
@@ -27,12 +30,17 @@ func (r *Registry) ApplyDefinitions(d, previous *definitions.Definitions) error 
 	r.write.Lock()
 	before, firstUsers := r.Access(), !r.cfg.State.Used.Users
 	r.write.Unlock()
-	var faults, skipped definitions.Faults
-	changes, next, err := r.planAccess(d, previous, &skipped)
+	var found findings
+	faults, skipped := &found.faults, &found.skipped
+	var applied map[access.Fingerprint]bool
+	if d.Configured {
+		applied = before.Applied()
+	}
+	changes, next, err := r.planAccess(d, previous, applied, &found)
 	if err != nil {
 		return err
 	}
-	checkNames(&faults, d, next)
+	checkNames(faults, d, next)
 	hosts := hostsOf(d, previous)
 	for _, defs := range hosts {
 		for _, p := range defs.policies {
@@ -41,15 +49,20 @@ func (r *Registry) ApplyDefinitions(d, previous *definitions.Definitions) error 
 			}
 		}
 		if _, ok := next.VHost(defs.name); ok && !isRemote(before, defs.name) {
-			r.dryRun(&faults, &skipped, defs, r.cfg.State.DefaultTypeIn(next, defs.name))
+			r.dryRun(&found, defs, r.cfg.State.DefaultTypeIn(next, defs.name))
 		}
 	}
-	if err := r.checkRemote(&faults, &skipped, r.remoteParts(d, previous, hosts, before, next)); err != nil {
+	if err := r.checkRemote(&found, r.remoteParts(d, previous, hosts, before, next)); err != nil {
 		return err
 	}
-	withBridges := r.checkBridges(&faults, &skipped, d, previous, next)
+	checkBridges(faults, d, previous, next)
 	if d.Strict {
-		faults.Join(&skipped)
+		faults.Join(skipped)
+	}
+	if applied[d.Print()] {
+		skipped.Join(&found.differing)
+	} else {
+		faults.Join(&found.differing)
 	}
 	if err := faults.Err(); err != nil {
 		return err
@@ -57,34 +70,53 @@ func (r *Registry) ApplyDefinitions(d, previous *definitions.Definitions) error 
 	for _, line := range skipped.Lines() {
 		r.cfg.Logger.Warn("definitions: skipped: " + line)
 	}
-	if err := r.ChangeAccess(changes...); err != nil {
+	if d.Warn != nil {
+		d.Warn(skipped.Lines())
+	}
+	var notes []access.Change
+	if d.Configured {
+		notes = before.NoteApplied(d.Prints())
+	}
+	if err := r.ChangeAccess(slices.Concat(changes, notes)...); err != nil {
 		return err
 	}
 	r.reportAccess(d, before, changes, firstUsers || !d.Configured)
 	for _, w := range next.Warnings() {
 		r.cfg.Logger.Warn(w.Text, "vhost", w.VHost, "users", w.Users)
 	}
-	done, err := r.defineRemote(r.remoteParts(d, previous, hosts, r.Access(), next))
+	done, err := r.defineInHosts(d, previous, hosts, next)
 	if err != nil {
 		return err
 	}
-	done += len(changes)
+	bridges, err := r.defineBridges(d, previous)
+	if err != nil {
+		return err
+	}
+	r.cfg.Logger.Info("definitions applied", "changes", len(changes)+done+bridges)
+	return nil
+}
+
+// findings are the result of checking definitions.
+type findings struct {
+	faults    definitions.Faults
+	skipped   definitions.Faults // harmless definitions that will not be applied
+	differing definitions.Faults // queues and exchanges that exist with other properties
+}
+
+// defineInHosts applies the contents of virtual hosts, in whichever group they are, and returns the number of changes.
+func (r *Registry) defineInHosts(d, previous *definitions.Definitions, hosts []*hostDefinitions, next *access.State) (int, error) {
+	done, err := r.defineRemote(r.remoteParts(d, previous, hosts, r.Access(), next))
+	if err != nil {
+		return 0, err
+	}
 	for _, defs := range hosts {
 		n, err := r.define(defs, d.Configured)
 		if err != nil {
-			return err
+			return 0, err
 		}
 		done += n
 	}
-	if withBridges {
-		n, err := r.defineBridges(d, previous)
-		if err != nil {
-			return err
-		}
-		done += n
-	}
-	r.cfg.Logger.Info("definitions applied", "changes", done)
-	return nil
+	return done, nil
 }
 
 // hostDefinitions holds the definitions within one virtual host.
@@ -162,7 +194,7 @@ func checkNames(faults *definitions.Faults, d *definitions.Definitions, next *ac
 
 // dryRun applies defs to a scratch router, records everything that would fail, and removes skipped definitions from defs.
 // defaultType is the default queue type that the host will have.
-func (r *Registry) dryRun(faults, skipped *definitions.Faults, defs *hostDefinitions, defaultType policy.Type) {
+func (r *Registry) dryRun(found *findings, defs *hostDefinitions, defaultType policy.Type) {
 	h := r.host(defs.name)
 	scratch := state.NewRouter(defs.name)
 	if h == nil {
@@ -175,36 +207,47 @@ func (r *Registry) dryRun(faults, skipped *definitions.Faults, defs *hostDefinit
 		for name, q := range h.Topology.Router.Queues() {
 			_ = scratch.AddQueue(name, q)
 		}
+		for i := range defs.queues {
+			if p := h.FindRemotePartition(defs.queues[i].Name); p != nil {
+				found.differs("queue", p.Queue.Name, defs.queues[i].Where, h.checkEquivalent(&p.Queue, new(definedQueue(&defs.queues[i]))))
+			}
+		}
 		h.Topology.RUnlock()
 	}
 	defs.exchanges = slices.DeleteFunc(defs.exchanges, func(defined definitions.Exchange) bool {
 		x := definedExchange(&defined)
-		if _, exists := scratch.Exchange(x.Name); exists {
+		if present, exists := scratch.Exchange(x.Name); exists {
+			if !state.IsReserved(x.Name) { // exports of old versions have other properties for some of these
+				found.differs("exchange", x.Name, defined.Where, router.Equivalent(present, x))
+			}
 			return false
 		}
 		if state.IsReserved(x.Name) {
-			skipped.Add(defined.Where, "exchange '%s' not created: the prefix amq. is reserved", x.Name)
+			found.skipInExport(defined.Where, "exchange '%s' not created: the prefix amq. is reserved", x.Name)
 			return true
 		}
 		err := policy.CheckExchange(h.Name, &x)
 		if err == nil {
 			_, err = scratch.Declare(x)
 		}
-		return skipOrFail(err, faults, skipped, defined.Where, h.exchangeError(err, x.Name))
+		return found.add(err, defined.Where, h.exchangeError(err, x.Name))
 	})
 	defs.queues = slices.DeleteFunc(defs.queues, func(defined definitions.Queue) bool {
 		d := definedQueue(&defined)
-		if _, exists := scratch.Queue(d.Name); exists {
+		if present, exists := scratch.Queue(d.Name); exists {
+			if present != nil {
+				found.differs("queue", d.Name, defined.Where, h.checkEquivalent(&present.Declaration, &d))
+			}
 			return false
 		}
 		if state.IsReserved(d.Name) && !(d.ServerNamed && strings.HasPrefix(d.Name, state.GeneratedPrefix)) {
-			skipped.Add(defined.Where, "queue '%s' not created: the prefix amq. is reserved", d.Name)
+			found.skipInExport(defined.Where, "queue '%s' not created: the prefix amq. is reserved", d.Name)
 			return true
 		}
 		wish := state.Facts(defs.name, &d)
 		wish.DefaultType = defaultType
 		err := h.checkQueue(&d, wish)
-		if skipOrFail(err, faults, skipped, defined.Where, err) {
+		if found.add(err, defined.Where, err) {
 			return true
 		}
 		_ = scratch.AddQueue(d.Name, nil)
@@ -213,25 +256,36 @@ func (r *Registry) dryRun(faults, skipped *definitions.Faults, defs *hostDefinit
 	defs.bindings = slices.DeleteFunc(defs.bindings, func(defined definitions.Binding) bool {
 		binding := definedBinding(&defined)
 		_, err := scratch.Bind(binding)
-		return skipOrFail(err, faults, skipped, defined.Where, h.bindingError(err, &binding))
+		return found.add(err, defined.Where, h.bindingError(err, &binding))
 	})
 }
 
-// skipOrFail records err, if any, and reports whether the definition is skipped. Unsupported features are skipped, and so are
-// bindings with a missing end: RabbitMQ exports the bindings of exclusive queues and internal exchanges without them.
-func skipOrFail(err error, faults, skipped *definitions.Faults, where definitions.Where, worded error) bool {
-	if err == nil {
-		return false
+// add records err, if any, and reports whether it did. Bindings with a missing end are harmless in an export: RabbitMQ exports the bindings
+// of exclusive queues and internal exchanges without them.
+func (f *findings) add(err error, where definitions.Where, worded error) bool {
+	switch {
+	case errors.As(err, new(router.NoExchange)), errors.As(err, new(router.NoQueue)):
+		f.skipInExport(where, "%s", textOf(worded))
+	case err != nil:
+		f.faults.Add(where, "%s", textOf(worded))
 	}
-	var refused *refusal.Error
-	unknown, noExchange, noQueue := router.UnknownType{}, router.NoExchange{}, router.NoQueue{}
-	if errors.As(err, &unknown) || errors.As(err, &noExchange) || errors.As(err, &noQueue) ||
-		errors.As(err, &refused) && refused.Cause == refusal.NotImplemented {
-		skipped.Add(where, "%s", textOf(worded))
-		return true
+	return err != nil
+}
+
+// skipInExport records a definition that is a leftover in a broker's export, but a mistake in a file that somebody wrote.
+func (f *findings) skipInExport(where definitions.Where, format string, args ...any) {
+	if where.InExport() {
+		f.skipped.Add(where, format, args...)
+	} else {
+		f.faults.Add(where, format, args...)
 	}
-	faults.Add(where, "%s", textOf(worded))
-	return false
+}
+
+// differs records the difference, if any, between an existing queue or exchange and its definition.
+func (f *findings) differs(kind, name string, where definitions.Where, difference error) {
+	if difference != nil {
+		f.differing.Add(where, "%s '%s' exists with other properties, which cannot be changed; delete it first, or use a policy: %s", kind, name, textOf(difference))
+	}
 }
 
 func definedExchange(x *definitions.Exchange) router.Exchange {
@@ -368,11 +422,8 @@ func (h *Host) missingExchangesLocked(defs []definitions.Exchange) []*state.Chan
 	var changes []*state.Change
 	for i := range defs {
 		x := definedExchange(&defs[i])
-		present, exists := h.Topology.Router.Exchange(x.Name)
-		if !exists {
+		if _, exists := h.Topology.Router.Exchange(x.Name); !exists {
 			changes = append(changes, &state.Change{Op: schema.DeclareExchange, Exchange: x})
-		} else if err := router.Equivalent(present, x); err != nil {
-			h.warnOfMismatch("exchange", x.Name, defs[i].Where, err)
 		}
 	}
 	return changes
@@ -382,10 +433,7 @@ func (h *Host) missingQueuesLocked(defs []definitions.Queue) []*state.Change {
 	var changes []*state.Change
 	for i := range defs {
 		d := definedQueue(&defs[i])
-		if present, exists := h.Topology.Router.Queue(d.Name); exists {
-			if err := h.checkEquivalent(&present.Declaration, &d); err != nil {
-				h.warnOfMismatch("queue", d.Name, defs[i].Where, err)
-			}
+		if _, exists := h.Topology.Router.Queue(d.Name); exists {
 			continue
 		}
 		if err := h.checkQueue(&d, h.Wish(&d)); err != nil { // the host's default type has just changed
@@ -411,10 +459,4 @@ func (h *Host) missingBindingsLocked(defs []definitions.Binding) []*state.Change
 		}
 	}
 	return changes
-}
-
-// warnOfMismatch logs an existing queue or exchange that differs from its definition.
-func (h *Host) warnOfMismatch(kind, name string, where definitions.Where, err error) {
-	h.of.cfg.Logger.Warn("definitions: "+kind+" already exists with different properties; not changed",
-		kind, name, "vhost", h.Name, "where", where.String(), "difference", textOf(err))
 }

@@ -12,14 +12,14 @@ import (
 
 // planAccess returns the changes to users, virtual hosts, permissions and limits that d requires, and the state after them. It removes
 // what only previous has, except virtual hosts, whose queues would be lost. A broker that would have no virtual host gets the default one
-// (CONN-15). Permissions for missing users or virtual hosts are skipped.
-func (r *Registry) planAccess(d, previous *definitions.Definitions, skipped *definitions.Faults) ([]access.Change, *access.State, error) {
-	a := &accessPlan{state: r.Access(), users: make(map[string]bool)}
-	a.hosts(d, r.cfg.FirstStart.VHost, r.groupsFor(d), skipped)
+// (CONN-15). applied has the entries of the configured file that were applied before; later changes to those stay.
+func (r *Registry) planAccess(d, previous *definitions.Definitions, applied map[access.Fingerprint]bool, found *findings) ([]access.Change, *access.State, error) {
+	a := &accessPlan{state: r.Access(), users: make(map[string]bool), applied: applied}
+	a.hosts(d, r.cfg.FirstStart.VHost, r.groupsFor(d), &found.skipped)
 	if err := a.putUsers(d); err != nil {
 		return nil, nil, err
 	}
-	if err := a.permissions(d, previous, skipped); err != nil {
+	if err := a.permissions(d, previous, &found.faults); err != nil {
 		return nil, nil, err
 	}
 	if previous != nil {
@@ -41,6 +41,7 @@ type accessPlan struct {
 	state   *access.State
 	changes []access.Change
 	users   map[string]bool // of the file
+	applied map[access.Fingerprint]bool
 }
 
 func (a *accessPlan) add(c access.Change) { a.changes = append(a.changes, c) }
@@ -94,29 +95,35 @@ func (a *accessPlan) putUsers(d *definitions.Definitions) error {
 		u := &d.Users[i]
 		a.users[u.Name] = true
 		present, ok := a.state.User(u.Name)
-		if samePassword := u.SamePassword(present); !ok || !samePassword || !slices.Equal(u.Tags, present.Tags) {
-			next, err := userOf(u, present, samePassword)
-			if err != nil {
+		oldLogin := a.applied[u.LoginPrint()]
+		if !ok && oldLogin { // the user was deleted
+			continue
+		}
+		next := present
+		if !ok || !oldLogin && !u.SamePassword(present) {
+			var err error
+			if next, err = userOf(u); err != nil {
 				return err
 			}
+		}
+		if next.Tags = u.Tags; ok && a.applied[u.TagsPrint()] {
+			next.Tags = present.Tags
+		}
+		if !ok || next.PasswordHash != present.PasswordHash || next.Hashing != present.Hashing || !slices.Equal(next.Tags, present.Tags) {
 			a.add(access.PutUser{User: next})
 		}
-		if u.Limits != nil && !maps.Equal(u.Limits, a.state.UserLimits(u.Name)) {
+		if u.Limits != nil && !(ok && a.applied[u.LimitsPrint()]) && !maps.Equal(u.Limits, a.state.UserLimits(u.Name)) {
 			a.add(access.SetUserLimits{User: u.Name, Limits: u.Limits})
 		}
 	}
 	return nil
 }
 
-// userOf converts a defined user. It hashes a plain-text password, unless the user already has that password.
-func userOf(u *definitions.User, present access.User, samePassword bool) (access.User, error) {
+// userOf converts a defined user. It hashes a plain-text password.
+func userOf(u *definitions.User) (access.User, error) {
 	next := u.User
 	next.Hashing = cmp.Or(next.Hashing, access.SHA256)
 	if u.Password == "" {
-		return next, nil
-	}
-	if samePassword {
-		next.PasswordHash, next.Hashing = present.PasswordHash, present.Hashing
 		return next, nil
 	}
 	next.Hashing = access.SHA256
@@ -125,7 +132,7 @@ func userOf(u *definitions.User, present access.User, samePassword bool) (access
 	return next, err
 }
 
-func (a *accessPlan) permissions(d, previous *definitions.Definitions, skipped *definitions.Faults) error {
+func (a *accessPlan) permissions(d, previous *definitions.Definitions, faults *definitions.Faults) error {
 	next, err := a.state.With(a.changes...) // what will exist, but for the users that the file does not have any more
 	if err != nil {
 		return err
@@ -136,24 +143,29 @@ func (a *accessPlan) permissions(d, previous *definitions.Definitions, skipped *
 			leaves[u.Name] = !a.users[u.Name]
 		}
 	}
-	bothExist := func(where definitions.Where, user, vhost string) bool {
-		if _, ok := next.User(user); !ok || leaves[user] {
-			skipped.Add(where, "user %q not found", user)
-			return false
+	applies := func(where definitions.Where, entry access.Fingerprint, user, vhost string) bool {
+		_, hadUser := a.state.User(user)
+		_, hadHost := a.state.VHost(vhost)
+		_, hasUser := next.User(user)
+		_, hasHost := next.VHost(vhost)
+		switch {
+		case a.applied[entry] && !(hasUser && hasHost), !hasUser && a.users[user]: // one of them was deleted
+		case !hasUser || leaves[user]:
+			faults.Add(where, `user %q not found; add it to "users"`, user)
+		case !hasHost:
+			faults.Add(where, `virtual host %q not found; add it to "vhosts"`, vhost)
+		default:
+			return !a.applied[entry] || !hadUser || !hadHost
 		}
-		if _, ok := next.VHost(vhost); !ok {
-			skipped.Add(where, "virtual host %q not found", vhost)
-			return false
-		}
-		return true
+		return false
 	}
 	for _, p := range d.Permissions {
-		if present, ok := a.state.Permission(p.User, p.VHost); bothExist(p.Where, p.User, p.VHost) && (!ok || present != p.Permission) {
+		if present, ok := a.state.Permission(p.User, p.VHost); applies(p.Where, p.Print(), p.User, p.VHost) && (!ok || present != p.Permission) {
 			a.add(access.SetPermission{Permission: p.Permission})
 		}
 	}
 	for _, p := range d.TopicPermissions {
-		if present, _ := a.state.TopicPermission(p.User, p.VHost, p.Exchange); bothExist(p.Where, p.User, p.VHost) && present != p.TopicPermission {
+		if present, _ := a.state.TopicPermission(p.User, p.VHost, p.Exchange); applies(p.Where, p.Print(), p.User, p.VHost) && present != p.TopicPermission {
 			a.add(access.SetTopicPermission{Permission: p.TopicPermission})
 		}
 	}

@@ -30,16 +30,17 @@ func (r *Registry) remoteParts(d, previous *definitions.Definitions, hosts []*ho
 	return parts
 }
 
-// checkRemote has the other groups check their parts, and adds their findings to faults and skipped.
-func (r *Registry) checkRemote(faults, skipped *definitions.Faults, parts map[int]*definitions.Part) error {
+// checkRemote has the other groups check their parts, and adds what they find.
+func (r *Registry) checkRemote(found *findings, parts map[int]*definitions.Part) error {
 	for _, group := range slices.Sorted(maps.Keys(parts)) {
 		parts[group].OnlyCheck = true
 		outcome, err := r.cfg.Groups.Define(group, parts[group])
 		if err != nil {
 			return fmt.Errorf("group %d cannot check the definitions, so nothing was changed: %w", group, err)
 		}
-		faults.AddLines(outcome.Faults)
-		skipped.AddLines(outcome.Skipped)
+		found.faults.AddLines(outcome.Faults)
+		found.skipped.AddLines(outcome.Skipped)
+		found.differing.AddLines(outcome.Differing)
 	}
 	return nil
 }
@@ -66,14 +67,15 @@ func (r *Registry) DefinePart(part *definitions.Part) (outcome definitions.Outco
 		return outcome, err
 	}
 	hosts := slices.DeleteFunc(hostsOf(d, previous), func(defs *hostDefinitions) bool { _, ok := part.Hosts[defs.name]; return !ok })
-	var faults, skipped definitions.Faults
+	var found findings
 	for _, defs := range hosts {
 		if r.host(defs.name) == nil {
 			return outcome, fmt.Errorf("virtual host %q is not in this group", defs.name)
 		}
-		r.dryRun(&faults, &skipped, defs, part.Hosts[defs.name])
+		r.dryRun(&found, defs, part.Hosts[defs.name])
 	}
-	if outcome.Faults, outcome.Skipped = faults.Lines(), skipped.Lines(); part.OnlyCheck || faults.Err() != nil {
+	outcome.Faults, outcome.Skipped, outcome.Differing = found.faults.Lines(), found.skipped.Lines(), found.differing.Lines()
+	if part.OnlyCheck || len(outcome.Faults) > 0 {
 		return outcome, nil
 	}
 	for _, defs := range hosts {

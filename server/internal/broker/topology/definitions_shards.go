@@ -43,14 +43,7 @@ func (h *Host) defineShared(defs *hostDefinitions) (int, error) {
 		return 0, err
 	}
 	defs.policies, defs.dropped = nil, nil
-	defs.queues = slices.DeleteFunc(defs.queues, func(q definitions.Queue) bool {
-		if p := h.FindRemotePartition(q.Name); p != nil {
-			if err := h.checkEquivalent(&p.Queue, new(definedQueue(&q))); err != nil {
-				h.warnOfMismatch("queue", q.Name, q.Where, err)
-			}
-		}
-		return h.otherShard(q.Name) != nil
-	})
+	defs.queues = slices.DeleteFunc(defs.queues, func(q definitions.Queue) bool { return h.otherShard(q.Name) != nil })
 	for i := range defs.bindings {
 		b := definedBinding(&defs.bindings[i])
 		if !h.mayBePartition(&b) && h.checkShardBinding(&b) != nil ||

@@ -53,26 +53,20 @@ func planBridges(s *access.State, d, previous *definitions.Definitions) []access
 	return append(removals, changes...) // removals make room
 }
 
-// checkBridges reports whether the bridges of d can be applied to next, and adds the causes to faults. Those of a configured file are
-// skipped instead: earlier versions ignored its bridges, and a cluster must serve while it is upgraded.
-func (r *Registry) checkBridges(faults, skipped *definitions.Faults, d, previous *definitions.Definitions, next *access.State) bool {
+// checkBridges adds to faults why the bridges of d cannot be applied to next.
+func checkBridges(faults *definitions.Faults, d, previous *definitions.Definitions, next *access.State) {
 	if len(d.Bridges) == 0 {
-		return true
-	}
-	if d.Configured {
-		faults = skipped
+		return
 	}
 	for _, b := range d.Bridges {
 		if _, ok := next.VHost(b.VHost); !ok {
 			faults.Add(b.Where, `virtual host %q not found; add it to "vhosts"`, b.VHost)
 		}
 	}
-	changes := planBridges(next, d, previous)
-	_, err := next.ValidWith(changes...)
+	_, err := next.ValidWith(planBridges(next, d, previous)...)
 	if err = errors.Unwrap(err); err != nil {
 		faults.Add(d.Bridges[0].Where, "no shovel or upstream is changed: %s", textOf(err))
 	}
-	return err == nil
 }
 
 // defineBridges applies the bridges of d and returns the number of changes. It comes after the queues, or a shovel would declare them first,

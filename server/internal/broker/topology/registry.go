@@ -13,6 +13,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/broker/past"
 	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/server/internal/rules/definitions"
 	"github.com/millrace-mq/millrace/server/internal/state"
 	"github.com/millrace-mq/millrace/wal"
 )
@@ -37,6 +38,8 @@ type Config struct {
 	AwaitJournal func() error
 	// FirstStart is the first user: see [Registry.FirstStart].
 	FirstStart access.FirstStart
+	// HostDefaults are the limits and operator policies of new virtual hosts.
+	HostDefaults definitions.HostDefaults
 	// Now is the broker's time, in ms.
 	Now func() int64
 	// AccessChanged is called without a lock after each change of access, before the change is reported as done.

@@ -30,8 +30,7 @@ func (b *Bridge) In(s *access.State) (p access.VHostParameter, changes bool) {
 	return p, !exists || present.Value != p.Value || b.owner.isNamed() && p.Owner != present.Owner
 }
 
-// readBridge reads a parameter of one of package spec's components. A malformed one is skipped, so that a broker still starts with a file
-// whose bridges earlier versions ignored.
+// readBridge reads a parameter of one of package spec's components.
 func (d *Definitions) readBridge(item *record, value place, p access.VHostParameter) {
 	p.Value = value.canonicalJSON(p.Component != spec.UpstreamSetComponent)
 	b := Bridge{Where: item.where(), VHostParameter: p, owner: readOwner(item)}
@@ -41,8 +40,7 @@ func (d *Definitions) readBridge(item *record, value place, p access.VHostParame
 		err = errors.Unwrap(err)
 	}
 	if err != nil {
-		value.skip("%s %.255q is not created: %s", p.Component, p.Name, err)
-		d.BadBridges.Add(value.where(), "%s", err)
+		value.fault("%s %.255q: %s", p.Component, p.Name, err)
 		return
 	}
 	d.Bridges = append(d.Bridges, b)

@@ -25,12 +25,11 @@ type Definitions struct {
 	Bindings  []Binding
 	// Parameters are the global parameters.
 	Parameters []Parameter
-	// Bridges are the shovels, federation upstreams and sets of upstreams. BadBridges lists the malformed ones, which are also in Skipped.
-	Bridges    []Bridge
-	BadBridges Faults
+	// Bridges are the shovels, federation upstreams and sets of upstreams.
+	Bridges []Bridge
 	// Notes lists the first few harmless fields that were ignored, and counts the rest.
 	Notes []string
-	// Skipped lists the definitions that will not be applied.
+	// Skipped lists the harmless definitions that will not be applied.
 	Skipped Faults
 	// Strict, set by the caller, turns skipped definitions into errors.
 	Strict bool
@@ -39,6 +38,8 @@ type Definitions struct {
 	Configured bool
 	// Report, if set by the caller, receives the changes to users once they are applied.
 	Report func([]UserChange)
+	// Warn, if set by the caller, receives the definitions that turn out to be skipped, besides Skipped.
+	Warn func(lines []string)
 
 	sources []Source
 }
@@ -198,6 +199,7 @@ func ParseInto(vhost, file string, data []byte) (*Definitions, error) {
 		return nil, &d.faults
 	}
 	r := top.record()
+	d.ofBroker = slices.ContainsFunc(r.names, func(name string) bool { return name == "rabbit_version" || name == "rabbitmq_version" })
 	r.markKnown("rabbit_version", "rabbitmq_version", "product_version", "rabbitmq_definition_format", "original_cluster_name", "explanation")
 	if product, ok := r.field("product_name"); ok {
 		d.exported = product.value.text == "Millrace"
@@ -233,7 +235,7 @@ func (r *record) reportNested() {
 	for _, name := range slices.Clone(r.names) {
 		if m := r.fields[name]; m.value != nil && m.value.kind == object {
 			if inner := m.value.nestedList(); inner != "" {
-				m.skip("%q must be at the top level of the file; remove the object around it", inner)
+				m.fault("%q must be at the top level of the file; remove the object around it", inner)
 				r.markKnown(name)
 			}
 		}

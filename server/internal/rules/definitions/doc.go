@@ -15,8 +15,6 @@
 //
 // [Export] is the inverse for single objects. It adds a field with the values that JSON cannot express.
 //
-// Unknown keys are noted and ignored, because other versions write some. A key that resembles a known key is reported as
-// skipped, and so are features that Millrace lacks, such as the settings of plugins. Unless the caller is strict, the
-// broker starts without them, so that exports from working brokers load unchanged. Duplicate keys, and definitions that
-// RabbitMQ also rejects, are errors.
+// Unknown keys and features that Millrace lacks are errors. The exceptions are comments, and those parts of a broker's export that had
+// no effect there either, or that other versions write. Duplicate keys, and definitions that RabbitMQ also rejects, are errors too.
 package definitions

@@ -99,3 +99,6 @@ func (w Where) String() string {
 	}
 	return text
 }
+
+// InExport reports whether the place is in a file that a broker wrote.
+func (w Where) InExport() bool { return w.document != nil && w.document.ofBroker }

@@ -21,7 +21,6 @@ func Merge(files []*Definitions) *Definitions {
 		d.Bindings = append(d.Bindings, f.Bindings...)
 		d.Parameters = append(d.Parameters, f.Parameters...)
 		d.Bridges = append(d.Bridges, f.Bridges...)
-		d.BadBridges.Join(&f.BadBridges)
 		d.Notes = append(d.Notes, f.Notes...)
 		d.Skipped.Join(&f.Skipped)
 		d.sources = append(d.sources, f.sources...)

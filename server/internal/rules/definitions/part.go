@@ -25,7 +25,9 @@ type Part struct {
 type Outcome struct {
 	Faults  []string `json:"faults,omitempty"`
 	Skipped []string `json:"skipped,omitempty"`
-	Changes int      `json:"changes"`
+	// Differing lists the queues and exchanges that exist with other properties.
+	Differing []string `json:"differing,omitempty"`
+	Changes   int      `json:"changes"`
 }
 
 // NewPart returns a part without virtual hosts. previous may be nil.

@@ -13,8 +13,9 @@ type document struct {
 	// into is the virtual host that replaces those in the file, and origin the one that a single-host export came from. Both may be empty.
 	into, origin string
 	exported     bool // Millrace wrote the file
+	ofBroker     bool // some broker wrote it
 	faults       Faults
-	// notes list ignored fields that make no difference, skipped the definitions that the broker will not have.
+	// notes list ignored fields that make no difference, skipped the harmless definitions that the broker will not have.
 	notes, skipped Faults
 }
 
@@ -33,15 +34,15 @@ func (p place) fault(format string, args ...any) { p.document.faults.Add(p.where
 
 func (p place) note(format string, args ...any) { p.document.notes.Add(p.where(), format, args...) }
 
-// skip notes a definition that the broker will not have.
+// skip notes a definition that RabbitMQ would not apply either.
 func (p place) skip(format string, args ...any) { p.document.skipped.Add(p.where(), format, args...) }
 
-// unknown notes an unknown name that has no effect. It suggests the name that was probably meant, or else says otherwise.
+// unknown refuses an unknown name. It suggests the name that was probably meant, or else says otherwise.
 func (p place) unknown(name string, known []string, otherwise string) {
 	if right := closestName(name, known); right != "" {
-		p.skip("unknown key %q has no effect; did you mean %q?", name, right)
-	} else if otherwise != "" {
-		p.skip("%s", otherwise)
+		p.fault("unknown key %q; did you mean %q?", name, right)
+	} else {
+		p.fault("%s; remove it", otherwise)
 	}
 }
 
@@ -136,6 +137,9 @@ func (r *record) markKnown(names ...string) {
 	r.names = slices.DeleteFunc(r.names, func(name string) bool { return slices.Contains(names, name) })
 }
 
+// comment matches the fields that stand in for the comments that JSON lacks.
+var comment = regexp.MustCompile(`(?i)^([_$#/].*|comments?|description|notes?)$`)
+
 // reportUnknown reports the fields that were not read or marked.
 func (r *record) reportUnknown() {
 	for _, name := range r.names {
@@ -143,10 +147,10 @@ func (r *record) reportUnknown() {
 		if !ok {
 			continue
 		}
-		if closestName(name, r.asked) != "" {
-			m.unknown(name, r.asked, "")
-		} else {
+		if closestName(name, r.asked) == "" && (r.document.ofBroker || comment.MatchString(name)) { // other versions export more fields
 			m.note("unknown field ignored")
+		} else {
+			m.unknown(name, r.asked, "unknown field")
 		}
 	}
 }
@@ -224,7 +228,9 @@ func (r *record) arguments(name string, known ...string) table {
 	for key := range t {
 		if !slices.Contains(known, key) && closestName(key, known) != "" {
 			for member, at := range m.members {
-				if member == key {
+				if member == key && r.document.ofBroker { // it had no effect in RabbitMQ either
+					at.skip("unknown key %q has no effect; did you mean %q?", key, closestName(key, known))
+				} else if member == key {
 					at.unknown(key, known, "")
 				}
 			}

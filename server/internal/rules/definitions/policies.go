@@ -2,7 +2,6 @@ package definitions
 
 import (
 	"errors"
-	"fmt"
 	"reflect"
 	"slices"
 
@@ -52,25 +51,15 @@ func (d *Definitions) readPolicy(r *record, p policy.Policy) {
 		return
 	}
 	p.Definition = m.table()
-	if d.dropUnsupported(&p, m) {
-		return
+	for name, key := range m.members {
+		if !policy.Known(name, false) {
+			key.unknown(name, policy.Keys(), "unsupported policy key")
+		}
 	}
 	if r.hasNoFaults() {
 		r.checkPolicy(p, m)
 	}
 	d.Policies = append(d.Policies, Policy{r.where(), p, author})
-}
-
-// dropUnsupported removes unknown keys, such as those of plugins, from a policy. It reports whether none are left.
-func (d *Definitions) dropUnsupported(p *policy.Policy, definition place) bool {
-	all := len(p.Definition)
-	for name, m := range definition.members {
-		if !policy.Known(name, false) {
-			m.unknown(name, policy.Keys(), "unsupported policy key")
-			delete(p.Definition, name)
-		}
-	}
-	return all > 0 && len(p.Definition) == 0
 }
 
 // checkPolicy reports the errors in a policy, each at the key that causes it.
@@ -81,9 +70,6 @@ func (r *record) checkPolicy(p policy.Policy, definition place) {
 	}
 	reported := false
 	for name, m := range definition.members {
-		if _, taken := p.Definition[name]; !taken {
-			continue
-		}
 		if !policy.Known(name, p.Operator) {
 			m.fault("not allowed in an operator policy")
 			reported = true
@@ -139,7 +125,7 @@ func (d *Definitions) readParameters(r *record) {
 		default:
 			item.fields["component"].unknown(component,
 				[]string{operatorPolicy, vhostLimits, spec.ShovelComponent, spec.UpstreamComponent, spec.UpstreamSetComponent},
-				fmt.Sprintf("Millrace does not support %s; %q is not created", component, name))
+				"Millrace does not support "+component)
 		}
 	}
 }

@@ -27,7 +27,7 @@ func (d *Definitions) readExchanges(r *record) {
 		if m, ok := item.fields["name"]; ok && x.Name == "" && m.value.kind == text {
 			continue // the default exchange is always there
 		}
-		if !item.redeclares(seen, x.VHost, x.Name) {
+		if !item.repeats(seen, x.VHost, x.Name) {
 			d.Exchanges = append(d.Exchanges, x)
 		}
 	}
@@ -47,14 +47,14 @@ func (d *Definitions) readQueues(r *record) {
 		q.readType(item)
 		q.ServerNamed = item.flag("server_named", false)
 		if item.flag("exclusive", false) {
-			item.skip("exclusive queues belong to a connection and cannot be defined")
+			item.fault("exclusive queues belong to a connection and cannot be defined")
 			continue
 		}
 		if t, ok := q.Arguments[queueType].(string); ok && !isSupported(t) {
-			item.skip("Millrace does not support queues of type %q", t)
+			item.fault("Millrace does not support queues of type %q", t)
 			continue
 		}
-		if item.redeclares(seen, q.VHost, q.Name) {
+		if item.repeats(seen, q.VHost, q.Name) {
 			continue
 		}
 		if item.hasNoFaults() {
@@ -79,15 +79,6 @@ func (q *Queue) readType(r *record) {
 func isSupported(name string) bool {
 	_, ok := policy.ParseType(name)
 	return ok
-}
-
-// redeclares reports whether the file has already defined this exchange or queue. The first definition wins, as in RabbitMQ.
-func (r *record) redeclares(s seen, names ...string) bool {
-	before := s.first(r, names)
-	if before != nil && !before.equal(r.value) {
-		r.skip("already defined earlier in the file")
-	}
-	return before != nil
 }
 
 // defaultTypes returns the possible default types for queues of a virtual host. If the file does not set one, the broker
@@ -152,7 +143,10 @@ func (d *Definitions) readBindings(r *record) {
 	for item := range each(r, "bindings") {
 		b := Binding{
 			Where: item.where(), VHost: item.vhost(), Source: item.name("source"), Destination: item.name("destination"),
-			RoutingKey: item.name("routing_key"), Arguments: item.arguments("arguments"),
+			Arguments: item.arguments("arguments"),
+		}
+		if _, ok := item.field("routing_key"); ok { // fanout and headers exchanges need none
+			b.RoutingKey = item.name("routing_key")
 		}
 		item.markKnown("properties_key")
 		switch kind := item.text("destination_type"); kind {
