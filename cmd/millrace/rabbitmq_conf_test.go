@@ -63,7 +63,7 @@ func TestValuesThatRabbitMQAcceptsAreAccepted(t *testing.T) {
 		{"default_pass = se#cret", "default-pass=se"},
 		{"default_pass = '''\nit's\n'''\ndefault_user = ann", "default-pass=it's default-user=ann"},
 		{"default_pass = \"open", "default-pass=\"open"},
-		{"cluster_name = shop\ndefault_user = '$( cluster_name )-admin'", "default-user=shop-admin"},
+		{"cluster_name = shop\ndefault_user = '$( cluster_name )-admin'\ndefault_pass = secret", "default-user=shop-admin"},
 		{"log.file.level = <=notice", "log-level=info"},
 		{"log.default.level = emergency", "log-level=error"},
 		{"listeners.tcp.1 = 0.0.0.0:5672\nlisteners.tcp.2 = :::5672\nlisteners.tcp.default = 5672", "listen=0.0.0.0:5672"},
@@ -99,30 +99,27 @@ func TestValuesThatRabbitMQAcceptsAreAccepted(t *testing.T) {
 		{"mqtt.prefetch = 0\nmqtt.max_session_expiry_interval_seconds = 4294967295", "mqtt-prefetch=65535 mqtt-session-expiry=-1s"},
 		{"prometheus.tcp.listener = none\nweb_mqtt.tcp.listener = 127.0.0.1:80", "metrics=none mqtt-ws=127.0.0.1:80"},
 		{"prometheus.return_per_object_metrics = true\nprometheus.authentication.enabled = true", "metrics-per-object=true metrics-login=true"},
+		{tlsLines + "ssl_options.ciphers.1 = ECDHE-RSA-AES256-GCM-SHA384\nssl_options.ciphers.2 = DHE-RSA-AES256-SHA", "tls-ciphers=ECDHE-RSA-AES256-GCM-SHA384,DHE-RSA-AES256-SHA"},
+		{tlsLines + "ssl_options.verify = verify_peer\nssl_options.depth = 2\nmanagement.ssl.depth = 1", "tls-depth=2"},
+		{"channel_max = 128", "max-channels-per-connection=128"},
+		{"default_limits.vhosts.1.max_queues = 5", `vhost-defaults=[{"limits":{"max-queues":5}}]`},
 		{"default_queue_type = quorum\nmanagement.path_prefix = /mq", "default-queue-type=quorum http-path-prefix=/mq"},
 	} {
 		t.Run(test[0], func(t *testing.T) { wantSettings(t, writeConfig(t, test[0]), test[1]) })
 	}
 }
 
-func TestTyposAndUnsupportedRestrictionsGetAWarning(t *testing.T) {
-	for text, want := range map[string]string{
-		"lisen = :5672":                   `did you mean "listen"?`,
-		"ssl_options.verfy = verify_peer": `did you mean "ssl_options.verify"?`,
-		"loopback_user.ann = true":        `did you mean "loopback_users.ann"?`,
-		"ssl_options.verify = verify_peer\nssl_options.crl_check = peer": "NOT ENFORCED: revoked client certificates are accepted",
-		"management.disable_basic_auth = true":                           "NOT ENFORCED: the management API accepts passwords",
-		"http_dispatch.auth_backends.1 = http":                           "NOT ENFORCED: users of the backend internal can log in",
-	} {
-		if warnings := wantSettings(t, writeConfig(t, text), ""); !strings.Contains(warnings, want) {
-			t.Errorf("%q: warnings %q, want %q", text, warnings, want)
-		}
-	}
-}
-
 func TestInvalidSettingsStopTheStart(t *testing.T) {
 	for text, want := range map[string]string{
-		"cluster-peer = a,b,c": `:1: cluster-peer: unknown setting; did you mean "cluster-peers"?`,
+		"cluster-peer = a,b,c":            `:1: cluster-peer: unknown setting; did you mean "cluster-peers"?`,
+		"lisen = :5672":                   `did you mean "listen"`,
+		"ssl_options.verfy = verify_peer": `did you mean "ssl_options.verify"`,
+		"loopback_user.ann = true":        `did you mean "loopback_users.ann"`,
+		"ssl_options.verify = verify_peer\nssl_options.crl_check = peer":                          "revocation lists are not supported",
+		"default_limits.vhosts.1.max_queues = many":                                               "is not a whole number",
+		"default_policies.operator.a.queue_pattern = (\ndefault_policies.operator.a.expires = 1h": "defaults of virtual hosts",
+		tlsLines + "ssl_options.ciphers.1 = DHE-RSA-AES256-SHA":                                   "none of the cipher suites is supported",
+		tlsLines + "ssl_options.ciphers.1 = TLS_AES_256_GCM_SHA384":                               "TLS 1.3 cannot be turned off",
 		"cluster_peer = a,b,c": `did you mean "cluster-peers"?`,
 		"auth_backends.1 = cache\nauth_cache.cached_backend = radius":    `"radius"`,
 		"auth_mechanisms.1 = RABBIT-CR-DEMO":                             "is not PLAIN, AMQPLAIN, EXTERNAL or ANONYMOUS",
@@ -175,10 +172,11 @@ func TestAnotherProgramsConfDIsNotRead(t *testing.T) {
 
 func TestConfigurationsOfImagesAndChartsAreAccepted(t *testing.T) {
 	const discovery = "cluster_formation.peer_discovery_backend  = rabbit_peer_discovery_k8s\ncluster_formation.k8s.host = kubernetes.default\n" +
-		"cluster_partition_handling = autoheal\nqueue_master_locator=min-masters\n"
+		"cluster_formation.target_cluster_size_hint = 1\ncluster_partition_handling = autoheal\nqueue_master_locator=min-masters\n"
 	t.Run("Docker", func(t *testing.T) {
 		folder := writeFiles(t, map[string]string{"conf.d/10-defaults.conf": "loopback_users.guest = false\nlog.console = true\n"})
 		t.Setenv("RABBITMQ_DEFAULT_USER", "ann")
+		t.Setenv("RABBITMQ_DEFAULT_PASS", "secret")
 		t.Setenv("RABBITMQ_NODE_PORT", "5673")
 		wantSettings(t, filepath.Join(folder, "rabbitmq.conf"), "loopback-users=[none] default-user=ann listen=127.0.0.1:5673")
 		wantSettings(t, writeConfig(t, "listeners.tcp.default = 127.0.0.1:1"), "listen=127.0.0.1:1")
@@ -187,10 +185,10 @@ func TestConfigurationsOfImagesAndChartsAreAccepted(t *testing.T) {
 		folder := writeFiles(t, map[string]string{"password": "secret", "rabbitmq.conf": "default_user = user\nloopback_users.user = false\n" + discovery +
 			"prometheus.tcp.port = 9419\ntcp_listen_options.linger.on      = true\ntotal_memory_available_override_value = 1000000000\n"})
 		t.Setenv("RABBITMQ_PASSWORD_FILE", filepath.Join(folder, "password"))
+		wantSettings(t, folder, "default-user=user default-pass=secret metrics=:9419 memory-limit=600MB")
 		t.Setenv("RABBITMQ_DISK_FREE_ABSOLUTE_LIMIT", "1GB")
-		warnings := wantSettings(t, folder, "default-user=user default-pass=secret metrics=:9419 memory-limit=600MB")
-		if !strings.Contains(warnings, "runs standalone") || !strings.Contains(warnings, "RABBITMQ_DISK_FREE_ABSOLUTE_LIMIT") {
-			t.Errorf("warnings: %s", warnings)
+		if _, _, err := main.Configure(folder); !strings.Contains(fmt.Sprint(err), "RABBITMQ_DISK_FREE_ABSOLUTE_LIMIT") {
+			t.Errorf("a limit in a variable of the image: %v", err)
 		}
 	})
 	t.Run("cluster operator", func(t *testing.T) {
@@ -199,9 +197,26 @@ func TestConfigurationsOfImagesAndChartsAreAccepted(t *testing.T) {
 			user += strings.ReplaceAll(fmt.Sprintf("@.port = %d\n@.certfile = c\n@.keyfile = k\n@.cacertfile = ca\n", i+1), "@", plugin+".ssl")
 		}
 		wantSettings(t, writeFiles(t, map[string]string{
-			"conf.d/10-operator.conf": discovery + "disk_free_limit.absolute = 2GB\ncluster_name = mq\ncluster_formation.target_cluster_size_hint = 3\n",
+			"conf.d/10-operator.conf": discovery + "disk_free_limit.absolute = 2GB\ncluster_name = mq\n",
 			"conf.d/11-user.conf":     "default_user = default_user_x-Y\ndefault_pass = -a_B\n",
 			"conf.d/90-user.conf":     user,
 		}), "listen=none tls-listen=:5671 tls-verify=peer https=:1 mqtt-ws=none mqtt-wss=:3 disk-free-limit=2GB default-pass=-a_B")
 	})
+}
+
+// TestEveryKeyOfRabbitMQIsHarmlessOrRefused goes through the keys of RabbitMQ that set no flag.
+func TestEveryKeyOfRabbitMQIsHarmlessOrRefused(t *testing.T) {
+	table, err := os.ReadFile("testdata/rabbitmq_keys.txt")
+	check(t, err)
+	const verifies = "ssl_options.verify = verify_peer\nmanagement.listener.ssl_opts.verify = verify_peer\n"
+	for row := range strings.Lines(string(table)) {
+		want, line, _ := strings.Cut(strings.TrimSpace(row), " ")
+		if want == "#" {
+			continue
+		}
+		_, _, err := main.Configure(writeConfig(t, verifies+line))
+		if refused := strings.Contains(fmt.Sprint(err), ":3: "); refused != (want == "refused") || !refused && err != nil {
+			t.Errorf("%s: want it %s; error %v", line, want, err)
+		}
+	}
 }

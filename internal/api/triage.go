@@ -37,6 +37,7 @@ type TriageLine struct {
 	Left       int      `json:"left,omitzero"` // stay, because no queue took them
 	Full       []string `json:"full,omitzero"`
 	Overflowed []string `json:"overflowed,omitzero"`
+	Cold       int      `json:"cold,omitzero"`    // messages in a stream's cold part, which were not read
 	Undo       uint64   `json:"undo,omitzero"`    // the record that an undo must name
 	Edited     string   `json:"edited,omitzero"`  // the parts of the message that an edit changes
 	Effects    []Effect `json:"effects,omitzero"` // of a dry run

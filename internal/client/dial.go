@@ -26,6 +26,8 @@ type Config struct {
 	FrameMax uint32
 	// External logs in by the TLS certificate instead of the password.
 	External bool
+	// Spares asks Millrace to refuse a publish for which a queue would drop its oldest messages.
+	Spares bool
 }
 
 // Dial connects, logs in and opens [FirstChannel]. When the context ends, so does the connection.
@@ -139,6 +141,9 @@ func startOk(a Address, config Config) *amqp.ConnectionStartOk {
 			"basic.nack": true, "publisher_confirms": true, "consumer_cancel_notify": true,
 			"connection.blocked": true, "authentication_failure_close": true,
 		},
+	}
+	if config.Spares {
+		properties[amqp.SpareProperty] = true
 	}
 	if config.Name != "" {
 		properties["connection_name"] = config.Name

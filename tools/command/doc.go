@@ -4,7 +4,7 @@
 // A command sets Use, Short, Long, Example and RunE, and writes to OutOrStdout and ErrOrStderr. The first Ctrl-C cancels
 // its context; the command then cleans up and returns the context's error. The returned error decides the exit code:
 //
-//   - nil: 0.
+//   - nil: 0, unless the [Result] has work that was left undone. [Undone] adds to it, and so does a failed write to stdout.
 //   - Usage(err): 2, with a pointer to the help. Invalid flags and arguments already produce such errors.
 //   - context.Canceled: 130, with the message "interrupted".
 //   - ErrFaults: 1, with no message, because the command has already reported the faults.

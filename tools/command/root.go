@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -57,6 +58,7 @@ type Streams struct {
 
 // Run runs the command that the arguments name, prints its error and returns the exit code.
 func Run(ctx context.Context, root *cobra.Command, streams Streams, args []string) int {
+	ctx, result := NewResult(ctx, &streams)
 	root.SetIn(streams.In)
 	root.SetOut(streams.Out)
 	root.SetErr(streams.Err)
@@ -68,7 +70,7 @@ func Run(ctx context.Context, root *cobra.Command, streams Streams, args []strin
 		return ExitUsage
 	}
 	c, err := execute(ctx, root, args)
-	code, line := outcome(c.CommandPath(), err)
+	code, line := outcome(c.CommandPath(), cmp.Or(err, result.Err()))
 	if line != "" {
 		fmt.Fprintln(c.ErrOrStderr(), terminal.Of(c.ErrOrStderr()).Fold(line))
 	}

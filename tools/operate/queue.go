@@ -167,7 +167,7 @@ func queueGet() *cobra.Command {
 	vhost, asJSON := vhostFlag(c), jsonFlag(c)
 	limit := c.Flags().IntP("limit", "n", 1, "maximum number of messages")
 	decodingFlags(c)
-	remove := c.Flags().Bool("remove", false, "remove the messages from the queue")
+	remove := c.Flags().Bool("remove", false, "remove the messages once they are printed; 'millrace undo' reverses it")
 	reject := c.Flags().Bool("reject", false, "reject the messages, so that they are retried, dead-lettered or dropped")
 	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
 		mode := "ack_requeue_true"
@@ -175,7 +175,7 @@ func queueGet() *cobra.Command {
 		case *remove && *reject:
 			return command.Usagef("specify either --remove or --reject")
 		case *remove:
-			mode = "ack_requeue_false"
+			return takeMessages(ctx, c, a, path("queues", *vhost, args[0]), *limit, *asJSON)
 		case *reject:
 			mode = "reject_requeue_false"
 		}
@@ -208,14 +208,55 @@ func queueBrowse() *cobra.Command {
 
 // printMessages fetches messages from a path and prints them.
 func printMessages(ctx context.Context, c *cobra.Command, a *client, at, ackMode string, limit int, asJSON bool) error {
-	var all []object
-	ask := object{"count": limit, "ackmode": ackMode, "encoding": "auto"}
+	all, err := fetchMessages(ctx, c, a, at, object{"count": limit, "ackmode": ackMode})
+	if err != nil {
+		return err
+	}
+	return printFetched(c, all, asJSON)
+}
+
+func fetchMessages(ctx context.Context, c *cobra.Command, a *client, at string, ask object) (all []object, err error) {
+	ask["encoding"] = "auto"
 	if err := askToDecode(bodies.OptionsOf(c.Flags()), ask.setText); err != nil {
-		return err
+		return nil, err
 	}
-	if err := a.send(ctx, ackMode != "browse", http.MethodPost, at, ask, &all); err != nil {
-		return err
+	err = a.send(ctx, ask["ackmode"] != "browse", http.MethodPost, at, ask, &all)
+	return all, err
+}
+
+// takeMessages prints the next messages of a queue, and removes them once the output is safe. It takes several rounds if the broker hands
+// out fewer at once, as it does with the messages of one group.
+func takeMessages(ctx context.Context, c *cobra.Command, a *client, queue string, limit int, asJSON bool) error {
+	for left := limit; ; {
+		some, err := fetchMessages(ctx, c, a, queue+"/get", object{"count": left, "ackmode": "ack_requeue_true", "with_records": true})
+		if err != nil || len(some) == 0 && left < limit {
+			return err
+		}
+		records := make([]int64, len(some))
+		for i, m := range some {
+			if records[i] = int64(m.number("record")); records[i] == 0 {
+				return errors.New("--remove needs a broker of 0.3.0 or newer")
+			}
+			delete(m, "record")
+		}
+		if err := cmp.Or(printFetched(c, some, asJSON), command.SyncOutput(c)); err != nil || len(some) == 0 {
+			return err
+		}
+		f := messageFilter{c: c}
+		end, err := f.read(ctx, a, queue+"/messages/discard", object{"records": records, "dry_run": false}, nil)
+		if err != nil {
+			return err
+		}
+		if others := len(some) - end.Done; others > 0 {
+			command.Undone(c, "%s printed but not removed: another consumer was faster, or they have expired", messages(others))
+		}
+		if left -= len(some); left == 0 {
+			return nil
+		}
 	}
+}
+
+func printFetched(c *cobra.Command, all []object, asJSON bool) error {
 	if asJSON {
 		return printJSON(c.OutOrStdout(), all...)
 	}
@@ -297,8 +338,8 @@ func queueMove() *cobra.Command {
 	c := &cobra.Command{
 		Use: "move NAME [QUEUE]", Short: "move messages to another queue or an exchange, or retry dead letters", Args: command.Args("NAME", "[QUEUE]"),
 		Long: "Move the messages that are currently ready. Each move is atomic, so a crash cannot lose or duplicate a message.\n" +
-			"Messages keep their routing key, and their CC and BCC headers are ignored. A message that is unroutable, or that a full\n" +
-			"queue rejects, stays where it is, and the exit code is 1.",
+			"Messages keep their routing key, and their CC and BCC headers are ignored. A message that is unroutable, or for which a\n" +
+			"queue has no room, stays where it is, and the exit code is 1.",
 		Example: "\n  millrace queue move dead --to-origin\n  millrace queue move billing billing.old -n 1000\n  millrace queue move billing --to-exchange shop",
 	}
 	vhost, asJSON := vhostFlag(c), jsonFlag(c)
@@ -325,7 +366,7 @@ func queueMove() *cobra.Command {
 		if *limit > 0 {
 			ask["count"] = *limit
 		} else if *limit < 0 {
-			note(c, "warning: a negative --limit is ignored")
+			return command.Usagef("--limit must not be negative")
 		}
 		if c.Flags().Changed("up-to") {
 			ask["up_to"] = *upTo
@@ -357,8 +398,7 @@ func noteMove(c *cobra.Command, done *api.Move) error {
 		return messages(n) + " not moved"
 	}
 	for _, name := range done.Overflowed {
-		note(c, "Warning: queue %s exceeded its length limit, and drops or dead-letters the excess. "+
-			"To restore dropped messages, make room and run: %s", name, command.Suggest(c, "undo", "--queue", name, "--kind", "drop"))
+		note(c, "Queue %s is full, and has passed messages on to its dead-letter exchange.", name)
 	}
 	if done.Left > 0 {
 		if refused := done.Left - done.HeldBack - done.Superseded; refused > 0 {

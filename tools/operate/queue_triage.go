@@ -119,7 +119,13 @@ func (f *messageFilter) scan(ctx context.Context, a *client, queue, route string
 	if err := cmp.Or(f.addTimes(ask, time.Now()), askToDecode(f.decoding, ask.setText)); err != nil {
 		return last, err
 	}
-	at := path("queues", *f.vhost, queue, "messages", route)
+	defer func() { f.warn(last.Warnings) }()
+	return f.read(ctx, a, path("queues", *f.vhost, queue, "messages", route), ask, each)
+}
+
+// read is scan for a complete request.
+func (f *messageFilter) read(ctx context.Context, a *client, at string, ask object, each func(json.RawMessage) error) (last api.TriageLine, err error) {
+	route := at[strings.LastIndexByte(at, '/')+1:]
 	body, err := a.broker.Stream(ctx, http.MethodPost, at, ask)
 	if refusal, ok := errors.AsType[*remote.Refusal](err); ok {
 		return last, refusalOf(refusal, http.MethodPost, at)
@@ -128,10 +134,7 @@ func (f *messageFilter) scan(ctx context.Context, a *client, queue, route string
 	}
 	defer body.Close()
 	progress := new(terminal.Progress)
-	defer func() {
-		progress.Close()
-		f.warn(last.Warnings)
-	}()
+	defer func() { progress.Close() }()
 	for lines := json.NewDecoder(body); err == nil && last.Kind != "end"; {
 		var raw json.RawMessage
 		var line api.TriageLine
@@ -204,6 +207,9 @@ func queueDownload() *cobra.Command {
 		if err == nil {
 			note(c, "%s downloaded", messages(end.Matched))
 		}
+		if end.Cold > 0 {
+			command.Undone(c, "%s in the stream's cold part are missing", messages(end.Cold))
+		}
 		return err
 	})
 }
@@ -274,7 +280,7 @@ func queueRetry() *cobra.Command {
 		}
 		for _, name := range []string{"to", "body-file", "edit"} {
 			if flag := c.Flag(name); flag.Changed && flag.Value.String() == "" {
-				note(c, "warning: an empty --%s is ignored", name)
+				return command.Usagef("--%s is empty", name)
 			}
 		}
 		changes := map[string]json.RawMessage{}
@@ -283,7 +289,7 @@ func queueRetry() *cobra.Command {
 		}
 		if *file != "" {
 			if changes["payload"] != nil {
-				note(c, "warning: the payload in --edit is ignored, because --body-file replaces it")
+				return command.Usagef("give the payload in --edit or in --body-file, not in both")
 			}
 			var body []byte
 			body, err = os.ReadFile(*file)

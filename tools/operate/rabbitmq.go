@@ -89,6 +89,16 @@ type ctl struct {
 
 // RabbitMQ runs a command of one of RabbitMQ's tools and returns its exit code.
 func RabbitMQ(ctx context.Context, program string, streams command.Streams, args []string) int {
+	ctx, result := command.NewResult(ctx, &streams)
+	code := emulate(ctx, program, streams, args)
+	if err := result.Err(); code == 0 && err != nil {
+		fmt.Fprintln(streams.Err, "Error:", command.Line(err))
+		return command.ExitFailed
+	}
+	return code
+}
+
+func emulate(ctx context.Context, program string, streams command.Streams, args []string) int {
 	c := &ctl{Context: ctx, streams: streams}
 	f := pflag.NewFlagSet(program, pflag.ContinueOnError)
 	f.SetOutput(io.Discard)

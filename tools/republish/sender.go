@@ -39,6 +39,8 @@ type Config struct {
 	AllowUnrouted bool
 	// Force sends messages also where they lose their routing keys, or where the broker follows their CC and BCC headers again.
 	Force bool
+	// Spares makes Millrace refuse a message for which a queue would drop its oldest.
+	Spares bool
 	// Progress is the file that is kept true; "" is none. Begin is what it said before.
 	Progress string
 	Begin    Progress
@@ -168,6 +170,7 @@ func (s *Sender) connect() (*client.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
+	config.Spares = s.config.Spares
 	conn, err := client.DialWith(s.ctx, s.config.Address, config, s.config.Connect)
 	if err != nil {
 		return nil, err

@@ -313,12 +313,21 @@ func TestTheCommandLineCountsMoreThanTheEnvironmentAndThatMoreThanTheFile(t *tes
 	}
 }
 
-func TestMisspeltVariablesAreTold(t *testing.T) {
-	notes := settings.MisspeltVariables(newFlags(), []string{
-		"MILLRACE_MAX_QUEUS=1", "MILLRACE_MAX_QUEUES=1", "MILLRACE_URL=amqp://", "MILLRACE_SERVICE_PORT_HTTP=5672", "MILLRACE_COLOUR=red", "HOME=/",
+func TestUnknownVariablesAreRefused(t *testing.T) {
+	notes, err := settings.CheckVariables(newFlags(), []string{
+		"MILLRACE_MAX_QUEUES=1", "MILLRACE_URL=amqp://", "HOME=/", "MILLRACE_UNSET=", "RABBITMQ_SSL_VERIFY=false",
+		"MILLRACE_SERVICE_PORT_HTTP=5672", "MILLRACE_PORT=tcp://10.0.0.1:5672", "MILLRACE_PORT_5672_TCP_ADDR=10.0.0.1", "MILLRACE_NODES_SERVICE_HOST=10.0.0.2",
 	})
-	if len(notes) != 1 || !strings.HasPrefix(notes[0], `MILLRACE_MAX_QUEUS is unknown and ignored; did you mean "MILLRACE_MAX_QUEUES"`) {
-		t.Errorf("%q", notes)
+	if notes != nil || err != nil {
+		t.Errorf("harmless variables: %q, %v", notes, err)
+	}
+	for variable, want := range map[string]string{
+		"MILLRACE_MAX_QUEUS=1": `MILLRACE_MAX_QUEUS: unknown setting; did you mean "MILLRACE_MAX_QUEUES"`, "MILLRACE_COLOUR=red": "unknown setting",
+		"MILLRACE_PORT=5673": "unknown setting", "RABBITMQ_SSL_VERIFY=verify_peer": "does not read this variable",
+	} {
+		if _, err := settings.CheckVariables(newFlags(), []string{variable}); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: error %v, want %q", variable, err, want)
+		}
 	}
 }
 

@@ -107,7 +107,9 @@ func protocolMissingFile(t *testing.T, file int) {
 	}
 	aside := b.Dir + "/aside"
 	rename(path, aside)
-	brokertest.Run(t, brokertest.ServeArgs(b.Dir, append(flags, "--log-level", "error")...)...).WantRefusal(t, 1, "missing", "--repair")
+	if got := brokertest.Run(t, brokertest.ServeArgs(b.Dir, flags...)...); got.Code != 1 || !strings.Contains(got.Stderr, "start once with --repair") {
+		t.Errorf("exit code %d: %s", got.Code, got.Stderr)
+	}
 	rename(aside, path)
 	b = brokertest.Start(t, b.Dir, flags...)
 	b.Connect(t).WantReady("orders", messages)

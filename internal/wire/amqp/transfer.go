@@ -11,6 +11,10 @@ const (
 	TransferToArgument = "x-transfer-to"
 	// TransferSourceArgument is an argument of a passive queue.declare.
 	TransferSourceArgument = "x-transfer-source"
+	// TransferLeftArgument is an argument of a passive queue.declare.
+	TransferLeftArgument = "x-transfer-left"
+	// SpareProperty is true in the properties of a client whose publishes must not make a queue drop its oldest messages.
+	SpareProperty = "millrace_spare"
 	// TransferEndArgument is an argument of a passive queue.declare.
 	TransferEndArgument = "x-transfer-end"
 )

@@ -175,7 +175,7 @@ func endpoints() []endpoint {
 		{get, "/api/queues/{vhost}/{queue}/bindings", inside, ofHost, "List the bindings to a queue", bindingsToQueue},
 		{post, "/api/queue-matches/{vhost}", inside, ofHost, "Remember the queues of a dry run, or return those of the given queues that it had: match, queues, dry_run", matchQueues},
 		{remove, "/api/queues/{vhost}/{queue}/contents", inside, ofHost, "Purge a queue; with the parameter count=true, answer with the number of messages", purgeQueue},
-		{post, "/api/queues/{vhost}/{queue}/get", inside, ofHost, "Get or browse messages: count, ackmode, encoding, truncate, decode_as", getMessages},
+		{post, "/api/queues/{vhost}/{queue}/get", inside, ofHost, "Get or browse messages: count, ackmode, encoding, truncate, decode_as, with_records", getMessages},
 		{post, "/api/queues/{vhost}/{queue}/seek", administrator, ofHost, "Move a queue backwards or forwards to a time: to, to_text, dry_run", seekQueue},
 		{get, "/api/queues/{vhost}/{queue}/waiting", inside, ofHost, "List scheduled, retrying and parked messages: state, message_id or record, after, count, truncate, decode_as", listWaiting},
 		{post, "/api/queues/{vhost}/{queue}/waiting/release", inside, ofHost, "Make waiting messages ready now: message_ids, records or all; state, up_to", releaseWaiting},

@@ -57,6 +57,7 @@ type fetch struct {
 	count    int
 	base64   bool            // for text too
 	truncate int64           // negative keeps whole payloads
+	records  bool            // add each message's record
 	inLines  bool            // the caller separates the messages
 	formats  *bodies.Formats // may be nil
 	decodes  bool            // add payload_decoded even without formats
@@ -87,7 +88,7 @@ func getMessages(r *request) (any, error) {
 		}
 	}
 	mode, known := ackModes[name]
-	encoding := b.text("encoding")
+	encoding, records := b.text("encoding"), b.flag("with_records", false)
 	formats, err := r.formats(b.text)
 	switch {
 	case err != nil:
@@ -101,7 +102,7 @@ func getMessages(r *request) (any, error) {
 	case count < 0 || count > maxGot:
 		return nil, badRequest(fmt.Sprintf("count must be from 0 to %d, not %d", maxGot, count))
 	}
-	return &fetch{ackMode: mode, count: int(count), base64: encoding == "base64", truncate: truncate, formats: formats, r: r}, r.memory.reserve(streamCost)
+	return &fetch{ackMode: mode, count: int(count), base64: encoding == "base64", records: records, truncate: truncate, formats: formats, r: r}, r.memory.reserve(streamCost)
 }
 
 // write implements list. The answer ends only after the messages are settled.
@@ -180,7 +181,11 @@ func (f *fetch) take(c *connection) error {
 		}
 		err = out.View.Read(d.LSN, func(record segment.Record) error {
 			out.Trace(&d, record)
-			return f.writeMessage(record, &d, object{"redelivered": d.Redelivered, "message_count": d.Remaining})
+			fields := object{"redelivered": d.Redelivered, "message_count": d.Remaining}
+			if f.records {
+				fields["record"] = d.LSN
+			}
+			return f.writeMessage(record, &d, fields)
 		})
 		if errors.Is(err, segment.ErrErased) {
 			c.Connection.SkipErased(&d)

@@ -178,6 +178,7 @@ func (s *queueScan) write(w http.ResponseWriter, r *request) error {
 		}
 		cold, _ := shown.Parts.Cold()
 		if cold > 0 && s.records == nil {
+			s.line.Cold = cold
 			s.warn(shown.StreamParts().LeftOut())
 		}
 		s.line.Total, s.filter.Origins = shown.Messages()-cold, broker.FailureOrigins(c.VHost().Host.Host, s.queue)

@@ -91,7 +91,7 @@ type MoveResult struct {
 	HeldBack   int      // follow a message of their group that stays
 	Gone       int      // had left their queue, or the log
 	Full       []string // queues that refused a message
-	Overflowed []string // queues that got more than their length limits, and drop or dead-letter the excess
+	Overflowed []string // queues that got more than their length limits, and dead-letter the excess; or drop it, in a replay or a race
 	Denied     error    // the first refusal of an address with FromHeaders; such messages count as Unrouted
 }
 
@@ -237,6 +237,7 @@ func (m *mover) step(lsns []segment.LSN) (done int, err error) {
 	view := c.vhost.broker.NewView()
 	defer view.Release()
 	m.batch.Begin(c.host)
+	m.batch.Spares = m.source != nil
 	staged := m.result
 	for ; done < min(len(lsns), movedAtOnce) && m.batch.Messages() < movedAtOnce && m.batch.Len() < maxBatchBytes && !m.batch.Wide(); done++ {
 		if m.address != nil { // a discard reads nothing

@@ -188,7 +188,7 @@ func (s *Session) admit(p *message.Message, route *state.Route, fate intake.Fate
 		c.settlements.freeKeys()
 	}
 	// A transaction is checked at its commit. Asking MayRefuse here saves most messages the cost of an Admission.
-	if s.tx == nil && route.MayRefuse() {
+	if s.tx == nil && c.batch.MayRefuse(route) {
 		route = s.withoutFull(p, route, fate)
 	}
 	if p.StateKey != "" {

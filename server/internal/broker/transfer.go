@@ -3,12 +3,15 @@ package broker
 import (
 	"cmp"
 	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/router"
+	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker/intake"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
@@ -105,12 +108,12 @@ func (c *Connection) CheckTransfer(name string, messages int) error {
 	defer vh.UnlockQuiet()
 	length, _ := q.Limits().Length()
 	switch rules := q.Rules(); {
-	case !rules.Rejects:
+	case !q.Bounded():
 	case rules.MaxLength >= 0 && int64(messages) > rules.MaxLength-int64(length):
 		return refusal.Errorf(refusal.Precondition, "queue '%s' in vhost '%s' has room for only %d of %s",
 			name, vh.Name, max(rules.MaxLength-int64(length), 0), units.Count(messages, "message"))
 	case rules.MaxBytes >= 0:
-		return refusal.Errorf(refusal.Precondition, "queue '%s' in vhost '%s' rejects messages once it holds %d bytes, and the size of these messages is unknown",
+		return refusal.Errorf(refusal.Precondition, "queue '%s' in vhost '%s' is full at %d bytes, and the size of these messages is unknown",
 			name, vh.Name, rules.MaxBytes)
 	}
 	return nil
@@ -130,7 +133,6 @@ func (c *Connection) CheckTransferKept(name string, question amqp.Table) error {
 	switch {
 	case question["lasting"] == true:
 		reason = whyForgets(q)
-	case question["only-drops"] == true && (q.Stream || q.Rules().Rejects):
 	default:
 		messages, _ := amqp.Int(question["messages"])
 		bytes, _ := amqp.Int(question["bytes"])
@@ -196,4 +198,62 @@ func (c *Connection) CheckTransferEnd(name string) error {
 			"move again later, or after 'millrace queue release'", name, w.Total())
 	}
 	return nil
+}
+
+// SpareQueued makes full queues refuse the connection's publishes instead of dropping their oldest messages. The caller must be the
+// connection's reader.
+func (c *Connection) SpareQueued() { c.batch.Spares = true }
+
+// CheckTransferLeft refuses a queue with messages that other clients have not acked. Errors are *refusal.Error.
+func (c *Connection) CheckTransferLeft(name string) error {
+	vh := c.vhost
+	q := vh.QueueNamed(name)
+	if q == nil {
+		return nil
+	}
+	vh.LockQueues()
+	defer vh.UnlockQuiet()
+	if n := q.Unsettled(); n > 0 {
+		return refusal.Errorf(refusal.Precondition, "queue '%s' still has %s unacked; stop its consumers, and move again", name, units.Count(n, "message"))
+	}
+	return nil
+}
+
+// CheckTransferRest refuses if the user can read messages in other queues than the known ones, or in delayed exchanges. Errors are
+// *refusal.Error.
+func (c *Connection) CheckTransferRest(known []any) error {
+	vh, isKnown := c.vhost, make(map[string]bool)
+	for _, name := range known {
+		if name, ok := name.(string); ok {
+			isKnown[name] = true
+		}
+	}
+	others := make(map[access.Resource]*queue.Queue)
+	all := vh.Inventory()
+	for name, q := range all.Queues() {
+		if !isKnown[name] && !q.Exclusive {
+			others[access.Queue(name)] = q
+		}
+	}
+	vh.Topology.RLock()
+	for key, q := range vh.Topology.Holding {
+		if key.Purpose == queue.ForLater {
+			others[access.Exchange(key.Exchange)] = q
+		}
+	}
+	vh.Topology.RUnlock()
+	var left []string
+	for place, q := range others {
+		vh.LockQueues()
+		n := q.Ready() + q.Unsettled() + q.Waiting().Total()
+		vh.UnlockQuiet()
+		if n > 0 && c.MayUse(access.Read, place) == nil {
+			left = append(left, fmt.Sprintf("'%s' (%d)", place.Name, n))
+		}
+	}
+	if len(left) == 0 {
+		return nil
+	}
+	slices.Sort(left)
+	return refusal.Errorf(refusal.Precondition, "queue list is incomplete; other queues or delayed exchanges have messages: %s", strings.Join(left, ", "))
 }

@@ -114,11 +114,11 @@ func (ls *Limits) exceeded() bool { return ls.exceededBy(0, 0) }
 
 // Admits reports whether further messages fit a queue that rejects publishes when it is full (LEN-03), even if no consumer takes any: see
 // [Limits.Room]. Promised messages count too.
-func (ls *Limits) Admits(more Load) bool {
+func (ls *Limits) Admits(more Load) bool { return !ls.q.rules.Rejects || ls.Holds(more) }
+
+// Holds reports whether more messages stay within the length limits, whatever the queue does when it is full.
+func (ls *Limits) Holds(more Load) bool {
 	r := ls.q.rules
-	if !r.Rejects {
-		return true
-	}
 	has, hasBytes := ls.Length()
 	more = more.Plus(ls.q.agenda.promised[ls.q])
 	return r.Allows(has+more.Messages, hasBytes+more.Bytes)

@@ -132,6 +132,7 @@ type Queue struct {
 	// Publishers and topology snapshots read these without the state lock.
 	deduplication atomic.Pointer[Deduplication] // points to rules.Deduplication
 	rejects       atomic.Bool                   // a copy of rules.Rejects
+	bounded       atomic.Bool                   // see Bounded
 	ttl           atomic.Int64                  // a copy of rules.TTL
 	earlierTTLs   atomic.Pointer[EarlierTTLs]
 	paused        atomic.Bool
@@ -431,6 +432,7 @@ func (q *Queue) SetRules(r Rules, now int64) {
 		q.stream.resetRetention()
 	}
 	q.rejects.Store(r.Rejects)
+	q.bounded.Store(r.bounded() && !q.Stream)
 	q.deduplication.Store(&q.rules.Deduplication)
 	q.usage.advanceTo(now)
 	q.stalled = false
@@ -441,6 +443,9 @@ func (q *Queue) SetRules(r Rules, now int64) {
 
 // Rejects reports whether the queue may refuse a message. It needs no lock.
 func (q *Queue) Rejects() bool { return q.rejects.Load() }
+
+// Bounded reports whether the queue has a length limit, and is not a stream. It needs no lock.
+func (q *Queue) Bounded() bool { return q.bounded.Load() }
 
 // Rules returns the queue's rules.
 func (q *Queue) Rules() Rules { return *q.rules }

@@ -21,18 +21,26 @@ func (r *Route) MayRefuse() bool {
 	return false
 }
 
+// MayRefuse reports whether a queue on a route may refuse a message of the batch.
+func (b *Batch) MayRefuse(r *Route) bool {
+	return r.MayRefuse() || b.Spares && slices.ContainsFunc(r.Queues, (*queue.Queue).Bounded)
+}
+
+// refuses reports whether a queue refuses the batch's messages when it is full.
+func (b *Batch) refuses(q *queue.Queue) bool { return q.Rejects() || b.Spares && q.Bounded() }
+
 // Full returns the queues on a route that refuse a message, behind those that the batch has for them. It returns nil if there are none.
 func (b *Batch) Full(h *Host, r *Route, p *message.Message) (full []*queue.Queue) {
-	if !r.MayRefuse() {
+	if !b.MayRefuse(r) {
 		return nil
 	}
 	h.LockQueues()
 	duplicate := b.spareDuplicatesLocked(h, p)
 	for _, q := range r.Clients() {
-		if !q.Rejects() || duplicate[q] {
+		if !b.refuses(q) || duplicate[q] {
 			continue
 		}
-		if l := b.loadOf(q); !q.Limits().Admits(l.total().Plus(queue.One(p.Size()))) {
+		if l := b.loadOf(q); !q.Limits().Holds(l.total().Plus(queue.One(p.Size()))) {
 			if full = append(full, q); l.room == nil {
 				l.room = newRoom(q)
 			}
@@ -57,7 +65,7 @@ func (b *Batch) Refused(h *Host) bool {
 	h.LockQueues()
 	b.spareDuplicatesLocked(h, nil)
 	for q := range b.Queues {
-		if q.Rejects() && !q.Limits().Admits(b.loadOf(q).staged) && !slices.ContainsFunc(rooms, func(r *room) bool { return r.queue == q }) {
+		if b.refuses(q) && !q.Limits().Holds(b.loadOf(q).staged) && !slices.ContainsFunc(rooms, func(r *room) bool { return r.queue == q }) {
 			rooms = append(rooms, newRoom(q))
 		}
 	}
@@ -68,7 +76,7 @@ func (b *Batch) Refused(h *Host) bool {
 // Expect counts a message as on its way to a route's queues, although the batch does not have it for them. With -1 it takes that back.
 func (b *Batch) Expect(r *Route, size, messages int) {
 	for _, q := range r.Clients() {
-		if q.Rejects() {
+		if b.refuses(q) {
 			l := b.loadOf(q)
 			l.expected = l.expected.Plus(queue.Load{Messages: messages, Bytes: int64(messages) * int64(size)})
 		}

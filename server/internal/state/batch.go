@@ -19,6 +19,9 @@ type Log interface {
 // Batch collects messages and related records for the log, and then pushes the messages to one virtual host's queues. It is atomic, even
 // across a crash. One goroutine owns it.
 type Batch struct {
+	// Spares makes a full queue refuse messages that it would take by dropping its oldest. An operator's move or import must lose nothing.
+	Spares bool
+
 	segment.Batch
 	publishes []publish // one for each of the first records
 	names     ConsumerNames

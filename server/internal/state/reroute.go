@@ -52,7 +52,7 @@ func (b *Batch) reroute(h *Host) {
 			continue
 		}
 		for _, q := range finder.Queues(h.Topology.Router, inquiry.About(&m)) {
-			if h.Topology.rebound[q] > since && !slices.Contains(p.queues, q) && !b.isDuplicateIn(i, q) && !(b.refused && q.Rejects()) && !m.InCircle(q.Name) {
+			if h.Topology.rebound[q] > since && !slices.Contains(p.queues, q) && !b.isDuplicateIn(i, q) && !(b.refused && b.refuses(q)) && !m.InCircle(q.Name) {
 				p.queues, added = append(slices.Clip(p.queues), q), true
 			}
 		}

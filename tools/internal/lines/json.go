@@ -23,8 +23,8 @@ type JSON struct {
 	Skipped uint64
 	// Listed is how many messages the queue had, if the input has the first line of 'log queue'.
 	Listed uint64
-	// Ignored has the first few unknown fields.
-	Ignored []Ignored
+	// Unknown has the first few unknown fields.
+	Unknown []Unknown
 
 	in      countingReader
 	parser  parser
@@ -34,8 +34,8 @@ type JSON struct {
 	packer  packer
 }
 
-// Ignored is an unknown field, and the first line that has it.
-type Ignored struct {
+// Unknown is an unknown field, and the first line that has it.
+type Unknown struct {
 	Name string
 	Line int
 }
@@ -136,8 +136,8 @@ func (r *JSON) explain(err error) error {
 
 func (r *JSON) ignore(name []byte) {
 	const most = 10
-	if len(r.Ignored) < most && !slices.ContainsFunc(r.Ignored, func(i Ignored) bool { return i.Name == string(name) }) {
-		r.Ignored = append(r.Ignored, Ignored{string(name), r.message.Line})
+	if len(r.Unknown) < most && !slices.ContainsFunc(r.Unknown, func(i Unknown) bool { return i.Name == string(name) }) {
+		r.Unknown = append(r.Unknown, Unknown{string(name), r.message.Line})
 	}
 }
 

@@ -1,6 +1,7 @@
 package transfer
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -56,6 +57,7 @@ The exit code is 1 if any message was unroutable.`,
 		if err := d.check(d.find); err != nil {
 			return err
 		}
+		d.config.Spares = !d.config.Force
 		if err := d.fromArchive(s); err != nil {
 			return err
 		}
@@ -67,8 +69,7 @@ The exit code is 1 if any message was unroutable.`,
 			err = d.rehearse(c.Context(), func(*archive.Message) {})
 		}
 		if s.lines != nil {
-			s.lines.warn()
-			err = s.lines.explain(err)
+			err = cmp.Or(s.lines.check(), s.lines.explain(err))
 		}
 		if err != nil || *dryRun {
 			return err

@@ -36,6 +36,9 @@ type move struct {
 	withoutUserID bool
 	force         bool
 	streams       streamFlags
+
+	// These have the delayed exchanges of a definitions file, and its queues that cannot move, by virtual host.
+	delayed, leftOut map[string][]string
 }
 
 // MoveCommand is 'millrace move'.
@@ -59,7 +62,8 @@ Name the queues, or pass the source's definitions file with --definitions to mov
 --from-url limits the move to that host. Without --to-url or --data, the target is the broker of MILLRACE_URL,
 MILLRACE_DATA, the current context, or this machine.
 
-The command exits when the queues are empty. With --follow it keeps moving new messages until Ctrl-C or SIGTERM.
+The command exits when the queues are empty, and with 1 if a queue is full or messages stay behind.
+With --follow it keeps moving new messages until Ctrl-C or SIGTERM.
 
 The queues must exist on the target, except the temporary queues in a definitions file. If messages have a user-id
 property, log in to the target as a user with the impersonator tag.
@@ -149,9 +153,6 @@ func (m *move) plan(queues []string) ([]vhostMove, error) {
 	var all []vhostMove
 	for _, vhost := range slices.Sorted(maps.Keys(found)) {
 		b := vhostMove{from, to, slices.Sorted(maps.Keys(found[vhost])), found[vhost]}
-		if namesHost(m.fromURL) && vhost != from.VHost {
-			continue
-		}
 		b.from.VHost = vhost
 		if !namesHost(m.to.url) {
 			b.to.VHost = vhost
@@ -179,20 +180,33 @@ func (m *move) queuesOf(path, vhost string) (map[string]map[string]bool, error) 
 			AutoDelete any `json:"auto_delete"`
 			Arguments  map[string]any
 		}
+		Exchanges []struct {
+			Name, Type string
+			VHost      *string
+		}
 	}
 	if err := json.Unmarshal(textfile.Decode(data), &file); err != nil {
 		return nil, fmt.Errorf("definitions file %s: %w", path, err)
 	}
-	found := map[string]map[string]bool{}
+	found, only := map[string]map[string]bool{}, vhost
+	m.delayed, m.leftOut = map[string][]string{}, map[string][]string{}
+	for _, x := range file.Exchanges {
+		if host := *cmp.Or(x.VHost, &vhost); x.Type == "x-delayed-message" {
+			m.delayed[host] = append(m.delayed[host], x.Name)
+		}
+	}
 	for _, q := range file.Queues {
 		if q.VHost != nil {
 			vhost = *q.VHost
 		}
 		switch {
+		case namesHost(m.fromURL) && vhost != only:
 		case q.Arguments["x-queue-type"] == "stream":
-			display.Warn(m.command, "queue %s in vhost %s is not moved: it is a stream; copy it with --streams", q.Name, vhost)
+			m.leftOut[vhost] = append(m.leftOut[vhost], q.Name)
+			command.Undone(m.command, "queue %s in vhost %s is not moved: it is a stream; copy it with --streams", q.Name, vhost)
 		case strings.HasPrefix(q.Name, "amq."):
-			display.Warn(m.command, "queue %s in vhost %s is not moved: its name is reserved by the source broker, so it cannot be declared", q.Name, vhost)
+			m.leftOut[vhost] = append(m.leftOut[vhost], q.Name)
+			command.Undone(m.command, "queue %s in vhost %s is not moved: its name is reserved by the source broker, so it cannot be declared", q.Name, vhost)
 		default:
 			if found[vhost] == nil {
 				found[vhost] = map[string]bool{}
@@ -272,12 +286,21 @@ func (m *move) run(ctx context.Context, all []vhostMove) error {
 	for _, mover := range movers {
 		errs = append(errs, mover.refusals.err())
 	}
+	if err := inOneLine(errs...); err != nil || m.follow {
+		return err
+	}
+	for _, mover := range movers {
+		errs = append(errs, mover.reportDrops(ctx))
+	}
+	for _, b := range all {
+		errs = append(errs, m.reportLeftovers(ctx, b))
+	}
 	return inOneLine(errs...)
 }
 
 func (m *move) senderConfig(b vhostMove, progress *terminal.Progress) republish.Config {
 	return republish.Config{
-		Address: b.to, Connect: m.to.connect, Product: product, Route: republish.Route{Queues: true}, Declare: m.declare, Window: batchSize, Force: m.force,
+		Address: b.to, Connect: m.to.connect, Product: product, Route: republish.Route{Queues: true}, Declare: m.declare, Window: batchSize, Force: m.force, Spares: true,
 		WithoutUserID: m.withoutUserID, Confirmed: progress.Add, Blocked: func(reason string) {
 			if reason != "" {
 				display.Warn(m.command, "%s is blocking publishers (%s); waiting", b.to, reason)

@@ -135,7 +135,7 @@ func (s *streamCopy) readOffsets() (err error) {
 		case found:
 			s.consumers = append(s.consumers, &copiedConsumer{name: name, stored: offset})
 		default:
-			display.Warn(s.command, "stream %s has no stored offset for %s", display.Name(s.name), display.Name(name))
+			command.Undone(s.command, "stream %s has no stored offset for %s; if that is an AMQP consumer tag, use 'millrace offset set' on the target", display.Name(s.name), display.Name(name))
 		}
 	}
 	if s.end, err = s.source.end(); err != nil {
@@ -209,7 +209,7 @@ func (s *streamCopy) copy() error {
 	s.done = max(s.done, s.end)
 	first, err := s.target.first()
 	if dropped := first - int64(before); dropped > 0 && dropped < int64(s.copied) { // a restore makes offsets jump much further
-		s.warn("the target's retention has already removed the copies before its offset %d", first)
+		command.Undone(s.command, "stream %s: the target's retention has already removed the copies before its offset %d", display.Name(s.name), first)
 	}
 	return err
 }

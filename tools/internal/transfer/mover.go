@@ -33,6 +33,9 @@ type mover struct {
 	conn     *client.Conn // receives the messages
 	queries  *client.Conn // asks the same broker for the queues' lengths
 	moved    int64
+
+	lengthsBefore map[string]int64 // see countAtTarget
+	confirmed     map[string]int64 // by queue; nil until the move runs
 }
 
 // batchSize is how many messages are sent before their confirms are awaited. The prefetch is twice that, so the next batch arrives
@@ -87,6 +90,9 @@ func (m *mover) runWhileQueuesVanish(ctx, work context.Context, to republish.Con
 
 // run returns when all queues are empty or, if it follows them, when ctx ends. A batch in progress continues until work ends.
 func (m *mover) run(ctx, work context.Context) error {
+	if m.confirmed == nil {
+		m.confirmed = make(map[string]int64)
+	}
 	source := &moveSource{mover: m, ctx: ctx, in: incoming{conn: m.conn}}
 	destination := &moveDestination{mover: m, ctx: work}
 	var meter forward.Meter

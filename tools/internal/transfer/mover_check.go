@@ -10,6 +10,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/client"
 	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
+	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/internal/display"
 	"github.com/millrace-mq/millrace/tools/republish"
 )
@@ -23,8 +24,8 @@ func (m *mover) check(ctx context.Context, config client.Config) error {
 		return fmt.Errorf("%s and %s are the same virtual host of the same broker; use 'millrace queue move' instead", m.from, m.to)
 	}
 	there, err := m.findQueues()
-	if err == nil {
-		err = m.warnOfDrops(ctx, config, there)
+	if err == nil && !m.follow && m.confirmed == nil {
+		m.lengthsBefore, err = m.countAtTarget(ctx)
 	}
 	if err != nil || m.conn.Transfers() || m.force {
 		return err
@@ -44,34 +45,22 @@ func (m *mover) check(ctx context.Context, config client.Config) error {
 	return nil
 }
 
-// warnOfDrops names the target's queues that cannot hold the backlog. Their consumers may still take it in time.
-func (m *mover) warnOfDrops(ctx context.Context, config client.Config, queues []*amqp.QueueDeclareOk) error {
-	to, err := client.DialWith(ctx, m.to, config, m.destination.connect)
-	if err != nil {
-		return err
-	}
-	defer to.Close()
-	for _, q := range queues {
-		if q.MessageCount == 0 || !to.Transfers() {
-			continue
-		}
-		to.SetTimeout(client.CallTimeout)
-		if reason, _ := wouldDrop(to, q.Queue, amqp.Table{"messages": int64(q.MessageCount), "only-drops": true}); reason != "" { // the move reports other errors
-			display.Warn(m.command, "%s: %s", m.destination.describe(m.to), reason)
-		}
-	}
-	return nil
+// wouldDrop asks Millrace why a queue would not keep messages, and returns "" if it would. docs/spec/transfer.md has the fields of the
+// question.
+func wouldDrop(conn *client.Conn, queue string, question amqp.Table) (reason string, err error) {
+	_, reason, err = ask(conn, queue, amqp.Table{amqp.TransferArgument: question})
+	return reason, err
 }
 
-// wouldDrop asks Millrace why a queue would not keep messages, and returns "" if it would. docs/spec/transfer.md has the fields of the
-// question. Older versions ignore it.
-func wouldDrop(conn *client.Conn, queue string, question amqp.Table) (reason string, err error) {
-	_, err = conn.Ask(&amqp.QueueDeclare{Queue: queue, Passive: true, Arguments: amqp.Table{amqp.TransferArgument: question}}, amqp.QueueDeclareOkID)
+// ask declares a queue passively. It returns the queue, or the reason for which Millrace has refused the arguments, or an error.
+func ask(conn *client.Conn, queue string, arguments amqp.Table) (q *amqp.QueueDeclareOk, reason string, err error) {
+	answer, err := conn.Ask(&amqp.QueueDeclare{Queue: queue, Passive: true, Arguments: arguments}, amqp.QueueDeclareOkID)
 	const refused = "PRECONDITION_FAILED - "
-	if closed, ok := errors.AsType[*client.Closed](err); ok && strings.HasPrefix(closed.Text, refused+"queue '") { // not for an earlier publish
-		return closed.Text[len(refused):], nil
+	if closed, ok := errors.AsType[*client.Closed](err); ok && strings.HasPrefix(closed.Text, refused+"queue ") { // not for an earlier publish
+		return nil, closed.Text[len(refused):], nil
 	}
-	return "", err
+	q, _ = answer.(*amqp.QueueDeclareOk)
+	return q, "", err
 }
 
 // findQueues returns the queues that both brokers have, and leaves out those of a definitions file that have vanished. It fails if the new
@@ -94,7 +83,11 @@ func (m *mover) findQueues() ([]*amqp.QueueDeclareOk, error) {
 			vanished[queue] = true
 		case temporary && missing:
 			vanished[queue] = true
-			display.Warn(m.command, "temporary queue %s is not moved: %s does not have it; %s left at the source",
+			report := display.Warn
+			if ready[queue] > 0 {
+				report = command.Undone
+			}
+			report(m.command, "temporary queue %s is not moved: %s does not have it; %s left at the source",
 				queue, m.to, units.Count(ready[queue], "message"))
 		case err != nil:
 			return nil, err

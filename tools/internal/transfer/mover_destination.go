@@ -84,6 +84,9 @@ func (d *moveDestination) Flush() error { return d.isolate(d.confirm()) }
 func (d *moveDestination) confirm() error {
 	err := d.sender.Confirm(d.ctx)
 	if err == nil {
+		for i := 0; len(d.lengthsBefore) > 0 && i < len(d.batch); i++ {
+			d.confirmed[d.batch[i].message.Queues[0]]++
+		}
 		d.settle(len(d.batch))
 		clear(d.batch)
 		d.batch = d.batch[:0]

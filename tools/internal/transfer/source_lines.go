@@ -167,28 +167,24 @@ func (r *lineReader) inspect(m *lines.Message) {
 	}
 }
 
-// warn reports what may surprise the user, after all lines have been read.
-func (r *lineReader) warn() {
+// check refuses input that would not do what it says, after all lines have been read.
+func (r *lineReader) check() error {
 	const listedByDefault = 10
-	c := r.delivery.command
 	json, ok := r.from.(*lines.JSON)
-	if !ok {
-		return
-	}
-	for _, field := range json.Ignored {
-		display.Warn(c, "line %d: the unknown field %.80q is ignored", field.Line, field.Name)
-	}
-	if r.messages == 0 && json.Skipped > 0 {
-		display.Warn(c, "the input has no messages, only %s", units.Count(json.Skipped, "other record"))
-	}
-	if r.messages == listedByDefault && json.Listed > r.messages {
-		display.Warn(c, "the input has %d of the queue's %d messages; 'log queue --limit 0' prints all", r.messages, json.Listed)
-	}
-	if r.rerouted > 0 {
-		display.Warn(c, "line %d: the edited routing_key or exchange does not route the message, because the line names its queue (%s in all); "+
+	switch {
+	case !ok:
+	case len(json.Unknown) > 0:
+		return fmt.Errorf("line %d: unknown field %.80q; correct it or remove it", json.Unknown[0].Line, json.Unknown[0].Name)
+	case r.messages == 0 && json.Skipped > 0:
+		return fmt.Errorf("the input has no messages, only %s", units.Count(json.Skipped, "other record"))
+	case r.messages == listedByDefault && json.Listed > r.messages:
+		return fmt.Errorf("the input has %d of the queue's %d messages; 'log queue --limit 0' prints all. To import only these, remove the line with the totals",
+			r.messages, json.Listed)
+	case r.rerouted > 0:
+		return fmt.Errorf("line %d: the edited routing_key or exchange does not route the message, because the line names its queue (%s in all); "+
 			"delete the field queue, or use --as-published", r.firstRerouted, units.Count(r.rerouted, "line"))
+	case r.mayRepeat > 0:
+		display.Warn(r.delivery.command, "queues may drop %s as already received; --to-queue and --to-queues bypass deduplication", units.Count(r.mayRepeat, "message"))
 	}
-	if r.mayRepeat > 0 {
-		display.Warn(c, "queues may drop %s as already received; --to-queue and --to-queues bypass deduplication", units.Count(r.mayRepeat, "message"))
-	}
+	return nil
 }

@@ -89,7 +89,7 @@ func (f *Forecast) Move(m *message.Message, route *state.Route, source *queue.Qu
 
 // accepts reports whether a queue takes a moved message, or passes it on without a loss: see [intake.Moved].
 func (f *Forecast) accepts(t *target, m *message.Message, path *hop, source *queue.Queue) bool {
-	if t.fits(m) {
+	if t.fits(m) && (source == nil || !t.queue.Bounded() || t.room.Fits(t.arrival(m), queue.Load{})) { // see state.Batch.Spares
 		return true
 	}
 	if reason, _ := message.DeathIn(&m.Header, t.Queue); !t.rules.LettersRejected || path == nil && reason == queue.CauseMaxLength.String() {

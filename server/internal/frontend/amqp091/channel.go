@@ -261,6 +261,9 @@ func (ch *channel) publishContent() (err error) {
 		}
 	}
 	var routed bool
+	if ch.conn.features.spares {
+		ch.conn.Client.SpareQueued()
+	}
 	if ch.conn.features.tickets && ch.content.method.Ticket != 0 {
 		routed, err = ch.publishMoved(p, ch.content.method.Ticket)
 	} else if ch.content.method.Stamp.Present() {

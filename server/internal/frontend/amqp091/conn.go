@@ -70,6 +70,7 @@ type features struct {
 	cancelNotify bool // consumer_cancel_notify
 	authClose    bool // authentication_failure_close
 	blocked      bool // connection.blocked
+	spares       bool // see [amqp.SpareProperty]
 	tickets      bool // see [amqp.TransferProperty]
 	rejectsFirst bool // see rejects.go
 }

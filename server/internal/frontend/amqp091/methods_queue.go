@@ -9,6 +9,9 @@ func (ch *channel) queueDeclare(m *amqp.QueueDeclare) error {
 	if m.Passive && m.Arguments[amqp.SettledArgument] == true {
 		return ch.awaitSettlements(m)
 	}
+	if known, ok := m.Arguments[amqp.TransferLeftArgument].([]any); ok && m.Passive {
+		return ch.replyIfOK(ch.conn.Client.CheckTransferRest(known), m.NoWait, &amqp.QueueDeclareOk{})
+	}
 	found, err := ch.conn.Client.DeclareQueue(topology.QueueDeclaration{
 		Name: m.Queue, Passive: m.Passive, Durable: m.Durable, Exclusive: m.Exclusive,
 		AutoDelete: m.AutoDelete, Arguments: m.Arguments,
@@ -33,6 +36,11 @@ func (ch *channel) queueDeclare(m *amqp.QueueDeclare) error {
 	}
 	if m.Passive && m.Arguments[amqp.TransferEndArgument] == true {
 		if err := ch.conn.Client.CheckTransferEnd(found.Name); err != nil {
+			return err
+		}
+	}
+	if m.Passive && m.Arguments[amqp.TransferLeftArgument] == true {
+		if err := ch.conn.Client.CheckTransferLeft(found.Name); err != nil {
 			return err
 		}
 	}

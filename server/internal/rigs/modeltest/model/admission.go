@@ -73,6 +73,10 @@ func (h *Host) offer(m Message, queues []*Queue) (stored *Message, open []*Queue
 // and does not return to the source of a move. Otherwise no queue gets it.
 func acceptsCopy(m *Message, queues []*Queue, source *Queue) bool {
 	return !slices.ContainsFunc(queues, func(q *Queue) bool {
+		if source != nil && q != source && q.Type != Stream && !q.rejects() && q.exceeds(1) { // a move makes no queue drop its oldest
+			q.host.unspecifiedIf(q.receiver() != nil || q.scheduled(m), "a consumer may take what a full queue has no room for")
+			return true
+		}
 		if q == source || q.fits(m, 0) {
 			return q == source
 		}
