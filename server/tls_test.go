@@ -342,3 +342,31 @@ func TestCertificatesAreReadAsPeopleSaveThem(t *testing.T) {
 		})
 	}
 }
+
+func TestCiphersAndChainLengthAreEnforced(t *testing.T) {
+	t.Parallel()
+	trusted := newAuthority(t, "authority")
+	certificate, key := trusted.issue(t, "client")
+	client := &tls.Config{
+		InsecureSkipVerify: true, MaxVersion: tls.VersionTLS12, CipherSuites: []uint16{tls.TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256},
+		Certificates: []tls.Certificate{{Certificate: [][]byte{certificate.Raw}, PrivateKey: key}},
+	}
+	for _, test := range []struct {
+		ciphers string
+		chain   int
+		ok      bool
+	}{
+		{"ECDHE-ECDSA-CHACHA20-POLY1305,DHE-RSA-AES256-SHA", 2, true},
+		{"TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256", 1, false},
+		{"ECDHE-ECDSA-AES256-GCM-SHA384", 0, false},
+		{"TLS_AES_128_GCM_SHA256,TLS_AES_256_GCM_SHA384,TLS_CHACHA20_POLY1305_SHA256", 0, false},
+	} {
+		cfg := trusted.serverFiles(t, server.VerifyRequire)
+		cfg.Ciphers, cfg.MaxChain = test.ciphers, test.chain
+		config, err := cfg.Load()
+		nodetest.Must(t, err)
+		if _, err := handshake(t, config, client); (err == nil) != test.ok {
+			t.Errorf("%+v: %v", test, err)
+		}
+	}
+}

@@ -180,7 +180,7 @@ func newWorld(t *testing.T) *world {
 	}
 	archive, definitions, at := filepath.Join(w.home, "q.archive"), filepath.Join(w.home, "definitions.json"), " --data "+w.real.Data
 	check(t, os.WriteFile(definitions, []byte("{}"), 0o644))
-	runAll(t, "queue declare q"+at, "queue declare sink --argument x-max-length=1"+at, "queue publish q body"+at, "binding add amq.direct q"+at, "log export -o "+archive+at,
+	runAll(t, "queue declare q"+at, "queue declare sink --argument x-message-ttl=1"+at, "queue publish q body"+at, "binding add amq.direct q"+at, "log export -o "+archive+at,
 		"vhost add old"+at, "permission set guest --vhost old"+at, "queue declare sink --vhost old"+at, "queue declare files"+at, "file send kept "+definitions+at)
 	w.variables = strings.NewReplacer("$ARCHIVE", archive, "$DEFINITIONS", definitions, "$AMQP", strings.TrimSuffix(w.real.URL, "/")+"/")
 	return w

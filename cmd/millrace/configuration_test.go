@@ -86,7 +86,7 @@ func TestBrokerRunsWithTheFileOfRabbitMQ(t *testing.T) {
 	brokertest.NeedsProcess(t)
 	t.Setenv("MILLRACE_CONFIG", writeConfig(t, "\ufeff## as people have it\r\n"+
 		"listeners.tcp.default = 5672\r\nDefault_User = ann\r\ndefault_pass = 'se#cret'\r\ndefault_vhost\t= shop\r\n"+
-		"channel_max_per_node = 1\r\nmax_message_size = 100\r\ncluster_partition_handling = ignore\r\nmqtt.sparkplug = 10"))
+		"channel_max_per_node = 1\r\nmax_message_size = 100\r\ncluster_partition_handling = ignore\r\nmqtt.num_acceptors.tcp = 10"))
 	t.Setenv("MILLRACE_MAX_CHANNELS", "2")
 	b := brokertest.Start(t, t.TempDir()).As("ann", "se#cret", "shop")
 	c := b.Connect(t)

@@ -22,7 +22,7 @@ func TestSettingThatIsSurelyNotMeantDrawsAWarning(t *testing.T) {
 		"max-queues = 0100":                      "max-queues 0100 is read as 64",
 		"max-exchanges = 5":                      "max-exchanges is read as 5",
 		"max-message-size = 0":                   "is read as the default, 16MiB",
-		"mqtt-session-expiry = 0":                "is read as the default, 1d",
+		"mqtt-prefetch = 0":                      "is read as the default",
 		"sync-gather = 5m":                       "sync-gather is read as 5 minutes",
 		"consumer_timeout = 1800":                "consumer_timeout is read as 1.8s",
 		"heartbeat = 60000":                      "heartbeat is read as 1000 minutes",

@@ -28,6 +28,7 @@ func TestExamplesInTheManualAreValidCommands(t *testing.T) {
 		}
 		return err
 	}))
+	t.Setenv("MILLRACE_DEFAULT_PASS", "secret") // as the examples with --default-user do
 	count := 0
 	for _, page := range pages {
 		for _, args := range examplesIn(readPage(t, page)) {

@@ -1,9 +1,12 @@
 package main_test
 
 import (
+	"fmt"
 	"path/filepath"
 	"strings"
 	"testing"
+
+	main "github.com/millrace-mq/millrace/cmd/millrace"
 )
 
 func TestTheImageTakesTheSettingsOfRabbitMQsImage(t *testing.T) {
@@ -15,23 +18,23 @@ func TestTheImageTakesTheSettingsOfRabbitMQsImage(t *testing.T) {
 		outside, only = "guest can log in from outside", "only from inside"
 	)
 	for name, test := range map[string]struct{ variables, file, want, warning string }{
-		"nothing set":            {"", "", closed + "listen=0.0.0.0:5672 mqtt=0.0.0.0:1883 http=0.0.0.0:15672 metrics=0.0.0.0:15692 mqtt-ws=", only},
+		"nothing set":            {"", "", closed + "listen=0.0.0.0:5672 mqtt=127.0.0.1:1883 http=0.0.0.0:15672 metrics=0.0.0.0:15692 mqtt-ws=", only},
 		"Testcontainers, Node":   {guest, "", open, outside},
 		"Testcontainers, Java":   {"RABBITMQ_DEFAULT_PASS=guest", "", open, outside},
 		"Testcontainers, Python": {guest + "RABBITMQ_NODE_PORT=5673", "", open + "listen=0.0.0.0:5673", outside},
 		"Testcontainers, Go":     {guest, ann + tlsLines + "listeners.tcp = none", closed + "default-user=ann default-pass=secret listen=none", ""},
 		"another user":           {"RABBITMQ_DEFAULT_USER=bob;RABBITMQ_DEFAULT_PASS=x", ann, closed + "default-user=bob", ""},
-		"empty variables":        {"RABBITMQ_DEFAULT_USER=;RABBITMQ_DEFAULT_PASS=;MILLRACE_METRICS=", "", closed + "metrics=", only},
+		"empty variables":        {"RABBITMQ_DEFAULT_USER=;MILLRACE_METRICS=", "", closed + "metrics=", only},
 		"guest in the file":      {"", "default_user = guest", open, outside},
 		"guest restricted":       {guest, "loopback_users.guest = true", closed, ""},
 		"guest unrestricted":     {"", "loopback_users.guest = false", open, outside},
 		"an address":             {"RABBITMQ_NODE_PORT=5673;RABBITMQ_NODE_IP_ADDRESS=127.0.0.1", ann, "listen=127.0.0.1:5673", ""},
 		"definitions":            {definitions, ann, "definitions=/d.json", ""},
 		"other Erlang arguments": {definitions + " -rabbit heartbeat 5 +S 1:1", ann, "definitions=/d.json heartbeat=5s", "ERL_ARGS"},
-		"plugins":                {"RABBITMQ_ENABLED_PLUGINS_FILE=plugins", ann, "mqtt-ws=0.0.0.0:15675", "rabbitmq_top is not supported"},
+		"plugins":                {"RABBITMQ_ENABLED_PLUGINS_FILE=plugins", ann, "mqtt=0.0.0.0:1883 mqtt-ws=0.0.0.0:15675", "rabbitmq_top is not supported"},
 		"MILLRACE_CONFIG":        {"MILLRACE_CONFIG=rabbitmq.conf", "default_user = guest\nlisten = :1\nmqtt = none", closed + "listen=0.0.0.0:5672 mqtt=none", only},
 		"a cleared listener":     {"MILLRACE_CONFIG=rabbitmq.conf;MILLRACE_LISTEN=", ann + "listen = :1", "listen=:1", ""},
-		"outside the image":      {guest + "MILLRACE_IMAGE=;RABBITMQ_NODE_PORT=5673;" + definitions, ann, closed + "default-user=guest listen=127.0.0.1:5673 definitions=", "ERL_ARGS"},
+		"outside the image":      {guest + "MILLRACE_IMAGE=;RABBITMQ_NODE_PORT=5673", ann, closed + "default-user=guest listen=127.0.0.1:5673", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			folder := writeFiles(t, map[string]string{"rabbitmq.conf": test.file, "plugins": "% a comment\n[rabbitmq_web_mqtt,rabbitmq_top]."})
@@ -62,18 +65,22 @@ func TestTheImageAppliesErlangArguments(t *testing.T) {
 	t.Setenv("RABBITMQ_CONFIG_FILE", filepath.Join(writeFiles(t, map[string]string{"rabbitmq.conf": ""}), "rabbitmq"))
 	for _, test := range []struct{ arguments, want, warning string }{
 		{`"-rabbit heartbeat 7 loopback_users []"`, "heartbeat=7s loopback-users=[none]", ""},
-		{`-rabbit log [{console,[{level,error}]}] default_user <<"ann">>`, "log-level=error default-user=ann", ""},
+		{`-rabbit log [{console,[{level,error}]}] default_user <<"ann">> default_pass <<"secret">>`, "log-level=error default-user=ann", ""},
 		{`-rabbit tcp_listeners '[{"127.0.0.1",1}, {{127,0,0,2},2}]'`, "listen=127.0.0.1:1,127.0.0.2:2", ""},
 		{`-rabbitmq_management load_definitions \"/d.json\" tcp_config [{max_connections,3}]`, "definitions=/d.json http-max-connections=3", ""},
 		{`-rabbit load_definitions '"/d.json"' -rabbitmq_mqtt max_connections 4`, "definitions=/d.json mqtt-max-connections=4", ""},
-		{`-rabbit channel_max 9 heartbeat 7`, "heartbeat=7s", "channel_max is ignored"},
-		{`-rabbit consumer_timeout soon heartbeat 7`, "heartbeat=7s", "consumer_timeout"},
-		{`-rabbit heartbeat 7 log [{`, "heartbeat=7s", "brackets"},
+		{`-rabbit channel_max 9 net_ticktime 7`, "max-channels-per-connection=9", "net_ticktime is ignored"},
 		{`-setcookie secret +P 9 -ra wal_max_size_bytes 1`, "definitions=", "ignored: -setcookie, +P, -ra wal_max_size_bytes"},
 	} {
 		t.Setenv("RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS", test.arguments)
 		if warnings := wantSettings(t, "", test.want); !strings.Contains(warnings, test.warning) {
 			t.Errorf("%s: want the warning %q, got:\n%s", test.arguments, test.warning, warnings)
+		}
+	}
+	for arguments, want := range map[string]string{"-rabbit consumer_timeout soon": "consumer_timeout", "-rabbit log [{": "brackets", "-rabbit vhost_max 1": "vhost_max"} {
+		t.Setenv("RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS", arguments)
+		if _, _, err := main.Configure(""); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%s: error %v", arguments, err)
 		}
 	}
 }

@@ -112,8 +112,8 @@ func TestLogCommandsAnswerTheQueriesOfTheAPI(t *testing.T) {
 		cfg.Stream.Listen, cfg.SegmentSize, cfg.RetainBytes, cfg.CheckpointEvery = streams, 256<<10, 256<<10, 10*time.Millisecond
 	})
 	at := " --data " + b.Data
-	runAll(t, "queue declare orders"+at, "queue declare secret"+at, "queue publish orders order-1"+at, "queue publish orders order-2"+at,
-		"queue publish secret order-3"+at, "user add ann --tags management"+at, "permission set ann ^$ ^$ ^orders$"+at)
+	runAll(t, "user add ann --tags management"+at, "permission set ann ^$ ^$ ^orders$"+at, "queue declare orders"+at, "queue declare secret"+at,
+		"queue publish orders order-1"+at, "queue publish orders order-2"+at, "queue publish secret order-3"+at)
 	ask := func(user, path, body, want string) {
 		t.Helper()
 		method := http.MethodGet

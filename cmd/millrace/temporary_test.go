@@ -2,6 +2,7 @@ package main_test
 
 import (
 	"encoding/json"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -9,6 +10,7 @@ import (
 	"syscall"
 	"testing"
 
+	main "github.com/millrace-mq/millrace/cmd/millrace"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/dev/proc"
 )
@@ -90,8 +92,8 @@ func TestTemporaryBrokerLeavesTheUsersFolderAlone(t *testing.T) {
 
 func TestOnlyTheFlagMakesABrokerTemporary(t *testing.T) {
 	t.Setenv("MILLRACE_TEMPORARY", "true")
-	if data := shownSettings(t, "--config", writeConfig(t, "temporary = true"))["data"]; data.Source != "default" {
-		t.Errorf("the data folder is %+v", data)
+	if _, _, err := main.Configure(writeConfig(t, "temporary = true")); strings.Count(fmt.Sprint(err), "unknown setting") != 2 {
+		t.Errorf("error: %v", err)
 	}
 }
 

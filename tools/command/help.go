@@ -39,12 +39,27 @@ func introduction(c *cobra.Command) string {
 	return b.String()
 }
 
+// plainSwitches returns a copy of a set whose boolean flags pflag shows without "[=true|false]".
+func plainSwitches(set *pflag.FlagSet) *pflag.FlagSet {
+	plain := pflag.NewFlagSet(set.Name(), pflag.ContinueOnError)
+	plain.SortFlags = set.SortFlags
+	set.VisitAll(func(f *pflag.Flag) {
+		shown := *f
+		if f.Value.Type() == "bool" {
+			shown.Value = struct{ pflag.Value }{f.Value} // hides the method IsBoolFlag
+			shown.DefValue = strings.TrimPrefix(f.DefValue, "false")
+		}
+		plain.AddFlag(&shown)
+	})
+	return plain
+}
+
 // flagList formats each set of flags under its name.
 func flagList(c *cobra.Command, sets ...*pflag.FlagSet) string {
 	var b strings.Builder
 	for _, set := range sets {
 		if set.HasAvailableFlags() {
-			fmt.Fprintf(&b, "\n%s:\n%s", set.Name(), set.FlagUsagesWrapped(widthOf(c)))
+			fmt.Fprintf(&b, "\n%s:\n%s", set.Name(), plainSwitches(set).FlagUsagesWrapped(widthOf(c)))
 		}
 	}
 	return b.String()

@@ -176,8 +176,8 @@ func (c *ctl) connectFor(name string, f *pflag.FlagSet) (err error) {
 	timeout := c.timeout(startTimeout)
 	for {
 		switch c.client, err = connect(f, c.streams.Err); {
-		case err == nil:
-			return nil
+		case err == nil, command.IsUsage(err):
+			return err
 		case name == "enable":
 			c.own, c.leader = singleNode, singleNode
 			return nil

@@ -147,9 +147,9 @@ func checkUnsupported(l line, f file, flags *pflag.FlagSet) (why string, err err
 // keysLike returns the keys that set a flag. A wildcard at the end becomes the last part of key.
 func keysLike(key string, flags *pflag.FlagSet) (all []string) {
 	flags.VisitAll(func(f *pflag.Flag) { all = append(all, f.Name) })
-	_, last := splitKey(key)
+	parent, last := splitKey(key)
 	for _, t := range translations {
-		if prefix, isList := strings.CutSuffix(t.key, "*"); isList {
+		if prefix, isList := strings.CutSuffix(t.key, "*"); isList && parent != "" {
 			t.key = prefix + last
 		}
 		if !strings.ContainsAny(t.key, "*[") && flags.Lookup(t.flag) != nil && !slices.Contains(all, t.key) {

@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/millrace-mq/millrace/internal/units"
-	"github.com/millrace-mq/millrace/server"
 )
 
 const limitKeys, policyKeys = "default_limits.vhosts", "default_policies.operator"
@@ -31,7 +30,7 @@ func vhostDefaults(l line, f file) (string, error) {
 	if _, err := defaultValue(l); err != nil {
 		return "", err
 	}
-	var all []server.VHostDefault
+	var all []map[string]any
 	for _, prefix := range []string{limitKeys, policyKeys} {
 		byID := make(map[string]map[string]any)
 		for _, other := range f.withKeys(prefix + ".*.*") {
@@ -51,16 +50,19 @@ func vhostDefaults(l line, f file) (string, error) {
 	return string(text), err
 }
 
-func vhostDefault(prefix, id string, values map[string]any) server.VHostDefault {
-	take := func(name string) string {
-		text, _ := values[name].(string)
-		delete(values, name)
-		return text
+// vhostDefault returns an element of the list that --vhost-defaults takes.
+func vhostDefault(prefix, id string, values map[string]any) map[string]any {
+	one := map[string]any{"limits": values}
+	if prefix == policyKeys {
+		one = map[string]any{"policy": id, "definition": values}
 	}
-	if prefix == limitKeys {
-		return server.VHostDefault{VHosts: take("pattern"), Limits: values}
+	for name, field := range map[string]string{"pattern": "vhosts", "vhost-pattern": "vhosts", "queue-pattern": "queues", "apply-to": "apply-to"} {
+		if value, ok := values[name]; ok {
+			one[field] = value
+			delete(values, name)
+		}
 	}
-	return server.VHostDefault{VHosts: take("vhost-pattern"), Policy: id, Queues: take("queue-pattern"), ApplyTo: take("apply-to"), Definition: values}
+	return one
 }
 
 // defaultValue reads a text, a time in ms, a size or a count, as its key asks.

@@ -17,7 +17,7 @@ func CheckSecrets(flags *pflag.FlagSet, given []Setting, env func(string) (strin
 		}
 		for _, s := range given {
 			if s.Flag == f.Name && strings.TrimSpace(s.Value) == "" {
-				err = errors.Join(err, at(s.From, cmp.Or(s.From.Key, s.Flag), errEmptySecret))
+				err = errors.Join(err, at(s.From, cmp.Or(s.From.Key, strings.TrimPrefix(s.Flag, s.From.Flag)), errEmptySecret))
 			}
 		}
 		for _, name := range append([]string{Variable(f.Name)}, rabbitMQVariables[f.Name]...) {

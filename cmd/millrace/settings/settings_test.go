@@ -256,15 +256,12 @@ func TestFaultsAreNamedTogether(t *testing.T) {
 	}
 }
 
-// A file of RabbitMQ's starts the broker, whatever it has that means nothing here. Nobody has to wonder what became of it.
+// A file of RabbitMQ's starts the broker if its other keys are harmless. Nobody has to wonder what became of it.
 func TestWhatIsPassedOverIsTold(t *testing.T) {
 	for text, want := range map[string]string{
-		"\nmqtt.sparkplug = 10":                 "m.conf:2: mqtt.sparkplug is ignored: Millrace has no such MQTT setting",
-		"cluster_formation.node_type = disc":    "m.conf:1: cluster_formation.node_type is ignored: peer discovery is not supported",
-		"credential_validator.regexp = ^[a#b]$": "is ignored",
-		"net_ticktime = 1\nmqtt.sparkplug = 1\ndelegate_count = 2\nnode_tags.a = b\nmqtt.sparkplug = 1": "m.conf:1: net_ticktime is ignored: it applies to RabbitMQ clusters only; " +
+		"\nraft.data_dir = ^[a#b]$": "m.conf:2: raft.data_dir is ignored: it tunes RabbitMQ's internals",
+		"net_ticktime = 1\nhipe_compile = 1\ndelegate_count = 2\nnode_tags.a = b\nlog.dir = 1": "m.conf:1: net_ticktime is ignored: it applies to RabbitMQ clusters only; " +
 			"also ignored: delegate_count (line 3), node_tags.a (line 4)",
-		"queues = 1":                         `m.conf:1: queues is unknown and ignored; did you mean "max-queues"?`,
 		"default_pass = se#cret":             "m.conf:1: default_pass ends at the #",
 		"max-queues = 1\nmax-queues = 2":     "m.conf:2: max-queues replaces line 1",
 		"default_user = a\ndefault-user = b": "m.conf:2: default-user replaces line 1",

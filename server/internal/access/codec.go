@@ -48,7 +48,7 @@ func (c PutVHost) encode(t amqp.Table) {
 		t["shards"], t["shard"] = schema.EncodeShards(c.VHost.Shards), int64(c.VHost.Shard)
 	}
 	uses := c.VHost.Headers
-	if uses.TransactionID == HeaderOff || uses.Sequence == HeaderOff {
+	if uses != (HeaderUses{}) {
 		t["ignore_transaction_id"], t["ignore_sequence"] = uses.TransactionID == HeaderOff, uses.Sequence == HeaderOff
 	}
 	if uses.AnyOn() {

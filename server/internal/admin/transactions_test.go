@@ -31,7 +31,9 @@ type transactionPage struct {
 // hold publishes a transactional message to the queue q for each id.
 func (f *fixture) hold(ids ...string) {
 	f.Helper()
-	f.want(204, "PUT", "/api/vhosts/%2F", `{"ignore_transaction_id":false}`)
+	if f.user != "ann" {
+		f.want(204, "PUT", "/api/vhosts/%2F", `{"ignore_transaction_id":false}`)
+	}
 	for _, id := range ids {
 		quoted, _ := json.Marshal(id)
 		f.want(200, "POST", "/api/exchanges/%2F/amq.default/publish", fmt.Sprintf(

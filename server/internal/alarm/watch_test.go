@@ -193,7 +193,7 @@ func TestGroupsLimitTheMemory(t *testing.T) {
 	root := t.TempDir()
 	for path, text := range map[string]string{
 		"a/memory.max": "5000\n", "a/b/memory.max": "max\n", "a/c/memory.max": "300\n",
-		"memory/x/memory.limit_in_bytes": "700\n",
+		"memory/x/memory.limit_in_bytes": "700\n", "memory/task/memory.stat": "rss 1\nhierarchical_memory_limit 400\n",
 	} {
 		path = filepath.Join(root, path)
 		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, []byte(text), 0o644)); err != nil {
@@ -202,7 +202,7 @@ func TestGroupsLimitTheMemory(t *testing.T) {
 	}
 	for line, want := range map[string]string{
 		"0::/a/b": "5000", "0::/a/c": "300", "0::/": "none", "0::/gone/away": "none",
-		"7:memory:/x": "700", "3:cpu,cpuacct:/x": "none", "": "none", "nonsense": "none",
+		"7:memory:/x": "700", "7:memory:/task": "400", "3:cpu,cpuacct:/x": "none", "": "none", "nonsense": "none",
 	} {
 		got := fmt.Sprint(groupLimit(root, line))
 		if strings.HasPrefix(got, "18446744") {

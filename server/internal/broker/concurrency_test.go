@@ -188,6 +188,6 @@ func TestClientsComeAndGoWhileOthersWork(t *testing.T) {
 		})
 	}
 	group.Wait()
-	coretest.Want(t, "ready", setup.Ready(q), 6)
+	setup.AwaitReady(q, 6) // the first message has come back so often that it may wait
 	coretest.Want(t, "messages", strings.ReplaceAll(setup.Drain(q), "+", ""), "a b c d e f")
 }

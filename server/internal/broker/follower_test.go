@@ -1,7 +1,6 @@
 package broker_test
 
 import (
-	"github.com/millrace-mq/millrace/server/internal/rigs/feedtest"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/millrace-mq/millrace/server/internal/rigs/feedtest"
 
 	"github.com/millrace-mq/millrace/internal/dev/testsize"
 	"github.com/millrace-mq/millrace/internal/policy"
@@ -128,13 +129,16 @@ func TestFollowerUpdatesDeadlinesAndExpiresNothing(t *testing.T) {
 	}
 	ttl("freed")
 	c.Send(c.Durable("freed"), "stays")
-	c.Send(c.Durable("limited"), "goes")
 	ttl("limited")
+	c.Send(c.Durable("limited"), "goes")
+	c.Send(c.Durable("spared"), "stays")
+	ttl("spared")
 	r.leader.Succeeds(c.DeletePolicy("freed", false))
 	r.compare()
 	promoted := r.promote(broker.Clock{Wall: func() time.Time { return time.Now().Add(2 * time.Hour) }}).Client()
 	f.Eventually("expiry", func() bool { return promoted.Ready("limited") == 0 })
 	coretest.Want(t, "without a TTL", promoted.Drain("freed"), "stays")
+	coretest.Want(t, "older than its TTL", promoted.Drain("spared"), "stays")
 }
 
 func TestFollowerThatIsTooFarBehindStartsFromABackup(t *testing.T) {

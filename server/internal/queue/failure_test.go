@@ -76,8 +76,8 @@ func TestSlowConsumersDoNotPassMessagesAroundForEver(t *testing.T) { // CONS-12
 	out.take()
 	f.now += 1000
 	f.look(a, b)
-	for i, d := range out.take() {
-		want(t, "session, mark and failure", []any{d.Session.Number, d.InDoubt, d.Returns.Failures() > 0}, []any{2, true, i == 0})
+	for _, d := range out.take() {
+		want(t, "session, mark and failure", []any{d.Session.Number, d.InDoubt, d.Returns.Failures() > 0}, []any{2, true, false})
 	}
 	f.settle(a, 0, true, queue.Acked)
 	wantCounts(t, q, 0, 3)

@@ -15,7 +15,7 @@ func TestMessagesThatWaitForTheirNextDeliveryTakeNoMemoryEach(t *testing.T) {
 	q := f.queue(queue.Declaration{Durable: true, Quorum: true})
 	q.Horizon().Raise(openHorizon)
 	r := queue.NoRules
-	r.RetryFailed, r.RetryMin, r.CountsReturns = true, 60_000, true
+	r.RetryFailed, r.RetryMin, r.RetryMax, r.CountsReturns = true, 60_000, 60_000, true
 	q.SetRules(r, f.now)
 	s := queue.NewSession(1, out)
 	f.consume(q, queue.Consumer{Tag: "c", Session: s})

@@ -123,14 +123,17 @@ func TestPlaceIsBeforeTheFirstMessageThatWasNotSettled(t *testing.T) {
 	want(t, "in the end", out.offsets(), " c:6=5 c:5=4")
 }
 
-func TestStreamRemembersSoManyPlacesOnly(t *testing.T) {
+// randomTag returns a tag like those that pika makes up.
+func randomTag(n int) string { return fmt.Sprintf("ctag1.%032x", n) }
+
+func TestStreamRemembersSoManyRandomTagsOnly(t *testing.T) {
 	const most = 1000
 	f := newFixture(t)
 	q, out := f.stream(queue.NoRules), newOutlet()
 	f.push(q, most+50)
 	for i := range most + 50 {
 		s := queue.NewSession(1, out)
-		f.read(q, s, fmt.Sprint(i), 1, queue.Reading{Start: queue.StartOffset, Offset: uint64(i), Remembered: true})
+		f.read(q, s, randomTag(i), 1, queue.Reading{Start: queue.StartOffset, Offset: uint64(i), Remembered: true})
 		f.settle(s, 1, false, queue.Acked)
 		s.Close()
 		if i%100 == 0 {
@@ -139,8 +142,8 @@ func TestStreamRemembersSoManyPlacesOnly(t *testing.T) {
 	}
 	f.places(q)
 	places := q.AsStream().State().Places
-	if _, ok := places["49"]; ok || len(places) != most || places["50"] != 51 {
-		t.Errorf("%d places, the oldest %d", len(places), places["50"])
+	if _, ok := places[randomTag(49)]; ok || len(places) != most || places[randomTag(50)] != 51 {
+		t.Errorf("%d places, the oldest %d", len(places), places[randomTag(50)])
 	}
 }
 
@@ -223,16 +226,16 @@ func TestReplayedMessageWithoutAnOffsetGetsTheNext(t *testing.T) {
 func TestNewTagsDoNotDisplaceASubscribedConsumer(t *testing.T) {
 	f := newFixture(t)
 	q, s := f.stream(queue.NoRules), queue.NewSession(1, newOutlet())
-	q.AsStream().Enrol(&queue.Consumer{Tag: "a", Session: s})
-	f.read(q, s, "a", 1, queue.Reading{Remembered: true})
+	q.AsStream().Enrol(&queue.Consumer{Tag: randomTag(5000), Session: s})
+	f.read(q, s, randomTag(5000), 1, queue.Reading{Remembered: true})
 	for i := range 1010 {
-		q.AsStream().Enrol(&queue.Consumer{Tag: fmt.Sprint("b", i), Session: s})
+		q.AsStream().Enrol(&queue.Consumer{Tag: randomTag(i), Session: s})
 		if i%100 == 9 {
 			f.places(q)
 		}
 	}
 	places := q.AsStream().State().Places
-	if _, ok := places["a"]; !ok || len(places) != 1000 {
+	if _, ok := places[randomTag(5000)]; !ok || len(places) != 1000 {
 		t.Errorf("%d places, that of the subscribed consumer among them: %v", len(places), ok)
 	}
 }

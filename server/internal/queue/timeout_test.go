@@ -196,11 +196,11 @@ func TestReturnedMessagesWait(t *testing.T) { // QQ-07
 		want             []int64 // how long, return by return
 	}{
 		{true, true, queue.Failed, []int64{100, 200, 250, 250}},
-		{true, true, queue.Returned, []int64{100, 200, 250, 250}},
+		{true, true, queue.Returned, []int64{100, 100, 100, 100}},
 		{true, false, queue.Failed, []int64{100, 200}},
 		{true, false, queue.Returned, []int64{0, 0}},
 		{false, true, queue.Failed, []int64{0, 0}},
-		{false, true, queue.Returned, []int64{100, 200}},
+		{false, true, queue.Returned, []int64{100, 100}},
 	} {
 		f, out := newFixture(t), newOutlet()
 		q := f.queue(queue.Declaration{Durable: true, Quorum: true})

@@ -23,6 +23,7 @@ type job struct {
 	retrying bool
 	parked   bool
 	retried  bool // it has ever been rejected
+	replaced bool // a newer value came while it was unsettled
 	attempts uint8
 	tag      queue.Tag // 0 unless it is unsettled
 }
@@ -266,15 +267,17 @@ func (m *workModel) advance() {
 		if j.until <= m.now {
 			j.until, j.retrying = 0, false
 		}
-		if j.ready() && j.key != queue.NoKey && m.rules.KeyHeader != "" && !m.rules.Groups {
+		if (j.until == 0 || j.retrying) && !j.replaced && j.key != queue.NoKey && m.rules.KeyHeader != "" && !m.rules.Groups {
 			older := newest[j.key]
 			if older != nil && j.overtakes(older) {
 				older, j = j, older
 			}
-			m.remove(older)
-			newest[j.key] = j
+			if newest[j.key] = j; older != nil {
+				older.replaced = true
+			}
 		}
 	}
+	m.jobs = slices.DeleteFunc(m.jobs, func(j *job) bool { return j.replaced && j.tag == 0 })
 }
 
 // restart makes the queue again: from its last checkpoint and the log after that, or from the whole log.

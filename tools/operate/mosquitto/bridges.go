@@ -64,7 +64,8 @@ func (c *conversion) isHarmless(b *bridge, key string) bool {
 		return b.first("bridge_cafile") != "" || filepath.Clean(b.first(key)) == "/etc/ssl/certs" // the system's
 	}
 	return slices.Contains(convertedBridgeKeys, key) || slices.Contains(strings.Fields(`cleansession local_cleansession local_clientid round_robin
-		bridge_attempt_unsubscribe idle_timeout threshold bridge_tcp_keepalive bridge_tcp_user_timeout bridge_reload_type`), key)
+		bridge_attempt_unsubscribe idle_timeout threshold bridge_tcp_keepalive bridge_tcp_user_timeout bridge_reload_type
+		bridge_receive_maximum bridge_session_expiry_interval bridge_max_topic_alias`), key)
 }
 
 // uncommented returns the words before a comment.

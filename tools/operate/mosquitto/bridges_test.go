@@ -1,6 +1,7 @@
 package mosquitto_test
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -45,11 +46,17 @@ func TestEveryBridgeOptionKeepsItsMeaningOrIsNamed(t *testing.T) {
 	}
 	for _, line := range []string{
 		"bridge_protocol_version mqttv31", "start_type lazy", "threshold 5", "idle_timeout 5", "cleansession true", "local_cleansession true",
-		"local_clientid l", "local_username u", "local_password p", "round_robin true", "bridge_attempt_unsubscribe true", "bridge_capath /ca",
-		"bridge_bind_address ::1", "bridge_identity i", "bridge_require_ocsp true", "bridge_tls_version tlsv1.3", "bridge_receive_maximum 5",
+		"local_clientid l", "local_username u", "local_password p", "round_robin true", "bridge_attempt_unsubscribe true",
+		"bridge_receive_maximum 5",
 	} {
 		if _, notes := convert(line); !strings.Contains(notes, strings.Fields(line)[0]+`" is not converted`) {
 			t.Errorf("%q is not named: %s", line, notes)
+		}
+	}
+	for _, line := range []string{"bridge_capath /ca", "bridge_bind_address ::1", "bridge_identity i", "bridge_require_ocsp true", "bridge_tls_version tlsv1.3"} {
+		_, err := mosquitto.Migrate(mosquitto.Source{Config: readConfig(t, "connection c\naddress a\ntopic t\n"+line), VHost: "/"})
+		if !strings.Contains(fmt.Sprint(err), strings.Fields(line)[0]+`" cannot be enforced`) {
+			t.Errorf("%q: %v", line, err)
 		}
 	}
 }

@@ -122,6 +122,7 @@ func (l exchangeLink) prepare(s *site, uri spec.URI) error {
 // checkDistinct refuses an upstream that loop prevention cannot tell from this broker. With one hop, one exchange may still feed another
 // in the same virtual host.
 func checkDistinct(here, there place, local bool, maxHops int) error {
+	here.identity, there.identity = "", "" // the names of the queues at an upstream have only the cluster name
 	switch {
 	case here.cluster != there.cluster || here.vhost != there.vhost:
 		return nil

@@ -31,7 +31,8 @@ func TestExchangeGetsWhatItsBindingsAskFor(t *testing.T) {
 	up.SendConfirmed("x", "a.3", amqp.Publishing{Body: []byte("3"), Headers: amqp.Table{"BCC": []any{"hidden"}}})
 	got := down.wantOnly("q", "1", "2", "3")
 	want := amqp.Table{"own": "kept", "x-received-from": []any{amqp.Table{
-		"uri": "amqp://" + up.AMQP, "exchange": "x", "redelivered": false, "cluster-name": "up", "vhost": "/",
+		"cluster-identity": up.Conn.Properties["millrace_identity"],
+		"uri":              "amqp://" + up.AMQP, "exchange": "x", "redelivered": false, "cluster-name": "up", "vhost": "/",
 	}}}
 	if m := got[0]; !reflect.DeepEqual(m.Headers, want) || m.UserId != "" || m.Exchange != "x" || m.RoutingKey != "a.1" {
 		t.Errorf("got %+v", m)

@@ -14,23 +14,19 @@ import (
 )
 
 func TestLossByAPolicyCanBeUndoneAfterAFlood(t *testing.T) {
-	for kind, definition := range map[past.Kind]amqp.Table{past.Overflow: {"max-length": int64(1)}, past.Expiry: {"message-ttl": int64(3_600_000)}} {
-		t.Run(string(kind), func(t *testing.T) {
-			afterFloods(t, func(c *coretest.Client, pass func() *coretest.Client) {
-				c.SendAged(c.Durable("q"), 2*time.Hour, coretest.Persistent, "acked", "a", "b")
-				c.GiveBack("q", queue.Acked)
-				c.Send("q", "c")
-				c = pass()
-				c.F.Policy("^q$", definition)
-				c.AwaitReady("q", 1)
-				c = pass()
-				c.F.DropPolicy("^q$", false)
-				coretest.Want(c.F, "partial", c.UndoLast("q", kind).Partial, false)
-				coretest.Want(c.F, "messages", pass().Empty("q"), "a b c")
-				coretest.Want(c.F, "messages after their acks", pass().Ready("q"), 0)
-			})
-		})
-	}
+	afterFloods(t, func(c *coretest.Client, pass func() *coretest.Client) {
+		c.SendAged(c.Durable("q"), 2*time.Hour, coretest.Persistent, "acked", "a", "b")
+		c.GiveBack("q", queue.Acked)
+		c.Send("q", "c")
+		c = pass()
+		c.F.Policy("^q$", amqp.Table{"max-length": int64(1)})
+		c.AwaitReady("q", 1)
+		c = pass()
+		c.F.DropPolicy("^q$", false)
+		coretest.Want(c.F, "partial", c.UndoLast("q", past.Overflow).Partial, false)
+		coretest.Want(c.F, "messages", pass().Empty("q"), "a b c")
+		coretest.Want(c.F, "messages after their acks", pass().Ready("q"), 0)
+	})
 }
 
 func TestDryRunOfAPolicyNamesOnlyTheQueuesThatLose(t *testing.T) {

@@ -344,13 +344,12 @@ func TestUndoInPartsKeepsTheOrderOfAGroup(t *testing.T) {
 	}
 }
 
-func TestMoveReportsAnOverflowWhichUndoReverses(t *testing.T) {
+func TestMoveStopsAtAQueueThatWouldDropItsOldest(t *testing.T) {
 	c := coretest.WithHistory(t)
-	c.DurableWith("short", amqp.Table{"x-max-length": int32(2)})
+	c.DurableWith("short", amqp.Table{"x-max-length": int32(3)})
 	c.Send("short", "x", "y")
 	c.Send(c.Durable("q"), "a", "b", "c", "d")
-	c.WantMove("q", broker.Address{Queue: "short"}, nil, broker.MoveResult{Moved: 4, Overflowed: []string{"short"}})
+	c.WantMove("q", broker.Address{Queue: "short"}, nil, broker.MoveResult{Moved: 1, Refused: 3, Full: []string{"short"}})
 	c.UndoLast("q", past.Move)
-	c.UndoLast("short", past.Overflow)
 	coretest.Want(t, "messages", []string{c.InOrder("q"), c.InOrder("short")}, []string{"a b c d", "x y"})
 }

@@ -23,15 +23,17 @@ func TestCommandsReadAQueueInBatches(t *testing.T) {
 			coretest.Want(c.F, "moved", c.InOrder("other"), coretest.ScatteredBodies())
 		}},
 		"release by id": {headers: coretest.DelayedBy(time.Hour), run: func(c *coretest.Client) { c.MustRelease("q", "7", "90") }},
-		"new TTL": {run: func(c *coretest.Client) {
-			c.F.Policy("^q$", amqp.Table{"message-ttl": int64(1)})
-			c.AwaitReady("q", 0)
+		"longer TTL": {run: func(c *coretest.Client) {
+			retimed := c.F.Host().Retimed.Load()
+			c.F.Policy("^q$", amqp.Table{"message-ttl": int64(7_200_000)})
+			c.F.Eventually("the new deadlines", func() bool { return c.F.Host().Retimed.Load() > retimed })
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			f, disk := coretest.OpenCold(t)
 			c := f.Client()
+			f.Policy("^q$", amqp.Table{"message-ttl": int64(3_600_000)})
 			disk.Scatter("", c.Durable("q"), test.headers)
 			disk.Evict()
 			test.run(f.Client())

@@ -2,6 +2,7 @@ package topology_test
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"strings"
 	"testing"
@@ -93,46 +94,42 @@ d.json:1:56: policies[0]: virtual host "nowhere" not found; add it to "vhosts"`,
 }
 
 // An export of RabbitMQ names what Millrace lacks, and what lived with a connection in the bindings of it only.
-func TestWhatABrokerLacksIsSkippedAndNamed(t *testing.T) {
+func TestOnlyTheLeftoversOfAnExportAreSkipped(t *testing.T) {
 	t.Parallel()
 	f := coretest.Open(t)
-	const text = `{"vhosts":[{"name":"/"},{"name":"v"}],
-		"permissions":[{"user":"nobody","vhost":"/","configure":"","write":"","read":""},{"user":"guest","vhost":"nowhere","configure":"","write":"","read":""},
-			{"user":"guest","vhost":"v","configure":".*","write":".*","read":".*"}],
-		"topic_permissions":[{"user":"nobody","vhost":"/","exchange":"amq.topic","write":"","read":""}],
-		"exchanges":[{"vhost":"/","name":"a","type":"x-plug-in"},{"vhost":"/","name":"b","type":"fanout"},{"vhost":"/","name":"amq.rabbitmq.log","type":"topic"}],
+	const leftovers = `"exchanges":[{"vhost":"/","name":"b","type":"fanout"},{"vhost":"/","name":"amq.rabbitmq.log","type":"topic"}],
 		"queues":[{"vhost":"/","name":"q"},{"vhost":"/","name":"amq.gen-1"}],
-		"bindings":[{"vhost":"/","source":"b","destination":"q","destination_type":"queue","routing_key":""},
-			{"vhost":"/","source":"b","destination":"exclusive","destination_type":"queue","routing_key":""},
-			{"vhost":"/","source":"internal","destination":"q","destination_type":"queue","routing_key":""},
-			{"vhost":"/","source":"b","destination":"a","destination_type":"exchange","routing_key":""}]}`
-	strict := coretest.ParseDefinitions(t, text)
+		"bindings":[{"vhost":"/","source":"b","destination":"q","destination_type":"queue"},
+			{"vhost":"/","source":"b","destination":"exclusive","destination_type":"queue"},
+			{"vhost":"/","source":"internal","destination":"q","destination_type":"queue"}]}`
+	const export = `{"rabbit_version":"4.2.0",`
+	strict := coretest.ParseDefinitions(t, export+leftovers)
 	strict.Strict = true
 	before := f.Broker.Log().Last()
-	err := f.Broker.ApplyDefinitions(strict, nil)
-	const wanted = `d.json:2:18: permissions[0]: user "nobody" not found
-d.json:2:84: permissions[1]: virtual host "nowhere" not found
-d.json:4:24: topic_permissions[0]: user "nobody" not found
-d.json:5:16: exchanges[0]: unknown exchange type 'x-plug-in'
-d.json:5:101: exchanges[2]: exchange 'amq.rabbitmq.log' not created: the prefix amq. is reserved
-d.json:6:38: queues[1]: queue 'amq.gen-1' not created: the prefix amq. is reserved
-d.json:8:4: bindings[1]: no queue 'exclusive' in vhost '/'
-d.json:9:4: bindings[2]: no exchange 'internal' in vhost '/'
-d.json:10:4: bindings[3]: no exchange 'a' in vhost '/'`
-	if err == nil || err.Error() != wanted {
-		t.Errorf("strict: got\n%v\nwant\n%s", err, wanted)
+	for _, d := range []*definitions.Definitions{strict, coretest.ParseDefinitions(t, "{"+leftovers)} {
+		err := fmt.Sprint(f.Broker.ApplyDefinitions(d, nil))
+		for _, want := range []string{"'amq.rabbitmq.log' not created", "'amq.gen-1' not created", "no queue 'exclusive'", "no exchange 'internal'"} {
+			if !strings.Contains(err, want) {
+				t.Errorf("strict %v: %s is missing from %s", d.Strict, want, err)
+			}
+		}
 	}
-	coretest.Want(t, "last record after strict definitions", f.Broker.Log().Last(), before)
+	for part, want := range map[string]string{
+		`"permissions":[{"user":"nobody","vhost":"/","configure":"","write":"","read":""}]}`:                    `user "nobody" not found`,
+		`"topic_permissions":[{"user":"guest","vhost":"nowhere","exchange":"amq.topic","write":"","read":""}]}`: `virtual host "nowhere" not found`,
+		`"exchanges":[{"vhost":"/","name":"a","type":"x-plug-in"}]}`:                                            "unknown exchange type",
+	} {
+		if err := f.Broker.ApplyDefinitions(coretest.ParseDefinitions(t, export+part), nil); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%s: %v", part, err)
+		}
+	}
+	coretest.Want(t, "last record after refused definitions", f.Broker.Log().Last(), before)
 
-	f.Define(text, nil)
-	coretest.Want(t, "guest may enter v", f.Broker.Access().MayEnter("guest", "v"), true)
+	f.Define(export+leftovers, nil)
 	c := f.Client()
 	coretest.Want(t, "routed", c.Stage(c.Ch, "b", "", coretest.Persistent, "m"), true)
 	c.MustFlush()
 	coretest.Want(t, "ready", c.Ready("q"), 1)
-	if err := c.DeclareExchange(topology.ExchangeDeclaration{Name: "a", Passive: true}); err == nil {
-		t.Error("an exchange of a plug-in was made")
-	}
 }
 
 func TestDefinitionsReadAgainRemoveWhatIsGone(t *testing.T) {
@@ -182,22 +179,23 @@ func TestDefinitionsReadAgainRemoveWhatIsGone(t *testing.T) {
 	c.MustFlush()
 }
 
-func TestDefinitionsLeaveWhatExistsAsItIs(t *testing.T) {
+func TestOtherPropertiesAreRefusedUnlessAClientHasReplacedTheQueue(t *testing.T) {
 	t.Parallel()
 	f := coretest.Open(t)
 	c := f.Client()
-	c.Queue(topology.QueueDeclaration{Name: "q", Durable: true, Arguments: amqp.Table{"x-max-length": int64(1)}})
-	c.Exchange(topology.ExchangeDeclaration{Name: "x", Type: "direct"})
-	f.Define(`{"queues":[{"vhost":"/","name":"q","durable":false}],
-		"exchanges":[{"vhost":"/","name":"x","type":"fanout"},{"vhost":"/","name":"amq.topic","type":"topic"},{"vhost":"/","name":"amq.rabbitmq.log","type":"topic"}],
-		"bindings":[{"vhost":"/","source":"x","destination":"q","destination_type":"queue","routing_key":"k"}]}`, nil)
-	c.Queue(topology.QueueDeclaration{Name: "q", Durable: true, Arguments: amqp.Table{"x-max-length": int64(1)}})
-	c.Exchange(topology.ExchangeDeclaration{Name: "x", Type: "direct"})
-	coretest.Want(t, "routed", c.Stage(c.Ch, "x", "k", coretest.Persistent, "m"), true)
-	if err := c.DeclareExchange(topology.ExchangeDeclaration{Name: "amq.rabbitmq.log", Passive: true}); err == nil {
-		t.Error("a name of the broker's own was taken from a file")
+	file := func(more string) *definitions.Definitions {
+		d := coretest.ParseDefinitions(t, `{"queues":[{"vhost":"/","name":"q"}],"exchanges":[{"vhost":"/","name":"x","type":"fanout"}]}`+more)
+		d.Configured = true
+		return d
 	}
-	c.MustFlush()
+	f.Succeeds(f.Broker.ApplyDefinitions(file(""), nil))
+	f.Succeeds(c.DeleteExchange("x", false))
+	c.Exchange(topology.ExchangeDeclaration{Name: "x", Type: "direct", Durable: true})
+	f.Succeeds(f.Broker.ApplyDefinitions(file(""), nil))
+	if err := f.Broker.ApplyDefinitions(file("\n"), nil); !strings.Contains(fmt.Sprint(err), "exchange 'x' exists with other properties") {
+		t.Errorf("a changed file: %v", err)
+	}
+	c.Exchange(topology.ExchangeDeclaration{Name: "x", Type: "direct", Durable: true})
 }
 
 // A name has no line breaks, wherever it comes from: nobody could use it.

@@ -132,7 +132,7 @@ func (c *Caller) bind(b router.Binding) error {
 			return cmp.Or(err, c.settle(err == nil, 0))
 		}
 	}
-	b.Maker = c.maker()
+	b.Maker = c.maker(b.Destination)
 	h.Topology.Lock()
 	exists, err := c.checkBindLocked(&b)
 	if q, _ := h.Topology.Router.Queue(b.Destination); err == nil && !exists && b.DestinationKind == router.ToQueue && reachesBack(&b, q) {

@@ -268,22 +268,18 @@ func TestManyQueuesObeyAChangedPolicy(t *testing.T) {
 
 func hours(n int64) amqp.Table { return amqp.Table{"message-ttl": n * time.Hour.Milliseconds()} }
 
-func TestPolicyExpiresWhatIsInTheQueueAlready(t *testing.T) { // POL-04
+func TestShorterTTLSparesWhatIsInTheQueueAlready(t *testing.T) { // POL-04
 	t.Parallel()
 	f := coretest.Open(t)
 	c := f.Client()
-	c.Durable("q")
-	long := coretest.Persistent
-	long.Expiration = fmt.Sprint(20 * time.Hour.Milliseconds())
-	c.SendAged("q", 9*time.Hour, coretest.Persistent, "old")
-	c.SendAged("q", 5*time.Hour, long, "middle")
-	c.SendAged("q", time.Hour, coretest.Persistent, "young")
+	c.SendAged(c.Durable("q"), 20*time.Hour, coretest.Persistent, "without")
 	f.Policy("q", hours(12))
+	c.SendAged("q", 9*time.Hour, coretest.Persistent, "twelve")
 	f.OperatorPolicy("q", hours(7))
-	c.AwaitReady("q", 2)
-	f.Policy("q", hours(4))
-	c.AwaitReady("q", 1)
-	coretest.Want(t, "messages", c.Drain("q"), "young")
+	c.SendAged("q", 9*time.Hour, coretest.Persistent, "expired")
+	c.Send("q", "young")
+	c.AwaitReady("q", 3)
+	coretest.Want(t, "messages", c.Drain("q"), "without twelve young")
 }
 
 // A TTL that was lengthened, and one that was taken away, hold for what is in the queue too.
@@ -303,45 +299,42 @@ func TestPolicyLetsMessagesLiveLonger(t *testing.T) { // POL-04
 }
 
 func TestChangedTTLHoldsAfterTheEnd(t *testing.T) { // POL-04, DUR-01
-	coretest.AfterEach(t, func(f *coretest.Fixture, c *coretest.Client) {
-		c.Durable("q")
-		c.SendAged("q", 9*time.Hour, coretest.Persistent, "old")
-		c.SendAged("q", 5*time.Hour, coretest.Persistent, "middle")
-		f.Checkpoint() // has them without deadlines
+	coretest.AfterEachCompaction(t, func(f *coretest.Fixture, c *coretest.Client) {
+		c.SendAged(c.Durable("q"), 20*time.Hour, coretest.Persistent, "without")
+		f.Checkpoint()
 		f.Policy("q", hours(10))
+		c.SendAged("q", 9*time.Hour, coretest.Persistent, "twelve")
 		f.Policy("q", hours(12))
 		f.Policy("q", hours(7))
 		c.SendConfirmed("q", "young")
 	}, func(f *coretest.Fixture, c *coretest.Client) {
-		c.AwaitReady("q", 2)
 		f.Policy("q", hours(3))
-		c.AwaitReady("q", 1)
-		coretest.Want(f, "messages", c.Drain("q"), "young")
+		c.SendAged("q", 5*time.Hour, coretest.Persistent, "expired")
+		c.AwaitReady("q", 3)
+		coretest.Want(f, "messages", c.Drain("q"), "without twelve young")
 	})
 }
 
 // The last checkpoint has the policy, and no message with the deadline that it makes.
 func TestMessagesThatWereNotRetimedBeforeTheEndAreAfterIt(t *testing.T) { // POL-04
 	t.Parallel()
-	f := coretest.Open(t)
+	clocks := &coretest.Clocks{}
+	f := coretest.OpenOn(t, clocks, 0)
 	c := f.Client()
+	f.Policy("q", hours(20))
 	c.Durable("q")
 	for i := range 20 {
 		c.SendAged("q", time.Duration(i)*time.Hour, coretest.Persistent, fmt.Sprint(i))
 	}
 	f.Broker.Stop() // so nobody retimes
-	f.Policy("q", hours(12))
+	f.Policy("q", hours(30))
 	f.Checkpoint()
+	clocks.Set(18 * time.Hour)
 	f.Restart()
-	c = f.Client()
-	c.AwaitReady("q", 12)
+	f.Client().AwaitReady("q", 12)
 	f.Checkpoint() // now it has them
 	f.Crash()
-	c = f.Client()
-	c.AwaitReady("q", 12)
-	f.Policy("q", hours(20))
-	f.Policy("q", hours(6))
-	c.AwaitReady("q", 6)
+	f.Client().AwaitReady("q", 12)
 }
 
 // A policy whose pattern takes too long for a name is not applied to it, and the log says so.

@@ -57,7 +57,7 @@ func (c *Caller) Subscribe(s Subscription, subscribers Subscribers) (*queue.Queu
 	if err := cmp.Or(c.MayUse(access.Read, access.Queue(s.Queue)), c.MayReadFrom(s.Exchange, s.Key)); err != nil {
 		return nil, err
 	}
-	b := router.Binding{Source: s.Exchange, Destination: s.Queue, DestinationKind: router.ToQueue, Key: s.Key, Arguments: s.Arguments, Maker: c.maker()}
+	b := router.Binding{Source: s.Exchange, Destination: s.Queue, DestinationKind: router.ToQueue, Key: s.Key, Arguments: s.Arguments, Maker: c.maker(s.Queue)}
 	h.Topology.Lock()
 	q, lsn, err := c.subscribeLocked(&s, &b, subscribers)
 	if err == nil {

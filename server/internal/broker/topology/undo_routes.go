@@ -100,7 +100,7 @@ func (c *Caller) vetRoutes(u *UndoneRoutes, force bool) (ends map[string]*queue.
 	})
 	u.Withheld = all - len(u.Bindings)
 	for i := range u.Bindings { // the first maker may have lost the permission
-		u.Bindings[i].Maker = c.maker()
+		u.Bindings[i].Maker = c.maker(u.Bindings[i].Destination)
 	}
 	return ends, err
 }

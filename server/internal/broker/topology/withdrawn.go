@@ -21,9 +21,10 @@ func (r *Registry) hasDefaultsLevel() bool {
 	return cluster == nil || cluster.Level() >= group.LevelDefaults
 }
 
-// maker returns the maker of the caller's bindings. No lock may be held.
-func (c *Caller) maker() string {
-	if c.ChecksDeliveries || !c.Host.of.hasDefaultsLevel() {
+// maker returns the maker of the caller's bindings to a destination. Those of MQTT need none, because each delivery is checked. No lock
+// may be held.
+func (c *Caller) maker(destination string) string {
+	if c.Host.Control().IsTopicQueue(destination) || !c.Host.of.hasDefaultsLevel() {
 		return ""
 	}
 	return c.Permits.Maker()

@@ -172,8 +172,7 @@ func TestFormsOfADelay(t *testing.T) { // A1-DELAY-01 to A1-DELAY-04
 	l = f.session.Sender("/exchanges/amq.direct")
 	f.wantOutcome(l.Outcome(l.Send(annotated("x-opt-delivery-time", tomorrow, "unrouted"))), wire.CodeReleased)
 	stream := f.declare("stream", "x-queue-type", "stream")
-	f.send(stream, annotated("x-opt-delivery-time", tomorrow, "at once"))
-	f.receive(f.session.Attach(filtered(stream, "rabbitmq:stream-offset-spec", "first")), "at once")
+	f.session.Sender(stream).ExpectRejection(annotated("x-opt-delivery-time", tomorrow, "refused"), wire.PreconditionFailed)
 }
 
 func TestGroupIsHeldWhileOneOfItsMessagesIsUnsettled(t *testing.T) { // A1-GRP-01, A1-GRP-02

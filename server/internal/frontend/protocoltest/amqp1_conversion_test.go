@@ -1,6 +1,7 @@
 package protocoltest_test
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -56,11 +57,12 @@ func TestCopiesGroupsAndIDsOfAMQP1(t *testing.T) { // A1-ADDR-09, A1-GRP-02
 	f.receive(l, "a2")
 }
 
-func TestLargePropertiesDoNotCloseAConsumerOfAMQP091(t *testing.T) {
+func TestConsumerOfAMQP091GetsLargePropertiesWholeOrFails(t *testing.T) {
 	f := setUp(t)
 	f.send(q, peer.Message{Application: peer.Strings("large", strings.Repeat("x", 200<<10), "small", "s"), Data: "m"}.Encode())
-	headers := f.get(f.channel()).Headers
-	f.want("the headers", []any{len(headers), headers["small"]}, []any{1, "s"})
+	if d, _, err := f.channel().Get("q", false); !strings.Contains(fmt.Sprint(err), "frame size") {
+		t.Errorf("got %d headers, and the error %v", len(d.Headers), err)
+	}
 }
 
 func TestAPIShowsAValueAsText(t *testing.T) {

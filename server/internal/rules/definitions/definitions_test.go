@@ -114,7 +114,7 @@ func TestExampleIsRead(t *testing.T) {
 func TestFaultsAreToldWithTheirPlaces(t *testing.T) {
 	for input, want := range map[string]string{
 		"{\n  \"queues\": [\n    {\"vhost\": \"/\", \"name\": 5}\n  ]\n}": "d.json:3:28: queues[0].name: expected a string, got a number",
-		"{\"ünïcode\": 1, \"users\": 2}":                                  "d.json:1:25: users: expected a list, got a number",
+		"{\"_nïcöde\": 1, \"users\": 2}":                                  "d.json:1:25: users: expected a list, got a number",
 		"{\n \"users\": \"\xff\"}":                                        "d.json:2:12: the file is not UTF-8",
 	} {
 		if _, err := definitions.Parse("d.json", []byte(input)); err == nil || err.Error() != want {
@@ -161,7 +161,7 @@ func TestManyNotesAreCounted(t *testing.T) {
 	for i := range hosts {
 		hosts[i] = fmt.Sprintf(`{"name": "%d", "colour": 1}`, i)
 	}
-	d, err := definitions.Parse("d.json", []byte(`{"vhosts": [`+strings.Join(hosts, ",")+`]}`))
+	d, err := definitions.Parse("d.json", []byte(`{"rabbit_version": "5.0.0", "vhosts": [`+strings.Join(hosts, ",")+`]}`))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -69,6 +69,7 @@ func oldestOf(f *coretest.Fixture, name string) segment.LSN {
 
 func TestWindowsOutlastTheirMessagesAndTheBroker(t *testing.T) {
 	coretest.AfterEachCompaction(t, func(f *coretest.Fixture, c *coretest.Client) {
+		f.UseHeaders()
 		c.Deduplicating("ids", byIDs)
 		c.Deduplicating("stream", amqp.Table{"x-queue-type": "stream", "x-deduplicate-ids": "1h"})
 		c.Deduplicating("cache", coretest.ByCache(2))
@@ -170,6 +171,7 @@ func TestRacingConnectionsStoreOneCopy(t *testing.T) {
 func TestPersistentMessageIsNoDuplicateOfATransientOne(t *testing.T) {
 	queues := map[string]amqp.Table{"ids": byIDs, "cache": coretest.ByCache(9), "queued": byQueued, "producer": nil}
 	coretest.AfterEach(t, func(f *coretest.Fixture, c *coretest.Client) {
+		f.UseHeaders()
 		for name, arguments := range queues {
 			c.Deduplicating(name, arguments)
 			for _, key := range []string{"one batch", "several"} {
@@ -326,7 +328,7 @@ func TestDelayedMessagesAreCheckedOnceAtEachPlace(t *testing.T) {
 func TestWindowsEnd(t *testing.T) {
 	t.Parallel()
 	m := &coretest.Clocks{}
-	f := coretest.OpenOn(t, m, 0)
+	f := coretest.OpenOn(t, m, 0).UseHeaders()
 	c := f.Client()
 	c.Durable("ruled")
 	c.DurableBound("amq.fanout", "behind", "")
