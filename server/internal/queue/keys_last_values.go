@@ -121,3 +121,12 @@ func (k *keys) dropIfSuperseded(e entry) bool {
 	k.q.remove(e, segment.RemovedReplaced, nil)
 	return true
 }
+
+// markAllSuperseded is called before the maps are discarded. The next scan may miss a newer value, as after a purge.
+func (k *keys) markAllSuperseded() {
+	if k != nil {
+		for _, older := range k.supersedes {
+			k.markSuperseded(older)
+		}
+	}
+}

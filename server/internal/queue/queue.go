@@ -411,6 +411,7 @@ func (q *Queue) putBack(e entry, seen bool) {
 // rescan discards what the scans for keys and selectors have found. Call it after changing messages other than by makeReady or removed.
 func (q *Queue) rescan() {
 	q.line.rewind(func(*Consumer) bool { return true })
+	q.keys.markAllSuperseded()
 	if q.keys = q.keys.reset(q); q.keys != nil {
 		q.agenda.schedule(q)
 	}

@@ -140,10 +140,11 @@ func TestStreamRemembersSoManyRandomTagsOnly(t *testing.T) {
 			f.places(q)
 		}
 	}
+	q.AsStream().Enrol(&queue.Consumer{Tag: randomTag(5000), Session: queue.NewSession(1, out)}) // only a new tag displaces others
 	f.places(q)
 	places := q.AsStream().State().Places
-	if _, ok := places[randomTag(49)]; ok || len(places) != most || places[randomTag(50)] != 51 {
-		t.Errorf("%d places, the oldest %d", len(places), places[randomTag(50)])
+	if _, ok := places[randomTag(50)]; ok || len(places) != most || places[randomTag(51)] != 52 {
+		t.Errorf("%d places, the oldest %d", len(places), places[randomTag(51)])
 	}
 }
 

@@ -307,6 +307,8 @@ func TestChangedTTLHoldsAfterTheEnd(t *testing.T) { // POL-04, DUR-01
 		f.Policy("q", hours(12))
 		f.Policy("q", hours(7))
 		c.SendConfirmed("q", "young")
+		f.Traffic(500) // the records of the policies are compacted away
+		f.Pass()
 	}, func(f *coretest.Fixture, c *coretest.Client) {
 		f.Policy("q", hours(3))
 		c.SendAged("q", 5*time.Hour, coretest.Persistent, "expired")
