@@ -185,10 +185,7 @@ func (k *keys) leave(e entry) {
 	} else if k.newest[key] == e.lsn {
 		delete(k.newest, key)
 	}
-	if older, ok := k.supersedes[e.lsn]; ok {
-		delete(k.supersedes, e.lsn)
-		k.markSuperseded(older)
-	}
+	k.markSupersededBy(e.lsn)
 }
 
 // keyless is a queue whose scan has met a message without a key.

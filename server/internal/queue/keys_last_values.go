@@ -9,7 +9,8 @@ import (
 // the scan has passed. A scheduled message is as new as its due time, and takes no part until then.
 //
 // A superseded message is dropped at once, unless a consumer holds it. It is then dropped if it comes back. After a restart, the scan
-// knows such a message by the newer one. So if that leaves first, the older one is marked in the log.
+// knows such a message by the newer one. So the older one is marked in the log if the newer one leaves first, or begins a wait, which
+// overwrites the time by which the two are ordered.
 
 // supersededAt is the time of the retry that marks a message as superseded. No real retry ends then.
 const supersededAt = 1
@@ -32,11 +33,12 @@ func (k *keys) dropReplaced() error {
 			k.q.awaitSync(e.LSN)
 			return nil
 		}
-		if k.next = e.LSN + 1; state != index.StateScheduled {
-			k.keepNewest(l.entry(&e), key)
-		}
-		if isMarkedSuperseded(&e) && state != index.StateTaken {
+		k.next = e.LSN + 1
+		switch marked := isMarkedSuperseded(&e); {
+		case marked && state != index.StateTaken:
 			k.q.remove(l.entry(&e), segment.RemovedReplaced, nil)
+		case !marked && state != index.StateScheduled:
+			k.keepNewest(l.entry(&e), key)
 		}
 	}
 }
@@ -90,10 +92,19 @@ func (k *keys) supersede(older entry, state index.States, newer segment.LSN) {
 	case held == 0:
 	case k.supersedes[newer] != 0:
 		k.markSuperseded(held)
+		k.markSupersededBy(held)
 	case k.supersedes == nil:
 		k.supersedes = map[segment.LSN]segment.LSN{newer: held}
 	default:
 		k.supersedes[newer] = held
+	}
+}
+
+// markSupersededBy marks the held values that a message has superseded, directly or not.
+func (k *keys) markSupersededBy(newer segment.LSN) {
+	for older := k.supersedes[newer]; older != 0; newer, older = older, k.supersedes[older] {
+		delete(k.supersedes, newer)
+		k.markSuperseded(older)
 	}
 }
 

@@ -130,6 +130,9 @@ func (ws *Waits) start(e entry, w segment.Wait) {
 		ws.q.putBack(e, true)
 		return
 	}
+	if ws.q.keys.hasLastValues() {
+		ws.q.keys.markSupersededBy(e.lsn)
+	}
 	l.SetWait(e.position, w)
 	l.Hold(e.position)
 	ws.noteWaiter(e.lsn)
