@@ -173,6 +173,7 @@ tests:
       - {series: 'millrace_cluster_member_caught_up{job="millrace",instance="a",member="c"}', values: '0x60'}
       - {series: 'millrace_cluster_member_differing_settings{job="millrace",instance="a",member="b"}', values: '2x60'}
       - {series: 'rabbitmq_disk_space_available_bytes{job="millrace",instance="b"}', values: '6e9-1e8x59'}
+      - {series: 'rabbitmq_disk_space_available_limit_bytes{job="millrace",instance="b"}', values: '50e6x59'}
       - {series: 'millrace_cluster_disk_full{job="millrace",instance="b"}', values: '0x50 1x10'}
       - {series: 'millrace_cluster_has_leader{job="millrace",instance="c"}', values: '0x60'}
       - {series: 'millrace_cluster_ready{job="millrace",instance="c"}', values: '0x60'}

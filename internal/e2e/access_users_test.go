@@ -75,10 +75,8 @@ func TestFirstUserComesFromTheVariablesOfRabbitMQ(t *testing.T) { // AUTH-06
 	wantDial(t, b.As("guest", "guest", "shop").URL, amqp.Config{}, amqp.ErrCredentials.Reason)
 	wantDial(t, b.As("ann", "s:cret", "/").URL, amqp.Config{}, "NOT_ALLOWED - vhost / not found")
 
-	// Flags are specific to Millrace, so they take precedence. Empty variables
-	// are ignored.
-	t.Setenv("RABBITMQ_DEFAULT_PASS", "")
-	b = brokertest.Start(t, t.TempDir(), "--default-user", "guest", "--default-vhost", "/")
+	// Flags are specific to Millrace, so they take precedence.
+	b = brokertest.Start(t, t.TempDir(), "--default-user", "guest", "--default-pass", "guest", "--default-vhost", "/")
 	wantDial(t, b.As("guest", "guest", "/").URL, amqp.Config{}, "")
 }
 

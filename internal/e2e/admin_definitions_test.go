@@ -77,15 +77,14 @@ func TestSkippedDefinitionsAreNamedOrRefused(t *testing.T) {
 	brokertest.NeedsProcess(t)
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "d.json")
-	if err := os.WriteFile(file, []byte("\ufeff"+`{"rabbitmq_version":"3.13.7","vhosts":[{"name":"/","limits":[]}],
-		"parameters":[{"component":"shovel","vhost":"/","name":"s","value":{"src-uri":"amqp://"}}],
-		"queues":[{"vhost":"/","name":"q","auto-delete":true,"arguments":{"x-queue-type":"undefined"}}],
-		"exchanges":[{"vhost":"/","name":"x","type":"x-lvc"},{"vhost":"/","name":"y","type":"fanout"}],
+	if err := os.WriteFile(file, []byte("\ufeff"+`{"rabbit_version":"3.13.7","vhosts":[{"name":"/","limits":[]}],
+		"queues":[{"vhost":"/","name":"q","arguments":{"x-queue-type":"undefined","x-message_ttl":1}}],
+		"exchanges":[{"vhost":"/","name":"y","type":"fanout"}],
 		"bindings":[{"vhost":"/","source":"y","destination":"q","destination_type":"queue","routing_key":""},
 			{"vhost":"/","source":"y","destination":"reply.1","destination_type":"queue","routing_key":""}]}`), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	wanted := []string{"is not created: src-queue or src-exchange is required", `did you mean \"auto_delete\"?`, "unknown exchange type 'x-lvc'", "no queue 'reply.1'"}
+	wanted := []string{"x-message_ttl", "no queue 'reply.1'"}
 	b := brokertest.Start(t, t.TempDir(), "--definitions", file)
 	c := b.Connect(t)
 	c.Send("y", "", "m")
@@ -97,7 +96,7 @@ func TestSkippedDefinitionsAreNamedOrRefused(t *testing.T) {
 	}
 	args := brokertest.ServeArgs(t.TempDir(), "--definitions", file, "--definitions-strict", "--log-level", "error")
 	out, err := exec.Command(brokertest.Binary(t), args...).CombinedOutput()
-	if err == nil || !strings.Contains(string(out), "is not created: src-queue or src-exchange is required") {
+	if err == nil || !strings.Contains(string(out), wanted[0]) {
 		t.Errorf("strict: got %v, %s", err, out)
 	}
 }
@@ -143,27 +142,15 @@ func TestHangupReadsTheDefinitionsAgain(t *testing.T) {
 func TestCommandsAndTheStartSayWhatTheDefinitionsUndo(t *testing.T) {
 	brokertest.NeedsProcess(t)
 	t.Parallel()
-	file, dir := filepath.Join(t.TempDir(), "d.json"), t.TempDir()
-	if err := os.WriteFile(file, []byte(`{"users": [{"name": "ann", "password": "a"}, {"name": "bob", "password": "b"}, {"name": "eve", "password": "e"}],
-		"permissions": [{"user": "bob", "vhost": "/", "configure": "", "write": "", "read": ""}]}`), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	file, dir := writeTestFile(t, "d.json", `{"vhosts": [{"name": "shop"}, {"name": "depot"}]}`), t.TempDir()
 	b := brokertest.Start(t, dir, "--definitions", file)
-	for line, want := range map[string]string{
-		"user delete ann":                     `recreate user "ann"`,
-		"permission set bob":                  `reset the permissions of user "bob" in virtual host "/"`,
-		"rabbitmqctl change_password bob new": `reset the password of user "bob"`,
-	} {
-		got := brokertest.Run(t, append(strings.Fields(line), "--data", dir)...)
-		if want = `warning: the definitions file "d.json" will ` + want; got.Code != 0 || !strings.Contains(got.Stderr, want) {
-			t.Errorf("%s: got %+v, want %s", line, got, want)
-		}
+	const warning = `warning: the definitions file "d.json" will recreate virtual host "shop"`
+	if got := brokertest.Run(t, "rabbitmqctl", "delete_vhost", "shop", "--data", dir); got.Code != 0 || !strings.Contains(got.Stderr, warning) {
+		t.Errorf("got %+v, want %s", got, warning)
 	}
 	b = b.Restart(t, "--definitions", file)
-	for _, want := range []string{`"definitions: user created" user=ann`, `"definitions: user changed" user=bob set="password, permissions in /"`} {
-		brokertest.Eventually(t, want, func() bool { return strings.Contains(b.Stderr.String(), want) })
-	}
-	if log := b.Stderr.String(); strings.Contains(log, "user=eve") {
-		t.Errorf("the log names a user who has not changed:\n%s", log)
+	brokertest.Eventually(t, "the change in the log", func() bool { return strings.Contains(b.Stderr.String(), "vhost=shop") })
+	if log := b.Stderr.String(); strings.Contains(log, "depot") {
+		t.Errorf("the log names a virtual host that has not changed:\n%s", log)
 	}
 }

@@ -258,7 +258,7 @@ func (m *migration) play() {
 	if users := m.run("rabbitmqctl list_connections"); !strings.Contains(users, "mover") {
 		t.Errorf("the move is not among the connections:\n%s", users)
 	}
-	if said := moving.stop(); !strings.Contains(said, "stream") {
+	if said := moving.stop(1); !strings.Contains(said, "stream") {
 		t.Errorf("the move does not name the stream:\n%s", said)
 	}
 	consumer.WantReady("short", 1) // the policy was migrated
@@ -302,5 +302,5 @@ func (m *migration) goBack() {
 	for _, queue := range shopQueues {
 		wantOrders(m.t, consumeOrders(consumer.Chan, queue), 150, 200)
 	}
-	moving.stop()
+	moving.stop(1) // the stream stays
 }

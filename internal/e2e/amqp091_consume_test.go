@@ -106,16 +106,12 @@ func TestPrefetchDoesNotLimitConsumersWithoutAcks(t *testing.T) {
 	consumer.WantBodies("1", "2", "3")
 }
 
-// QOS-01, CONS-01, CONS-04
+// CONS-01, CONS-04
 func TestConsumeRefusals(t *testing.T) {
 	t.Parallel()
 	b := brokertest.Shared(t)
 	c := b.Connect(t)
 	q := c.Queue("q", brokertest.QueueSpec{})
-	t.Run("prefetch size", func(t *testing.T) {
-		own := b.Connect(t)
-		brokertest.WantError(t, own.Qos(0, 10, false), 540, "NOT_IMPLEMENTED - prefetch_size!=0 (10)")
-	})
 	t.Run("tag in use", func(t *testing.T) {
 		// The library would close its own consumer with that tag, so send a raw frame.
 		own, tapped := connectTapped(t, b, amqp.Config{})

@@ -55,7 +55,7 @@ func TestConsumerOfAQuorumQueueThatSettlesTooLate(t *testing.T) {
 		t.Errorf("%q is cancelled", cancelled.Value)
 	}
 	again := c.WantBodies(q, "m")[0]
-	if !again.Redelivered || count(again, "x-delivery-count") != 1 {
+	if !again.Redelivered || count(again, "x-acquired-count") != 1 || again.Headers["x-delivery-count"] != nil {
 		t.Errorf("%+v", again)
 	}
 	c.Must(held.Ack(false)) // too late, so it has no effect

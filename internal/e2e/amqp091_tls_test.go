@@ -67,7 +67,8 @@ func TestCertificatesLogIn(t *testing.T) { // CONN-05
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			t.Parallel()
-			b := brokertest.Start(t, t.TempDir(), a.ServerFlags(t, "--tls-verify", test.verify, "--tls-cert-name", test.from, "--default-user", test.user)...)
+			flags := a.ServerFlags(t, "--tls-verify", test.verify, "--tls-cert-name", test.from, "--default-user", test.user, "--default-pass", "guest")
+			b := brokertest.Start(t, t.TempDir(), flags...)
 			wantDial(t, "amqps://"+b.TLSAddress(), amqp.Config{TLSClientConfig: a.ClientConfig(t, test.subject), SASL: test.sasl}, test.want)
 		})
 	}

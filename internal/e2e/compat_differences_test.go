@@ -58,7 +58,7 @@ func (d difference) covers(scenario string) bool {
 // scenarios can observe. docs/spec/conformance.md documents it.
 var differences = []difference{
 	{in3 | in4, "e2e/TestMessageExpiresBehindOthers", "TTL-02", "a message expires at any position in the queue; RabbitMQ checks only the head"},
-	{in3 | in4, "e2e/TestPolicyExpiresWhatIsInTheQueueAlready", "POL-04", "a policy's TTL applies to messages that are already queued; RabbitMQ applies it only to new ones"},
+	{in3 | in4, "e2e/TestPolicyLengthensTheTTLOfQueuedMessages", "POL-04", "a policy's longer TTL also applies to messages that are already queued; in RabbitMQ they keep the shorter one"},
 	{in3 | in4, "e2e/TestRecentHistory", "EXCH-01", "a newly bound exchange gets recent history oldest first, like a queue; RabbitMQ sends it newest first"},
 	{in3, "e2e/TestDeathsOfAPublisherDoNotCount", "DLX-09", "a publisher's x-death is ignored when dead-lettering, as in RabbitMQ 4; 3.10 continues its counts"},
 	{in3, "e2e/TestUnknownDeliveryModeIsTransient", "PUB-08", "an unknown delivery mode is transient, as in RabbitMQ 4; 3.10 closes the channel"},

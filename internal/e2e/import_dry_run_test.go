@@ -31,21 +31,19 @@ func TestImportSaysWhereAnEditedLineGoes(t *testing.T) {
 	run("queue publish north order --exchange amq.direct")
 	line, _, _ := strings.Cut(run("queue download north"), "\n")
 	edited, file := strings.Replace(line, `"routing_key":"north"`, `"routing_key":"south"`, 1), filepath.Join(t.TempDir(), "edited.jsonl")
-	for _, c := range []struct {
-		line, flags, queues string
-		warns               bool
-	}{
-		{line, "", "north", false},
-		{edited, "", "north", true},
-		{edited, "--as-published", "south", false},
-		{strings.Replace(edited, `"queue":"north",`, "", 1), "", "south", false},
-		{edited, "--as-published --url " + b.URL, `\?`, false},
+	for _, c := range []struct{ line, flags, queues string }{
+		{line, "", "north"},
+		{edited, "--as-published", "south"},
+		{strings.Replace(edited, `"queue":"north",`, "", 1), "", "south"},
+		{edited, "--as-published --url " + b.URL, `\?`},
 	} {
 		check(t, os.WriteFile(file, []byte(c.line), 0o600))
-		out := run("log import --dry-run " + file + " " + c.flags)
-		if !regexp.MustCompile(`amq.direct +`+c.queues+"\n").MatchString(out) || strings.Contains(out, "edited routing_key") != c.warns {
-			t.Errorf("%s %s: want the queues %s, and a warning: %t; got\n%s", c.line, c.flags, c.queues, c.warns, out)
+		if out := run("log import --dry-run " + file + " " + c.flags); !regexp.MustCompile(`amq.direct +` + c.queues + "\n").MatchString(out) {
+			t.Errorf("%s %s: want the queues %s; got\n%s", c.line, c.flags, c.queues, out)
 		}
+	}
+	if out := brokertest.Run(t, "log", "import", file, "--data", b.Dir); out.Code != 1 || !strings.Contains(out.Stderr, "edited routing_key") {
+		t.Errorf("an edit that would have no effect is not refused: %+v", out)
 	}
 	if out := run("queue messages south"); !strings.Contains(out, "No message") {
 		t.Errorf("a dry run has sent a message: %s", out)

@@ -212,12 +212,13 @@ func TestAMoveGoesOnPastAMessageThatItCannotSetAside(t *testing.T) {
 	to.Connect(t).WantBodies("q", "1", "2", "3", "4")
 }
 
-func TestAMoveWarnsOfATargetThatDropsMessages(t *testing.T) {
+func TestAMoveStopsAtATargetThatWouldDropMessages(t *testing.T) {
 	from, to, _, now := twoBrokers(t)
 	now.Declare("q", brokertest.QueueSpec{Durable: true, Args: amqp091.Table{"x-max-length": 2}})
-	if out := brokertest.Run(t, "move", "q", "--from-url", from.URL, "--to-url", to.URL); !strings.Contains(out.Stderr, "drops the oldest") {
-		t.Errorf("want a warning: %+v", out)
+	if out := brokertest.Run(t, "move", "q", "--from-url", from.URL, "--to-url", to.URL); out.Code != 1 || !strings.Contains(out.Stderr, "a queue is full") {
+		t.Errorf("want a refusal: %+v", out)
 	}
+	now.WantReady("q", 2)
 }
 
 func TestAMessageThatAMoveSetsAsideIsRetriedOnTheTarget(t *testing.T) {

@@ -99,7 +99,7 @@ func TestAMoveFollowsProducersUntilItIsInterrupted(t *testing.T) {
 			old.Must(err)
 		}
 	}
-	if out := moving.stop(); !strings.Contains(out, "moved 3 messages from 2 queues") {
+	if out := moving.stop(0); !strings.Contains(out, "moved 3 messages from 2 queues") {
 		t.Errorf("it says %q", out)
 	}
 	old.WantReady("q", 0)
@@ -129,7 +129,7 @@ func TestAMoveGoesOnWhenTemporaryQueuesVanish(t *testing.T) {
 	now.WantReady("results", 2)
 	now.WantReady("tasks", 1)
 	old.WantReady("events", 1)
-	if out := moving.stop(); !strings.Contains(out, "moved 4 messages") {
+	if out := moving.stop(1); !strings.Contains(out, "moved 4 messages") || !strings.Contains(out, "1 message left at the source") {
 		t.Errorf("it says %q", out)
 	}
 	now.WantReady("results", 2)
@@ -152,10 +152,10 @@ func startFollower(t testing.TB, cmd *exec.Cmd) *follower {
 }
 
 // stop interrupts the command, expects a clean exit, and returns its output.
-func (f *follower) stop() string {
+func (f *follower) stop(wantCode int) string {
 	f.t.Helper()
-	if code := f.Stop(3 * time.Minute); code != 0 {
-		f.t.Errorf("move: exit code %d", code)
+	if code := f.Stop(3 * time.Minute); code != wantCode {
+		f.t.Errorf("move: exit code %d, want %d", code, wantCode)
 	}
 	return f.Output.String()
 }

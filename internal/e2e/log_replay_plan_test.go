@@ -83,11 +83,10 @@ func TestInterruptedReplayKeepsTheOrderOfScheduledMessages(t *testing.T) {
 	t.Parallel()
 	s := startTenantSite(t)
 	s.durable("tickets", "copies")
-	s.Declare("events", brokertest.QueueSpec{Durable: true, Args: amqp.Table{"x-queue-type": "stream"}})
 	var bodies []string // too large to wait in memory
 	for i := range 4 {
 		bodies = append(bodies, strings.Repeat(fmt.Sprint(i), 2<<20))
-		headers := amqp.Table{"x-opt-delivery-delay": (9 - i) * 3_600_000, "CC": []any{"events"}}
+		headers := amqp.Table{"x-opt-delivery-delay": (9 - i) * 3_600_000}
 		s.SendConfirmed("", "tickets", amqp.Publishing{DeliveryMode: 2, MessageId: fmt.Sprint(i), Body: []byte(bodies[i]), Headers: headers})
 	}
 	s.store("", "tickets", "at once")
@@ -108,13 +107,6 @@ func TestInterruptedReplayKeepsTheOrderOfScheduledMessages(t *testing.T) {
 		}
 	}
 	s.wantDrained(t, "copies", "at once", bodies[2], bodies[3], bodies[0], bodies[1])
-
-	// A stream has held no message back, so its copy keeps the order of the log.
-	s.Declare("events.copy", brokertest.QueueSpec{Durable: true, Args: amqp.Table{"x-queue-type": "stream"}})
-	s.Operate(t, "replay", "--queue=events", "--to-queue=events.copy", "--flat-out")
-	if got := exported(t, "--data", s.Dir, "--queue=events.copy")["events.copy"]; !slices.Equal(got, bodies) {
-		t.Errorf("the stream's copy has %.1q", got)
-	}
 }
 
 func TestReplayThroughTheAPILeavesOutADeletedHostOfTheSameName(t *testing.T) {

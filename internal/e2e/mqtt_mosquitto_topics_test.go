@@ -3,6 +3,7 @@ package e2e_test
 import (
 	"fmt"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -11,13 +12,13 @@ import (
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 )
 
-// convertBridges converts a mosquitto.conf, and returns the definitions file and the notes.
+// convertBridges converts a mosquitto.conf, and returns the definitions file and the command's output. The file is "" after a refusal.
 func convertBridges(t *testing.T, conf string) (definitions, notes string) {
 	t.Helper()
 	definitions = filepath.Join(t.TempDir(), "users.json")
 	out := brokertest.Run(t, "definitions", "mosquitto", "--config", writeTestFile(t, "mosquitto.conf", conf), definitions)
 	if out.Code != 0 {
-		t.Fatal(out.Stderr)
+		return "", out.Stderr
 	}
 	return definitions, out.Stderr
 }
@@ -54,8 +55,15 @@ func TestConvertedTopicLinesCarryWhatMosquittosDo(t *testing.T) {
 	conf := fmt.Sprintf("listener %d 127.0.0.1\nuser root\nallow_anonymous true\nconnection up # a comment\naddress %s\nnotifications false\n"+
 		"bridge_attempt_unsubscribe false\ntopic ready out 1\ntopic end out 1\n", port, cloud)
 	numbered := func(text string, i int) string { return strings.ReplaceAll(text, "@", fmt.Sprint(i)) }
+	convertible, refused := conf, 0
 	for i, line := range oddTopicLines {
-		conf += "topic " + numbered(line[0], i) + "\n"
+		topic := "topic " + numbered(line[0], i) + "\n"
+		conf += topic
+		if definitions, _ := convertBridges(t, convertible+topic); definitions == "" {
+			refused++
+		} else {
+			convertible += topic
+		}
 	}
 	carried := func(by, address string) (topics []string) {
 		there, here := dialPeer(t, cloud, "", "there", nil), dialPeer(t, address, "", "here", nil)
@@ -78,14 +86,14 @@ func TestConvertedTopicLinesCarryWhatMosquittosDo(t *testing.T) {
 	want := carried("Mosquitto", home)
 	stop(syscall.SIGKILL)
 
-	definitions, notes := convertBridges(t, conf)
+	definitions, _ := convertBridges(t, convertible)
 	home = freeAddress()
 	brokertest.Start(t, t.TempDir(), "--mqtt", home, "--sync", "os", "--definitions", definitions, "--mqtt-anonymous-user", "anonymous")
 	if got := carried("Millrace", home); !slices.Equal(got, want) {
 		t.Errorf("the bridge carries %q, and Mosquitto's %q", got, want)
 	}
-	if n := strings.Count(notes, "is not converted: it needs a filter"); n != len(oddTopicLines)-len(want) || !strings.Contains(notes, `"up" starts`) {
-		t.Errorf("%d lines carry nothing, and the notes are:\n%s", len(oddTopicLines)-len(want), notes)
+	if idle := len(oddTopicLines) - len(want); refused != idle {
+		t.Errorf("%d lines carry nothing, and %d are refused", idle, refused)
 	}
 }
 
@@ -95,35 +103,30 @@ func TestConverterPromisesOnlyBridgesThatStart(t *testing.T) {
 	noCertificate := writeTestFile(t, "ca.pem", "no certificate")
 	cases := [][2]string{
 		{"", "starts"},
-		{"address 127.0.0.1:70000", "is not converted: uri"},
-		{"address h!", "is not converted: uri"},
-		{"keepalive_interval 70000", "is not converted: uri"},
-		{"topic $share/g/a in\ntopic $share/g/# out", "is not converted: mqtt-topics has a topic that is shared"},
-		{"topic a in\ntopic $share/g/a out\ntry_private false", "is not converted: mqtt-topics has a shared outgoing topic"},
-		{"bridge_keyfile /key", "is not converted: uri"},
-		{"remote_password ****\nremote_username u", "is not converted: a URI has"},
-		{"remote_clientid " + strings.Repeat("c", 256), "is not converted: mqtt-client-id"},
-		{"notification_topic $SYS/up", "is not converted: below $SYS, mqtt-notification-topic"},
-		{"bridge_max_packet_size 4000000000", "is not converted: mqtt-max-packet-size"},
-		{strings.Repeat("topic "+strings.Repeat("t", 250)+"\n", 70), "is not converted: the value"},
+		{"address 127.0.0.1:70000", "cannot be converted: .*uri"},
+		{"address h!", "cannot be converted: .*uri"},
+		{"keepalive_interval 70000", "cannot be converted: .*uri"},
+		{"topic $share/g/a in\ntopic $share/g/# out", "cannot be converted: .*mqtt-topics has a topic that is shared"},
+		{"topic a in\ntopic $share/g/a out\ntry_private false", "cannot be converted: .*mqtt-topics has a shared outgoing topic"},
+		{"bridge_keyfile /key", "cannot be converted: .*uri"},
+		{"remote_password ****\nremote_username u", "cannot be converted: .*a URI has"},
+		{"remote_clientid " + strings.Repeat("c", 256), "cannot be converted: .*mqtt-client-id"},
+		{"notification_topic $SYS/up", "cannot be converted: .*below .SYS, mqtt-notification-topic"},
+		{"bridge_max_packet_size 4000000000", "cannot be converted: .*mqtt-max-packet-size"},
+		{strings.Repeat("topic "+strings.Repeat("t", 250)+"\n", 70), "cannot be converted: .*the value"},
 		{"bridge_cafile " + noCertificate, "cannot connect"},
 		{"bridge_cafile " + noCertificate + ".missing", "cannot connect"},
 	}
-	conf := ""
-	for i, c := range cases {
-		conf += fmt.Sprintf("connection b%d\naddress 127.0.0.1:%d\ntopic t\n%s\n", i, brokertest.FreePort(t), c[0])
-	}
-	definitions, notes := convertBridges(t, conf)
 	b := brokertest.Start(t, t.TempDir(), "--sync", "os")
-	b.Operate(t, "definitions", "import", definitions)
-	exported := b.Operate(t, "definitions", "export")
 	for i, c := range cases {
 		name := fmt.Sprintf(`"b%d"`, i)
-		if !strings.Contains(notes, name+" "+c[1]) || strings.Contains(exported, name) == strings.Contains(c[1], "not converted") {
-			t.Errorf("%.40q: want the note %q, and a broker that agrees", c[0], c[1])
+		definitions, notes := convertBridges(t, fmt.Sprintf("connection b%d\naddress 127.0.0.1:%d\ntopic t\n%s\n", i, brokertest.FreePort(t), c[0]))
+		if definitions != "" {
+			b.Operate(t, "definitions", "import", definitions)
 		}
-	}
-	if t.Failed() || strings.Count(notes, "starts when") != 1 || strings.Contains(notes, "will not accept") {
-		t.Errorf("the notes are:\n%s", notes)
+		accepted := strings.Contains(b.Operate(t, "definitions", "export"), name)
+		if !regexp.MustCompile(name+" "+c[1]).MatchString(notes) || accepted == strings.HasPrefix(c[1], "cannot be converted") {
+			t.Errorf("%.40q: want %q, and a broker that agrees; got %s", c[0], c[1], notes)
+		}
 	}
 }

@@ -27,6 +27,7 @@ func (in *incident) send(queue string, headers amqp.Table, bodies ...string) {
 func TestDryRunForetellsWhatTheTargetLoses(t *testing.T) {
 	in := newIncident(t)
 	in.declare("spill", amqp.Table{"x-max-length": 1})
+	const full = "get 1 message; would be full, and refuse 2"
 	spilling := func(overflow string) amqp.Table {
 		return amqp.Table{"x-max-length": 3, "x-overflow": overflow, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "spill"}
 	}
@@ -35,8 +36,8 @@ func TestDryRunForetellsWhatTheTargetLoses(t *testing.T) {
 		says                string
 		target, stay, spill []string
 	}{
-		"length": {amqp.Table{"x-max-length": 2}, "drop 3 messages.*removes 2 messages that", []string{"n2", "n3"}, nil, nil},
-		"bytes":  {amqp.Table{"x-max-length-bytes": 10}, "drop 1 message .*removes 1 message that", []string{"old2", "n1", "n2", "n3"}, nil, nil},
+		"length": {amqp.Table{"x-max-length": 3}, full, []string{"old1", "old2", "n1"}, []string{"n2", "n3"}, nil},
+		"bytes":  {amqp.Table{"x-max-length-bytes": 10}, full, []string{"old1", "old2", "n1"}, []string{"n2", "n3"}, nil},
 		"values": {amqp.Table{"x-last-value-key": "k"}, "replace 3 older.*removes 1 message that", []string{"old1", "n3"}, nil, nil},
 		"full-values": {
 			amqp.Table{"x-last-value-key": "k", "x-max-length": 3, "x-overflow": "reject-publish"},
@@ -45,9 +46,9 @@ func TestDryRunForetellsWhatTheTargetLoses(t *testing.T) {
 			[]string{"n2", "n3"},
 			nil,
 		},
-		"rejects": {spilling("reject-publish"), "get 1 message; would be full, and refuse 2", []string{"old1", "old2", "n1"}, []string{"n2", "n3"}, nil},
-		"chain":   {spilling("drop-head"), "dead-letter 2 .*spill would get 2 messages; would drop 1 ", []string{"n1", "n2", "n3"}, nil, []string{"old2"}},
-		"passes":  {spilling("reject-publish-dlx"), "dead-letter 2 .*spill would get 2 messages; would drop 1 ", []string{"old1", "old2", "n1"}, nil, []string{"n3"}},
+		"rejects": {spilling("reject-publish"), full, []string{"old1", "old2", "n1"}, []string{"n2", "n3"}, nil},
+		"chain":   {spilling("drop-head"), full, []string{"old1", "old2", "n1"}, []string{"n2", "n3"}, nil},
+		"passes":  {spilling("reject-publish-dlx"), "dead-letter 1 .*spill would get 1 message", []string{"old1", "old2", "n1"}, []string{"n3"}, []string{"n2"}},
 	} {
 		for verb, line := range map[string]string{"move": "queue move --dry-run a ", "retry": "queue retry a --to "} {
 			target := name + "-" + verb
@@ -107,7 +108,7 @@ func TestIgnoredOrMisreadInputIsNamed(t *testing.T) {
 		one + ` --edit {"headers":{"a":1}} --yes`:     `unknown field "headers"`,
 		one + ` --edit {"remove_headers":["absent"]}`: `with edited properties.*no header "absent"`,
 		one + " --edit {}":                            "changes nothing",
-		one + " --to=":                                "empty --to",
+		one + " --to=":                                "--to is empty",
 	} {
 		in.run(line, want)
 		in.run(line+as, want)

@@ -69,6 +69,7 @@ func TestErrorsOfFrameworksReturnOnlyToTheQueueThatFailed(t *testing.T) {
 
 func TestEditIsShownWithItsEditor(t *testing.T) {
 	in := newIncident(t)
+	in.user("tenant", "management")
 	for _, as := range []string{"", in.user("ops", "management")} {
 		record := in.run("queue messages dead", `record (\d+)`)
 		in.run("queue retry dead --yes --record "+record+" --body-file "+writeTestFile(t, "body", "fixed")+as, "retried with edited body")
@@ -80,7 +81,7 @@ func TestEditIsShownWithItsEditor(t *testing.T) {
 	in.run("log explain "+in.run("queue messages dead --text fixed", `record (\d+)`), `bytes\nEdited by user \S*operator\S*: a retry changed the body`)
 	explain := "log explain " + in.run("queue messages a", `record (\d+)`)
 	in.run(explain, `bytes\nEdited by user ops[^\n]*\n\n`)
-	in.run(explain+in.user("tenant", "management"), `bytes\nEdited: `)
+	in.run(explain+in.as("tenant"), `bytes\nEdited: `)
 }
 
 func TestAttentionLeadsFromAFillingDeadLetterQueueToItsSource(t *testing.T) {

@@ -22,11 +22,15 @@ type incident struct {
 
 var incidentFlags = []string{"--http", "127.0.0.1:0", "--retain-bytes", "2MiB"}
 
-func newIncident(t *testing.T) *incident {
+func newIncident(t *testing.T) *incident { return newIncidentAfter(t, func(*incident) {}) }
+
+// newIncidentAfter calls prepare before the first publish. A user sees no history from before their permissions.
+func newIncidentAfter(t *testing.T, prepare func(*incident)) *incident {
 	t.Parallel()
 	in := &incident{Broker: brokertest.Start(t, t.TempDir(), incidentFlags...), t: t}
 	in.c = in.ConnectWith(t, amqp.Config{Properties: amqp.Table{"connection_name": "shop"}})
 	in.Operate(t, "queue", "declare", "dead")
+	prepare(in)
 	in.c.ConfirmMode()
 	for i, queue := range []string{"a", "b"} {
 		_, err := in.c.QueueDeclare(queue, true, false, false, false, amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
@@ -61,6 +65,11 @@ func (in *incident) user(name, tag string) string {
 	in.run("rabbitmqctl add_user "+name+" secret", "")
 	in.run("rabbitmqctl set_user_tags "+name+" "+tag, "")
 	in.run("rabbitmqctl set_permissions "+name+" .* .* .*", "")
+	return in.as(name)
+}
+
+// as returns the flag that runs a command as a user.
+func (in *incident) as(name string) string {
 	return " --url http://" + name + ":secret@" + strings.TrimPrefix(in.Announced(in.t, "^management API"), "http://")
 }
 
@@ -119,10 +128,12 @@ func TestActionTouchesOnlyTheMessagesThatItShowed(t *testing.T) {
 }
 
 func TestPublisherIsShownToThoseWhoMaySeeItsConnection(t *testing.T) {
-	in := newIncident(t)
+	var watcher, tenant string
+	in := newIncidentAfter(t, func(in *incident) {
+		watcher, tenant = in.user("watcher", "monitoring"), in.user("tenant", "management")
+	})
 	const published = `Published by user guest, connection .?shop 127\.0\.0\.1:\d+`
 	explain := "log explain " + in.run("queue messages dead", `record (\d+)`)
-	watcher, tenant := in.user("watcher", "monitoring"), in.user("tenant", "management")
 	in.run(explain+watcher, published)
 	in.run(explain+tenant, `bytes\nRepublished.*tag monitoring`)
 	in.run("queue publish a own"+tenant, "")

@@ -82,7 +82,7 @@ func TestRefusals(t *testing.T) {
 		{"ack of zero", &amqp.BasicAck{}, amqp.PreconditionFailed, "unknown delivery tag 0"},
 		{"nack", &amqp.BasicNack{DeliveryTag: 6, Multiple: true}, amqp.PreconditionFailed, "unknown delivery tag 6"},
 		{"reject", &amqp.BasicReject{DeliveryTag: 7}, amqp.PreconditionFailed, "unknown delivery tag 7"},
-		{"prefetch size", &amqp.BasicQos{PrefetchSize: 10}, amqp.NotImplemented, "prefetch_size!=0 (10)"},
+		{"prefetch size", &amqp.BasicQos{PrefetchSize: 10}, amqp.NotImplemented, "prefetch_size!=0 (10)"}, // QOS-01
 		{"recover without requeue", &amqp.BasicRecover{}, amqp.NotImplemented, "requeue=false"},
 		{"recover-async without requeue", &amqp.BasicRecoverAsync{}, amqp.NotImplemented, "requeue=false"},
 		{"immediate", &amqp.BasicPublish{Immediate: true}, amqp.NotImplemented, "immediate=true"},

@@ -27,19 +27,21 @@ type restorePoint struct {
 }
 
 func playAndRestore(r *run) {
-	target, keyFile := r.newFolder(), ""
+	target := r.newFolder()
+	restore, key := []string{"restore", target}, []string(nil)
 	if r.seed%2 == 0 {
-		keyFile = r.newFolder()
+		keyFile := r.newFolder()
+		restore, key = append(restore, "--key-file", keyFile), []string{"--backup-key-file", keyFile}
 		r.must(os.WriteFile(keyFile, []byte(strings.Repeat("5a", 32)), 0o600))
 	}
-	r.flags = []string{"--backup-to", target, "--backup-key-file", keyFile}
+	r.flags = append([]string{"--backup-to", target}, key...)
 	points := r.playWithBackup(testsize.Pick(6, 50, 50))
-	r.command("restore", target, "--key-file", keyFile, "--verify")
+	r.command(append(restore, "--verify")...)
 	for _, p := range points {
 		r.plan("restore to the time after step %d", p.step)
 		dir := r.newFolder()
-		r.command("restore", target, "--key-file", keyFile, "--data", dir, "--until", p.time.Format(time.RFC3339Nano))
-		r.compareRestored(dir, p, "--cold-from", target, "--backup-key-file", keyFile)
+		r.command(append(restore, "--data", dir, "--until", p.time.Format(time.RFC3339Nano))...)
+		r.compareRestored(dir, p, append([]string{"--cold-from", target}, key...)...)
 		r.must(os.RemoveAll(dir))
 	}
 }

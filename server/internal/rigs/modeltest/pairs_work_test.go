@@ -85,6 +85,9 @@ func (a *app) newMessage() (p amqp.Publishing, keys []string) {
 		p.Expiration = "5"
 	}
 	delay := pick[int64](a.run, 0, 0, 10, day)
+	if a.has(streamed) { // a stream refuses scheduled messages
+		delay = 0
+	}
 	if a.sent = append(a.sent, label(string(p.Body))); !a.has(scheduling) || delay < day {
 		a.due = append(a.due, label(string(p.Body)))
 	}

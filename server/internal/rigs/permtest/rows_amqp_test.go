@@ -62,10 +62,8 @@ func amqpRows() []row {
 		method("queue.bind: to an MQTT session", own|write|topics, changes, &amqp.QueueBind{Queue: deviceQueue, Exchange: "mine"}),
 		method("queue.bind: traces", own|read, changes, bindMine("amq.rabbitmq.trace", "#", nil)),
 		method("queue.bind: events", own|read|monitor, changes, bindMine("amq.rabbitmq.event", "#", nil)).in("/"),
-		method("queue.bind: backfill", own|read|topics, shows(secretBody), bindMine("events", "plant.#", amqp.Table{"x-backfill-from": "1h"}), get("mine")).
-			after(sendOrder),
-		method("queue.bind: backfill from before the grant", own|read|topics|administer, shows(secretBody),
-			bindMine("events", "plant.#", amqp.Table{"x-backfill-from": "1h"}), get("mine")),
+		method("queue.bind: backfill", own|read|topics, shows(secretBody), bindMine("events", "plant.#", amqp.Table{"x-backfill-from": "1h"}),
+			get("mine"), get("mine")).after(sendOrder),
 		{name: "queue.bind: a binding that was made before", needs: own | read | topics, effect: shows(laterSecret), play: useOwnBinding},
 		method("queue.bind: rescue", own|read|topics, shows(secretBody), bindMine("events", "plant.#", amqp.Table{"x-rescue": true}), get("mine"), get("mine")).
 			after(sendUnroutable),

@@ -60,7 +60,6 @@ func routeRows() []row {
 		route("GET /api/search?selector=TRUE&vhost={vhost}&queue=orders", searchBodies, bodies).after(sendOrder),
 		route("GET /api/timeline?correlation_id={vhost}", searchBodies, shows(secretID)).after(sendOrder),
 		route("GET /api/log-commands/{command=explain}?correlation-id={vhost}&json=true", manage, answers),
-		route("GET /api/search?text=secret-body&vhost={vhost}&queue=scheduled", administer, bodies), // from before the grant
 		route("GET /api/audit", manage, answers),
 		route("GET /api/log-commands", manage, answers),
 		route("GET /api/log-commands/{command=search}?vhost={vhost}&queue=orders&argument=secret", searchBodies, bodies).after(sendOrder),

@@ -115,6 +115,7 @@ func (d *Definitions) readParameters(r *record) {
 		switch component {
 		case operatorPolicy:
 			inner := value.record()
+			inner.markKnown("name", "vhost") // a policy may be pasted here whole
 			d.readPolicy(inner, policy.Policy{VHost: vhost, Name: name, Operator: true})
 			inner.reportUnknown()
 		case vhostLimits:

@@ -57,7 +57,7 @@ type Transaction struct {
 // Discharge commits or rolls back a transaction. It returns whether each message was routed when it was sent (A1-TX-05).
 func (h *Host) Discharge(t Transaction, commit bool) (routed []bool) {
 	for i := range t.Messages {
-		queues := h.route(&t.Messages[i])
+		queues := h.routeNew(&t.Messages[i])
 		routed = append(routed, len(queues) > 0)
 		for _, q := range queues {
 			h.unspecifiedIf(!q.admits(len(t.Messages)+1), "a full queue may refuse a message or the commit")

@@ -39,7 +39,7 @@ func (h *Host) NewBranch(xa bool) *Branch {
 
 // Hold adds a message to the branch. If one of its queues is full, no queue will get it.
 func (b *Branch) Hold(m Message) Outcome {
-	queues := b.host.route(&m)
+	queues := b.host.routeNew(&m)
 	if slices.ContainsFunc(queues, func(q *Queue) bool { return !q.takes(&m) }) {
 		return Outcome{Routed: true, Refused: true}
 	}

@@ -129,7 +129,10 @@ func (q *Queue) deliveryLimit() int {
 	if limit, ok := q.number("delivery-limit"); ok {
 		return limit
 	}
-	return 20 // QQ-03
+	if _, retries := q.text("retry-delays"); retries || q.DeadLetters() {
+		return 20 // QQ-03
+	}
+	return math.MaxInt
 }
 
 // Close closes the channel. Its messages return, and an auto-delete queue goes with its consumer.

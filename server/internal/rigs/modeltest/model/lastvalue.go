@@ -8,23 +8,28 @@ func (q *Queue) keepsLastValue() bool {
 	return ok && !q.Grouped()
 }
 
-// dropReplaced drops each ready message that has a newer ready one of its color.
+// dropReplaced drops each message that has had a newer one of its color. One that a consumer holds is dropped when it comes back. A
+// scheduled message takes no part until it is due.
 func (q *Queue) dropReplaced() {
 	if !q.keepsLastValue() {
 		return
 	}
-	ready := q.Ready()
-	for _, e := range ready {
-		newer := slices.DeleteFunc(slices.Clone(ready), func(other Entry) bool {
-			return other.Color != e.Color || e.Color == "" || other.Seq == e.Seq || q.first([]Entry{e, other}).Seq != e.Seq
+	values := slices.DeleteFunc(q.All(), func(e Entry) bool { return e.Color == "" || e.State == Scheduled })
+	for _, e := range values {
+		newer := slices.DeleteFunc(slices.Clone(values), func(other Entry) bool {
+			return other.Color != e.Color || other.replaced || other.Seq == e.Seq || q.first([]Entry{e, other}).Seq != e.Seq
 		})
-		if len(newer) == 0 {
+		if len(newer) == 0 && !e.replaced {
 			continue
 		}
-		// Messages that become ready together need not do so at the same instant.
-		certain := slices.ContainsFunc(newer, func(other Entry) bool { return other.rested })
 		expires := q.expires(e.Message) || slices.ContainsFunc(newer, func(other Entry) bool { return q.expires(other.Message) })
+		// Messages that become ready together need not do so at the same instant.
+		certain := e.held || e.replaced || e.State != "" || slices.ContainsFunc(newer, func(other Entry) bool { return other.rested })
 		q.host.unspecifiedIf(expires || q.exceeds(0) && !q.rejects() || !certain && q.receiver() != nil, "a replacement races with something else")
+		if e.held {
+			q.entry(e.Seq).replaced = true
+			continue
+		}
 		q.remove(e.Seq)
 		q.noteRemoval(Replacement, e)
 	}

@@ -64,7 +64,7 @@ type Outcome struct {
 
 // Publish publishes a message. Queues that have room take it even if others refuse.
 func (h *Host) Publish(m Message) Outcome {
-	queues := h.route(&m)
+	queues := h.routeNew(&m)
 	fresh := slices.DeleteFunc(slices.Clone(queues), func(q *Queue) bool { return q.isDuplicate(&m, nil) })
 	m.uncertain = m.uncertain || len(fresh) < len(queues)
 	stored, open := h.offer(m, fresh)
@@ -77,11 +77,19 @@ func (h *Host) Publish(m Message) Outcome {
 	return Outcome{Routed: len(queues) > 0, Refused: len(open) < len(fresh), Stored: len(open) > 0}
 }
 
+// routeNew routes a publisher's message.
+func (h *Host) routeNew(m *Message) []*Queue {
+	queues := h.route(m)
+	toStream := slices.ContainsFunc(queues, func(q *Queue) bool { return q.Type == Stream })
+	h.unspecifiedIf(toStream && m.Schedule != "", "a stream refuses a scheduled message by closing the channel, which the model does not follow")
+	return queues
+}
+
 // Commit publishes the messages of a transaction. If a queue refuses one, it publishes none and returns false (TX-04).
 func (h *Host) Commit(messages []Message) bool {
 	staged := map[*Queue]window{}
 	for i := range messages {
-		for _, q := range h.route(&messages[i]) {
+		for _, q := range h.routeNew(&messages[i]) {
 			if q.isDuplicate(&messages[i], staged[q]) {
 				continue
 			}

@@ -71,6 +71,7 @@ type Entry struct {
 	held     bool // unacked
 	branch   Seq  // that has accepted it, if it is held
 	restored bool
+	replaced bool // a newer value came while it was held
 	rested   bool // it was ready before the current change
 	waited   Seq  // when it was last parked or released
 	due      Seq  // when it was released, if it was scheduled

@@ -25,7 +25,7 @@ const (
 	Overdue   Schedule = "after a day, but yesterday"
 )
 
-// scheduled reports whether a message waits when it enters a queue. Streams ignore a schedule, and copies are not scheduled again.
+// scheduled reports whether a message waits when it enters a queue. Copies are not scheduled again.
 func (q *Queue) scheduled(m *Message) bool {
 	return m.Schedule != "" && m.Schedule != Overdue && m.original == nil && q.Type != Stream
 }
