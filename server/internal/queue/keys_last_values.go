@@ -9,8 +9,8 @@ import (
 // the scan has passed. A scheduled message is as new as its due time, and takes no part until then.
 //
 // A superseded message is dropped at once, unless a consumer holds it. It is then dropped if it comes back. After a restart, the scan
-// knows such a message by the newer one. So the older one is marked in the log if the newer one leaves first, or begins a wait, which
-// overwrites the time by which the two are ordered.
+// knows such a message by the newer one. So the older one is marked in the log if the newer one is transient, leaves first, or begins a
+// wait, which overwrites the time by which the two are ordered.
 
 // supersededAt is the time of the retry that marks a message as superseded. No real retry ends then.
 const supersededAt = 1
@@ -74,14 +74,14 @@ func (k *keys) keepNewest(e entry, key Key) {
 	if this, _ := k.q.lanes.of(e.level).Entry(e.position); precedes(&this, &other) {
 		k.newest[key] = before
 		_, _, state = k.q.lanes.lookup(e.lsn)
-		k.supersede(e, state, before)
+		k.supersede(e, state, l.entry(&other))
 	} else {
-		k.supersede(l.entry(&other), state, e.lsn)
+		k.supersede(l.entry(&other), state, e)
 	}
 }
 
 // supersede drops a message for a newer one, or notes that a consumer holds it.
-func (k *keys) supersede(older entry, state index.States, newer segment.LSN) {
+func (k *keys) supersede(older entry, state index.States, newer entry) {
 	held := older.lsn
 	if state != index.StateTaken {
 		held = k.supersedes[older.lsn] // the newer message takes its place
@@ -90,13 +90,13 @@ func (k *keys) supersede(older entry, state index.States, newer segment.LSN) {
 	}
 	switch {
 	case held == 0:
-	case k.supersedes[newer] != 0:
+	case newer.transient || k.supersedes[newer.lsn] != 0:
 		k.markSuperseded(held)
 		k.markSupersededBy(held)
 	case k.supersedes == nil:
-		k.supersedes = map[segment.LSN]segment.LSN{newer: held}
+		k.supersedes = map[segment.LSN]segment.LSN{newer.lsn: held}
 	default:
-		k.supersedes[newer] = held
+		k.supersedes[newer.lsn] = held
 	}
 }
 

@@ -129,7 +129,10 @@ func (r *run) publishMQTT(h *model.Host, s *model.Session, topic string) {
 	if retain && r.oneIn(4) {
 		m.Body = ""
 	}
-	outcome := h.PublishMQTT(m, retain)
+	outcome := model.Outcome{Routed: true, Refused: true}
+	if m.QoS < 2 || !s.Connection.V5 || !h.RefusesOnce(m, retain) {
+		outcome = h.PublishMQTT(m, retain)
+	}
 	want, closes := publishAnswer(outcome, m.QoS, s.Connection.V5)
 	if m.QoS == 2 && s.Unreleased == nil && !want.Failed() && !closes && r.oneIn(2) {
 		s.Unreleased, id = &m, unreleasedID
@@ -162,7 +165,7 @@ func publishAnswer(outcome model.Outcome, qos int, v5 bool) (code mqtt.ReasonCod
 	switch refused := outcome.Refused && qos > 0; {
 	case !v5:
 		return mqtt.Success, refused && !outcome.Stored
-	case refused && (qos == 1 || !outcome.Stored):
+	case refused:
 		return mqtt.QuotaExceeded, false
 	case !outcome.Routed:
 		return mqtt.NoMatchingSubscribers, false

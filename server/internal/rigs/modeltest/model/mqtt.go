@@ -65,6 +65,18 @@ func (h *Host) PublishMQTT(m Message, retain bool) Outcome {
 	return outcome
 }
 
+// RefusesOnce reports whether a message of QoS 2 from a 5.0 client reaches no queue, because one of them is full.
+func (h *Host) RefusesOnce(m Message, retain bool) bool {
+	full := slices.DeleteFunc(h.route(&m), func(q *Queue) bool { return q.isDuplicate(&m, nil) || q.takes(&m) })
+	if len(full) == 0 {
+		return false
+	}
+	h.unspecifiedIf(retain || slices.ContainsFunc(full, (*Queue).deadLettersRefused), "a refused message may be retained or dead-lettered")
+	m.uncertain = true
+	h.store(m, nil)
+	return true
+}
+
 // Connect connects a client that is not connected, and reports whether its session was present.
 func (h *Host) Connect(id string, c Connection) (present bool) {
 	if s := h.Sessions[id]; s != nil && c.CleanStart {
