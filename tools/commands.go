@@ -68,10 +68,8 @@ func AuditCommand() *cobra.Command { return inspect.AuditCommand() }
 // BackupCommand is 'millrace backup'.
 func BackupCommand(offline Offline) *cobra.Command { return maintain.BackupCommand(offline) }
 
-
 // RestoreCommand is 'millrace restore'. offline reads continuous backups.
 func RestoreCommand(offline Offline) *cobra.Command { return maintain.RestoreCommand(offline) }
-
 
 // ReplayCommand is 'millrace replay'. offline reads continuous backups.
 func ReplayCommand(offline Offline) *cobra.Command {

@@ -13,7 +13,6 @@ import (
 	"github.com/millrace-mq/millrace/internal/client"
 )
 
-
 const (
 	// defaultTopicWindow is the window at QoS 1 and 2 of a workload that has none.
 	defaultTopicWindow = 1000

@@ -106,4 +106,4 @@ var capitalM = regexp.MustCompile(`^[^Hh]*\d *M *(?i:[\d.]+ *[dw][a-z]*)? *$`)
 
 // ErrMonths matches the error for a duration with the unit M. Many people mean minutes by it, but it means months in systemd, in ISO 8601
 // and in the arguments of streams.
-var ErrMonths = errors.New("M could mean minutes or months; write m for minutes, or 30d for a month")
+var ErrMonths = errors.New("the unit M could mean minutes or months; write m for minutes, or 30d for a month")

@@ -90,7 +90,6 @@ const maxRepublished = 1 << 15
 // NewStory returns an empty story for the message in a record.
 func NewStory(lsn segment.LSN) *Story { return &Story{lsn: lsn} }
 
-
 // Ended reports whether no queue holds the message any more, so that nothing but a restore can happen to it.
 func (s *Story) Ended() bool { return s.found && len(s.holding) == 0 }
 

@@ -1,9 +1,9 @@
 package amqp091test
 
 import (
-"encoding/binary"
+	"encoding/binary"
 
-"github.com/millrace-mq/millrace/internal/wire/amqp"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 // RawFrame is an unchecked frame in which a test can choose every byte.

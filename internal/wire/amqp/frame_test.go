@@ -1,12 +1,13 @@
 package amqp_test
 
 import (
-	"github.com/millrace-mq/millrace/internal/dev/amqp091test"
 	"bytes"
 	"errors"
 	"math"
 	"strings"
 	"testing"
+
+	"github.com/millrace-mq/millrace/internal/dev/amqp091test"
 
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )

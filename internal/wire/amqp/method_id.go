@@ -92,7 +92,6 @@ const (
 	TxRollbackOkID MethodID = 90<<16 | 31
 )
 
-
 // PeekMethod returns the method that a METHOD frame's payload names, without looking at its arguments.
 // It returns zero for a payload shorter than the two ids, which ParseFrame never lets through.
 func PeekMethod(payload []byte) MethodID {

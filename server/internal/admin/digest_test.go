@@ -1,10 +1,11 @@
 package admin_test
 
 import (
-	"github.com/millrace-mq/millrace/server/internal/rigs/feedtest"
 	"net/http"
 	"path/filepath"
 	"testing"
+
+	"github.com/millrace-mq/millrace/server/internal/rigs/feedtest"
 
 	"github.com/millrace-mq/millrace/server/internal/cluster/follower"
 	"github.com/millrace-mq/millrace/server/internal/state"

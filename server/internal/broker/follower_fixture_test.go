@@ -1,12 +1,13 @@
 package broker_test
 
 import (
-	"github.com/millrace-mq/millrace/server/internal/rigs/feedtest"
 	"errors"
 	"os"
 	"path/filepath"
 	"sync/atomic"
 	"time"
+
+	"github.com/millrace-mq/millrace/server/internal/rigs/feedtest"
 
 	"golang.org/x/sys/unix"
 

@@ -58,6 +58,7 @@ func (e *encoder) write(piece []byte) {
 	var saved [binary.MaxVarintLen64]byte
 	at := end - binary.PutUvarint(saved[:], uint64(len(piece)))
 	copy(saved[:], e.buf[at:end])
+	//lint:ignore SA1019 S2 is the format of stored backups.
 	block := s2.Encode(e.buf[at:cap(e.buf)], piece)
 	copy(e.buf[at:end], saved[:])
 	e.buf, e.raw = e.buf[:at+len(block)], e.raw+len(piece)

@@ -141,6 +141,7 @@ func TestTwoNodesHaveTheSameBatch(t *testing.T) {
 func FuzzDecode(f *testing.F) {
 	var c ChunkBuilder
 	c.Add(entry("a", 1, 1))
+	//lint:ignore SA1019 S2 is the format of stored backups.
 	f.Add(slices.Concat([]byte(magic), []byte{version}, make([]byte, headerBytes-keyAt), s2.Encode(nil, c.piece)))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		content, _ := decode(nil, "a", withChecksum("a", data))

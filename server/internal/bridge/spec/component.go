@@ -27,8 +27,6 @@ func Check(component, vhost, name, value string) ([]URI, error) {
 	return uris, err
 }
 
-var peerKeys = []string{"mqtt-try-private", "mqtt-retain", "mqtt-max-packet-size", "mqtt-notifications", "mqtt-notification-topic"}
-
 func urisOf(component, vhost, name, value string) ([]URI, error) {
 	switch component {
 	case ShovelComponent:

@@ -1,10 +1,11 @@
 package amqp091_test
 
 import (
-	"github.com/millrace-mq/millrace/internal/dev/amqp091test"
 	"encoding/binary"
 	"strings"
 	"testing"
+
+	"github.com/millrace-mq/millrace/internal/dev/amqp091test"
 
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )

@@ -1,7 +1,6 @@
 package feedtest
 
 import (
-	"github.com/millrace-mq/millrace/server/internal/cluster/follower"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +8,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/millrace-mq/millrace/server/internal/cluster/follower"
 
 	"github.com/millrace-mq/millrace/internal/chans"
 	"github.com/millrace-mq/millrace/segment"

@@ -1,12 +1,13 @@
 package modeltest
 
 import (
-	"github.com/millrace-mq/millrace/server/internal/rigs/feedtest"
 	"errors"
 	"log/slog"
 	"os"
 	"path/filepath"
 	"time"
+
+	"github.com/millrace-mq/millrace/server/internal/rigs/feedtest"
 
 	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/server/internal/cluster/follower"

@@ -1,7 +1,6 @@
 package filtertest_test
 
 import (
-	"github.com/millrace-mq/millrace/server/internal/rigs/feedtest"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -9,6 +8,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/millrace-mq/millrace/server/internal/rigs/feedtest"
 
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/server/internal/broker"
