@@ -3,8 +3,10 @@ package bridge
 import (
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"os"
+	"slices"
 
 	"github.com/millrace-mq/millrace/internal/sys/certfile"
 	"github.com/millrace-mq/millrace/server/internal/bridge/spec"
@@ -36,8 +38,11 @@ func tlsConfig(o *spec.TLS) (*tls.Config, error) {
 		}
 		config.Certificates = []tls.Certificate{own}
 	}
-	if o.SkipName && !o.Insecure {
-		config.VerifyConnection = func(s tls.ConnectionState) error { return verifyChain(s.PeerCertificates, config.RootCAs) }
+	if o.Only13 {
+		config.MinVersion = tls.VersionTLS13
+	}
+	if (o.SkipName || o.MaxChain > 0) && !o.Insecure {
+		config.VerifyConnection = func(s tls.ConnectionState) error { return verifyChain(s.PeerCertificates, config.RootCAs, o.MaxChain) }
 	}
 	return config, nil
 }
@@ -51,8 +56,11 @@ func CheckFiles(u spec.URI) error {
 }
 
 // verifyChain verifies a server's certificate, whatever name it has. The handshake has made sure that there is one.
-func verifyChain(chain []*x509.Certificate, roots *x509.CertPool) error {
-	_, err := chain[0].Verify(x509.VerifyOptions{Roots: roots, Intermediates: certfile.Pool(chain[1:])})
+func verifyChain(chain []*x509.Certificate, roots *x509.CertPool, maxChain int) error {
+	chains, err := chain[0].Verify(x509.VerifyOptions{Roots: roots, Intermediates: certfile.Pool(chain[1:])})
+	if err == nil && maxChain > 0 && !slices.ContainsFunc(chains, func(c []*x509.Certificate) bool { return len(c) <= maxChain }) {
+		return errors.New("tls: the server's certificate chain is longer than the option depth allows")
+	}
 	return err
 }
 

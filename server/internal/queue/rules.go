@@ -29,7 +29,7 @@ type Rules struct {
 	LettersOnDelete bool
 	// DeliveryLimit is how often a delivery may fail; negative is no limit (QQ-03).
 	DeliveryLimit int64
-	// DefaultLimit: nobody has chosen DeliveryLimit, so it drops no message. One whose dead letter no queue takes is parked.
+	// DefaultLimit reports that DeliveryLimit is the default. A message that exceeds it is parked unless a queue takes its dead letter.
 	DefaultLimit bool
 	// BacksOff: a message that keeps coming back waits before its next delivery. See backOff.
 	BacksOff bool

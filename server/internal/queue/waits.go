@@ -19,7 +19,7 @@ type Waits struct {
 	used bool     // a message has waited
 	ids  *idIndex // nil unless waiting messages were looked up by id
 
-	backingOff bool // the latest retry was one that nobody had asked for: see backOff
+	backingOff bool // the latest retry came from backOff, not from the queue's settings
 
 	released map[segment.LSN]bool // not woken yet: see waits_early.go
 }

@@ -71,6 +71,10 @@ type TLS struct {
 	SkipName bool
 	// ALPN is the application protocol to ask for, if any.
 	ALPN string
+	// MaxChain limits the server's chain, with its own certificate and the root (depth); 0 means no limit.
+	MaxChain int
+	// Only13 refuses TLS 1.2, because the option versions does not list it.
+	Only13 bool
 }
 
 // IsLocal reports whether the URI stands for this broker.
@@ -287,9 +291,13 @@ func (u *URI) setOption(tls *TLS, name, value string) (err error) {
 		if tls.SkipName = value == "disable"; !tls.SkipName && value != "" {
 			tls.ServerName = value
 		}
-	case "channel_max", "depth", "transfer_limit_margin":
+	case "depth":
+		tls.MaxChain = min(number(math.MaxInt32), math.MaxUint8) + 2
+	case "versions":
+		tls.Only13 = strings.Contains(value, "tlsv1.3") && !strings.Contains(value, "tlsv1.2")
+	case "channel_max", "transfer_limit_margin":
 		number(math.MaxInt32)
-	case "", "fail_if_no_peer_cert", "versions", "customize_hostname_check": // a bridge has no use for these
+	case "", "fail_if_no_peer_cert", "customize_hostname_check": // a bridge has no use for these
 	default:
 		return errors.New("it has an unknown option; bridges know heartbeat, connection_timeout, frame_max, channel_max, auth_mechanism, " +
 			"sasl, hostname, idle_time_out, cacertfile, certfile, keyfile, password, verify, server_name_indication, alpn and depth")

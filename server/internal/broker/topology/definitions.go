@@ -272,7 +272,7 @@ func (f *findings) add(err error, where definitions.Where, worded error) bool {
 	return err != nil
 }
 
-// skipInExport records a definition that is a leftover in a broker's export, but a mistake in a file that somebody wrote.
+// skipInExport records a definition that is a leftover in a broker's export, but a mistake in a hand-written file.
 func (f *findings) skipInExport(where definitions.Where, format string, args ...any) {
 	if where.InExport() {
 		f.skipped.Add(where, format, args...)
