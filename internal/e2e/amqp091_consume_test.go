@@ -302,3 +302,17 @@ func TestConsumerOfHigherPriorityIsServedFirst(t *testing.T) {
 	high.WantBodies("1", "2")
 	low.WantBodies("3")
 }
+
+func TestRequeuesAddNoHeaderInAClassicQueue(t *testing.T) {
+	t.Parallel()
+	c := brokertest.Shared(t).Connect(t)
+	q := c.Queue("q", brokertest.QueueSpec{Durable: true})
+	c.Send("", q, "m")
+	for n := range 5 {
+		d := c.Fetch(q)
+		if len(d.Headers) > 0 {
+			t.Errorf("after %d requeues: %v", n, d.Headers)
+		}
+		c.Must(d.Reject(true))
+	}
+}

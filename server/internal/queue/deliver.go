@@ -261,6 +261,9 @@ func (q *Queue) beginDelivery(d *Delivery, l *lane, e *index.Entry, noAck bool, 
 	}
 	d.Tag, d.Annotations, d.LSN, d.Size = s.NextTag(), q.annotated.get(e.LSN), e.LSN, e.Size
 	d.Returns, d.Retries, d.Redelivered = Returns(e.Returns), e.Wait.Attempts(), e.Redelivered
+	if e.Returns != 0 && !q.rules.CountsReturns && failures(e.Returns) == 0 {
+		d.Returns = 0 // a classic queue adds no header for the returns that only backOff counts
+	}
 	d.InDoubt = e.Redelivered && (e.Returns == 0 || q.doubts.covers(e.LSN))
 	q.stats.countDelivery(s, c == nil, noAck, e.Redelivered)
 	if c == nil {

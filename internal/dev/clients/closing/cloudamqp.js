@@ -2,6 +2,9 @@
 const { AMQPClient } = require(process.argv[3] || "@cloudamqp/amqp-client");
 const { closings, full } = require("./closings");
 
+// Version 3 reads a split frame from the start of its buffer's ArrayBuffer, so the buffer must not come from Node's pool.
+Buffer.poolSize = 8192;
+
 const body = Buffer.alloc(1000);
 
 async function connect(url, fail) {

@@ -30,6 +30,9 @@ export default async function ({ page, step, accessible, button, field, dialog, 
       { times: 1 },
     );
   try {
+    // A user sees no history from before their permissions.
+    await api('PUT', '/api/users/clerk', { password: 'guest', tags: 'management' });
+    await api('PUT', '/api/permissions/%2F/clerk', { configure: '.*', write: '.*', read: '.*' });
     await step('erases one result after a dry run and a confirmation', async () => {
       await api('PUT', '/api/queues/%2F/orders', { durable: true });
       await api('POST', '/api/bindings/%2F/e/amq.direct/q/orders', { routing_key: 'order' });
@@ -93,8 +96,6 @@ export default async function ({ page, step, accessible, button, field, dialog, 
     });
 
     await step('offers the erasure only to administrators', async () => {
-      await api('PUT', '/api/users/clerk', { password: 'guest', tags: 'management' });
-      await api('PUT', '/api/permissions/%2F/clerk', { configure: '.*', write: '.*', read: '.*' });
       await button('Log out').click();
       await logIn('clerk');
       await find('harmless');

@@ -67,6 +67,9 @@ export default async function ({ page, step, accessible, button, field }, progra
   };
   const matches = () => page.locator('td.matches').allInnerTexts();
   try {
+    // A user sees no history from before their permissions.
+    await api('PUT', '/api/users/clerk', { password: 'clerk', tags: 'management' });
+    await api('PUT', '/api/permissions/%2F/clerk', { configure: '', write: '', read: '^billing$' });
     await step('finds a message among a million by id, correlation id, header and body', async () => {
       for (const queue of ['orders', 'billing']) await api('PUT', `/api/queues/%2F/${queue}`, { durable: true });
       await publish('orders', { message_id: 'order-4711' });
@@ -115,8 +118,6 @@ export default async function ({ page, step, accessible, button, field }, progra
     });
 
     await step('searches only the queues that a user may read', async () => {
-      await api('PUT', '/api/users/clerk', { password: 'clerk', tags: 'management' });
-      await api('PUT', '/api/permissions/%2F/clerk', { configure: '', write: '', read: '^billing$' });
       await page.goto(`${url}/#/`);
       await button('Log out').click();
       await logIn('clerk');

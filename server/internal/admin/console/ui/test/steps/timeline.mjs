@@ -36,6 +36,9 @@ export default async function ({ page, step, accessible, button, field }, progra
     await box.press('Enter');
   };
   try {
+    // A user sees no history from before their permissions.
+    await api('PUT', '/api/users/clerk', { password: 'clerk', tags: 'management' });
+    await api('PUT', '/api/permissions/%2F/clerk', { configure: '', write: '', read: '^billing$' });
     await step('shows the messages of a typed correlation id on one timeline', async () => {
       for (const queue of ['orders', 'billing', 'payroll']) await api('PUT', `/api/queues/%2F/${queue}`, { durable: true });
       await publish('orders', 'order-1', 'req&7', 'a');
@@ -70,8 +73,6 @@ export default async function ({ page, step, accessible, button, field }, progra
     });
 
     await step('keeps unreadable queues off a timeline', async () => {
-      await api('PUT', '/api/users/clerk', { password: 'clerk', tags: 'management' });
-      await api('PUT', '/api/permissions/%2F/clerk', { configure: '', write: '', read: '^billing$' });
       await logIn('clerk');
       await find(`00-${trace}-${'f'.repeat(16)}-01`);
       await seen('1 related message');
