@@ -173,7 +173,7 @@ func (m *machine) wantLogCommandsToFindTheService() {
 		"millrace log compact":                                "add --data /var/lib/millrace",
 		"millrace log verify --repair":                        "add --data /var/lib/millrace",
 		"runuser -u nobody millrace log ls":                   "use sudo",
-		"MILLRACE_URL=http://localhost:15672 millrace log ls": "cannot use MILLRACE_URL",
+		"MILLRACE_URL=http://localhost:15672 millrace log ls": "(MILLRACE_URL); run it on",
 	} {
 		if said, _ := m.try("sh", "-c", "exec 2>&1; cd /; "+line); !strings.Contains(said, want) {
 			m.t.Errorf("%s does not print %q:\n%s", line, want, said)
