@@ -241,11 +241,17 @@ func (m *migration) play() {
 	for _, queue := range shopQueues {
 		orders[queue] = consumeOrders(consumer.NewChannel(), queue)
 	}
+	short := consumeOrders(consumer.NewChannel(), "short") // without a consumer, the queue would be full and stop the move
 	device, present := resumeDevice(t, m.mqtt)
 	moving := m.follow("millrace move --definitions rabbit.json")
 	publishOrders(producer.Chan, 100, 150)
 	wantOrders(t, orders["orders"], 10, 150)
 	wantOrders(t, orders["quorum"], 0, 150)
+	for last := false; !last; { // the source may have dropped any other order
+		got := brokertest.Await(t, "the last order of the short queue", short).Value
+		check(t, got.Ack(false))
+		last = got.MessageId == order(149).MessageId
+	}
 	device.next()
 	if !present || !slices.Equal(device.received, []mqttMessage{{"plant/pump/set", "on"}}) {
 		t.Errorf("the MQTT session is present: %v, and has %v", present, device.received)
@@ -261,7 +267,6 @@ func (m *migration) play() {
 	if said := moving.stop(1); !strings.Contains(said, "stream") {
 		t.Errorf("the move does not name the stream:\n%s", said)
 	}
-	consumer.WantReady("short", 1) // the policy was migrated
 	consumer.WantReady("stream", 0)
 	consumer.Disconnect()
 
@@ -294,7 +299,9 @@ func (m *migration) copyRetained() {
 
 // goBack moves orders that were published to Millrace back to the source.
 func (m *migration) goBack() {
-	publishOrders(m.connect(m.to.URL).Chan, 150, 200)
+	producer := m.connect(m.to.URL)
+	publishOrders(producer.Chan, 150, 200)
+	producer.WantReady("short", 1) // the policy was migrated
 	m.run("millrace definitions export")
 	m.run("rabbitmqctl import_definitions")
 	moving := m.follow("millrace move --definitions millrace.json")
