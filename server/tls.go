@@ -93,7 +93,7 @@ func (c TLSConfig) cipherSuites() (ids []uint16, err error) {
 
 // checkChain refuses a client whose certificate needs too many intermediate ones.
 func (c TLSConfig) checkChain(s tls.ConnectionState) error {
-	if len(s.VerifiedChains) > 0 && !slices.ContainsFunc(s.VerifiedChains, func(chain []*x509.Certificate) bool { return len(chain) <= c.MaxChain }) {
+	if len(s.VerifiedChains) > 0 && !certfile.HasChainWithin(s.VerifiedChains, c.MaxChain) {
 		return errors.New("tls: the client's certificate chain is longer than --tls-depth allows")
 	}
 	return nil

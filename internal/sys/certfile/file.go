@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/millrace-mq/millrace/internal/sys/textfile"
@@ -124,4 +125,9 @@ func isDERKey(data []byte) bool {
 	_, pkcs1 := x509.ParsePKCS1PrivateKey(data)
 	_, sec1 := x509.ParseECPrivateKey(data)
 	return pkcs8 == nil || pkcs1 == nil || sec1 == nil
+}
+
+// HasChainWithin reports whether one of some verified chains has at most the given number of certificates, both ends included.
+func HasChainWithin(chains [][]*x509.Certificate, most int) bool {
+	return slices.ContainsFunc(chains, func(chain []*x509.Certificate) bool { return len(chain) <= most })
 }

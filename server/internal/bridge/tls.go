@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"slices"
 
 	"github.com/millrace-mq/millrace/internal/sys/certfile"
 	"github.com/millrace-mq/millrace/server/internal/bridge/spec"
@@ -58,7 +57,7 @@ func CheckFiles(u spec.URI) error {
 // verifyChain verifies a server's certificate, whatever name it has. The handshake has made sure that there is one.
 func verifyChain(chain []*x509.Certificate, roots *x509.CertPool, maxChain int) error {
 	chains, err := chain[0].Verify(x509.VerifyOptions{Roots: roots, Intermediates: certfile.Pool(chain[1:])})
-	if err == nil && maxChain > 0 && !slices.ContainsFunc(chains, func(c []*x509.Certificate) bool { return len(c) <= maxChain }) {
+	if err == nil && maxChain > 0 && !certfile.HasChainWithin(chains, maxChain) {
 		return errors.New("tls: the server's certificate chain is longer than the option depth allows")
 	}
 	return err

@@ -23,7 +23,7 @@ type EarlierTTLs []EarlierTTL
 const maxEarlierTTLs = 16
 
 // outlasts reports whether the TTL a is longer than b.
-func outlasts(a, b int64) bool { return b >= 0 && (a < 0 || a > b) }
+func outlasts(a, b int64) bool { return isLower(b, a) }
 
 // With returns the list with another TTL. A replay may add one that the list has already.
 func (ts EarlierTTLs) With(t EarlierTTL) EarlierTTLs {

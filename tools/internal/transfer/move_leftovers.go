@@ -22,17 +22,16 @@ func (m *move) reportLeftovers(ctx context.Context, b vhostMove) error {
 		return err
 	}
 	defer conn.Close()
-	for _, exchange := range m.delayed[b.from.VHost] {
-		if !conn.Transfers() {
+	var arguments amqp.Table
+	if conn.Transfers() {
+		arguments = amqp.Table{amqp.TransferLeftArgument: true}
+	} else {
+		for _, exchange := range m.delayed[b.from.VHost] {
 			command.Undone(m.command, "%s: the exchange %s may hold delayed messages; move again when the last is due, and remove it from the file",
 				b.from, display.Name(exchange))
 		}
 	}
-	var arguments amqp.Table
 	for _, queue := range b.queues {
-		if conn.Transfers() {
-			arguments = amqp.Table{amqp.TransferLeftArgument: true}
-		}
 		conn.SetTimeout(client.CallTimeout)
 		q, left, err := ask(conn, queue, arguments)
 		switch {

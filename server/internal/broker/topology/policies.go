@@ -9,7 +9,6 @@ import (
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
-	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
@@ -48,10 +47,7 @@ func (h *Host) completePolicy(p *policy.Policy) error {
 
 // checkPolicyLevel refuses an additive policy while a member of the cluster would let it displace other policies. No lock may be held.
 func (r *Registry) checkPolicyLevel(definition map[string]any) error {
-	if !policy.IsAdditive(definition) {
-		return nil
-	}
-	if c := r.cfg.Term.Cluster(); c != nil && c.Level() < group.LevelDefaults {
+	if policy.IsAdditive(definition) && !r.hasDefaultsLevel() {
 		return &policy.Invalid{Faults: []string{"an additive policy needs all nodes of the cluster to be upgraded first"}}
 	}
 	return nil
