@@ -105,6 +105,37 @@ func TestAMoveFollowsProducersUntilItIsInterrupted(t *testing.T) {
 	old.WantReady("q", 0)
 }
 
+func TestAFollowedMoveReportsWhatStaysBehind(t *testing.T) {
+	from, to, old, now := twoBrokers(t)
+	now.Declare("q", brokertest.QueueSpec{Durable: true})
+	old.ConfirmMode()
+	for _, queue := range []string{"scheduled", "unacked", "paused"} {
+		old.Declare(queue, brokertest.QueueSpec{Durable: true})
+		now.Declare(queue, brokertest.QueueSpec{Durable: true})
+	}
+	old.SendConfirmed("", "scheduled", amqp091.Publishing{Headers: amqp091.Table{"x-opt-delivery-delay": 3_600_000}})
+	old.SendConfirmed("", "unacked", brokertest.Persistent("1"))
+	_, _, err := old.Get("unacked", false)
+	old.Must(err)
+	moving := startMove(t, "q", "scheduled", "unacked", "paused", "--from-url", from.URL, "--to-url", to.URL)
+	now.WantReady("q", 3)
+	from.Operate(t, "queue", "pause", "paused")
+	old.SendConfirmed("", "paused", brokertest.Persistent("1"))
+	moving.wantFailure("moved 3 messages", "'scheduled' still has 1 scheduled", "'unacked' still has 1 message unacked", "paused still has 1 message")
+}
+
+func TestAFollowedMoveReportsWhatTheTargetDrops(t *testing.T) {
+	from, to, old, now := twoBrokers(t)
+	now.Declare("q", brokertest.QueueSpec{Durable: true, Args: amqp091.Table{"x-message-ttl": 0}})
+	old.Declare("last", brokertest.QueueSpec{Durable: true})
+	now.Declare("last", brokertest.QueueSpec{Durable: true})
+	moving := startMove(t, "q", "last", "--from-url", from.URL, "--to-url", otherAddress(t, to, true))
+	old.WantReady("q", 0)
+	old.Send("", "last", "4")
+	now.WantReady("last", 1)
+	moving.wantFailure("moved 4 messages", "queue q lacks 3 messages")
+}
+
 func TestAMoveGoesOnWhenTemporaryQueuesVanish(t *testing.T) {
 	brokertest.NeedsProcess(t)
 	t.Parallel()
@@ -158,4 +189,15 @@ func (f *follower) stop(wantCode int) string {
 		f.t.Errorf("move: exit code %d, want %d", code, wantCode)
 	}
 	return f.Output.String()
+}
+
+// wantFailure interrupts the command, and expects exit code 1 and some texts in its output.
+func (f *follower) wantFailure(texts ...string) {
+	f.t.Helper()
+	out := f.stop(1)
+	for _, text := range texts {
+		if !strings.Contains(out, text) {
+			f.t.Errorf("move: output lacks %q:\n%s", text, out)
+		}
+	}
 }

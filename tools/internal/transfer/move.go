@@ -63,7 +63,7 @@ Name the queues, or pass the source's definitions file with --definitions to mov
 MILLRACE_DATA, the current context, or this machine.
 
 The command exits when the queues are empty, and with 1 if a queue is full or messages stay behind.
-With --follow it keeps moving new messages until Ctrl-C or SIGTERM.
+With --follow it keeps moving new messages until Ctrl-C or SIGTERM, and then exits with 1 if any stay behind.
 
 The queues must exist on the target, except the temporary queues in a definitions file. If messages have a user-id
 property, log in to the target as a user with the impersonator tag.
@@ -231,7 +231,8 @@ func (m *move) run(ctx context.Context, all []vhostMove) error {
 	for _, b := range all {
 		for _, part := range b.parts() {
 			movers = append(movers, &mover{
-				vhostMove: part, command: m.command, destination: &m.to, follow: m.follow, force: m.force, refusals: refusals{setAside: map[string]int{}},
+				vhostMove: part, command: m.command, destination: &m.to, follow: m.follow, force: m.force,
+				refusals: refusals{setAside: map[string]int{}}, confirmed: map[string]int64{},
 			})
 		}
 	}
@@ -248,6 +249,9 @@ func (m *move) run(ctx context.Context, all []vhostMove) error {
 		running.Go(func() {
 			config := m.senderConfig(mover.vhostMove, progress)
 			err := mover.open(work, config)
+			if err == nil {
+				mover.lengthsBefore, err = mover.countAtTarget(work)
+			}
 			if err != nil {
 				stop(err)
 			}
@@ -286,8 +290,11 @@ func (m *move) run(ctx context.Context, all []vhostMove) error {
 	for _, mover := range movers {
 		errs = append(errs, mover.refusals.err())
 	}
-	if err := inOneLine(errs...); err != nil || m.follow {
+	if err := inOneLine(errs...); err != nil {
 		return err
+	}
+	if m.follow {
+		ctx = context.WithoutCancel(ctx)
 	}
 	for _, mover := range movers {
 		errs = append(errs, mover.reportDrops(ctx))

@@ -24,7 +24,7 @@ func (m *move) reportLeftovers(ctx context.Context, b vhostMove) error {
 	defer conn.Close()
 	var arguments amqp.Table
 	if conn.Transfers() {
-		arguments = amqp.Table{amqp.TransferLeftArgument: true}
+		arguments = amqp.Table{amqp.TransferLeftArgument: true, amqp.TransferEndArgument: m.follow}
 	} else {
 		for _, exchange := range m.delayed[b.from.VHost] {
 			command.Undone(m.command, "%s: the exchange %s may hold delayed messages; move again when the last is due, and remove it from the file",
@@ -40,6 +40,8 @@ func (m *move) reportLeftovers(ctx context.Context, b vhostMove) error {
 			return fmt.Errorf("%s: queue %q: %w", b.from, queue, err)
 		case left != "":
 			command.Undone(m.command, "%s: %s", b.from, left)
+		case q.MessageCount > 0 && m.follow: // any other move ends only when its queues are empty
+			command.Undone(m.command, "%s: queue %s still has %s; move again", b.from, display.Name(queue), units.Count(q.MessageCount, "message"))
 		case q.ConsumerCount > 0 && !conn.Transfers():
 			command.Undone(m.command, "%s: queue %s has %s, which may hold unacked messages; stop them, and move again",
 				b.from, display.Name(queue), units.Count(q.ConsumerCount, "consumer"))
@@ -93,7 +95,8 @@ func (m *mover) reportDrops(ctx context.Context) error {
 	for _, queue := range m.queues {
 		before, idle := m.lengthsBefore[queue]
 		if length, stillIdle := after[queue]; idle && stillIdle && length < before+m.confirmed[queue] {
-			command.Undone(m.command, "%s: queue %s lacks %s; check its length limit and TTL. 'millrace replay' has them if the source is Millrace",
+			command.Undone(m.command, "%s: queue %s lacks %s; if no consumer took them, check its length limit and TTL. "+
+				"'millrace replay' has them if the source is Millrace",
 				m.to, display.Name(queue), units.Count(before+m.confirmed[queue]-length, "message"))
 		}
 	}

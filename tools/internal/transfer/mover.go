@@ -35,7 +35,7 @@ type mover struct {
 	moved    int64
 
 	lengthsBefore map[string]int64 // see countAtTarget
-	confirmed     map[string]int64 // by queue; nil until the move runs
+	confirmed     map[string]int64 // by queue
 }
 
 // batchSize is how many messages are sent before their confirms are awaited. The prefetch is twice that, so the next batch arrives
@@ -90,9 +90,6 @@ func (m *mover) runWhileQueuesVanish(ctx, work context.Context, to republish.Con
 
 // run returns when all queues are empty or, if it follows them, when ctx ends. A batch in progress continues until work ends.
 func (m *mover) run(ctx, work context.Context) error {
-	if m.confirmed == nil {
-		m.confirmed = make(map[string]int64)
-	}
 	source := &moveSource{mover: m, ctx: ctx, in: incoming{conn: m.conn}}
 	destination := &moveDestination{mover: m, ctx: work}
 	var meter forward.Meter

@@ -24,9 +24,6 @@ func (m *mover) check(ctx context.Context, config client.Config) error {
 		return fmt.Errorf("%s and %s are the same virtual host of the same broker; use 'millrace queue move' instead", m.from, m.to)
 	}
 	there, err := m.findQueues()
-	if err == nil && !m.follow && m.confirmed == nil {
-		m.lengthsBefore, err = m.countAtTarget(ctx)
-	}
 	if err != nil || m.conn.Transfers() || m.force {
 		return err
 	}
