@@ -136,6 +136,34 @@ func TestAFollowedMoveReportsWhatTheTargetDrops(t *testing.T) {
 	moving.wantFailure("moved 4 messages", "queue q lacks 3 messages")
 }
 
+func TestAFollowedMoveGoesOnWhenAQueueIsFull(t *testing.T) {
+	from, to, old, now := twoBrokers(t)
+	now.Declare("q", brokertest.QueueSpec{Durable: true})
+	old.Declare("full", brokertest.QueueSpec{Durable: true})
+	now.Declare("full", refusingQueue(2))
+	const many = 1200 // more than the prefetch
+	for i := range many {
+		old.Send("", "full", fmt.Sprint(i))
+	}
+	old.WantReady("full", many)
+	moving := startMove(t, "q", "full", "--from-url", from.URL, "--to-url", to.URL)
+	old.WantReady("full", many-2-1000)
+	old.Send("", "q", "4")
+	now.WantBodies("q", "1", "2", "3", "4")
+	moving.wantFailure("moved 6 messages", "queue full is full")
+	old.WantReady("q", 0)
+	old.WantReady("full", many-2)
+	if first, _, err := old.Get("full", false); err != nil || string(first.Body) != "2" || first.Redelivered {
+		t.Errorf("the source's first message is %q, redelivered %t, %v", first.Body, first.Redelivered, err)
+	}
+	now.WantReady("full", 2)
+
+	// With no other queue to move, the command ends by itself.
+	if got := brokertest.Run(t, "move", "full", "--follow", "--from-url", from.URL, "--to-url", to.URL); got.Code != 1 || !strings.Contains(got.Stderr, "a queue is full") {
+		t.Errorf("code %d, stderr %q", got.Code, got.Stderr)
+	}
+}
+
 func TestAMoveGoesOnWhenTemporaryQueuesVanish(t *testing.T) {
 	brokertest.NeedsProcess(t)
 	t.Parallel()

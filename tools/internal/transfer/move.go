@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -64,6 +65,7 @@ MILLRACE_DATA, the current context, or this machine.
 
 The command exits when the queues are empty, and with 1 if a queue is full or messages stay behind.
 With --follow it keeps moving new messages until Ctrl-C or SIGTERM, and then exits with 1 if any stay behind.
+A full queue then stays behind, and the others keep moving.
 
 The queues must exist on the target, except the temporary queues in a definitions file. If messages have a user-id
 property, log in to the target as a user with the impersonator tag.
@@ -228,11 +230,13 @@ func (m *move) run(ctx context.Context, all []vhostMove) error {
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	var movers []*mover
+	var notFull atomic.Int64
 	for _, b := range all {
+		notFull.Add(int64(len(b.queues)))
 		for _, part := range b.parts() {
 			movers = append(movers, &mover{
 				vhostMove: part, command: m.command, destination: &m.to, follow: m.follow, force: m.force,
-				refusals: refusals{setAside: map[string]int{}}, confirmed: map[string]int64{},
+				refusals: refusals{setAside: map[string]int{}}, confirmed: map[string]int64{}, full: map[string]bool{}, notFull: &notFull,
 			})
 		}
 	}

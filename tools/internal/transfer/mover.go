@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 
 	"github.com/spf13/cobra"
 
@@ -16,7 +17,7 @@ import (
 
 // mover moves the messages of queues to queues of the same names at another broker. It runs the engine of bridges, which acks only what
 // is confirmed: whenever it is stopped, each message is at one broker or the other, a few perhaps at both. Unlike a bridge, it gives up at
-// the first failure, unless that concerns only one message: see refusals.
+// the first failure, unless that concerns only one message (see refusals) or, if it follows, one full queue.
 //
 // Millrace takes back unacked messages as they were. A broker without its transfer extension counts a delivery, so a mover takes
 // nothing from it that is not likely to move: see check.
@@ -36,6 +37,11 @@ type mover struct {
 
 	lengthsBefore map[string]int64 // see countAtTarget
 	confirmed     map[string]int64 // by queue
+
+	// full has the queues for which the target has nacked a message. Their messages are held, so their consumers stop at the prefetch limit.
+	// The sending goroutine owns it.
+	full    map[string]bool
+	notFull *atomic.Int64 // counts the other queues, those of all movers
 }
 
 // batchSize is how many messages are sent before their confirms are awaited. The prefetch is twice that, so the next batch arrives
@@ -44,7 +50,7 @@ const batchSize = 500
 
 // open connects to both brokers and checks them. It takes no message. close must follow, after an error too.
 func (m *mover) open(ctx context.Context, to republish.Config) (err error) {
-	m.config, m.refusals.held = to, nil
+	m.config, m.refusals.held, m.refusals.staying = to, nil, 0
 	if m.sender, err = republish.Open(ctx, to); err != nil {
 		return m.destination.explain(err)
 	}

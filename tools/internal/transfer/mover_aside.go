@@ -43,15 +43,22 @@ func inOneLine(errs ...error) (joined error) {
 type refusals struct {
 	first    error          // names a message and its cause
 	setAside map[string]int // by the queue that has them now
+	staying  int            // those that are held
 
 	mu   sync.Mutex // the sending goroutine changes held, and the others read it
-	held []uint64   // delivery tags, ascending
+	held []uint64   // delivery tags, ascending; also those of full queues
 }
 
 func (r *refusals) heldTags() []uint64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.held
+}
+
+func (r *refusals) hold(tag uint64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.held = append(r.held, tag)
 }
 
 // err says where the messages are, or is nil if there are none. The move must have ended.
@@ -61,9 +68,9 @@ func (r *refusals) err() error {
 		all = append(all, fmt.Errorf("%s set aside in the source's queue %s (see 'millrace help move')",
 			units.Count(r.setAside[queue], "message"), display.Name(queue)))
 	}
-	if len(r.held) > 0 {
+	if r.staying > 0 {
 		all = append(all, fmt.Errorf("%s left at the source, with any later ones of the same message group; fix the cause, and run the command again",
-			units.Count(len(r.held), "refused message")))
+			units.Count(r.staying, "refused message")))
 	}
 	return inOneLine(all...)
 }
@@ -86,13 +93,12 @@ func (m *mover) passOver(ctx context.Context, u unacked, cause error) error {
 		}
 		cause = fmt.Errorf("%w; it cannot be set aside: %w", cause, err)
 	}
-	if len(r.held) == maxHeld {
+	if r.staying == maxHeld {
 		return fmt.Errorf("stopped at %s: %w", name, cause)
 	}
 	m.reportRefusal(fmt.Errorf("%s stays there: %w", name, cause))
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.held = append(r.held, u.delivery)
+	r.staying++
+	r.hold(u.delivery)
 	return nil
 }
 

@@ -5,14 +5,17 @@ import (
 	"errors"
 	"math"
 
+	"github.com/millrace-mq/millrace/internal/client"
 	"github.com/millrace-mq/millrace/internal/forward"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/tools/archive"
+	"github.com/millrace-mq/millrace/tools/command"
+	"github.com/millrace-mq/millrace/tools/internal/display"
 	"github.com/millrace-mq/millrace/tools/republish"
 )
 
-// moveDestination is the queues of the new broker, as a [forward.Destination]. It passes over a message that the broker will never take. Every
-// other failure is final.
+// moveDestination is the queues of the new broker, as a [forward.Destination]. It passes over a message that the broker will never take, and
+// a full queue if the move follows. Every other failure is final.
 type moveDestination struct {
 	*mover
 	ctx      context.Context
@@ -31,6 +34,9 @@ type unacked struct {
 	message           *archive.Message // borrows from the engine until it is settled
 }
 
+// notSent is the publish number of a message that could not be sent.
+const notSent = math.MaxUint64
+
 func (d *moveDestination) open(_ context.Context, feedback forward.Feedback) (forward.Destination, error) {
 	d.feedback = feedback
 	return d, nil
@@ -44,10 +50,14 @@ func (d *moveDestination) Send(m *forward.Message) error {
 	alone := len(m.Body) > d.largest || impersonates != d.impersonates
 	// A temporary queue has its batches to itself: if it vanishes, the whole batch stays at the old broker.
 	queue := string(m.Consumer)
-	if alone || len(d.batch) == batchSize || d.temporary[queue] && queue != d.queue {
+	if alone || len(d.batch) == batchSize || d.full[queue] || d.temporary[queue] && queue != d.queue {
 		if err := d.Flush(); err != nil {
 			return err
 		}
+	}
+	if d.full[queue] {
+		d.leave(m.Tag)
+		return nil
 	}
 	d.queue = queue
 	moved := archived(m, d.from.VHost, queue)
@@ -72,7 +82,7 @@ func (d *moveDestination) hasOtherUser(m *forward.Message) bool {
 func (d *moveDestination) publish(u unacked) error {
 	err := d.sender.Send(d.ctx, u.message)
 	if u.publish = d.sender.Published(); err != nil {
-		u.publish = math.MaxUint64
+		u.publish = notSent
 	}
 	d.batch = append(d.batch, u)
 	return err
@@ -99,16 +109,42 @@ func (d *moveDestination) settle(messages int) {
 	d.feedback.Settle(1, d.settled, nil)
 }
 
+// leave holds a message of a full queue. All earlier messages must be settled.
+func (d *moveDestination) leave(delivery uint64) {
+	d.refusals.hold(delivery)
+	d.moved-- // the engine counts it as forwarded
+	d.settle(1)
+}
+
+// markFull gives up the queues for which a message of the batch was nacked. It reports whether the command has any queue left to move.
+func (d *moveDestination) markFull(stored func(publish uint64) bool) bool {
+	for _, u := range d.batch {
+		if queue := u.message.Queues[0]; u.publish != notSent && !stored(u.publish) && !d.full[queue] {
+			d.full[queue] = true
+			if d.notFull.Add(-1) == 0 {
+				return false
+			}
+			command.Undone(d.command, "%s: queue %s is full or cannot store a message, so it is no longer moved; make room, and move again",
+				d.to, display.Name(queue))
+		}
+	}
+	return true
+}
+
 // isolate handles the result of a batch. If the broker has refused a message for its content, isolate sends the unconfirmed messages again one by
-// one, and passes over those that fail.
+// one, and passes over those that fail. After a nack it does the same, but leaves the messages of full queues at the source.
 func (d *moveDestination) isolate(cause error) error {
 	if cause == nil {
 		return nil
 	}
-	if !forward.IsUnacceptable(cause) && !errors.Is(cause, republish.ErrHeaderTooLarge) {
+	_, nacked := errors.AsType[*client.Refused](cause)
+	if nacked && !d.follow || !nacked && !forward.IsUnacceptable(cause) && !errors.Is(cause, republish.ErrHeaderTooLarge) {
 		return forward.Final(cause)
 	}
 	stored, batch := d.sender.Stored(d.ctx), d.batch
+	if nacked && !d.markFull(stored) {
+		return forward.Final(cause)
+	}
 	sender, err := republish.Open(d.ctx, d.config)
 	if err != nil {
 		return forward.Final(err)
@@ -119,7 +155,9 @@ func (d *moveDestination) isolate(cause error) error {
 		switch {
 		case stored(u.publish):
 			d.settle(1)
-		case len(batch) == 1:
+		case d.full[u.message.Queues[0]]:
+			d.leave(u.delivery)
+		case len(batch) == 1 && !nacked:
 			if err := d.passOver(d.ctx, u, cause); err != nil {
 				return forward.Final(err)
 			}
