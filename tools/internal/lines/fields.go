@@ -126,7 +126,7 @@ func (r *JSON) take(field *node) (err error) {
 		"payload", "payload_bytes", "payload_encoding", "payload_section", "ready", "offset": // these are read elsewhere
 	case "protocol", "history_gap", "cause", "source", "redelivered", "message_count", "payload_decoded":
 	default:
-		r.ignore(field.name)
+		r.noteUnknown(field.name)
 	}
 	return err
 }

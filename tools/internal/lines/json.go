@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 
 	"github.com/millrace-mq/millrace/internal/sys/textfile"
 )
@@ -23,8 +22,8 @@ type JSON struct {
 	Skipped uint64
 	// Listed is how many messages the queue had, if the input has the first line of 'log queue'.
 	Listed uint64
-	// Unknown has the first few unknown fields.
-	Unknown []Unknown
+	// Unknown names the first unknown field and its line. It is nil if there is none.
+	Unknown error
 
 	in      countingReader
 	parser  parser
@@ -32,12 +31,6 @@ type JSON struct {
 	queues  []string
 	header  []byte
 	packer  packer
-}
-
-// Unknown is an unknown field, and the first line that has it.
-type Unknown struct {
-	Name string
-	Line int
 }
 
 // NewJSON returns a reader of JSON lines.
@@ -134,10 +127,9 @@ func (r *JSON) explain(err error) error {
 	return At(r.message.Line, err)
 }
 
-func (r *JSON) ignore(name []byte) {
-	const most = 10
-	if len(r.Unknown) < most && !slices.ContainsFunc(r.Unknown, func(i Unknown) bool { return i.Name == string(name) }) {
-		r.Unknown = append(r.Unknown, Unknown{string(name), r.message.Line})
+func (r *JSON) noteUnknown(name []byte) {
+	if r.Unknown == nil {
+		r.Unknown = fmt.Errorf("line %d: unknown field %.80q; correct it or remove it", r.message.Line, name)
 	}
 }
 

@@ -49,8 +49,8 @@ func first(t testing.TB, text string) *Message {
 	t.Helper()
 	r := NewJSON(strings.NewReader(text))
 	m, err := r.Next()
-	if err != nil || len(r.Unknown) > 0 {
-		t.Fatalf("%v, ignored %v: %s", err, r.Unknown, text)
+	if err != nil || r.Unknown != nil {
+		t.Fatalf("%v, %v: %s", err, r.Unknown, text)
 	}
 	return m
 }

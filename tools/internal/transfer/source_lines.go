@@ -173,8 +173,8 @@ func (r *lineReader) check() error {
 	json, ok := r.from.(*lines.JSON)
 	switch {
 	case !ok:
-	case len(json.Unknown) > 0:
-		return fmt.Errorf("line %d: unknown field %.80q; correct it or remove it", json.Unknown[0].Line, json.Unknown[0].Name)
+	case json.Unknown != nil:
+		return json.Unknown
 	case r.messages == 0 && json.Skipped > 0:
 		return fmt.Errorf("the input has no messages, only %s", units.Count(json.Skipped, "other record"))
 	case r.messages == listedByDefault && json.Listed > r.messages:
