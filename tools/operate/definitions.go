@@ -70,7 +70,7 @@ func writeDefinitions(c *cobra.Command, args []string, data []byte, force bool) 
 		if info, err := os.Stat(args[0]); err == nil && info.Size() > 0 && !force {
 			return fmt.Errorf("%s already exists; use --force to overwrite it", args[0])
 		}
-		return wholefile.WriteSecret(args[0], append(data, '\n'))
+		return wholefile.WriteBytes(args[0], append(data, '\n'))
 	}
 	_, err := fmt.Fprintln(c.OutOrStdout(), string(data))
 	return err
@@ -118,7 +118,7 @@ func mosquittoCommand(check FileCheck) *cobra.Command {
 			return err
 		}
 		if *settings != "" {
-			err = wholefile.WriteSecret(*settings, result.Settings)
+			err = wholefile.WriteBytes(*settings, result.Settings)
 		} else if *config != "" {
 			result.Notes = append(result.Notes, "add --settings FILE to get the settings that these definitions need")
 		}

@@ -119,7 +119,7 @@ func (c *ctl) exportFrom(at string) error {
 		return err
 	}
 	if len(c.args) > 0 && c.args[0] != "-" {
-		return wholefile.WriteSecret(c.args[0], data)
+		return wholefile.WriteBytes(c.args[0], data)
 	}
 	_, err := fmt.Fprintln(c.streams.Out, string(data))
 	return err

@@ -17,8 +17,8 @@ import (
 // written to directly, not replaced.
 func Write(path string, write func(io.Writer) error) error { return put(path, write, true) }
 
-// WriteSecret is Write for data that is already in memory.
-func WriteSecret(path string, data []byte) error {
+// WriteBytes is Write for data that is already in memory.
+func WriteBytes(path string, data []byte) error {
 	return Write(path, func(w io.Writer) error { _, err := w.Write(data); return err })
 }
 

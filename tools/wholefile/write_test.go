@@ -77,7 +77,7 @@ func TestASecretIsItsOwners(t *testing.T) {
 		t.Fatal(err)
 	}
 	for path, want := range map[string]fs.FileMode{filepath.Join(dir, "new"): 0o600, shared: 0o600} {
-		if err := WriteSecret(path, []byte("secret")); err != nil {
+		if err := WriteBytes(path, []byte("secret")); err != nil {
 			t.Fatal(err)
 		}
 		info, err := os.Stat(path)

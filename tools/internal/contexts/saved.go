@@ -55,5 +55,5 @@ func (c *Saved) Write() error {
 	if err := os.MkdirAll(filepath.Dir(file), 0o700); err != nil {
 		return err
 	}
-	return wholefile.WriteSecret(file, append(data, '\n'))
+	return wholefile.WriteBytes(file, append(data, '\n'))
 }
