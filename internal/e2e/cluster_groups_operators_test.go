@@ -59,7 +59,11 @@ func TestOperatorsSeeAllGroupsAndThoseThatAreMissing(t *testing.T) {
 			n.Kill()
 		}
 	}
-	v.await("queue ls", "exit code 0", "q0", "the result is incomplete")
+	v.await("queue ls", "exit code 1", "q0", "the result is incomplete")
+	v.await("queue ls -p h0", "exit code 0", "q0")
+	v.await("rabbitmqctl list_vhosts", "exit code 1", "h0", "the result is incomplete")
+	v.await("rabbitmqadmin list queues", "exit code 1", "q0", "the result is incomplete")
+	v.await("health", "exit code 0")
 	v.await("/api/queues/h1", "status 503", "group 1 has no leader")
 	v.await("/api/definitions", "status 503")
 	v.await("/api/attention", "group-missing")

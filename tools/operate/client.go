@@ -32,6 +32,7 @@ type client struct {
 	chosen  choice.Choice
 	changed atomic.Bool
 	dryRun  bool // requests that would change the broker are not sent
+	live    bool // the command refreshes its output, so one incomplete answer is no failure
 }
 
 // connect returns a client for the broker that the user has selected. Warnings go to stderr.

@@ -59,7 +59,7 @@ func noun(name, short string, verbs ...*cobra.Command) *cobra.Command {
 }
 
 // run gives c the flags that select a broker, and makes it call do with that broker's API. A command with --yes also gets
-// --dry-run, which turns --yes off.
+// --dry-run, which turns --yes off. A read-only command fails after its output if that lacks a raft group.
 func run(c *cobra.Command, do func(ctx context.Context, c *cobra.Command, a *client, args []string) error) *cobra.Command {
 	yes := c.Flags().Lookup("yes")
 	if yes != nil {
@@ -76,7 +76,10 @@ func run(c *cobra.Command, do func(ctx context.Context, c *cobra.Command, a *cli
 		}
 		a.dryRun = isDryRun(c)
 		defer a.sayIfChanged(c.ErrOrStderr())
-		return a.explain(c.Context(), do(c.Context(), c, a, args))
+		if err := do(c.Context(), c, a, args); err != nil || !command.IsReadOnly(c) || a.live {
+			return a.explain(c.Context(), err)
+		}
+		return a.broker.Incomplete()
 	}
 	return c
 }

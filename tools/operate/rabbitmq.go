@@ -165,10 +165,21 @@ func (c *ctl) run(o *ctlCommand) error {
 	if err == nil && !out.used {
 		err = c.answer("", c.fromNode(object{"result": "ok"}))
 	}
+	if err == nil && strings.HasPrefix(o.name, "list_") {
+		err = c.failIfIncomplete()
+	}
 	if c.client != nil && !c.isQuiet() {
 		c.sayIfChanged(c.streams.Err)
 	}
 	return err
+}
+
+// failIfIncomplete fails a command whose list lacks a raft group.
+func (c *ctl) failIfIncomplete() error {
+	if err := c.broker.Incomplete(); err != nil {
+		return failed(command.ExitFailed, "Error: %s", err)
+	}
+	return nil
 }
 
 // connectFor finds the broker for a command. Start scripts enable plugins before they start the broker, and then wait for it.

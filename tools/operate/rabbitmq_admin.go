@@ -75,7 +75,10 @@ func (c *ctl) runAdmin(f *pflag.FlagSet, args []string) error {
 	if !a.isOn("quiet") {
 		defer c.sayIfChanged(c.streams.Err)
 	}
-	return do(a)
+	if err := do(a); err != nil || !strings.HasPrefix(a.verb, "list") {
+		return err
+	}
+	return c.failIfIncomplete()
 }
 
 // readCommand takes the kind and the verb off the arguments. They may come in either order.

@@ -31,6 +31,7 @@ func topCommand() *cobra.Command {
 		if *every < 100*time.Millisecond {
 			return command.Usagef("--every must be at least 100ms, not %v", *every)
 		}
+		a.live = true
 		_, err := tea.NewProgram(&top{ctx: ctx, client: a, every: *every, order: "growth"}, tea.WithContext(ctx), tea.WithOutput(c.OutOrStdout())).Run()
 		return err
 	})

@@ -89,6 +89,14 @@ func (b *Broker) warn(response *http.Response) {
 	fmt.Fprintf(b.Warnings, "warning: the result is incomplete: %s %s did not answer; see 'millrace cluster status'\n", noun, terminal.Safe(missing))
 }
 
+// Incomplete returns an error if the broker has warned that an answer lacks some raft groups.
+func (b *Broker) Incomplete() error {
+	if b.missing.Load() == nil {
+		return nil
+	}
+	return errors.New("not all groups answered; see above")
+}
+
 // unreachable describes a request that got no answer. It leaves out the request's URL, which may have a password.
 func (b *Broker) unreachable(ctx context.Context, err error) error {
 	if ctx.Err() == context.Canceled {

@@ -19,6 +19,9 @@ func TestMissingGroupsAreReportedOnce(t *testing.T) {
 	}
 	var out strings.Builder
 	b.Warnings = &out
+	if err := b.Incomplete(); err != nil {
+		t.Errorf("before any request: %v", err)
+	}
 	for range 2 {
 		if err := b.Do(t.Context(), http.MethodGet, "/api/queues", nil, nil); err != nil {
 			t.Fatal(err)
@@ -26,5 +29,8 @@ func TestMissingGroupsAreReportedOnce(t *testing.T) {
 	}
 	if strings.Count(out.String(), "groups 1, 3 did not answer") != 1 {
 		t.Errorf("warnings: %q", &out)
+	}
+	if b.Incomplete() == nil {
+		t.Error("the answers count as complete")
 	}
 }
