@@ -11,8 +11,10 @@ const (
 	TransferToArgument = "x-transfer-to"
 	// TransferSourceArgument is an argument of a passive queue.declare.
 	TransferSourceArgument = "x-transfer-source"
-	// TransferLeftArgument is an argument of a passive queue.declare.
-	TransferLeftArgument = "x-transfer-left"
+	// TransferUnackedArgument is an argument of a passive queue.declare. It asks whether the queue has unacked messages.
+	TransferUnackedArgument = "x-transfer-unacked"
+	// TransferKnownArgument is an argument of a passive queue.declare. It lists queues, and asks whether any others have messages.
+	TransferKnownArgument = "x-transfer-known"
 	// SpareProperty is true in the properties of a client whose publishes must not make a queue drop its oldest messages.
 	SpareProperty = "millrace_spare"
 	// TransferEndArgument is an argument of a passive queue.declare.

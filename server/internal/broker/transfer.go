@@ -204,8 +204,8 @@ func (c *Connection) CheckTransferEnd(name string) error {
 // connection's reader.
 func (c *Connection) SpareQueued() { c.batch.Spares = true }
 
-// CheckTransferLeft refuses a queue with messages that other clients have not acked. Errors are *refusal.Error.
-func (c *Connection) CheckTransferLeft(name string) error {
+// CheckTransferUnacked refuses a queue with messages that other clients have not acked. Errors are *refusal.Error.
+func (c *Connection) CheckTransferUnacked(name string) error {
 	vh := c.vhost
 	q := vh.QueueNamed(name)
 	if q == nil {

@@ -24,7 +24,7 @@ func (m *move) reportLeftovers(ctx context.Context, b vhostMove) error {
 	defer conn.Close()
 	var arguments amqp.Table
 	if conn.Transfers() {
-		arguments = amqp.Table{amqp.TransferLeftArgument: true, amqp.TransferEndArgument: m.follow}
+		arguments = amqp.Table{amqp.TransferUnackedArgument: true, amqp.TransferEndArgument: m.follow}
 	} else {
 		for _, exchange := range m.delayed[b.from.VHost] {
 			command.Undone(m.command, "%s: the exchange %s may hold delayed messages; move again when the last is due, and remove it from the file",
@@ -55,7 +55,7 @@ func (m *move) reportLeftovers(ctx context.Context, b vhostMove) error {
 		known = append(known, queue)
 	}
 	conn.SetTimeout(client.CallTimeout)
-	_, left, err := ask(conn, "", amqp.Table{amqp.TransferLeftArgument: known})
+	_, left, err := ask(conn, "", amqp.Table{amqp.TransferKnownArgument: known})
 	if left != "" {
 		command.Undone(m.command, "%s: %s", b.from, left)
 	}

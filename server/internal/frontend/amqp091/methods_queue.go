@@ -9,7 +9,7 @@ func (ch *channel) queueDeclare(m *amqp.QueueDeclare) error {
 	if m.Passive && m.Arguments[amqp.SettledArgument] == true {
 		return ch.awaitSettlements(m)
 	}
-	if known, ok := m.Arguments[amqp.TransferLeftArgument].([]any); ok && m.Passive {
+	if known, ok := m.Arguments[amqp.TransferKnownArgument].([]any); ok && m.Passive {
 		return ch.replyIfOK(ch.conn.Client.CheckTransferRest(known), m.NoWait, &amqp.QueueDeclareOk{})
 	}
 	found, err := ch.conn.Client.DeclareQueue(topology.QueueDeclaration{
@@ -39,8 +39,8 @@ func (ch *channel) queueDeclare(m *amqp.QueueDeclare) error {
 			return err
 		}
 	}
-	if m.Passive && m.Arguments[amqp.TransferLeftArgument] == true {
-		if err := ch.conn.Client.CheckTransferLeft(found.Name); err != nil {
+	if m.Passive && m.Arguments[amqp.TransferUnackedArgument] == true {
+		if err := ch.conn.Client.CheckTransferUnacked(found.Name); err != nil {
 			return err
 		}
 	}
