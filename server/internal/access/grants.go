@@ -44,13 +44,16 @@ func (e Earlier) with(former formerRead) Earlier {
 	return Earlier(text)
 }
 
-// WithEarlier fills in the field Earlier of the changes, which are about to be applied to s at a time in ms.
-func (s *State) WithEarlier(changes []Change, now int64) {
+// WithEarlier fills in the field Earlier of the changes, which are about to be applied to s. The new permissions cover the messages from
+// the time now on, in ms. It reports whether that may limit a user who is no administrator.
+func (s *State) WithEarlier(changes []Change, now int64) (limits bool) {
 	d := draft{State: *s}
 	for i, c := range changes {
 		switch c := c.(type) {
 		case SetPermission:
 			p := c.Permission
+			user, _ := d.User(p.User)
+			limits = limits || !user.MayAdminister()
 			old, _ := d.Permission(p.User, p.VHost)
 			if c.Earlier == "" { // an undone virtual host brings its own
 				if c.Earlier = d.earlier(p.User, p.VHost); old.Read != p.Read {
@@ -60,19 +63,20 @@ func (s *State) WithEarlier(changes []Change, now int64) {
 			changes[i] = c
 		case SetTopicPermission:
 			p := c.Permission
-			c.Earlier = d.endTopics(p.User, p.VHost, now, func(old *topicPermission) bool { return old.Exchange == p.Exchange && old.Read != p.Read })
+			limits, c.Earlier = true, d.endTopics(p.User, p.VHost, now, func(old *topicPermission) bool { return old.Exchange == p.Exchange && old.Read != p.Read })
 			changes[i] = c
 		case ClearTopicPermission:
-			c.Earlier = d.endTopics(c.User, c.VHost, now, func(old *topicPermission) bool { return old.Exchange == c.Exchange })
+			limits, c.Earlier = true, d.endTopics(c.User, c.VHost, now, func(old *topicPermission) bool { return old.Exchange == c.Exchange })
 			changes[i] = c
 		case ClearTopicPermissions:
-			c.Earlier = d.endTopics(c.User, c.VHost, now, func(*topicPermission) bool { return true })
+			limits, c.Earlier = true, d.endTopics(c.User, c.VHost, now, func(*topicPermission) bool { return true })
 			changes[i] = c
 		}
 		if changes[i].apply(&d) != nil {
-			return // ValidWith reports it
+			break // ValidWith reports it
 		}
 	}
+	return limits
 }
 
 // endTopics returns a user's Earlier with the topic permissions that end now.

@@ -41,7 +41,7 @@ func tlsConfig(o *spec.TLS) (*tls.Config, error) {
 		config.MinVersion = tls.VersionTLS13
 	}
 	if (o.SkipName || o.MaxChain > 0) && !o.Insecure {
-		config.VerifyConnection = func(s tls.ConnectionState) error { return verifyChain(s.PeerCertificates, config.RootCAs, o.MaxChain) }
+		config.VerifyConnection = func(s tls.ConnectionState) error { return verifyChain(s, config.RootCAs, o.MaxChain) }
 	}
 	return config, nil
 }
@@ -54,9 +54,12 @@ func CheckFiles(u spec.URI) error {
 	return nil
 }
 
-// verifyChain verifies a server's certificate, whatever name it has. The handshake has made sure that there is one.
-func verifyChain(chain []*x509.Certificate, roots *x509.CertPool, maxChain int) error {
-	chains, err := chain[0].Verify(x509.VerifyOptions{Roots: roots, Intermediates: certfile.Pool(chain[1:])})
+// verifyChain checks the length of a server's chain. If the handshake has not verified the certificate, it does so, whatever name that has.
+func verifyChain(s tls.ConnectionState, roots *x509.CertPool, maxChain int) (err error) {
+	chains := s.VerifiedChains
+	if len(chains) == 0 { // the handshake has made sure that there is a certificate
+		chains, err = s.PeerCertificates[0].Verify(x509.VerifyOptions{Roots: roots, Intermediates: certfile.Pool(s.PeerCertificates[1:])})
+	}
 	if err == nil && maxChain > 0 && !certfile.HasChainWithin(chains, maxChain) {
 		return errors.New("tls: the server's certificate chain is longer than the option depth allows")
 	}

@@ -49,8 +49,3 @@ func (h *Host) IgnoresTransactionID() bool { return !h.transactionID.isOn() }
 func (h *Host) ExpectsTransactions() bool {
 	return h.transactionID.isOn() || h.transactionID.inherited.Load()
 }
-
-// HeadersAreOptIn reports whether every node understands the records that turn a header on.
-func (s *State) HeadersAreOptIn() bool {
-	return s.cfg.HeadersAreOptIn == nil || s.cfg.HeadersAreOptIn()
-}

@@ -71,8 +71,8 @@ type Config struct {
 	Follows bool
 	// Clustered makes every durable queue deliver only safe messages.
 	Clustered bool
-	// HeadersAreOptIn, if set, returns false while a cluster may have nodes of 0.2.0: see headerSwitch.
-	HeadersAreOptIn func() bool
+	// HasDefaultsLevel, if set, returns false while a cluster may have nodes of 0.2.0.
+	HasDefaultsLevel func() bool
 	// Interrupted, if set, returns an error once requests should stop waiting for a checkpoint.
 	Interrupted func() error
 
@@ -210,4 +210,9 @@ func (s *State) TakeDropped() []segment.QueueID {
 // RouteSet numbers a list of queues, so that records can refer to it.
 func (s *State) RouteSet(ids []segment.QueueID) *segment.RouteSet {
 	return &segment.RouteSet{ID: s.sets.Add(1), Queues: ids}
+}
+
+// HasDefaultsLevel reports whether every node understands the records and fields of group.LevelDefaults. No topology lock may be held.
+func (s *State) HasDefaultsLevel() bool {
+	return s.cfg.HasDefaultsLevel == nil || s.cfg.HasDefaultsLevel()
 }

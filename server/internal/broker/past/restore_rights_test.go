@@ -4,11 +4,13 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/broker/past"
 	"github.com/millrace-mq/millrace/server/internal/broker/topology"
 	"github.com/millrace-mq/millrace/server/internal/rigs/coretest"
@@ -170,6 +172,7 @@ func TestBackfillReachesBehindABindingOnlyWithPermission(t *testing.T) {
 func TestRestoresCheckTheTopicOfEachMessage(t *testing.T) {
 	admin := coretest.WithHistory(t)
 	f := admin.F
+	bob := addTenant(f, "bob", ".*")
 	admin.Post("amq.topic", "public.a", coretest.Persistent, "public")
 	admin.Post("amq.topic", "secret.a", coretest.Persistent, "secret")
 	admin.Post("amq.topic", "secret.a", amqp.Properties{Headers: amqp.Table{"BCC": []any{"public.b"}}}, "copied")
@@ -180,7 +183,6 @@ func TestRestoresCheckTheTopicOfEachMessage(t *testing.T) {
 	coretest.Want(t, "publish", err, nil)
 	admin.MustFlush()
 
-	bob := addTenant(f, "bob", ".*")
 	letReadTopics(f, "bob", `^(#|\*\.|public\.)`)
 	backfill(bob, "amq.topic", "all", "#")
 	coretest.Want(t, "backfill", bob.Drain("all"), "public copied")
@@ -194,6 +196,18 @@ func TestRestoresCheckTheTopicOfEachMessage(t *testing.T) {
 	coretest.Want(t, "rescue by a binding", bob.Drain("rescued"), "public copied")
 	found, err := bob.Rescue(topology.RescueRequest{Wanted: coretest.EveryMessage, DryRun: true})
 	coretest.Want(t, "rescue", fmt.Sprint(len(found.ByQueue), found.Forbidden, err), fmt.Sprint(0, 2, nil))
+}
+
+// Time stands still in the bubble, so a message shares its millisecond with the grant unless the broker parts them.
+func TestHistoryBeginsExactlyAtTheGrant(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		admin := coretest.OpenWith(t, broker.Config{RetainBytes: 1 << 30, KeepUnroutable: true}).Client()
+		admin.Post("amq.fanout", "", coretest.Persistent, "before")
+		bob := addTenant(admin.F, "bob", ".*")
+		admin.Post("amq.fanout", "", coretest.Persistent, "after")
+		backfill(bob, "amq.fanout", "late", "")
+		coretest.Want(t, "backfill", bob.Drain("late"), "after")
+	})
 }
 
 func TestBackfillKeepsToTheMemoryOfItsHost(t *testing.T) {

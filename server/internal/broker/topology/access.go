@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/millrace-mq/millrace/internal/policy"
 	"github.com/millrace-mq/millrace/segment"
@@ -79,13 +80,15 @@ func (r *Registry) ChangeAccessBy(author access.Author, changes ...access.Change
 
 // changeDirectory makes the changes that plan returns, and gives parameters their ids. plan is called with the write lock held.
 func (r *Registry) changeDirectory(author access.Author, plan func() ([]access.Change, error)) error {
-	dated := r.hasDefaultsLevel()
+	dated := r.cfg.State.HasDefaultsLevel()
+	var granted int64 // the time from which new read permissions count, if they limit a user
 	r.write.Lock()
 	before := r.Access()
 	lsn, err := r.changeAccessLocked(author, func() ([]access.Change, error) {
 		changes, err := plan()
-		if dated {
-			before.WithEarlier(changes, r.cfg.Now())
+		// Messages of the present millisecond may be older than the change, so the permissions begin with the next.
+		if next := r.cfg.Now() + 1; dated && before.WithEarlier(changes, next) {
+			granted = next
 		}
 		return changes, err
 	})
@@ -96,8 +99,14 @@ func (r *Registry) changeDirectory(author access.Author, plan func() ([]access.C
 	}
 	r.cfg.AccessChanged(before, after)
 	// The caller is told that the change is done, which this sync justifies.
-	if err := r.settle(true, lsn); err != nil || r.cfg.Groups == nil {
+	if err := r.settle(true, lsn); err != nil {
 		return err
+	}
+	if r.cfg.Now() < granted { // the permissions must cover whatever the caller publishes next
+		time.Sleep(time.Millisecond)
+	}
+	if r.cfg.Groups == nil {
+		return nil
 	}
 	return r.cfg.Groups.Spread(after, lsn)
 }
@@ -194,7 +203,7 @@ func (r *Registry) planHosts(changes []access.Change, groups int) (err error) {
 				return fmt.Errorf("virtual host %q: unsupported default queue type %q", v.Name, v.DefaultQueueType)
 			}
 			placed, exists := hosts[v.Name]
-			if v.Headers.AnyOn() && !r.cfg.State.HeadersAreOptIn() {
+			if v.Headers.AnyOn() && !r.cfg.State.HasDefaultsLevel() {
 				return fmt.Errorf("virtual host %q: a header can be turned on only after all nodes of the cluster are upgraded", v.Name)
 			}
 			if !exists {

@@ -47,7 +47,7 @@ func (h *Host) completePolicy(p *policy.Policy) error {
 
 // checkPolicyLevel refuses an additive policy while a member of the cluster would let it displace other policies. No lock may be held.
 func (r *Registry) checkPolicyLevel(definition map[string]any) error {
-	if policy.IsAdditive(definition) && !r.hasDefaultsLevel() {
+	if policy.IsAdditive(definition) && !r.cfg.State.HasDefaultsLevel() {
 		return &policy.Invalid{Faults: []string{"an additive policy needs all nodes of the cluster to be upgraded first"}}
 	}
 	return nil

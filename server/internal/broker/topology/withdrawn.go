@@ -7,7 +7,6 @@ import (
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/internal/access"
-	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
@@ -15,16 +14,10 @@ import (
 // the maker may no longer read: see [access.State.Leaks]. That is checked after each change of access, for each new binding, which may come
 // from an undo or race with such a change, and at a start, because a crash may follow the change at once.
 
-// hasDefaultsLevel reports whether all members keep the fields of [group.LevelDefaults]. No topology lock may be held.
-func (r *Registry) hasDefaultsLevel() bool {
-	cluster := r.cfg.Term.Cluster()
-	return cluster == nil || cluster.Level() >= group.LevelDefaults
-}
-
 // maker returns the maker of the caller's bindings to a destination. Those of MQTT need none, because each delivery is checked. No lock
 // may be held.
 func (c *Caller) maker(destination string) string {
-	if c.Host.Control().IsTopicQueue(destination) || !c.Host.of.hasDefaultsLevel() {
+	if c.Host.Control().IsTopicQueue(destination) || !c.Host.of.cfg.State.HasDefaultsLevel() {
 		return ""
 	}
 	return c.Permits.Maker()
