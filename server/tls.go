@@ -71,8 +71,9 @@ var plainCipher = strings.NewReplacer("TLS_", "", "WITH", "", "CBC", "", "POLY13
 // cipherSuites returns the listed suites of TLS 1.2. Go always offers all those of TLS 1.3, so the list must have all of them or none.
 func (c TLSConfig) cipherSuites() (ids []uint16, err error) {
 	var listed13, missing13 []string
+	names := strings.Split(plainCipher.Replace(c.Ciphers), ",")
 	for _, suite := range tls.CipherSuites() {
-		listed := slices.Contains(strings.Split(plainCipher.Replace(c.Ciphers), ","), plainCipher.Replace(suite.Name))
+		listed := slices.Contains(names, plainCipher.Replace(suite.Name))
 		switch is13 := slices.Contains(suite.SupportedVersions, tls.VersionTLS13); {
 		case is13 && listed:
 			listed13 = append(listed13, suite.Name)
