@@ -55,6 +55,8 @@ topic # out
 `)
 	result, err := mosquitto.Migrate(mosquitto.Source{Config: config, VHost: "plant"})
 	const want = `checkpoint-every = 1m
+http = none
+listen = none
 mqtt = [::1]:1883,0.0.0.0:1884
 mqtt-cert-login = true
 mqtt-mosquitto-logins = true
@@ -77,10 +79,24 @@ tls-verify = require
 	if _, got, _ := strings.Cut(string(result.Settings), "\n"); err != nil || got != want || config.PasswordFile != "/etc/mosquitto/pass words" {
 		t.Errorf("%v, password file %s, settings:\n%s", err, config.PasswordFile, got)
 	}
-	notes := []string{"line 7: the listener is not converted", "each client certificate needs a user", `line 2: "max_queued_messages" is not`, "by default", `bridge "cloud"`}
+	notes := []string{"line 7: the listener is not converted", "each client certificate needs a user", "by default", "line 2: max_queued_messages becomes a policy", `bridge "cloud"`}
 	for i, want := range notes {
 		if len(result.Notes) != len(notes) || !strings.Contains(result.Notes[i], want) {
 			t.Fatalf("note %d is not %q: %q", i, want, result.Notes)
+		}
+	}
+}
+
+func TestQueueLimitsBecomeAPolicy(t *testing.T) {
+	const policy = `"policies":[{"vhost":"/","name":"mosquitto-queue-limits","pattern":"^mqtt-subscription-","apply-to":"queues","definition":`
+	for text, want := range map[string]string{
+		"max_queued_messages 0":                       "",
+		"listener 1\nmax_queued_messages 7":           `{"max-length":7}}]}`,
+		"max_queued_messages 7\nmax_queued_bytes 900": `{"max-length":7,"max-length-bytes":900}}]}`,
+	} {
+		result, err := mosquitto.Migrate(mosquitto.Source{Config: readConfig(t, text), VHost: "/"})
+		if _, got, _ := strings.Cut(strings.Join(strings.Fields(string(result.Definitions)), ""), policy); err != nil || got != want {
+			t.Errorf("%q: %v, definitions:\n%s", text, err, result.Definitions)
 		}
 	}
 }
@@ -89,6 +105,7 @@ func TestConfigurationsThatCannotBeConvertedSafely(t *testing.T) {
 	for text, want := range map[string]string{
 		"listener 1883\nmount_point a/":  "line 2: mount_point",
 		"plugin dynamic_security.so":     "line 1: the users and rules of a plugin",
+		"max_queued_messages many":       "line 1: ",
 		"listener 70000":                 `line 1: "70000" is not a port`,
 		"listener 1\nlistener 1":         "line 2: another listener",
 		"persistent_client_expiration 3": "line 1: \"3\" is not a number followed",

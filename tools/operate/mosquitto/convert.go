@@ -43,6 +43,7 @@ type definitions struct {
 	Users       []user            `json:"users"`
 	Permissions []permission      `json:"permissions"`
 	Topics      []topicPermission `json:"topic_permissions"`
+	Policies    []policy          `json:"policies,omitempty"`
 	Parameters  []parameter       `json:"parameters,omitempty"`
 }
 
@@ -192,7 +193,7 @@ func (c *conversion) definitions() definitions {
 		}
 	}
 	if c.Config != nil {
-		all.Parameters = c.bridges()
+		all.Policies, all.Parameters = c.policies(), c.bridges()
 	}
 	return all
 }

@@ -24,6 +24,7 @@ type settings struct {
 
 // defaults are the settings for Mosquitto's defaults. Rare checkpoints spare an SD card; Mosquitto saves every 30 minutes.
 var defaults = map[string]string{
+	"listen": "none", "http": "none", // the commands use the data folder's control socket
 	"mqtt": "none", "mqtt-unauthorized": "drop", "mqtt-open-subscriptions": "true", "mqtt-skip-offline-qos0": "true",
 	"mqtt-plain-user-names": "true", "mqtt-prefetch": "20", "checkpoint-every": "1m",
 }
@@ -36,7 +37,7 @@ var alike = map[string]string{
 
 // harmless has the options that neither restrict, protect nor join, each with its default. Another value gets a note.
 var harmless = map[string]string{
-	"auto_id_prefix": "auto-", "allow_duplicate_messages": "false", "upgrade_outgoing_qos": "false", "max_queued_messages": "0", "max_queued_bytes": "0",
+	"auto_id_prefix": "auto-", "allow_duplicate_messages": "false", "upgrade_outgoing_qos": "false",
 	"max_inflight_bytes": "0", "dhparamfile": "", "http_dir": "", "websockets_headers_size": "", "retry_interval": "", "store_clean_interval": "",
 }
 
@@ -61,12 +62,10 @@ var convertedKeys = strings.Fields(`listener protocol certfile keyfile cafile ca
 	use_subject_as_username psk_hint bind_interface allow_anonymous password_file acl_file per_listener_settings persistent_client_expiration
 	persistence persistence_file persistence_location autosave_interval autosave_on_changes pid_file user set_tcp_nodelay
 	connection_messages log_dest log_type log_facility log_timestamp log_timestamp_format websockets_log_level queue_qos0_messages tls_version
-	ciphers`)
+	ciphers max_queued_messages max_queued_bytes`)
 
 // advice explains options that have no setting.
 var advice = map[string]string{
-	"max_queued_messages":      "set a policy with max-length for the queues ^mqtt-",
-	"max_queued_bytes":         "set a policy with max-length-bytes for the queues ^mqtt-",
 	"crlfile":                  "delete the users of revoked certificates instead",
 	"use_username_as_clientid": "write %u for %c in the ACL instead",
 	"socket_domain":            "give the listener an IPv6 address, such as ::",
@@ -299,6 +298,7 @@ func (s *settings) checkTheRest() {
 	if len(s.Config.active()) > 1 && s.values["mqtt-max-connections"] != "" {
 		s.notef("the lowest max_connections now limits all MQTT ports together")
 	}
-	s.notef("unlike Mosquitto by default, Millrace keeps any number of QoS 1 and 2 messages for an offline client, keeps sessions and retained " +
-		"messages through a restart, sends a retained message whose publisher has lost access, needs TLS 1.2, and refuses a login with code 4, not 5")
+	s.notef("unlike Mosquitto by default, Millrace keeps any number of QoS 1 and 2 messages for an offline client unless the file limits them, " +
+		"keeps sessions and retained messages through a restart, sends a retained message whose publisher has lost access, needs TLS 1.2, " +
+		"and refuses a login with code 4, not 5")
 }
