@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/api"
-	"github.com/millrace-mq/millrace/internal/policy"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/admin/monitor"
 	"github.com/millrace-mq/millrace/server/internal/broker/topology"
@@ -138,8 +137,6 @@ func deliveryLimit(_ *request, q *monitor.Queue) any {
 	switch {
 	case q.DeliveryLimit >= 0:
 		return q.DeliveryLimit
-	case q.DefaultLimit: // the message backs off from there on
-		return policy.DefaultDeliveryLimit
 	case q.Quorum:
 		return "unlimited"
 	}

@@ -101,7 +101,9 @@ func TestRequestsAreAnsweredAsByRabbitMQ(t *testing.T) {
 		{"GET /api/health/checks/protocol-listener/amqp,mqtt", "", 503, `"missing":"mqtt"`},
 		{"PUT /api/feature-flags/nothing/enable", "", 400, "unsupported"},
 		{"PUT /api/queues/%2F/replicated", `{"arguments":{"x-queue-type":"quorum"}}`, 201, ""},
-		{"GET /api/queues/%2F/replicated?columns=delivery_limit", "", 200, `{"delivery_limit":20}`},
+		{"GET /api/queues/%2F/replicated?columns=delivery_limit", "", 200, `{"delivery_limit":"unlimited"}`},
+		{"PUT /api/queues/%2F/lettered", `{"arguments":{"x-queue-type":"quorum","x-dead-letter-exchange":"amq.fanout"}}`, 201, ""},
+		{"GET /api/queues/%2F/lettered?columns=delivery_limit", "", 200, `{"delivery_limit":20}`},
 		{"GET /api/queues/quorum/%2F/replicated/status", "", 200, `"Raft State":"leader"`},
 	} {
 		method, path, _ := strings.Cut(row.request, " ")

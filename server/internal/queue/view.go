@@ -16,10 +16,9 @@ type View struct {
 	Paused                      bool
 	Oldest                      segment.LSN // see [Queue.Oldest]
 	DeliveryLimit               int64       // see [Rules]
-	DefaultLimit                bool
-	Deduplicated                uint64 // the duplicates that it has dropped since the broker started
-	ExclusiveTo                 Owner  // see [Usage.ExclusiveTo]
-	Parts                       *Parts // see [Stream.Parts]; Ready and both sizes include the cold part
+	Deduplicated                uint64      // the duplicates that it has dropped since the broker started
+	ExclusiveTo                 Owner       // see [Usage.ExclusiveTo]
+	Parts                       *Parts      // see [Stream.Parts]; Ready and both sizes include the cold part
 	// The exclusive consumer and the single active consumer, or nil. Only their immutable fields may be read.
 	ExclusiveConsumer, ActiveConsumer *Consumer
 }
@@ -29,7 +28,7 @@ func (q *Queue) View(now int64) View {
 	v := View{
 		Declaration: q.Declaration, Ready: q.Ready(), Unsettled: q.Unsettled(), Consumers: q.consumers.len(),
 		Waiting: q.Waiting(), Used: q.usage.lastUse(), Activity: q.stats.Activity(now), Paused: q.Paused(), Deduplicated: q.stats.Deduplicated(),
-		Oldest: q.Oldest(), DeliveryLimit: q.rules.DeliveryLimit, DefaultLimit: q.rules.DefaultLimit,
+		Oldest: q.Oldest(), DeliveryLimit: q.rules.DeliveryLimit,
 		ExclusiveConsumer: q.usage.exclusiveConsumer(), ExclusiveTo: q.usage.ExclusiveTo(),
 	}
 	if q.rules.SingleActive {
