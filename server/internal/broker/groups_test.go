@@ -184,6 +184,21 @@ type unspread struct {
 func (g unspread) Cluster() string                       { return *g.cluster }
 func (unspread) Spread(*access.State, segment.LSN) error { return nil }
 
+func TestOnlyASingleGroupIgnoresAPlacementThatDoesNotFit(t *testing.T) {
+	t.Parallel()
+	groups := openGroups(t)
+	for _, field := range []string{`"group": 3`, `"shards": 3`} {
+		file := `{"vhosts": [{"name": "far", ` + field + `}]}`
+		err := groups[0].Broker.ApplyDefinitions(coretest.ParseDefinitions(t, file), nil)
+		if _, faulty := errors.AsType[*definitions.Faults](err); !faulty || !strings.Contains(err.Error(), "--cluster-groups") {
+			t.Errorf("%s with three groups: error %v", field, err)
+		}
+		if err := coretest.Open(t).Broker.ApplyDefinitions(coretest.ParseDefinitions(t, file), nil); err != nil {
+			t.Errorf("%s on a single node: %v", field, err)
+		}
+	}
+}
+
 func TestDefinitionsReachAllGroupsOrNone(t *testing.T) {
 	t.Parallel()
 	groups := openGroups(t)

@@ -15,7 +15,7 @@ import (
 // (CONN-15). applied has the entries of the configured file that were applied before; later changes to those stay.
 func (r *Registry) planAccess(d, previous *definitions.Definitions, applied map[access.Fingerprint]bool, found *findings) ([]access.Change, *access.State, error) {
 	a := &accessPlan{state: r.Access(), users: make(map[string]bool), applied: applied}
-	a.hosts(d, r.cfg.FirstStart.VHost, r.groupsFor(d), &found.skipped)
+	a.hosts(d, r.cfg.FirstStart.VHost, r.groupsFor(d), found)
 	if err := a.putUsers(d); err != nil {
 		return nil, nil, err
 	}
@@ -46,7 +46,13 @@ type accessPlan struct {
 
 func (a *accessPlan) add(c access.Change) { a.changes = append(a.changes, c) }
 
-func (a *accessPlan) hosts(d *definitions.Definitions, first access.VHost, groups int, skipped *definitions.Faults) {
+func (a *accessPlan) hosts(d *definitions.Definitions, first access.VHost, groups int, found *findings) {
+	// A new host that does not fit is refused, because it would stay where it is put. With one group there is no placement to get wrong, so
+	// a single node takes the export of any cluster. A new cluster also has one group until all its nodes have joined.
+	skipped, unfit, outcome := &found.skipped, &found.faults, "is not possible"
+	if groups == 1 {
+		unfit, outcome = skipped, "is ignored"
+	}
 	if len(d.VHosts) == 0 && len(slices.Collect(a.state.VHosts())) == 0 {
 		a.add(access.PutVHost{VHost: first})
 	}
@@ -56,12 +62,12 @@ func (a *accessPlan) hosts(d *definitions.Definitions, first access.VHost, group
 		if !ok {
 			present.Group = access.AnyGroup
 		}
-		switch { // only warnings, because an export must also fit a cluster with fewer groups
+		switch {
 		case v.Group == nil || *v.Group == present.Group:
 		case ok:
 			skipped.Add(v.Where, "group %d is ignored, because the virtual host is already in group %d", *v.Group, present.Group)
 		case *v.Group >= groups:
-			skipped.Add(v.Where, "group %d is ignored, because the highest is %d (see --cluster-groups)", *v.Group, groups-1)
+			unfit.Add(v.Where, "group %d %s, because the highest is %d; remove the field or raise --cluster-groups", *v.Group, outcome, groups-1)
 		default:
 			present.Group = *v.Group
 		}
@@ -70,7 +76,7 @@ func (a *accessPlan) hosts(d *definitions.Definitions, first access.VHost, group
 		case ok:
 			skipped.Add(v.Where, "shards is ignored, because the virtual host exists with %d", len(present.Groups()))
 		case v.Shards >= groups:
-			skipped.Add(v.Where, "shards is ignored, because %d shards need a cluster with --cluster-groups %d", v.Shards, v.Shards+1)
+			unfit.Add(v.Where, "shards %s, because %d shards need a cluster with --cluster-groups %d", outcome, v.Shards, v.Shards+1)
 		default:
 			present.Shards = make([]int, v.Shards)
 		}

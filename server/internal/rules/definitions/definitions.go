@@ -72,7 +72,7 @@ type VHost struct {
 	Tracing, Protected *bool
 	// IgnoreTransactionID and IgnoreSequence set the fields of [access.HeaderUses].
 	IgnoreTransactionID, IgnoreSequence *bool
-	// Group is the raft group for a new host. It is ignored if the cluster has no such group.
+	// Group is the raft group for a new host. A broker with only one group ignores it.
 	Group *int
 	// Shards is the number of shards for a new host, or 0.
 	Shards int
