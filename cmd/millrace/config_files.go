@@ -65,9 +65,8 @@ func configFiles(path string) (files, notes []string, err error) {
 	return files, notes, err
 }
 
-// checkErlangFiles refuses the files that RabbitMQ would read beside the configuration, unless they set nothing that matters.
-func checkErlangFiles(files []string) (err error) {
-	var folders []string
+// rabbitMQFolders returns the folders in which RabbitMQ would look for the other files of a configuration.
+func rabbitMQFolders(files []string) (folders []string) {
 	for _, name := range files {
 		if filepath.Base(name) == "rabbitmq.conf" {
 			folders = append(folders, filepath.Dir(name))
@@ -75,6 +74,12 @@ func checkErlangFiles(files []string) (err error) {
 			folders = append(folders, filepath.Dir(filepath.Dir(name)))
 		}
 	}
+	return folders
+}
+
+// checkErlangFiles refuses the files that RabbitMQ would read beside the configuration, unless they set nothing that matters.
+func checkErlangFiles(files []string) (err error) {
+	folders := rabbitMQFolders(files)
 	if image.Active() {
 		folders = append(folders, image.RabbitMQConfig)
 	}

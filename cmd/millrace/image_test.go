@@ -18,7 +18,7 @@ func TestTheImageTakesTheSettingsOfRabbitMQsImage(t *testing.T) {
 		outside, only = "guest can log in from outside", "only from inside"
 	)
 	for name, test := range map[string]struct{ variables, file, want, warning string }{
-		"nothing set":            {"", "", closed + "listen=0.0.0.0:5672 mqtt=127.0.0.1:1883 http=0.0.0.0:15672 metrics=0.0.0.0:15692 mqtt-ws=", only},
+		"nothing set":            {"", "", closed + "listen=0.0.0.0:5672 mqtt=none http=0.0.0.0:15672 metrics=0.0.0.0:15692 mqtt-ws=", only},
 		"Testcontainers, Node":   {guest, "", open, outside},
 		"Testcontainers, Java":   {"RABBITMQ_DEFAULT_PASS=guest", "", open, outside},
 		"Testcontainers, Python": {guest + "RABBITMQ_NODE_PORT=5673", "", open + "listen=0.0.0.0:5673", outside},

@@ -163,6 +163,34 @@ func TestFilesOfAFolderApplyInOrder(t *testing.T) {
 	wantSettings(t, "", "heartbeat=2s default-user=ann")
 }
 
+func TestOnlyThePortsOfEnabledPluginsOpen(t *testing.T) {
+	const mqtt, http = "mqtt=127.0.0.1:1883", "http=127.0.0.1:15672"
+	for _, test := range []struct{ conf, plugins, want, warning string }{
+		{"heartbeat = 5", "", "listen=127.0.0.1:5672 mqtt=none http=none", ""},
+		{"mqtt.vhost = shop\nmanagement.path_prefix = /mq", "", mqtt + " " + http, ""},
+		{"stomp.listeners.tcp.1 = 1", "", "stomp=:1 mqtt=none", ""},
+		{tlsLines + "management.ssl.port = 1", "", "https=:1 http=none", ""},
+		{tlsLines + "management.ssl.port = 1\nmanagement.tcp.port = 2", "", "https=:1 http=:2", ""},
+		{"mqtt.vhost = shop", "[rabbitmq_management_agent]. % rabbitmq_mqtt", "mqtt=none http=none", ""},
+		{"", "[rabbitmq_web_mqtt,rabbitmq_shovel_management].", mqtt + " " + http, ""},
+		{"mqtt.listeners.tcp.1 = 1\nstomp.listeners.tcp.1 = 2", "[rabbitmq_stomp].", "mqtt=none stomp=:2", "does not list rabbitmq_mqtt"},
+		{"web_mqtt.tcp.port = 1", "[rabbitmq_mqtt].", mqtt + " mqtt-ws=", "does not list rabbitmq_web_mqtt"},
+		{"http = :1\nmqtt.ws = :2", "[].", "http=:1 mqtt-ws=:2 mqtt=none", ""},
+	} {
+		t.Run(test.conf+test.plugins, func(t *testing.T) {
+			files := map[string]string{"rabbitmq.conf": test.conf}
+			if test.plugins != "" {
+				files["enabled_plugins"] = test.plugins
+			}
+			warnings := wantSettings(t, filepath.Join(writeFiles(t, files), "rabbitmq.conf"), test.want)
+			if !strings.Contains(warnings, test.warning) || test.warning == "" && strings.Contains(warnings, "does not list") {
+				t.Errorf("warnings: %q", warnings)
+			}
+		})
+	}
+	wantSettings(t, filepath.Join(writeFiles(t, map[string]string{"millrace.conf": "heartbeat = 5"}), "millrace.conf"), mqtt+" "+http)
+}
+
 func TestAnotherProgramsConfDIsNotRead(t *testing.T) {
 	folder := writeFiles(t, map[string]string{"millrace.conf": "", "mosquitto.conf": "", "conf.d/a.conf": "listener 1883"})
 	if warnings := wantSettings(t, filepath.Join(folder, "millrace.conf"), ""); !strings.Contains(warnings, "conf.d is not read") {

@@ -16,23 +16,39 @@ var BuiltIn = []string{
 // Listener is a port that the image opens only if a plugin is enabled.
 type Listener struct {
 	Flag, Port string
-	plugins    []string // the port's own plugin, and those that depend on it
+	section    string // of rabbitmq.conf
 }
 
 var listeners = []Listener{
-	{"mqtt", "1883", []string{"rabbitmq_mqtt", "rabbitmq_web_mqtt"}},
-	{"mqtt-ws", "15675", []string{"rabbitmq_web_mqtt"}},
-	{"stomp", "61613", []string{"rabbitmq_stomp", "rabbitmq_web_stomp"}},
-	{"stomp-ws", "15674", []string{"rabbitmq_web_stomp"}},
-	{"stream", "5552", []string{"rabbitmq_stream", "rabbitmq_stream_management"}},
+	{"mqtt", "1883", "mqtt"},
+	{"mqtt-ws", "15675", "web_mqtt"},
+	{"stomp", "61613", "stomp"},
+	{"stomp-ws", "15674", "web_stomp"},
+	{"stream", "5552", "stream"},
 }
 
 // Listeners returns the ports that the named plugins open.
 func Listeners(names []string) (opened []Listener) {
 	for _, l := range listeners {
-		if slices.ContainsFunc(names, func(name string) bool { return slices.Contains(l.plugins, name) }) {
+		if Serves(names, l.section) {
 			opened = append(opened, l)
 		}
 	}
 	return opened
+}
+
+// dependants has, by section of rabbitmq.conf, the other plugins that enable the section's own.
+var dependants = map[string][]string{
+	"management": {"rabbitmq_federation_management", "rabbitmq_shovel_management", "rabbitmq_stream_management", "rabbitmq_top", "rabbitmq_tracing"},
+	"prometheus": {"rabbitmq_federation_prometheus", "rabbitmq_shovel_prometheus"},
+	"mqtt":       {"rabbitmq_web_mqtt"},
+	"stomp":      {"rabbitmq_web_stomp"},
+	"stream":     {"rabbitmq_stream_management"},
+}
+
+// Serves reports whether the named plugins enable the one that reads a section of rabbitmq.conf, such as web_mqtt.
+func Serves(names []string, section string) bool {
+	return slices.ContainsFunc(names, func(name string) bool {
+		return name == "rabbitmq_"+section || slices.Contains(dependants[section], name)
+	})
 }
