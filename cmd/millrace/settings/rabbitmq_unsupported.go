@@ -4,7 +4,6 @@ import (
 	"errors"
 	"slices"
 	"strings"
-	"sync"
 
 	"github.com/spf13/pflag"
 
@@ -124,18 +123,18 @@ var unsupported = []unsupportedKeys{
 		inEach(serverTLS+" "+clientTLS, "cert certfile keyfile key.* psk_identity"), only("infinity"), notEnforced},
 }
 
-// unsupportedPatterns returns the patterns of each row of unsupported.
-var unsupportedPatterns = sync.OnceValue(func() (all [][]string) {
+// unsupportedPatterns has the patterns of each row of unsupported.
+var unsupportedPatterns = func() (all [][]string) {
 	for _, row := range unsupported {
 		all = append(all, strings.Fields(row.keys))
 	}
 	return all
-})
+}()
 
 // checkUnsupported returns why a line that sets no flag may be ignored, or "" if that needs no warning. It fails unless the line is harmless.
 func checkUnsupported(l line, f file, flags *pflag.FlagSet) (why string, err error) {
 	key := strings.ToLower(l.key)
-	for i, patterns := range unsupportedPatterns() {
+	for i, patterns := range unsupportedPatterns {
 		switch row := unsupported[i]; {
 		case !slices.ContainsFunc(patterns, func(pattern string) bool { return matches(pattern, key) }):
 		case row.harmless == nil:
