@@ -286,7 +286,8 @@ func startBusyBroker(t *testing.T, binary string) *releasedBroker {
 	t.Helper()
 	dir := t.TempDir()
 	check(t, unpack(filepath.Join(releasedFolders, "f782ebe", "stopped.tar.gz"), dir))
-	b := startReleased(t, binary, dir, "--sync", "os", "--backup-to", t.TempDir())
+	b := startReleased(t, binary, dir, "--sync", "os", "--backup-to", t.TempDir(),
+		"--transaction-check-after", "100ms", "--transaction-checks", "20") // the first comes soon, and the last after any test
 	for _, section := range workSections {
 		section.create(b)
 	}
@@ -314,6 +315,7 @@ func startBusyBroker(t *testing.T, binary string) *releasedBroker {
 	brokertest.Eventually(t, "the first base backup", func() bool {
 		return strings.Contains(b.api().must("GET /metrics"), "millrace_backup_needs_base 0")
 	})
+	brokertest.Eventually(t, "the record of a check-back", func() bool { return strings.Contains(b.run("log cat --json"), `"checks":`) })
 	return b
 }
 
