@@ -21,7 +21,6 @@ const Path = "/api/backup"
 const (
 	summaryName = "summary.json"
 	maxSummary  = 1 << 20
-	stagedKey   = "MILLRACE.staged"
 )
 
 // ErrBroken matches the errors of a stream that is cut short or invalid.
@@ -42,8 +41,6 @@ type File struct {
 	io.Reader
 	Name string // below the backup's folder
 	Size int64
-	// Staged, if not empty, is the file's path below the broker's data folder while it is being sent. That file never changes.
-	Staged string
 }
 
 func newChecksum() hash.Hash32 { return crc32.New(crc32.MakeTable(crc32.Castagnoli)) }
@@ -62,11 +59,7 @@ func NewWriter(to io.Writer) *Writer {
 
 // Add writes a file.
 func (w *Writer) Add(f File) error {
-	head := tar.Header{Name: f.Name, Size: f.Size, Mode: 0o640}
-	if f.Staged != "" {
-		head.PAXRecords = map[string]string{stagedKey: f.Staged}
-	}
-	if err := w.files.WriteHeader(&head); err != nil {
+	if err := w.files.WriteHeader(&tar.Header{Name: f.Name, Size: f.Size, Mode: 0o640}); err != nil {
 		return err
 	}
 	w.sum.Write([]byte(f.Name))
@@ -105,7 +98,7 @@ func Read(from io.Reader, take func(File) error) (s Summary, err error) {
 			return s, broken(fmt.Errorf("%.100q is not a file of a data folder", head.Name))
 		}
 		sum.Write([]byte(head.Name))
-		if err := take(File{contents{io.TeeReader(files, sum)}, head.Name, head.Size, head.PAXRecords[stagedKey]}); err != nil {
+		if err := take(File{contents{io.TeeReader(files, sum)}, head.Name, head.Size}); err != nil {
 			return s, err
 		}
 	}

@@ -8,7 +8,6 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 
@@ -66,16 +65,6 @@ func TestBackupUnderLoadHoldsWhatWasConfirmedBefore(t *testing.T) {
 	}
 	for range 100 {
 		c.SendConfirmed("", "drained", brokertest.Persistent(bulk))
-	}
-	linked := filepath.Join(backups, "linked")
-	b.Operate(t, "backup", linked)
-	files, _ := filepath.Glob(filepath.Join(linked, "log", "*")) // the pattern is valid
-	if !slices.ContainsFunc(files, func(path string) bool {
-		copied, _ := os.Stat(path)
-		original, _ := os.Stat(filepath.Join(b.Dir, "log", filepath.Base(path)))
-		return os.SameFile(copied, original)
-	}) {
-		t.Errorf("none of %v is a hard link", files)
 	}
 	b.Kill()
 
@@ -215,10 +204,7 @@ func TestRestoreRefusesWhatIsDamagedOrInTheWay(t *testing.T) {
 	segment := filepath.Join(from, "log", filepath.Base(brokertest.FirstSegment(t, data)))
 	whole, err := os.ReadFile(segment)
 	check(t, err)
-	rewrite := func(data []byte) { // the backup of a stopped folder is hard-linked to the source
-		check(t, os.Remove(segment))
-		check(t, os.WriteFile(segment, data, 0o640))
-	}
+	rewrite := func(data []byte) { check(t, os.WriteFile(segment, data, 0o640)) }
 	flipped := append([]byte(nil), whole...)
 	flipped[len(flipped)/2] ^= 1
 	rewrite(flipped)

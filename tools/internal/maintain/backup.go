@@ -31,8 +31,8 @@ every message that was confirmed before the command started. Use 'millrace resto
 A cluster node that is stopped or has no leader cannot promise that: the command warns, and --force keeps a newer backup.
 A restored single node drops transient messages, as at any restart.
 
-A running broker keeps serving clients while it sends the files, and this command writes them. If DEST is on the
-same file system, finished log files are hard-linked and take no extra space until the broker deletes them.
+A running broker keeps serving clients while it sends the files, and this command writes them. Every file is a full
+copy, even on the data folder's own disk, so damage to the data folder cannot reach the backup.
 
 If DEST is -, the backup goes to standard output as a tar archive, and the summary to standard error. With --url,
 an administrator can back up a remote broker, or a whole cluster through any node.

@@ -18,6 +18,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/control"
 	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/internal/sys/platform"
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/tools/internal/display"
 	"github.com/millrace-mq/millrace/tools/internal/logscan"
 	"github.com/millrace-mq/millrace/tools/terminal"
@@ -31,6 +32,9 @@ var backupEntries = []string{manifestName, manifestName + ".tmp", "log", "index"
 func (b *backup) writeFolder(ctx context.Context) (m manifest, err error) {
 	to, existed, err := b.checkFolder()
 	if err != nil {
+		return m, err
+	}
+	if err := b.checkRoom(to, existed); err != nil {
 		return m, err
 	}
 	defer func() {
@@ -76,6 +80,45 @@ func (b *backup) checkFolder() (to string, existed bool, err error) {
 	return to, existed, nil
 }
 
+// checkRoom refuses a backup that would fill the data folder's own disk, where a broker would give up its history and stop publishers.
+func (b *backup) checkRoom(to string, existed bool) error {
+	if !existed {
+		to = filepath.Dir(to)
+	}
+	var log, dest unix.Stat_t
+	free, err := wal.Free(to)
+	if b.isRemote() || errors.Join(err, unix.Stat(logscan.LogDir(b.data), &log), unix.Stat(to, &dest)) != nil || log.Dev != dest.Dev {
+		return nil // the copy reports errors
+	}
+	if size := backupSize(b.data); size > int64(free)/10*9 {
+		return fmt.Errorf("%s is on the data folder's disk, which has %s free, too little for a backup of about %s; choose another disk",
+			b.to, units.RoundSize(int64(free)), units.RoundSize(size))
+	}
+	return nil
+}
+
+// backupSize estimates the size of a data folder's backup. It leaves out what it cannot read.
+func backupSize(data string) (size int64) {
+	groups, _ := groupdir.List(data)
+	for _, n := range groups {
+		dir := groupdir.Path(data, n)
+		var index manifest
+		index.Files, _ = listFiles(filepath.Join(dir, "index"))
+		size += index.bytes()
+		if log, err := wal.OpenReader(logscan.LogDir(dir)); err == nil {
+			for _, file := range log.Files() {
+				if file.Sealed {
+					size += file.Size
+				} else {
+					size += file.End
+				}
+			}
+			log.Close()
+		}
+	}
+	return size
+}
+
 // fill puts all files but the manifest into the folder. If a local broker's stream fails, that broker is asked to write them itself. That
 // also works with a full data disk, and with a group whose node fails halfway.
 func (b *backup) fill(ctx context.Context, to string, existed bool) (done backupstream.Summary, files []backupFile, err error) {
@@ -100,9 +143,49 @@ func (b *backup) fill(ctx context.Context, to string, existed bool) (done backup
 	if m.Files, err = listFiles(to); err != nil {
 		return done, nil, err
 	}
-	progress := terminal.NewProgress(b.command.ErrOrStderr(), "checksums", m.bytes(), terminal.Bytes)
+	progress := terminal.NewProgress(b.command.ErrOrStderr(), "backup", m.bytes(), terminal.Bytes)
 	defer progress.Close()
-	return done, m.Files, m.sum(ctx, to, progress)
+	return done, m.Files, unshare(ctx, to, m.Files, progress)
+}
+
+// unshare replaces the files of a snapshot that may share blocks with the data folder by copies, and fills in all checksums.
+func unshare(ctx context.Context, dir string, files []backupFile, progress *terminal.Progress) error {
+	root, err := os.OpenRoot(dir) // the folder may belong to the broker's user
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	var folders []string
+	for i, f := range files {
+		if files[i], err = unshareFile(ctx, root, f.Name, progress); err != nil {
+			return err
+		}
+		if folder := filepath.Join(dir, filepath.Dir(f.Name)); !slices.Contains(folders, folder) {
+			folders = append(folders, folder)
+		}
+	}
+	return groupdir.Sync(folders...)
+}
+
+func unshareFile(ctx context.Context, root *os.Root, name string, progress *terminal.Progress) (f backupFile, err error) {
+	from, err := root.Open(name)
+	if err != nil {
+		return f, err
+	}
+	defer from.Close()
+	// The log links a file or writes its bytes. Pebble may also make a reflink, which no link count shows.
+	if filepath.Base(filepath.Dir(name)) == "log" && !wal.IsShared(filepath.Join(root.Name(), name)) {
+		return checksum(ctx, name, from, progress)
+	}
+	to, err := root.OpenFile(name+".tmp", os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return f, err
+	}
+	f, err = checksum(ctx, name, io.TeeReader(from, to), progress) // io.Copy between files may make a reflink
+	if err := errors.Join(err, to.Sync(), to.Close()); err != nil {
+		return f, err
+	}
+	return f, root.Rename(name+".tmp", name)
 }
 
 // receive writes and syncs the files that the broker streams.
@@ -122,7 +205,7 @@ func (b *backup) receive(ctx context.Context, to string, existed bool) (done bac
 		for dir := filepath.Dir(path); !slices.Contains(folders, dir); dir = filepath.Dir(dir) {
 			folders = append(folders, dir)
 		}
-		return b.save(f, path)
+		return save(f, path)
 	})
 	if err != nil {
 		return done, nil, err
@@ -142,13 +225,9 @@ func (b *backup) receive(ctx context.Context, to string, existed bool) (done bac
 	return done, files, groupdir.Sync(folders...)
 }
 
-// save links or writes one file. It reads the contents in both cases, for their checksum.
-func (b *backup) save(f backupstream.File, path string) error {
+// save writes and syncs one file.
+func save(f backupstream.File, path string) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
-		return err
-	}
-	if b.socket != nil && filepath.IsLocal(f.Staged) && os.Link(filepath.Join(b.data, f.Staged), path) == nil {
-		_, err := io.Copy(io.Discard, f)
 		return err
 	}
 	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)

@@ -156,21 +156,6 @@ func listFiles(dir string) (files []backupFile, err error) {
 	return files, err
 }
 
-// sum fills in the checksums of the files.
-func (m *manifest) sum(ctx context.Context, dir string, progress *terminal.Progress) error {
-	for i, f := range m.Files {
-		file, err := os.Open(filepath.Join(dir, f.Name))
-		if err != nil {
-			return err
-		}
-		m.Files[i], err = checksum(ctx, f.Name, file, progress)
-		if err := errors.Join(err, file.Close()); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // listing wraps take, so that each file that it reads is added to files with its checksum.
 func listing(ctx context.Context, files *[]backupFile, progress *terminal.Progress, take func(backupstream.File) error) func(backupstream.File) error {
 	return func(f backupstream.File) error {

@@ -60,8 +60,7 @@ func (s *Sender) Local(group int, copyTo func(ctx context.Context, to string) (s
 		return done, ErrNoReplica
 	}
 	err = eachFile(dir, func(name string, size int64, file io.Reader) error {
-		staged := filepath.Join(groupdir.Path("", group), groupdir.Outgoing, filepath.Base(dir), name)
-		return s.add(group, backupstream.File{Reader: file, Name: name, Size: size, Staged: staged})
+		return s.add(group, backupstream.File{Reader: file, Name: name, Size: size})
 	})
 	return done, s.abort(group, err)
 }
