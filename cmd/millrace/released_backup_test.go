@@ -75,10 +75,10 @@ func (w backupWriter) awaitUploads(write func()) {
 	})
 }
 
-// takeOneOff makes both kinds of one-off backup of a running broker.
+// takeOneOff makes both kinds of one-off backup of a running broker. They are partial, because it has a cold stream.
 func (w backupWriter) takeOneOff(b *releasedBroker) {
-	mustRun(w.t, w.binary, "backup", w.path("folder"), "--data", b.Dir)
-	check(w.t, os.WriteFile(w.path("stream"), []byte(mustRun(w.t, w.binary, "backup", "-", "--url", "http://ann:secret@"+b.httpAddr)), 0o644))
+	mustRun(w.t, w.binary, "backup", w.path("folder"), "--partial", "--data", b.Dir)
+	check(w.t, os.WriteFile(w.path("stream"), []byte(mustRun(w.t, w.binary, "backup", "-", "--partial", "--url", "http://ann:secret@"+b.httpAddr)), 0o644))
 }
 
 // finish packs the backups, and describes a restore of the first.
@@ -138,6 +138,8 @@ func restoreReleased(t *testing.T, binary, archive, dir string) {
 	args := []string{"restore", filepath.Join(unpacked, "backup"), "--data", dir}
 	if filepath.Base(archive) == "continuous.tar.gz" {
 		args = append(args, "--key-file", writeKeyFile(t))
+	} else if strings.Contains(mustRun(t, binary, append(args, "--dry-run", "--partial", "--json")...), `"cold_bytes"`) {
+		args = append(args, "--partial")
 	}
 	mustRun(t, binary, append(args, "--verify")...)
 	mustRun(t, binary, args...)

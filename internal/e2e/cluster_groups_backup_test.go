@@ -106,8 +106,10 @@ func TestBridgesBackupAndRecoverNameAFailedGroup(t *testing.T) {
 		return err == nil && strings.Contains(fmt.Sprint(shovels), "no leader is available for group 1")
 	})
 
-	got := brokertest.Run(t, "backup", filepath.Join(t.TempDir(), "backup"), "--data", outsider.Dir)
-	if got.Code != 0 || !strings.Contains(got.Stderr, "may lack recent confirmed messages: 1") {
+	const stale = "may lack recent confirmed messages of group 1"
+	brokertest.Run(t, "backup", filepath.Join(t.TempDir(), "backup"), "--data", outsider.Dir).WantRefusal(t, 1, stale)
+	got := brokertest.Run(t, "backup", filepath.Join(t.TempDir(), "backup"), "--partial", "--data", outsider.Dir)
+	if got.Code != 0 || !strings.Contains(got.Stderr, stale) {
 		t.Errorf("backup: %+v", got)
 	}
 
@@ -116,7 +118,7 @@ func TestBridgesBackupAndRecoverNameAFailedGroup(t *testing.T) {
 	check(t, os.MkdirAll(filepath.Join(outsider.Dir, "groups", "1", "log"), 0o750))
 	backup, restored := filepath.Join(t.TempDir(), "backup"), brokertest.NewClusterOf(t, 1, "--segment-size", "1MiB")
 	brokertest.Run(t, "backup", backup, "--data", outsider.Dir).WantRefusal(t, 1, "would lack group 1")
-	for _, args := range [][]string{{"backup", backup, "--partial", "--data", outsider.Dir}, {"restore", backup, "--data", restored.Nodes[0].Dir}} {
+	for _, args := range [][]string{{"backup", backup, "--partial", "--data", outsider.Dir}, {"restore", backup, "--partial", "--data", restored.Nodes[0].Dir}} {
 		if got := brokertest.Run(t, args...); got.Code != 0 {
 			t.Fatalf("%s: %+v", args[0], got)
 		}

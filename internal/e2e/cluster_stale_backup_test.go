@@ -28,7 +28,14 @@ func TestStaleNodeMakesNoBackupThatLooksCurrent(t *testing.T) {
 	wantWarning := func(source ...string) {
 		t.Helper()
 		to := filepath.Join(t.TempDir(), "backup")
-		for _, args := range [][]string{append([]string{"backup", to}, source...), {"restore", to, "--list"}} {
+		for _, dest := range []string{to, "-"} {
+			if got := brokertest.Run(t, append([]string{"backup", dest}, source...)...); got.Code != 1 || !strings.Contains(got.Stderr, warning) {
+				t.Errorf("backup %s: exit code %d: %s", dest, got.Code, got.Stderr)
+			}
+		}
+		for _, args := range [][]string{
+			append([]string{"backup", to, "--partial"}, source...), {"restore", to, "--list"}, {"restore", to, "--verify", "--partial"},
+		} {
 			if got := brokertest.Run(t, args...); got.Code != 0 || !strings.Contains(got.Stderr, warning) {
 				t.Errorf("%q: %+v", args, got)
 			}
@@ -37,13 +44,14 @@ func TestStaleNodeMakesNoBackupThatLooksCurrent(t *testing.T) {
 
 	t.Log("a stopped node")
 	wantWarning("--data", stale.Dir)
-	brokertest.Run(t, "backup", good, "--force", "--data", stale.Dir).WantRefusal(t, 1, "was kept")
+	brokertest.Run(t, "backup", good, "--force", "--partial", "--data", stale.Dir).WantRefusal(t, 1, "was kept")
 
 	t.Log("a leader without a majority")
 	untilPrinted(t, leader, "status", 0, "up to date")
 	follower.Kill()
 	brokertest.EventuallyWithin(t, brokertest.ClusterTimeout, "the lease to end", func() bool {
-		return strings.Contains(brokertest.Run(t, "backup", "-", "--url", leader.API).Stderr, warning)
+		got := brokertest.Run(t, "backup", "-", "--url", leader.API)
+		return got.Code == 1 && strings.Contains(got.Stderr, warning)
 	})
 	if got := brokertest.Run(t, "status", "--url", leader.API); strings.Contains(got.Stdout, "up to date") {
 		t.Errorf("status: %+v", got)
@@ -53,7 +61,7 @@ func TestStaleNodeMakesNoBackupThatLooksCurrent(t *testing.T) {
 	leader.Kill()
 	stale.Launch(t)
 	brokertest.EventuallyWithin(t, brokertest.ClusterTimeout, "the refusal", func() bool {
-		got := brokertest.Run(t, "backup", good, "--force", "--url", stale.API)
+		got := brokertest.Run(t, "backup", good, "--force", "--partial", "--url", stale.API)
 		if got.Code == 0 {
 			t.Fatalf("the backup was replaced: %+v", got)
 		}
@@ -61,14 +69,15 @@ func TestStaleNodeMakesNoBackupThatLooksCurrent(t *testing.T) {
 	})
 
 	t.Log("a stopped node that has everything may replace the backup")
-	if got := brokertest.Run(t, "backup", good, "--force", "--data", leader.Dir); got.Code != 0 {
+	if got := brokertest.Run(t, "backup", good, "--force", "--partial", "--data", leader.Dir); got.Code != 0 {
 		t.Fatalf("backup of the stopped leader: %+v", got)
 	}
 	if entries, _ := os.ReadDir(filepath.Dir(good)); len(entries) != 1 {
 		t.Errorf("the refused backups have left %v", entries)
 	}
 	restored := filepath.Join(t.TempDir(), "restored")
-	if got := brokertest.Run(t, "restore", good, "--data", restored); got.Code != 0 {
+	brokertest.Run(t, "restore", good, "--data", restored).WantRefusal(t, 1, warning, "--partial")
+	if got := brokertest.Run(t, "restore", good, "--partial", "--data", restored); got.Code != 0 {
 		t.Fatalf("restore: %+v", got)
 	}
 	wantExactly(brokertest.Start(t, restored).Connect(t), q, "missed")

@@ -405,6 +405,28 @@ func TestARehearsalReadsTheColdPartAndWritesNothing(t *testing.T) {
 	}
 }
 
+func TestAOneOffBackupOfAColdStreamIsPartial(t *testing.T) {
+	b := startTieredBroker(t)
+	b.setKey()
+	b.publishTo(900)
+	b.awaitCold()
+	backup, dir := filepath.Join(t.TempDir(), "backup"), filepath.Join(t.TempDir(), "data")
+	wantRefusal := func(args ...string) {
+		t.Helper()
+		brokertest.Run(t, args...).WantRefusal(t, 1, "older stream messages", "continuous backup", "--partial")
+	}
+	wantRefusal("backup", backup, "--data", b.Dir)
+	b.Finish(t)
+	wantRefusal("backup", backup, "--data", b.Dir)
+	check(t, os.RemoveAll(filepath.Join(b.Dir, "index")))
+	wantRefusal("backup", backup, "--data", b.Dir)
+	run(t, "backup", backup, "--data", b.Dir, "--partial")
+	wantRefusal("restore", backup, "--data", dir)
+	run(t, "restore", backup, "--data", dir, "--partial")
+	b.startOn(dir, "--cold-from")
+	coldProtocols[1].open(t, b.Broker, coldEvents, coldQuery{}).readTo(b.end)
+}
+
 func TestEachShardOfASuperStreamKeepsItsColdPartThroughAKill(t *testing.T) {
 	skipUnlessColdSlow(t)
 	const end = 600

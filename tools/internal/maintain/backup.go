@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -28,8 +27,10 @@ func BackupCommand(offline Offline) *cobra.Command {
 		Short: "back up a data folder; the broker can be running",
 		Long: `Copy the data folder to DEST, which must be new or empty. --force replaces an earlier backup. The backup contains
 every message that was confirmed before the command started. Use 'millrace restore' to restore it.
-A cluster node that is stopped or has no leader cannot promise that: the command warns, and --force keeps a newer backup.
 A restored single node drops transient messages, as at any restart.
+
+A backup that is not whole fails with exit code 1, unless you pass --partial. That happens if a cluster node is stopped
+or has no leader, if a raft group is missing, or if a stream has a cold part, which only the continuous backup has.
 
 A running broker keeps serving clients while it sends the files, and this command writes them. Every file is a full
 copy, even on the data folder's own disk, so damage to the data folder cannot reach the backup.
@@ -47,7 +48,7 @@ The backup is complete when ` + manifestName + " exists.",
 	}
 	data, asJSON := logscan.DataFlag(c), logscan.JSONFlag(c)
 	force := logscan.ForceFlag(c, "replace an earlier backup in DEST once the new one is finished")
-	partial := c.Flags().Bool("partial", false, "make the backup even if some raft groups are missing, or are older than in the backup that --force replaces")
+	partial := c.Flags().Bool("partial", false, "accept a backup that may lack recent messages, a raft group, or the cold parts of streams")
 	c.Flags().String("url", "", "URL of a remote broker, as in http://user:password@host:15672; without a data folder, MILLRACE_URL or the current context")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		b := backup{data: *data, to: args[0], partial: *partial, offline: offline, command: c}
@@ -88,16 +89,46 @@ type backup struct {
 	socket *control.Client // nil unless the source is local
 }
 
-// describe returns the manifest of a backup. Without --partial, it fails if groups are missing.
+// describe returns the manifest of a backup. Without --partial, it fails unless the backup is whole.
 func (b *backup) describe(done backupstream.Summary, files []backupFile) (m manifest, err error) {
 	m = manifestOf(done.Backup, done.Data)
 	m.Files = files
+	if err := b.addGroups(&m, done); err != nil {
+		return m, err
+	}
+	if !b.running() { // the index may be missing, or older than the log
+		m.ColdBytes = max(m.ColdBytes, b.loggedColdBytes(m.Groups))
+	}
+	return m, b.checkWhole(&m)
+}
+
+// loggedColdBytes returns the size of the streams' cold parts, according to the logs of some groups, or else of group 0.
+func (b *backup) loggedColdBytes(groups []int) (total int64) {
+	if len(groups) == 0 {
+		groups = []int{0}
+	}
+	for _, n := range groups {
+		t := logscan.LastTopology(b.command, groupdir.Path(b.data, n))
+		if t == nil {
+			continue
+		}
+		for q := range t.Queues() {
+			if _, bytes := q.Cold.Size(); q.Exists() {
+				total += bytes
+			}
+		}
+	}
+	return total
+}
+
+// addGroups notes which groups a backup has and lacks, if its source has several. Without --partial, it fails if any is missing.
+func (b *backup) addGroups(m *manifest, done backupstream.Summary) (err error) {
 	var source logscan.Groups
 	if !b.isRemote() {
 		source, err = logscan.ReadGroups(b.command, b.data)
 	}
 	if err != nil || done.Groups == 0 && !source.Several() {
-		return m, err
+		return err
 	}
 	for n := range groupdir.Max {
 		if n == 0 || m.hasFolder(logscan.LogDir(groupdir.Path("", n))) {
@@ -115,10 +146,10 @@ func (b *backup) describe(done backupstream.Summary, files []backupFile) (m mani
 		}
 	}
 	if len(m.Missing) > 0 && !b.partial {
-		return m, fmt.Errorf("the backup would lack %s (%s); use --partial to accept that", display.Groups(m.Missing),
+		return fmt.Errorf("the backup would lack %s (%s); use --partial to accept that", display.Groups(m.Missing),
 			cmp.Or(done.Problems, "not in this folder; a running node fetches them from the others"))
 	}
-	return m, nil
+	return nil
 }
 
 // checkDirectory checks that the copy of group 0 knows the virtual hosts of the other groups in a folder.
@@ -144,21 +175,6 @@ func (b *backup) outdated(newer string) error {
 	}
 	display.Warn(b.command, "%s", why)
 	return nil
-}
-
-// warnMissing warns of what a backup lacks, or may lack.
-func (m *manifest) warnMissing(c *cobra.Command) {
-	switch {
-	case len(m.Stale) > 0 && len(m.Groups) == 0:
-		display.Warn(c, "the backup is from a cluster node that was stopped or had no leader, and may lack messages confirmed after %s", display.Time(m.Time.Time))
-	case len(m.Stale) > 0:
-		numbers := strings.ReplaceAll(strings.Trim(fmt.Sprint(m.Stale), "[]"), " ", ", ")
-		display.Warn(c, "these groups were not copied from a leader, and may lack recent confirmed messages: %s", numbers)
-	}
-	if len(m.Missing) > 0 {
-		display.Warn(c, "the backup lacks %s; the virtual hosts of a missing group start empty", display.Groups(m.Missing))
-	}
-	warnOfColdPart(c, m.ColdBytes)
 }
 
 // warnOfColdPart says what a restored broker needs for the messages that a backup or a restore does not copy.

@@ -270,9 +270,10 @@ func (b *backup) replace(ctx context.Context) (m manifest, err error) {
 	return m, errors.Join(os.Rename(fresh.to, to), os.RemoveAll(beside+"old"))
 }
 
-// writeInPlaceOf is writeFolder for a backup that is to replace another. It refuses a stale copy that lacks records of the other.
+// writeInPlaceOf is writeFolder for a backup that is to replace another. It refuses a stale copy that lacks records of the other,
+// although --partial has accepted it: a nightly job with a cold stream always has that flag.
 func (b *backup) writeInPlaceOf(ctx context.Context, earlier string) (m manifest, err error) {
-	if m, err = b.writeFolder(ctx); err != nil || b.partial {
+	if m, err = b.writeFolder(ctx); err != nil {
 		return m, err
 	}
 	for _, n := range m.Stale {
@@ -280,7 +281,7 @@ func (b *backup) writeInPlaceOf(ctx context.Context, earlier string) (m manifest
 		ours, theirs := lastBatch(groupdir.Path(b.to, n)), lastBatch(groupdir.Path(earlier, n))
 		if cmp.Or(cmp.Compare(ours.Term, theirs.Term), cmp.Compare(ours.Last, theirs.Last)) < 0 {
 			return m, errors.Join(fmt.Errorf("%s was kept, because it is newer than the copy of this node, which is stopped or has no leader; "+
-				"back up another node, or use --partial to replace it all the same", earlier), os.RemoveAll(b.to))
+				"back up another node, or choose another folder", earlier), os.RemoveAll(b.to))
 		}
 	}
 	return m, nil

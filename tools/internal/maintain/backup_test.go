@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"log/slog"
 	"net/http"
@@ -110,7 +111,61 @@ func TestABackupAndItsRestoreSayThatColdMessagesStayInTheTarget(t *testing.T) {
 			}
 		}
 		dir := t.TempDir()
-		warns(BackupCommand(Offline{}), dir, "--url", broker.URL)
-		warns(RestoreCommand(Offline{}), dir, "--data", t.TempDir(), "--dry-run")
+		warns(BackupCommand(Offline{}), dir, "--url", broker.URL, "--partial")
+		warns(RestoreCommand(Offline{}), dir, "--data", t.TempDir(), "--dry-run", "--partial")
+	}
+}
+
+func TestAPartialBackupFailsUnlessItIsAccepted(t *testing.T) {
+	for missing, summary := range map[string]control.Backup{
+		"may lack messages confirmed after":             {Leaderless: "0"},
+		"may lack recent confirmed messages of group 0": {Leaderless: "0", Groups: 1},
+		"group 1":                  {Groups: 2},
+		"of older stream messages": {ColdBytes: 1 << 20},
+	} {
+		broker := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			stream := backupstream.NewWriter(w)
+			_ = stream.Add(backupstream.File{Reader: strings.NewReader("x"), Name: "log/1.seg", Size: 1})
+			_ = stream.Finish(backupstream.Summary{Backup: summary})
+		}))
+		defer broker.Close()
+		run := func(newCommand func(Offline) *cobra.Command, args ...string) (stdout string, err error) {
+			var out bytes.Buffer
+			c := newCommand(Offline{})
+			c.SilenceUsage = true
+			c.SetArgs(args)
+			c.SetOut(&out)
+			c.SetErr(io.Discard)
+			err = c.ExecuteContext(t.Context())
+			return out.String(), err
+		}
+		dir := t.TempDir()
+		folder, archive, data := filepath.Join(dir, "folder"), filepath.Join(dir, "tar"), filepath.Join(dir, "data")
+		wantRefusal := func(newCommand func(Offline) *cobra.Command, leavesOut string, args ...string) {
+			t.Helper()
+			out, err := run(newCommand, args...)
+			if said := fmt.Sprint(out, err); err == nil || !strings.Contains(said, missing) || !strings.Contains(said, "--partial") ||
+				strings.Contains(out, manifestName) || strings.Contains(out, "0 faults") {
+				t.Errorf("%q: got %.200q and the error %v, want %q", args, out, err, missing)
+			}
+			if _, err := os.Stat(leavesOut); err == nil {
+				t.Errorf("%q has left %s", args, leavesOut)
+			}
+		}
+		wantRefusal(BackupCommand, folder, folder, "--url", broker.URL)
+		wantRefusal(BackupCommand, folder, "-", "--url", broker.URL)
+
+		tar, err := run(BackupCommand, "-", "--url", broker.URL, "--partial")
+		if err := errors.Join(err, os.WriteFile(archive, []byte(tar), 0o600), runBackup(t, io.Discard, folder, "--url", broker.URL, "--partial")); err != nil {
+			t.Fatal(err)
+		}
+		for _, from := range []string{folder, archive} {
+			for _, flag := range []string{"--force", "--if-needed", "--dry-run", "--verify"} {
+				wantRefusal(RestoreCommand, data, from, "--data", data, flag)
+			}
+		}
+		if out, err := run(RestoreCommand, archive, "--verify", "--partial"); err != nil || !strings.Contains(out, "0 faults") {
+			t.Errorf("--verify --partial: got %q and the error %v", out, err)
+		}
 	}
 }

@@ -29,7 +29,8 @@ checksum, and the log is verified as by 'millrace log verify'. The backup is not
 on the data folder.
 
 SRC is a folder, an archive, or - to read an archive from standard input. An archive is the tar from 'millrace backup -',
-or a tar or zip of a backup's folder. A tar may be compressed with gzip, zstd, bzip2 or xz.
+or a tar or zip of a backup's folder. A tar may be compressed with gzip, zstd, bzip2 or xz. A backup that is not whole
+is refused, and fails --verify, unless you pass --partial: see 'millrace backup --help'.
 
 SRC may also be the s3://BUCKET/PREFIX or folder of 'millrace serve --backup-to'. Such a continuous backup is restored
 to its newest record, or to the time in --until. The endpoint and keys of S3 come from the AWS_* variables. A line is
@@ -88,13 +89,15 @@ folder has data, or if there is no backup in SRC yet. It fails if the backup is 
 func (o *restoreOptions) oneOff(from string, to destination) (m manifest, err error) {
 	c, archive := o.command, isArchive(from)
 	if !archive {
-		if m, err = readManifest(from); err != nil {
+		m, err = readManifest(from)
+		if err := cmp.Or(err, o.checkWhole(&m)); err != nil {
 			return m, err
 		}
 	}
 	err = to.fill(func(staging string) (err error) {
 		if archive {
 			m, err = readArchive(c, from, staging)
+			err = cmp.Or(err, o.checkWhole(&m))
 		} else {
 			progress := terminal.NewProgress(c.ErrOrStderr(), "restore", m.bytes(), terminal.Bytes)
 			err = unpacker{from, staging, progress}.folder(c.Context(), m)

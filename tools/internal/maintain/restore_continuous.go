@@ -28,6 +28,7 @@ type restoreOptions struct {
 	asJSON                         *bool
 	until, since, line, keyFile    string
 	dryRun, list, verify, ifNeeded bool
+	partial                        bool
 }
 
 func restoreFlags(c *cobra.Command, offline Offline, asJSON *bool) *restoreOptions {
@@ -40,6 +41,7 @@ func restoreFlags(c *cobra.Command, offline Offline, asJSON *bool) *restoreOptio
 	flags.BoolVar(&o.list, "list", false, "only show which times can be restored")
 	flags.BoolVar(&o.verify, "verify", false, "only check the whole backup for damage; the exit code is 1 if there is a fault")
 	flags.BoolVar(&o.ifNeeded, "if-needed", false, "succeed and do nothing if the data folder has data or no backup exists")
+	flags.BoolVar(&o.partial, "partial", false, "accept a one-off backup that may lack recent messages, a raft group, or the cold parts of streams")
 	return o
 }
 
@@ -72,6 +74,9 @@ func (o *restoreOptions) run(from string, to destination) (handled bool, err err
 	flag := o.given("until", "since", "line", "key-file")
 	switch {
 	case !isOneOff(from) && (flag != "" || logscan.HasLines(from) || strings.Contains(from, ":/")):
+		if o.partial {
+			return true, command.Usagef("--partial needs a one-off backup (see 'millrace backup')")
+		}
 		return true, o.continuous(from, to)
 	case flag != "":
 		return true, command.Usagef("--%s needs a continuous backup (see 'millrace serve --backup-to'); %s is a backup of one moment", flag, from)

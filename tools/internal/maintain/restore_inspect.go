@@ -49,12 +49,19 @@ func (o *restoreOptions) inspectOneOff(from string, to destination) (err error) 
 	if err != nil {
 		return err
 	}
-	m.warnMissing(o.command)
+	var faults []string
+	if refusal := o.checkWhole(&m); refusal == nil || o.list {
+		m.warnMissing(o.command)
+	} else if o.verify {
+		faults = append(faults, refusal.Error())
+	} else {
+		return refusal
+	}
 	switch {
 	case o.verify && isArchive(from): // checking the records too would need room for the whole backup
-		return o.printVerdict(nil, m.bytes())
+		return o.printVerdict(faults, m.bytes())
 	case o.verify:
-		return o.verifyFolder(from, m)
+		return o.verifyFolder(from, m, faults)
 	case o.list:
 		return o.printLines(restoring.Line{Kind: "line", Groups: max(1, len(m.Groups)), Spans: []restoring.Span{{From: m.Time.Time, To: m.Time.Time}}})
 	}
@@ -73,7 +80,8 @@ func warnIfRefused(to destination) {
 	}
 }
 
-func (o *restoreOptions) verifyFolder(from string, m manifest) (err error) {
+// verifyFolder reports the damage in a backup's folder, after the faults that are known already.
+func (o *restoreOptions) verifyFolder(from string, m manifest, known []string) (err error) {
 	var faults []string
 	ctx, progress := o.command.Context(), terminal.NewProgress(o.command.ErrOrStderr(), "checksums", m.bytes(), terminal.Bytes)
 	for _, f := range m.Files {
@@ -88,7 +96,7 @@ func (o *restoreOptions) verifyFolder(from string, m manifest) (err error) {
 	if err := cmp.Or(ctx.Err(), err); err != nil {
 		return err
 	}
-	return o.printVerdict(faults, m.bytes())
+	return o.printVerdict(append(known, faults...), m.bytes())
 }
 
 // verifyLogs returns the faults in the logs of some groups, or else of group 0.
