@@ -71,6 +71,28 @@ func wantNames(t *testing.T, b Bucket, prefix, after string, want ...string) {
 	}
 }
 
+// wantReusable checks that the name of an existing object can be put again after each deletion, and only then.
+func wantReusable(t *testing.T, b Bucket, name string) {
+	t.Helper()
+	for _, data := range []string{"second", "the third"} {
+		if err := b.Put(t.Context(), name, []byte("other")); !errors.Is(err, ErrExists) {
+			t.Errorf("put before the deletion: %v", err)
+		}
+		must(t, b.Delete(t.Context(), name))
+		wantNames(t, b, name, "")
+		must(t, b.Put(t.Context(), name, []byte(data)))
+		if got, err := b.Get(t.Context(), name); err != nil || string(got) != data {
+			t.Errorf("got %q and error %v, want %q", got, err, data)
+		}
+		wantNames(t, b, name, "", name)
+		for got := range b.List(t.Context(), name, "") {
+			if got.Size != int64(len(data)) {
+				t.Errorf("listed %v, want the size of %q", got, data)
+			}
+		}
+	}
+}
+
 // contract is what every kind of bucket must do. Each test gets an empty one.
 var contract = map[string]func(*testing.T, Bucket){
 	"objects return unchanged until they are deleted": func(t *testing.T, b Bucket) {
@@ -127,6 +149,30 @@ var contract = map[string]func(*testing.T, Bucket){
 		wantNames(t, b, "c/", "")
 		for prefix, want := range map[string][]string{"": {"a", "b"}, "a": {"1", "10", "2"}, "a/1/": {"log"}, "c/": nil} {
 			if got, err := b.Folders(t.Context(), prefix); err != nil || !slices.Equal(got, want) {
+				t.Errorf("folders in %q: got %q and error %v, want %q", prefix, got, err, want)
+			}
+		}
+	},
+	"a deleted name can be used again": func(t *testing.T, b Bucket) {
+		must(t, b.Put(t.Context(), "a/1", []byte("first")))
+		wantReusable(t, b, "a/1")
+	},
+	"listings leave out deleted objects": func(t *testing.T, b Bucket) {
+		kept, deleted := []string{"a/1", "a/10", "a/3", "c/2/x"}, []string{"a/0", "a/2", "a/4", "b/1", "c/1/x"}
+		for _, name := range slices.Concat(kept, deleted) {
+			must(t, b.Put(t.Context(), name, []byte("x")))
+		}
+		for _, name := range append(deleted, "d/never put") {
+			must(t, b.Delete(t.Context(), name))
+		}
+		wantNames(t, b, "", "", kept...)
+		wantNames(t, b, "a/", "a/1", kept[1:3]...)
+		wantNames(t, b, "", "a/2", kept[2:]...)
+		wantNames(t, b, "b/", "")
+		for prefix, want := range map[string][]string{"": {"a", "c"}, "c": {"2"}} {
+			got, err := b.Folders(t.Context(), prefix)
+			got = slices.DeleteFunc(got, func(name string) bool { return name == "b" || name == "d" || name == "1" }) // empty ones may stay
+			if err != nil || !slices.Equal(got, want) {
 				t.Errorf("folders in %q: got %q and error %v, want %q", prefix, got, err, want)
 			}
 		}

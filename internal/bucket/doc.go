@@ -6,6 +6,7 @@
 //	err = b.Put(ctx, "log/1", data)
 //
 // Stores that speak S3 differ in how a put refuses to overwrite. [Check] finds the headers that work by trying them: see dialect.go.
+// A versioned bucket of SeaweedFS is listed by its versions: see versions.go.
 // A request is repeated for about a second. [Patient] makes reads outlast a longer outage.
 //
 // In a folder, an object is the file of the same name. It is written and synced under a hidden name, and then gets its own in one step

@@ -32,7 +32,8 @@ type s3 struct {
 	config Config
 	keys   keySource
 
-	dialect atomic.Int32 // as found by Check
+	dialect    atomic.Int32 // as found by Check
+	versioning *versioning
 }
 
 // openS3 takes the part of a location that follows s3://.
@@ -65,15 +66,16 @@ func openS3(location string, config Config) (Bucket, error) {
 	if err != nil {
 		return nil, err
 	}
+	versioning := new(versioning)
 	client, err := minio.NewCore(endpoint.Host, &minio.Options{
 		Creds: keys.Credentials, Secure: endpoint.Scheme == "https", Region: config.region(), MaxRetries: attempts,
-		Transport: transport{newConnections(stallTimeout, authorities), keys},
+		Transport: transport{newConnections(stallTimeout, authorities), keys, versioning},
 	})
 	if err != nil {
 		return nil, fmt.Errorf("AWS_ENDPOINT_URL: %w", err)
 	}
 	client.SetS3EnableDualstack(false) // as in Amazon's own tools; private networks often reach only the plain endpoints
-	return &s3{client: client, bucket: name, prefix: asFolder(prefix), config: config, keys: keys}, nil
+	return &s3{client: client, bucket: name, prefix: asFolder(prefix), config: config, keys: keys, versioning: versioning}, nil
 }
 
 func (s *s3) String() string { return strings.TrimSuffix("s3://"+s.bucket+"/"+s.prefix, "/") }
@@ -112,7 +114,7 @@ func (s *s3) Get(ctx context.Context, name string) (data []byte, err error) {
 
 // lists reports whether the store's listing has an object.
 func (s *s3) lists(ctx context.Context, name string) (bool, error) {
-	for info := range s.client.ListObjectsIter(ctx, s.bucket, minio.ListObjectsOptions{Prefix: s.prefix + name, Recursive: true, MaxKeys: 1}) {
+	for info := range s.objects(ctx, minio.ListObjectsOptions{Prefix: s.prefix + name, Recursive: true, MaxKeys: 1}) {
 		return info.Key == s.prefix+name, s.explain(info.Err) // no longer name sorts before this one
 	}
 	return false, ctx.Err()
@@ -139,7 +141,7 @@ func (s *s3) List(ctx context.Context, prefix, after string) iter.Seq2[Object, e
 			options.StartAfter = s.prefix + after
 		}
 		last := after
-		for info := range s.client.ListObjectsIter(ctx, s.bucket, options) {
+		for info := range s.objects(ctx, options) {
 			if info.Err != nil {
 				yield(Object{}, failure(s, "list", prefix, s.explain(info.Err)))
 				return
@@ -165,7 +167,7 @@ func (s *s3) List(ctx context.Context, prefix, after string) iter.Seq2[Object, e
 func (s *s3) Folders(ctx context.Context, prefix string) ([]string, error) {
 	var folders []string
 	options := minio.ListObjectsOptions{Prefix: s.prefix + asFolder(prefix)}
-	for info := range s.client.ListObjectsIter(ctx, s.bucket, options) {
+	for info := range s.objects(ctx, options) {
 		if info.Err != nil {
 			return nil, failure(s, "list", prefix, s.explain(info.Err))
 		}

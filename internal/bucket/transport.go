@@ -21,6 +21,7 @@ var stallTimeout = 20 * time.Second
 type transport struct {
 	connections http.RoundTripper
 	keys        keySource
+	versioning  *versioning
 }
 
 func (t transport) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -32,10 +33,14 @@ func (t transport) RoundTrip(r *http.Request) (*http.Response, error) {
 		r = googlePut(r, keys, time.Now())
 	}
 	reply, err := t.connections.RoundTrip(r)
-	if err == nil && reply.StatusCode == http.StatusOK && r.URL.Query().Has("list-type") {
+	if err != nil {
+		return nil, err
+	}
+	t.versioning.observe(reply.Header)
+	if query := r.URL.Query(); reply.StatusCode == http.StatusOK && (query.Has("list-type") || query.Has("versions")) {
 		return checkListing(reply)
 	}
-	return reply, err
+	return reply, nil
 }
 
 // listingRoot matches the root element of a listing, whose full name differs between stores.

@@ -39,6 +39,7 @@ type Store struct {
 	server  http.Server
 	serving sync.WaitGroup
 	process *proc.Process
+	client  *minio.Client
 
 	// SeaweedFS names sockets in /tmp after its ports, so the ports must be unique even in a namespace.
 	reserved proc.Ports
@@ -66,7 +67,13 @@ func (s *Store) start(ctx context.Context, dir, host string) error {
 	s.socket = fmt.Sprintf("/tmp/seaweedfs-s3-%d.sock", s.ports[0])
 	s.Endpoint, s.server.Handler = "http://"+listener.Addr().String(), &s.proxy
 	s.serving.Go(func() { _ = s.server.Serve(listener) }) // until Close
-	return s.createBucket(ctx, listener.Addr().String())
+	s.client, err = minio.New(listener.Addr().String(), &minio.Options{
+		Creds: credentials.NewStaticV4(AccessKey, SecretKey, ""), Region: "us-east-1", Transport: &http.Transport{DisableKeepAlives: true},
+	})
+	if err != nil {
+		return err
+	}
+	return s.createBucket(ctx)
 }
 
 func (s *Store) startProcess(dir string) error {
@@ -101,20 +108,14 @@ func (s *Store) startProcess(dir string) error {
 }
 
 // createBucket also writes the object "ready", because the first conditional put after a start takes about 20 s.
-func (s *Store) createBucket(ctx context.Context, address string) error {
-	client, err := minio.New(address, &minio.Options{
-		Creds: credentials.NewStaticV4(AccessKey, SecretKey, ""), Region: "us-east-1", Transport: &http.Transport{DisableKeepAlives: true},
-	})
-	if err != nil {
-		return err
-	}
+func (s *Store) createBucket(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
 	var options minio.PutObjectOptions
 	options.SetMatchETagExcept("*")
 	for {
-		_ = client.MakeBucket(ctx, Bucket, minio.MakeBucketOptions{}) // the put shows whether it exists
-		_, err = client.PutObject(ctx, Bucket, "ready", strings.NewReader("yes"), 3, options)
+		_ = s.client.MakeBucket(ctx, Bucket, minio.MakeBucketOptions{}) // the put shows whether it exists
+		_, err := s.client.PutObject(ctx, Bucket, "ready", strings.NewReader("yes"), 3, options)
 		if err == nil || minio.ToErrorResponse(err).StatusCode == http.StatusPreconditionFailed {
 			return nil
 		}
@@ -126,6 +127,20 @@ func (s *Store) createBucket(ctx context.Context, address string) error {
 			return fmt.Errorf("%w\n%s", err, &s.process.Output)
 		}
 	}
+}
+
+// EnableVersioning turns on versioning for the store's bucket. A deletion then keeps the object, and hides it behind a delete marker.
+func (s *Store) EnableVersioning(ctx context.Context) error {
+	if err := s.client.EnableVersioning(ctx, Bucket); err != nil {
+		return fmt.Errorf("enable versioning: %w", err)
+	}
+	switch config, err := s.client.GetBucketVersioning(ctx, Bucket); {
+	case err != nil:
+		return fmt.Errorf("check versioning: %w", err)
+	case !config.Enabled():
+		return fmt.Errorf("enable versioning: the bucket's status is %q", config.Status)
+	}
+	return nil
 }
 
 // Env returns the variables that lead a program to the store, whatever the developer's own variables say.
