@@ -42,7 +42,11 @@ var sceneBegin = time.Date(2026, time.January, 2, 15, 4, 5, 0, time.UTC)
 func makeScenario(t *testing.T, dir, name string) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		time.Sleep(time.Until(sceneBegin))
+		start := sceneBegin
+		if scenarioDefinitions[name] != "" { // the start waits for the next millisecond, with which their permissions begin
+			start = start.Add(-time.Millisecond)
+		}
+		time.Sleep(time.Until(start))
 		// Nobody accepts at the port, so nothing waits for the network and time can pass.
 		s, err := server.Open(server.Config{
 			First: server.FirstStart{ClusterName: "millrace"}, // a random name would differ in each run
