@@ -245,7 +245,7 @@ chaos-control: ## the same with a broker that confirms before a majority has syn
 .PHONY: backups
 backups: ## chaos for CHAOS with a backup folder that is emptied, swapped and unmounted, and again with outages of a real SeaweedFS; restores must agree
 	go run ./server/internal/rigs/chaos -backup-folder -fault target -duration $(CHAOS) $(ARGS)
-	$(STRICT_TEST) -count=1 -timeout 20m -run SeaweedFS ./internal/bucket ./internal/e2e -args -seaweedfs
+	$(STRICT_TEST) -count=1 -timeout 20m -run SeaweedFS ./internal/bucket ./server/internal/offsite/shipper ./internal/e2e -args -seaweedfs
 	go run ./server/internal/rigs/chaos -backup -duration $(CHAOS) $(ARGS)
 
 # A cluster of RELEASE is upgraded node by node. The running nodes of OLD_RELEASE are refused.

@@ -5,12 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/bucket"
 	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/server/internal/broker/tiering"
 	"github.com/millrace-mq/millrace/server/internal/offsite"
+	"github.com/millrace-mq/millrace/server/internal/offsite/ownership"
 	"github.com/millrace-mq/millrace/server/internal/offsite/shipper"
 )
 
@@ -60,7 +62,7 @@ func (c BackupConfig) validate(data string) error {
 	if err != nil {
 		return fmt.Errorf("--backup-to: %w", err)
 	}
-	if folder := b.String(); filepath.IsAbs(folder) && data != "" {
+	if folder := b.String(); bucket.IsFolder(b) && data != "" {
 		if within, err := filepath.Rel(realPath(data), realPath(folder)); err == nil && filepath.IsLocal(within) {
 			return fmt.Errorf("--backup-to %s is inside the data folder %s, and would be lost with it", folder, data)
 		}
@@ -82,40 +84,38 @@ func realPath(path string) string {
 	return path
 }
 
-// open reads the keys, and sends no request. It returns nil without a continuous backup.
-func (c BackupConfig) open() (*shipper.Target, error) {
-	if c.To == "" {
-		return nil, nil
+// open reads the keys, and sends no request. It returns the target of the continuous backup, or nil, and where cold parts are read.
+func (c BackupConfig) open() (backup *shipper.Target, cold tiering.Target, _ error) {
+	if c.To == "" && c.ColdFrom == "" {
+		return nil, cold, nil
 	}
-	b, err := c.bucket()
-	keys, keysErr := offsite.ReadKeys(c.KeyFile)
-	if err := errors.Join(err, keysErr); err != nil {
-		return nil, fmt.Errorf("continuous backup: %w", err)
+	keys, err := offsite.ReadKeys(c.KeyFile)
+	if err != nil {
+		return nil, cold, fmt.Errorf("continuous backup: %w", err)
 	}
-	return shipper.NewTarget(b, keys, c.keep()), nil
-}
-
-// openCold returns where the cold parts of streams are read. backup may be nil. It sends no request.
-func (c BackupConfig) openCold(backup *shipper.Target) (target tiering.Target, _ error) {
+	var former *ownership.Target
 	var catalogs offsite.Fragments
-	if backup != nil {
-		catalogs = append(catalogs, backup.Catalog())
-	}
 	if c.ColdFrom != "" {
 		b, err := bucket.Open(c.ColdFrom, bucket.Config{})
-		keys, keysErr := offsite.ReadKeys(c.KeyFile)
-		if err := errors.Join(err, keysErr); err != nil {
-			return target, fmt.Errorf("--cold-from: %w", err)
+		if err != nil {
+			return nil, cold, fmt.Errorf("--cold-from: %w", err)
 		}
-		catalogs, target.ReadsElsewhere = append(catalogs, offsite.New(b, keys)), true
+		former, cold.ReadsElsewhere = ownership.New(b, keys), true
+		catalogs = offsite.Fragments{former.Catalog()}
 	}
-	if len(catalogs) > 0 {
-		target.Pool = tiering.NewPool(catalogs)
+	if c.To != "" {
+		b, err := c.bucket()
+		if err != nil {
+			return nil, cold, fmt.Errorf("continuous backup: %w", err)
+		}
+		location := ownership.New(b, keys)
+		backup, catalogs = shipper.NewTarget(location, former, c.keep()), slices.Insert(catalogs, 0, location.Catalog())
 	}
-	return target, nil
+	cold.Pool = tiering.NewPool(catalogs)
+	return backup, cold, nil
 }
 
-// coldTarget describes the targets of openCold for the log tools.
+// coldTarget describes the targets of open for the log tools.
 func (c BackupConfig) coldTarget() (t groupdir.ColdTarget) {
 	for _, location := range []string{c.To, c.ColdFrom} {
 		if b, err := bucket.Open(location, bucket.Config{}); location != "" && err == nil {

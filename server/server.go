@@ -48,11 +48,7 @@ func Open(cfg Config) (*Server, error) {
 	if err = s.loadCertificates(&cfg); err != nil {
 		return nil, err
 	}
-	backup, err := cfg.Backup.open()
-	if err != nil {
-		return nil, err
-	}
-	cold, err := cfg.Backup.openCold(backup)
+	backup, cold, err := cfg.Backup.open()
 	if err != nil {
 		return nil, err
 	}

@@ -71,6 +71,9 @@ func BackupCommand(offline Offline) *cobra.Command { return maintain.BackupComma
 // RestoreCommand is 'millrace restore'. offline reads continuous backups.
 func RestoreCommand(offline Offline) *cobra.Command { return maintain.RestoreCommand(offline) }
 
+// TargetCommand is 'millrace target'. offline opens continuous backups.
+func TargetCommand(offline Offline) *cobra.Command { return maintain.TargetCommand(offline) }
+
 // ReplayCommand is 'millrace replay'. offline reads continuous backups.
 func ReplayCommand(offline Offline) *cobra.Command {
 	c := acrossGroups(transfer.ReplayCommand())

@@ -44,7 +44,7 @@ func main() {
 // rootCommand holds all commands.
 func rootCommand() *cobra.Command {
 	root := command.Root(version, append(operate.Commands(checkFiles), clusterCommand(), serveCommand(), benchmarks.Command(),
-		tools.LogCommand(offline()), tools.BackupCommand(offline()), tools.RestoreCommand(offline()),
+		tools.LogCommand(offline()), tools.BackupCommand(offline()), tools.RestoreCommand(offline()), tools.TargetCommand(offline()),
 		tools.ReplayCommand(offline()), tools.MoveCommand(), tools.FileCommand(), tools.AuditCommand(), versionCommand())...)
 	root.PersistentPreRun = warnOfSelectors
 	return root

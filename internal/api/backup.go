@@ -16,8 +16,13 @@ type BackupStatus struct {
 	Checked      time.Time `json:"checked,omitzero"`       // when the target was last seen to have what it had accepted
 	Lost         time.Time `json:"lost,omitzero"`          // when it was last found to have lost objects
 
+	// Another line has erased messages from cold objects that this broker reads too.
+	ErasedBy string    `json:"erased_by,omitzero"`
+	ErasedAt time.Time `json:"erased_at,omitzero"`
+
 	Unverified bool   `json:"unverified,omitzero"` // a check of the target is overdue
 	Gap        bool   `json:"gap"`                 // the target lacks records that cannot be sent any more, and no base has followed yet
+	Unreadable bool   `json:"unreadable,omitzero"` // a restore needs an object that is archived, or a cold one that is missing
 	Problem    string `json:"problem,omitzero"`    // why the latest attempt failed
 	Stopped    bool   `json:"stopped"`             // Problem needs an operator, because retries do not help
 }
@@ -46,9 +51,13 @@ func (s *BackupStatus) Add(other *BackupStatus) {
 	if other.Lost.After(s.Lost) {
 		s.Lost = other.Lost
 	}
+	if other.ErasedAt.After(s.ErasedAt) {
+		s.ErasedBy, s.ErasedAt = other.ErasedBy, other.ErasedAt
+	}
 	if s.Problem == "" || other.Stopped && !s.Stopped {
 		s.Problem = other.Problem
 	}
+	s.Unreadable = s.Unreadable || other.Unreadable
 	s.Unverified, s.Gap, s.Stopped = s.Unverified || other.Unverified, s.Gap || other.Gap, s.Stopped || other.Stopped
 }
 

@@ -16,6 +16,8 @@ var (
 	ErrExists = errors.New("the object already exists")
 	// ErrNotFound means that no object has this name. A missing S3 bucket is a different error.
 	ErrNotFound = errors.New("the object does not exist")
+	// ErrArchived means that an object is in a storage class from which it cannot be read at once.
+	ErrArchived = errors.New("the object is archived: restore it from its storage class first, and remove the lifecycle rule that archives it")
 
 	errUnconditional = errors.New("the store does not support conditional puts, so two brokers could overwrite each other's backup unnoticed; " +
 		"--backup-unconditional accepts that risk")
@@ -50,9 +52,21 @@ type Bucket interface {
 
 // An Object is an entry of a listing.
 type Object struct {
-	Name string // as given to Put
-	Size int64
+	Name     string // as given to Put
+	Size     int64
+	Archived bool // see ErrArchived
 }
+
+// Readable returns an error if the listing shows that a get would fail.
+func (o Object) Readable() error {
+	if o.Archived {
+		return fmt.Errorf("%s: %w", o.Name, ErrArchived)
+	}
+	return nil
+}
+
+// IsFolder reports whether a bucket is in a file system.
+func IsFolder(b Bucket) bool { return filepath.IsAbs(b.String()) }
 
 // Open returns the bucket at s3://BUCKET/PREFIX, or at the path of a folder. It sends no request and creates nothing.
 // Its errors do not quote the location, in case a user has put keys there.

@@ -107,7 +107,7 @@ var contract = map[string]func(*testing.T, Bucket){
 				t.Errorf("got %d bytes and error %v, want the %d that were put", len(got), err, size)
 			}
 			for got, err := range b.List(t.Context(), "", "") {
-				if got != (Object{name, int64(size)}) {
+				if got != (Object{Name: name, Size: int64(size)}) {
 					t.Errorf("listed %v with error %v", got, err)
 				}
 			}

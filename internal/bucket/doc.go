@@ -29,4 +29,5 @@
 //   - Deleting a missing object counts as a success (DeleteObjects). Delete also accepts a 404.
 //   - Archives. A get from the classes Glacier Flexible Retrieval and Deep Archive, or from Intelligent-Tiering's two archive tiers,
 //     gives InvalidObjectState until the object is restored (GetObject). That is an error of its own, and never [ErrNotFound].
+//     A listing shows the first two by their storage class (ListObjectsV2), but not the tiers.
 package bucket

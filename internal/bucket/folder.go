@@ -140,7 +140,7 @@ func (f folder) walk(ctx context.Context, dir, prefix, after string, yield func(
 				yield(Object{}, failure(f, "list", name, withoutPath(err)))
 				return false
 			}
-			if !yield(Object{name, info.Size()}, nil) {
+			if !yield(Object{Name: name, Size: info.Size()}, nil) {
 				return false
 			}
 		}

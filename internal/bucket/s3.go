@@ -154,7 +154,7 @@ func (s *s3) List(ctx context.Context, prefix, after string) iter.Seq2[Object, e
 				yield(Object{}, failure(s, "list", prefix, errUnordered))
 				return
 			}
-			if last = name; !yield(Object{name, info.Size}, nil) {
+			if last = name; !yield(Object{name, info.Size, info.StorageClass == "GLACIER" || info.StorageClass == "DEEP_ARCHIVE"}, nil) {
 				return
 			}
 		}

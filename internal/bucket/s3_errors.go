@@ -57,7 +57,7 @@ func (s *s3) explain(err error) error {
 	case "RequestTimeTooSkewed":
 		return errors.New("this machine's clock differs too much from the store's")
 	case "InvalidObjectState":
-		return errors.New("the object is archived: restore it from its storage class first, and remove the lifecycle rule that archives it")
+		return ErrArchived
 	}
 	status := reply.StatusCode
 	err = fmt.Errorf("the store answered %d %s, with code %.60q", status, http.StatusText(status), reply.Code)

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 )
 
 // Store reads fragments. It is safe for concurrent use, and its methods return as soon as their context ends.
@@ -32,14 +31,6 @@ type Finder struct {
 
 // Forget makes the next call list again.
 func (f *Finder) Forget() { f.listed = nil }
-
-// Add remembers a fragment that the caller knows to be stored.
-func (f *Finder) Add(o Object) {
-	if len(f.listed) >= f.limit() {
-		f.listed = slices.Delete(f.listed, 0, 1)
-	}
-	f.listed = append(f.listed, o)
-}
 
 func (f *Finder) limit() int { return cmp.Or(f.Names, 128) }
 

@@ -35,6 +35,11 @@ func (n *Needs) Add(p *Part, openFrom segment.LSN) {
 // Has reports whether a fragment of the need's folder is needed.
 func (n Need) Has(o Object) bool { return o.End.Offset > n.From && (n.Open || o.From < n.End) }
 
+// Has reports whether a fragment is needed.
+func (n Needs) Has(o Object) bool {
+	return slices.ContainsFunc(n.Runs, func(need Need) bool { return need.Folder == o.Folder && need.Has(o) })
+}
+
 // Union returns a need that covers two of the same folder.
 func (n Need) Union(other Need) Need {
 	return Need{n.Folder, min(n.From, other.From), max(n.End, other.End), n.Open || other.Open}
@@ -56,8 +61,8 @@ func MergeNeeds(needs []Need) []Need {
 
 // Streams is what a continuous backup asks of the broker that uploads fragments.
 type Streams interface {
-	// Needs returns what the group needs now.
+	// Needs returns what the group needs now, once the uploads that are under way have been logged or given up.
 	Needs(ctx context.Context) (Needs, error)
-	// AwaitUploads returns when the uploads that are under way have been logged or given up.
-	AwaitUploads(ctx context.Context) error
+	// Logged returns the fragments that the log has of the existing streams. It waits for no upload.
+	Logged() []Need
 }

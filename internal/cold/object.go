@@ -57,6 +57,12 @@ type Object struct {
 	Sum  uint32
 }
 
+// Line returns the line whose broker has uploaded the fragment.
+func (o Object) Line() string {
+	origin, _ := ParseFolder(o.Folder)
+	return origin.Line
+}
+
 // NamesAfter returns a text that sorts before the names of a folder's fragments if and only if they end after an offset.
 func NamesAfter(folder string, offset uint64) string { return fmt.Sprintf("%s%020d.", folder, offset) }
 

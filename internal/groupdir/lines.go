@@ -28,6 +28,9 @@ func OwnLine(data, fresh string) (string, error) {
 // EndedMark follows the id of an earlier line that the same data has written, as opposed to one that it was restored from.
 const EndedMark = ":ended"
 
+// ClaimedMark follows the id of an earlier line whose broker this data is meant to replace.
+const ClaimedMark = ":claimed"
+
 // MarkEnded returns the ids, each followed by [EndedMark].
 func MarkEnded(ids []string) (marked []string) {
 	for _, id := range ids {
@@ -82,6 +85,26 @@ func IsCopy(data string) bool {
 	path := filepath.Join(data, originFile)
 	text, _ := os.ReadFile(path) // an unmarked folder counts as the original
 	return len(text) > 0 && string(text) != inodeOf(path)
+}
+
+// BranchCopy gives a single node's copied folder a line of its own, which claims that of the original. It ends no line, because the original
+// may go on. From then on the folder counts as an original.
+func BranchCopy(data string) error {
+	ids, err := Lines(data)
+	for i, id := range ids {
+		if line, ended := strings.CutSuffix(id, EndedMark); ended {
+			ids[i] = line + ClaimedMark
+		}
+	}
+	if err == nil && len(ids) > 0 {
+		err = writeLines(data, BackupParent, ids)
+	}
+	for _, name := range []string{BackupLine, originFile} { // after a crash, the next start finds a copy again
+		if err == nil {
+			err = errors.Join(os.RemoveAll(filepath.Join(data, name)), Sync(data))
+		}
+	}
+	return err
 }
 
 // Identity returns a text that differs between a marked data folder and its copies.

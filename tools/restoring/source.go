@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/cold"
@@ -12,12 +13,20 @@ import (
 // ErrNoBackup matches the error for a location that could be read, and has no trace of a continuous backup.
 var ErrNoBackup = errors.New("no continuous backup")
 
+// ErrUnseen matches the error for a location that has no backup, and was not initialized as a new target. Its disk may be unmounted.
+// It also matches ErrNoBackup.
+var ErrUnseen = fmt.Errorf("%w", ErrNoBackup)
+
 // Config says where a continuous backup is, and how to reach the user.
 type Config struct {
 	Location string // s3://BUCKET/PREFIX or a folder
 	KeyFile  string
 	Line     string // if set, other lines are ignored
-	Warn     func(format string, args ...any)
+	// Replaces says that the restored broker is meant to replace the line's own. Later restores prefer it, unless that broker returns.
+	Replaces bool
+	// SSE and SSEKMSKey are the server-side encryption for changes of the target.
+	SSE, SSEKMSKey string
+	Warn           func(format string, args ...any)
 	// Progress begins a step. total is negative if unknown.
 	Progress func(step string, total int64, unit string) Progress
 }
@@ -28,7 +37,7 @@ type Progress interface {
 	Close()
 }
 
-// Source is a continuous backup. No method changes it.
+// Source is a continuous backup. Only Init and TakeOver change it.
 type Source interface {
 	// List returns the lines, oldest first.
 	List(ctx context.Context) ([]Line, error)
@@ -41,6 +50,12 @@ type Source interface {
 	History(ctx context.Context, at time.Time) (History, error)
 	// Fragments reads the cold parts of streams, here or else at other locations with the same keys. It sends no request.
 	Fragments(others ...string) (cold.Store, error)
+
+	// Init lets the next broker that finds the location take it as its new target.
+	Init(ctx context.Context) error
+	// TakeOver gives the line in [Config.Line] the objects of another, or else of its parent, and fences that one. It returns the lines
+	// that it has taken.
+	TakeOver(ctx context.Context, original string) ([]string, error)
 }
 
 // Line describes one unbroken history of a broker or cluster.
@@ -48,8 +63,10 @@ type Line struct {
 	Kind   string `json:"kind"` // line
 	ID     string `json:"line"`
 	Parent string `json:"parent,omitempty"` // the line that it was restored from
-	Groups int    `json:"groups"`
-	Spans  []Span `json:"spans"` // oldest first, with a gap between any two
+	// ReplacedBy is the line that has ended this one, or taken it over.
+	ReplacedBy string `json:"replaced_by,omitempty"`
+	Groups     int    `json:"groups"`
+	Spans      []Span `json:"spans"` // oldest first, with a gap between any two
 
 	Faults []string `json:"-"`
 	Bytes  int64    `json:"-"` // read by Verify
@@ -77,9 +94,10 @@ type Group struct {
 	Time  time.Time `json:"time"`  // of the last record
 	Bytes int64     `json:"bytes"` // of the base and the records after it
 	// EndsEarly says that the backup ends before the requested time, or if there is none, before that of another group.
-	// It does not tell whether the group was idle or records are lost.
-	EndsEarly bool            `json:"ends_early"`
-	Digest    json.RawMessage `json:"digest,omitempty"` // as from GET /api/digest; a dry run has none
+	EndsEarly bool `json:"ends_early"`
+	// Complete is the last time up to which the group is known to lack nothing. It is after Time if the group was idle.
+	Complete time.Time       `json:"complete,omitzero"`
+	Digest   json.RawMessage `json:"digest,omitempty"` // as from GET /api/digest; a dry run has none
 	// Erased counts the messages that are left out because they were erased later. The digest still has them.
 	Erased int `json:"erased,omitzero"`
 	// ColdBytes is the size of the streams' messages that stay in the target. A dry run does not know it.

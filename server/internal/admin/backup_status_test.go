@@ -29,6 +29,8 @@ func TestBackupNeedsAttentionOnlyIfSomethingIsAtRisk(t *testing.T) {
 		{Problem: "denied"}:                                            "backup-no-base, urgent",
 		{NewestBase: old, Gap: true, Problem: "lost"}:                  "backup-gap, urgent",
 		{NewestBase: old, Checked: old, Problem: "denied"}:             "backup-fault, urgent",
+		{NewestBase: recent, Problem: "archived", Unreadable: true}:    "backup-fault, urgent",
+		{NewestBase: recent, ErasedBy: "parent", ErasedAt: recent}:     "cold-erased",
 		{NewestBase: recent, Lost: recent}:                             "backup-repaired",
 		{NewestBase: old, Lost: old.AddDate(0, 0, -1)}:                 "",
 		{NewestBase: old, Gap: true}:                                   "backup-gap",

@@ -281,8 +281,10 @@ func (e *Eraser) holders(record segment.LSN, j *erasureJob, others []group.Membe
 			all = append(all, Holder{m.Node, "it has yet to check its files"})
 		}
 	}
-	if u := b.cfg.Uploader; u != nil && !u.HasErasure(record) {
-		all = append(all, Holder{What: "the continuous backup does not know of the erasure yet, or has cold messages to rewrite"})
+	if u := b.cfg.Uploader; u != nil {
+		if why := u.HoldsErased(record); why != "" {
+			all = append(all, Holder{What: why})
+		}
 	}
 	if b.Tier.CannotErase(j.listed) {
 		all = append(all, Holder{What: "they may be in the cold part of a stream, in a target that this broker only reads"})

@@ -39,10 +39,10 @@ type mixedLoad struct {
 // rewrite a file before the follower has read it.
 type awaitedFollower struct{}
 
-func (awaitedFollower) Start(*store.Store, cold.Streams) {}
-func (awaitedFollower) Notice()                          {}
-func (awaitedFollower) HasErasure(segment.LSN) bool      { return true }
-func (awaitedFollower) Stop()                            {}
+func (awaitedFollower) Start(*store.Store, cold.Streams, func(...access.Change) error) {}
+func (awaitedFollower) Notice()                                                        {}
+func (awaitedFollower) HoldsErased(segment.LSN) string                                 { return "" }
+func (awaitedFollower) Stop()                                                          {}
 
 func oneOf[T any](m *mixedLoad, choices ...T) T { return choices[m.IntN(len(choices))] }
 

@@ -3,17 +3,18 @@ package broker
 import (
 	"github.com/millrace-mq/millrace/internal/cold"
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/store"
 )
 
 // Uploader copies the log to a continuous backup. The history floor waits for it from the moment the store opens.
 type Uploader interface {
-	// Start begins the uploads.
-	Start(*store.Store, cold.Streams)
+	// Start begins the uploads. change is [Broker.ChangeAccess].
+	Start(st *store.Store, streams cold.Streams, change func(...access.Change) error)
 	// Notice is called after each sync and each check for alarms, also before Start. It must not block.
 	Notice()
-	// HasErasure reports whether every later read of the backup leaves out the messages of an erasure. It must not block.
-	HasErasure(record segment.LSN) bool
+	// HoldsErased says why a read of the backup may still find the messages of an erasure, or returns "". It must not block.
+	HoldsErased(record segment.LSN) string
 	// Stop is called after the term has ended, even without Start. The store is closed when it returns.
 	Stop()
 }
@@ -21,7 +22,7 @@ type Uploader interface {
 // StartUploads starts the continuous backup, if there is one. It must not be called twice, nor once Close has begun.
 func (b *Broker) StartUploads() {
 	if b.cfg.Uploader != nil {
-		b.cfg.Uploader.Start(b.store, b.Tier)
+		b.cfg.Uploader.Start(b.store, b.Tier, b.ChangeAccess)
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/cold"
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker/topology"
 	"github.com/millrace-mq/millrace/server/internal/rigs/simtest"
 	"github.com/millrace-mq/millrace/server/internal/store"
@@ -152,10 +153,10 @@ func wantNothingRegrouped(s *simtest.Sim, when string) {
 // idleUploader stands for a continuous backup whose progress the test reports.
 type idleUploader struct{}
 
-func (idleUploader) Start(*store.Store, cold.Streams) {}
-func (idleUploader) Notice()                          {}
-func (idleUploader) HasErasure(segment.LSN) bool      { return true }
-func (idleUploader) Stop()                            {}
+func (idleUploader) Start(*store.Store, cold.Streams, func(...access.Change) error) {}
+func (idleUploader) Notice()                                                        {}
+func (idleUploader) HoldsErased(segment.LSN) string                                 { return "" }
+func (idleUploader) Stop()                                                          {}
 
 // A follower may become the leader that has to upload the records.
 func TestNoMemberRegroupsWhatTheBackupLacks(t *testing.T) {

@@ -17,6 +17,8 @@ const mostUnmarked = 64
 type Link struct {
 	First segment.LSN
 	Size  int64 // as stored
+
+	archived bool
 }
 
 // Chain is a list of chunks in log order.

@@ -4,17 +4,25 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/millrace-mq/millrace/segment"
 )
 
-// Clean deletes the objects that no restore to the cutoff or a later time needs. The newest base up to the cutoff stays, with everything
-// after it. So does the last chunk, which tells a new leader where to continue.
+// Clean deletes the objects that no restore to the cutoff or a later time needs. The newest complete base up to the cutoff stays, with
+// everything after it. So does the last chunk, which tells a new leader where to continue.
 func (g *Group) Clean(ctx context.Context, cutoff time.Time) error {
 	bases, err := g.list(ctx, baseFolder)
 	if err != nil || len(bases) == 0 {
 		return err
+	}
+	parts, err := g.parts(ctx)
+	if err != nil {
+		return err
+	}
+	lacksPart := func(f File) bool {
+		return slices.ContainsFunc(f.Parts, func(part string) bool { _, exists := parts[part]; return !exists })
 	}
 	oldest, used, allRead := 0, map[string]bool{}, true
 	for i, last := range slices.Backward(bases) {
@@ -26,7 +34,7 @@ func (g *Group) Clean(ctx context.Context, cutoff time.Time) error {
 			return err
 		}
 		base.addParts(used)
-		if !base.Time.After(cutoff) {
+		if !base.Time.After(cutoff) && !slices.ContainsFunc(base.Files, lacksPart) {
 			oldest = i
 			break
 		}
@@ -37,7 +45,6 @@ func (g *Group) Clean(ctx context.Context, cutoff time.Time) error {
 	if err := g.cleanLog(ctx, bases[oldest]+1); err != nil || !allRead { // an unreadable list may name any part
 		return err
 	}
-	parts, err := g.parts(ctx)
 	for part, uploadedFor := range parts {
 		if err == nil && !used[part] && uploadedFor <= bases[len(bases)-1] {
 			err = g.catalog.bucket.Delete(ctx, g.partName(part))
@@ -67,43 +74,15 @@ func (g *Group) delete(ctx context.Context, folder string, numbers []segment.LSN
 	return nil
 }
 
-// handoverSlack allows for clock skew, and for groups that learn late of a new line.
-const handoverSlack = time.Minute
-
-// CleanAncestors deletes the lines that a line's own broker ended before the cutoff, provided that all of its groups have a base.
-// It stops at a line that was used after its end: only a copy of the data folder has ended that one.
-func (c *Catalog) CleanAncestors(ctx context.Context, line Line, groups int, cutoff time.Time) error {
-	if !line.EndsParent {
-		return nil
-	}
-	for n := range groups {
-		if bases, err := c.Group(line.ID, n).Bases(ctx); len(bases) == 0 {
-			return err
+// DeleteLine deletes a line, except for its holds, which belong to other brokers. Its description goes after its data, and only if
+// beforeDescription succeeds: that may need the room on a full target.
+func (c *Catalog) DeleteLine(ctx context.Context, line string, beforeDescription func() error) error {
+	prepare := sync.OnceValue(beforeDescription)
+	for object, err := range c.bucket.List(ctx, line+"/", "") {
+		if err == nil && object.Name > line+"/line" {
+			err = prepare()
 		}
-	}
-	return c.cleanParent(ctx, line, cutoff)
-}
-
-// cleanParent deletes older lines first, and a line's description last. So the next run finds whatever a crash has left.
-// Holds stay, because they belong to other brokers.
-func (c *Catalog) cleanParent(ctx context.Context, child Line, cutoff time.Time) error {
-	parent, err := c.Line(ctx, child.Parent)
-	if Unreadable(err) {
-		return nil
-	} else if err != nil || !parent.Created.Before(child.Created) { // the order rules out a cycle
-		return err
-	}
-	if inUse, err := c.usedAfter(ctx, child.Parent, child.Created.Add(handoverSlack)); inUse || err != nil {
-		return err
-	}
-	if parent.EndsParent {
-		err = c.cleanParent(ctx, parent, cutoff)
-	}
-	if err != nil || child.Created.After(cutoff) {
-		return err
-	}
-	for object, err := range c.bucket.List(ctx, child.Parent+"/", "") { // "line/" sorts after the groups
-		if err == nil && !strings.HasPrefix(object.Name, child.Parent+holdFolder) {
+		if err == nil && !strings.HasPrefix(object.Name, line+holdFolder) {
 			err = c.bucket.Delete(ctx, object.Name)
 		}
 		if err != nil {
@@ -113,8 +92,8 @@ func (c *Catalog) cleanParent(ctx context.Context, child Line, cutoff time.Time)
 	return nil
 }
 
-// usedAfter reports whether any group of a line has a record or a mark later than t.
-func (c *Catalog) usedAfter(ctx context.Context, line string, t time.Time) (bool, error) {
+// UsedAfter reports whether any group of a line has a record or a mark later than t.
+func (c *Catalog) UsedAfter(ctx context.Context, line string, t time.Time) (bool, error) {
 	numbers, err := c.Groups(ctx, line)
 	for _, n := range numbers {
 		if used, err := c.Group(line, n).usedAfter(ctx, t); used || err != nil {

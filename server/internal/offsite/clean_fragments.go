@@ -26,19 +26,24 @@ type keepers struct {
 	mayShrink bool
 }
 
-// CleanFragments deletes the fragments of a group that no line needs. With trim, it also rewrites those whose first messages are not
-// needed. It deletes nothing while a line lacks a base or has an unreadable one, because that line may need any fragment.
-// Nor does it while the target lacks the caller's own line.
+// CleanFragments deletes the fragments of a group that some lines have uploaded, and that no line needs. With trim, it also rewrites those
+// whose first messages are not needed.
+//
+// It deletes nothing while a line lacks a base or has an unreadable one, because that line may need any fragment. Nor does it while the
+// target lacks the caller's own line.
 //
 // It reports whether the result may change without a new base.
-func (c *Catalog) CleanFragments(ctx context.Context, own string, group int, trim bool) (again bool, err error) {
+func (c *Catalog) CleanFragments(ctx context.Context, own string, lines []string, group int, trim bool) (again bool, err error) {
 	var k *keepers
-	r, rewriting := rewriter{Catalog: c}, make(chan struct{}, rewritesAtOnce)
+	r, rewriting := rewriter{Catalog: c, line: own}, make(chan struct{}, rewritesAtOnce)
 	err = c.eachFragment(ctx, group, deletesAtOnce, func(o cold.Object) (_ func() error, err error) {
 		if k == nil {
 			if k, err = c.readKeepers(ctx, own, group); err != nil {
 				return nil, fmt.Errorf("the cold parts of streams are kept whole: %w", err)
 			}
+		}
+		if !slices.Contains(lines, o.Line()) {
+			return nil, nil
 		}
 		switch from, err := k.neededFrom(ctx, o); {
 		case err != nil:
@@ -67,7 +72,7 @@ func (c *Catalog) readKeepers(ctx context.Context, own string, group int) (*keep
 		}
 	}
 	if _, found := k.newFrom[own]; !found && err == nil {
-		err = LostLine(own)
+		err = fmt.Errorf("%w line %s", ErrLost, own)
 	}
 	k.mayShrink = k.mayShrink || len(k.newFrom) > 1
 	return k, err

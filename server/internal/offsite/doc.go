@@ -1,5 +1,6 @@
 // Package offsite reads and writes a continuous backup in a bucket. It knows the names and formats of the objects, but no store: package
-// shipper decides what to upload, and package restorer fills a data folder. Its goroutines put the parts of a base, and work on fragments.
+// ownership decides who may change them, shipper what to upload, and restorer fills a data folder.
+// Its goroutines put the parts of a base, and work on fragments.
 //
 //	group := offsite.New(bucket, keys).Group(line, 0)
 //	bases, err := group.Bases(ctx)
@@ -17,6 +18,7 @@
 //	LINE/children/MILLIS-ID     empty: line ID descends from this one, and began at this Unix time
 //	LINE/erased/GROUP/RECORD    the payload of an erasure record: see [Catalog.Erased]
 //	LINE/holds/HASH             [cold.Needs] as JSON: see [Catalog.Hold]
+//	LINE/owner/FACT             empty: see package ownership
 //	LINE/GROUP/log/FIRST        a chunk; two leaders that continue at the same record collide on its name
 //	LINE/GROUP/gaps/FIRST       empty: the records before FIRST may be missing
 //	LINE/GROUP/files/LAST-HASH  a part of a file, first uploaded for the base that ends with record LAST
@@ -48,7 +50,7 @@
 // # Checking
 //
 // A restore of the newest record needs the line's description, the newest base, and a [Chain] of chunks from there. Listings show whether
-// those still exist and have their sizes: see [Catalog.CheckLine], [Group.CheckBase] and [Group.CheckChain]. A new leader learns what to
+// those still exist and have their sizes: see [Group.CheckBase], [Group.CheckChain] and [Fragments.Check]. A new leader learns what to
 // expect from [Group.Survey] and [Group.Trace]. Only [Group.Verify] and a
 // [FragmentVerifier] read everything.
 //

@@ -10,8 +10,8 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 )
 
-// Objects never change, so an erasure leaves its messages in them. Readers learn of it from a note, which also counts for earlier times and
-// for the other lines: those share the records before they part. Notes hold only numbers, and stay as long as their line.
+// Objects never change, so an erasure leaves its messages in them. Readers learn of it from a note, which also counts for earlier times.
+// Notes hold only numbers, and stay as long as their line.
 
 func erasedFolder(line string, group int) string { return fmt.Sprintf("%s/erased/%d/", line, group) }
 
@@ -20,16 +20,12 @@ func (c *Catalog) NoteErasure(ctx context.Context, line string, group int, recor
 	return c.ensure(ctx, erasedFolder(line, group)+formatLSN(record), segment.AppendErased(nil, listed))
 }
 
-// Erased returns what the notes of all lines erase from a group. It skips notes whose key has been dropped, because the objects with their
+// Erased returns what the notes of some lines erase from a group. It skips notes whose key has been dropped, because the objects with their
 // messages are older still.
-func (c *Catalog) Erased(ctx context.Context, group int) (*erasure.Set, error) {
-	lines, err := c.bucket.Folders(ctx, "")
-	if err != nil {
-		return nil, err
-	}
+func (c *Catalog) Erased(ctx context.Context, lines []string, group int) (*erasure.Set, error) {
 	var all []segment.Erased
 	for _, line := range lines {
-		for object, err := range c.bucket.List(ctx, erasedFolder(path.Base(line), group), "") {
+		for object, err := range c.bucket.List(ctx, erasedFolder(line, group), "") {
 			if err != nil {
 				return nil, err
 			}

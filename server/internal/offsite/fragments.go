@@ -21,7 +21,7 @@ type Fragments []*Catalog
 
 // List implements [cold.Store].
 func (all Fragments) List(ctx context.Context, folder string, offset uint64, most int) ([]cold.Object, error) {
-	return detach(ctx, func() (listed []cold.Object, err error) {
+	return Detach(ctx, func() (listed []cold.Object, err error) {
 		for i := 0; i < len(all) && len(listed) == 0 && err == nil; i++ {
 			listed, err = all[i].listFragments(ctx, folder, offset, most)
 		}
@@ -31,7 +31,7 @@ func (all Fragments) List(ctx context.Context, folder string, offset uint64, mos
 
 // Get implements [cold.Store].
 func (all Fragments) Get(ctx context.Context, o cold.Object) (*cold.Fragment, error) {
-	return detach(ctx, func() (f *cold.Fragment, err error) {
+	return Detach(ctx, func() (f *cold.Fragment, err error) {
 		for _, c := range all {
 			if f, err = c.fragment(ctx, o); !errors.Is(err, bucket.ErrNotFound) {
 				break
@@ -41,8 +41,8 @@ func (all Fragments) Get(ctx context.Context, o cold.Object) (*cold.Fragment, er
 	})
 }
 
-// detach returns when call does, or when ctx ends. A call to a hung network file system cannot be interrupted, and must not delay a handover.
-func detach[T any](ctx context.Context, call func() (T, error)) (none T, _ error) {
+// Detach returns when call does, or when ctx ends. A call to a hung network file system cannot be interrupted, and must not delay a handover.
+func Detach[T any](ctx context.Context, call func() (T, error)) (none T, _ error) {
 	var result T
 	done := make(chan error, 1)
 	go func() {
@@ -87,7 +87,7 @@ func (c *Catalog) fragment(ctx context.Context, o cold.Object) (*cold.Fragment, 
 
 // PutFragment uploads a fragment and reads it back, because it will be the only copy of its messages. The call may be repeated.
 func (c *Catalog) PutFragment(ctx context.Context, o cold.Object, content []byte) error {
-	_, err := detach(ctx, func() (stored []byte, err error) {
+	_, err := Detach(ctx, func() (stored []byte, err error) {
 		if err = c.ensure(ctx, o.Name(), content); err == nil {
 			stored, err = c.get(ctx, o.Name())
 		}
@@ -124,12 +124,14 @@ func (c *Catalog) eachFragment(ctx context.Context, group, atOnce int, choose fu
 	return tasks.Wait()
 }
 
-// EraseFragments rewrites the fragments of a group that have erased messages. Those of all lines and earlier times count, as for
-// [Catalog.Erased]. An unreadable fragment is an error, because it may have such a message.
-func (c *Catalog) EraseFragments(ctx context.Context, group int, erased *erasure.Set) error {
-	r := rewriter{Catalog: c, applied: erased}
+// EraseFragments rewrites a group's fragments without the messages that a line has erased. It reads the wanted ones that may have any, and
+// asks approve before it replaces one. An unreadable fragment is an error, because it may have such a message.
+func (c *Catalog) EraseFragments(
+	ctx context.Context, line string, group int, erased *erasure.Set, wanted func(cold.Object) bool, approve func(cold.Object) (bool, error),
+) error {
+	r := rewriter{Catalog: c, line: line, applied: erased, approve: approve}
 	err := c.eachFragment(ctx, group, rewritesAtOnce, func(o cold.Object) (func() error, error) {
-		if len(erasedIn(o, erased)) == 0 {
+		if len(erasedIn(o, erased)) == 0 || !wanted(o) {
 			return nil, nil
 		}
 		return func() error { return r.rewrite(ctx, o, o.From, erased) }, nil
@@ -149,21 +151,23 @@ func isSame(a, b segment.Erased) bool {
 // rewriter replaces fragments. Its rewrites may run concurrently.
 type rewriter struct {
 	*Catalog
-	applied *erasure.Set // the erasures that the rewrites apply; nil is none
+	line    string                          // the caller's
+	applied *erasure.Set                    // the erasures that the rewrites apply; nil is none
+	approve func(cold.Object) (bool, error) // nil approves all
 	mu      sync.Mutex
 	written []cold.Object
 }
 
-// finish applies any further noted erasures to the new fragments. The broker of another line may have erased a message from the original after it
-// was read here. That broker wrote its note before it listed, so either it has found the new fragment, or finish finds the note.
+// finish applies any further noted erasures to the new fragments. A later leader may have erased a message from the original after it
+// was read here. That leader wrote its note before it listed, so either it has found the new fragment, or finish finds the note.
 func (r *rewriter) finish(ctx context.Context, group int) error {
 	if len(r.written) == 0 {
 		return nil
 	}
-	erased, err := r.Erased(ctx, group)
+	erased, err := r.Erased(ctx, []string{r.line}, group)
 	for i := 0; i < len(r.written) && err == nil; i++ {
 		if o := r.written[i]; !slices.EqualFunc(erasedIn(o, erased), erasedIn(o, r.applied), isSame) {
-			if err = r.rewrite(ctx, o, o.From, erased); errors.Is(err, bucket.ErrNotFound) { // that broker has replaced it
+			if err = r.rewrite(ctx, o, o.From, erased); errors.Is(err, bucket.ErrNotFound) { // that leader has replaced it
 				err = nil
 			}
 		}
@@ -187,6 +191,11 @@ func (r *rewriter) rewrite(ctx context.Context, o cold.Object, from uint64, eras
 	}
 	if !changed {
 		return nil
+	}
+	if r.approve != nil {
+		if approved, err := r.approve(o); !approved {
+			return err
+		}
 	}
 	next := o.With(content)
 	next.From = from

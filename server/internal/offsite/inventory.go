@@ -1,13 +1,16 @@
 package offsite
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/bucket"
 	"github.com/millrace-mq/millrace/segment"
 )
 
@@ -31,12 +34,13 @@ func (v Inventory) Objects() int { return len(v.sizes) }
 // contents is a listing of a group without its marks and chunks.
 type contents struct {
 	sizes     map[string]int64
+	archived  map[string]error
 	base, gap segment.LSN // the newest of each
 }
 
 // listContents takes one request for 1,000 objects, because the marks sort first and the chunks last.
 func (g *Group) listContents(ctx context.Context) (contents, error) {
-	c := contents{sizes: map[string]int64{}}
+	c := contents{sizes: map[string]int64{}, archived: map[string]error{}}
 	for object, err := range g.catalog.bucket.List(ctx, g.prefix, g.prefix+baseFolder) {
 		if err != nil {
 			return c, err
@@ -45,7 +49,9 @@ func (g *Group) listContents(ctx context.Context) (contents, error) {
 		if name >= chunkFolder {
 			break
 		}
-		c.sizes[object.Name] = object.Size
+		if c.sizes[object.Name] = object.Size; object.Archived {
+			c.archived[object.Name] = object.Readable()
+		}
 		if last, ok := parseLSN(strings.TrimPrefix(name, baseFolder)); ok {
 			c.base = last
 		} else if next, ok := parseLSN(strings.TrimPrefix(name, gapFolder)); ok {
@@ -120,6 +126,11 @@ func (g *Group) CheckBase(ctx context.Context, base Inventory) error {
 	case stored.gap > base.Last+1:
 		return fmt.Errorf("%w: %s", ErrChanged, g.name(gapFolder, stored.gap))
 	}
+	for _, name := range slices.Sorted(maps.Keys(stored.archived)) {
+		if _, needed := base.sizes[name]; needed {
+			return stored.archived[name]
+		}
+	}
 	return nil
 }
 
@@ -137,13 +148,16 @@ func (g *Group) CheckChain(ctx context.Context, chain Chain, last segment.LSN) (
 	if len(stored) > 0 {
 		newest = stored[len(stored)-1].First
 	}
+	var archived error
 	for _, link := range chain {
-		if !slices.Contains(stored.Between(link.First, link.First), link) {
-			return newest, lost(g.name(chunkFolder, link.First))
+		name, found := g.name(chunkFolder, link.First), stored.Between(link.First, link.First)
+		if len(found) == 0 || found[0].Size != link.Size {
+			return newest, lost(name)
 		}
+		archived = cmp.Or(archived, bucket.Object{Name: name, Archived: found[0].archived}.Readable())
 	}
 	if len(stored.Between(first, last)) > len(chain) {
 		return newest, fmt.Errorf("%w in %s", ErrChanged, g.prefix+chunkFolder)
 	}
-	return newest, nil
+	return newest, archived
 }

@@ -36,25 +36,6 @@ func (c *Catalog) Line(ctx context.Context, id string) (Line, error) {
 	return Line{}, fault
 }
 
-// CheckLine returns an error that matches ErrLost unless the bucket still has this description of a line. A line that is created again,
-// or in another place, gets another time. So the time identifies the target.
-func (c *Catalog) CheckLine(ctx context.Context, line Line) error {
-	var stored Line
-	err := c.getJSON(ctx, c.lineName(line.ID), &stored) // saves the listing
-	if Unreadable(err) {
-		stored, err = c.Line(ctx, line.ID)
-	}
-	if Unreadable(err) || err == nil && !stored.Created.Equal(line.Created) {
-		return LostLine(line.ID)
-	}
-	return err
-}
-
-// LostLine returns the error for a bucket that no longer has a line as it was created.
-func LostLine(id string) error {
-	return fmt.Errorf("%w line %s: it was emptied, replaced, mounted or unmounted", ErrLost, id)
-}
-
 func (c *Catalog) lineName(id string) string {
 	return fmt.Sprintf("%s/line/%x", id, c.keys.sealing().id)
 }

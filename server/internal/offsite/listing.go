@@ -47,7 +47,7 @@ func (g *Group) Links(ctx context.Context, first segment.LSN) iter.Seq2[Link, er
 	return func(yield func(Link, error) bool) {
 		for object, err := range g.catalog.bucket.List(ctx, g.prefix+chunkFolder, g.name(chunkFolder, max(first, 1)-1)) {
 			lsn, ok := parseLSN(strings.TrimPrefix(object.Name, g.prefix+chunkFolder))
-			if (ok || err != nil) && !yield(Link{lsn, object.Size}, err) {
+			if (ok || err != nil) && !yield(Link{lsn, object.Size, object.Archived}, err) {
 				return
 			}
 		}

@@ -127,13 +127,12 @@ func (v *FragmentVerifier) checkRun(ctx context.Context, need cold.Need, report 
 	if err != nil {
 		return nil, err
 	}
+	run := runListing{need, need.From}
 	listed = slices.DeleteFunc(listed, func(o cold.Object) bool { return !need.Has(o) })
-	next := need.From
-	for _, o := range append(listed, cold.Object{From: need.End}) {
-		if o.From > next {
-			faults = append(faults, cold.Missing(need.Folder, next, o.From))
+	for _, o := range append(listed, run.end()) {
+		if err := run.add(o); err != nil {
+			faults = append(faults, err)
 		}
-		next = o.End.Offset
 	}
 	listed = slices.DeleteFunc(listed, func(o cold.Object) bool { return v.read[o] })
 	results, err := v.readAll(ctx, listed)

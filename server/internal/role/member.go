@@ -120,7 +120,6 @@ func (m *member) open(cfg *Settings) error {
 	m.nodeRequests.HandleFunc("POST "+processPath, m.serveProcess)
 	m.nodeRequests.HandleFunc("POST "+erasablePath, m.serveErasable)
 	m.nodeRequests.HandleFunc("POST "+linesPath, m.serveLines)
-	m.nodeRequests.HandleFunc("POST "+viewPath, m.serveView)
 	m.desk = m.newDesk(cfg)
 	m.openAPI(cfg)
 	close(m.opened)

@@ -3,7 +3,6 @@ package role
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"io"
 	"net/http"
 	"slices"
@@ -21,9 +20,7 @@ import (
 const (
 	// linesPath is where a node asks another from which lines of a continuous backup its data folder descends.
 	linesPath = "/cluster/backup-lines"
-	// viewPath is where a node asks another what it finds at the backup's location. The request's body is the id of a line.
-	viewPath = "/cluster/backup-view"
-	// linesTimeout limits the wait for either answer.
+	// linesTimeout limits the wait for the answer.
 	linesTimeout = 2 * time.Second
 )
 
@@ -54,40 +51,22 @@ func (g *uploadingGroup) Line() string {
 // Ancestors implements shipper.Cluster. It asks all nodes, because only the founder's folder is older than the cluster.
 func (g *uploadingGroup) Ancestors(ctx context.Context) ([]string, error) {
 	m := g.member
-	answers := m.postToEach(ctx, m.withoutSelf(m.roster.Names()), linesPath, nil) // without a parent, the shipper asks again
+	answers := m.askLines(ctx) // without a parent, the shipper asks again
 	own, err := groupdir.Lines(m.node.data)
 	recovered := groupdir.MarkEnded(g.first.Layout().Lines(g.first.ClusterID())[1:])
 	return slices.Concat(recovered, own, strings.Fields(string(bytes.Join(answers, []byte(" "))))), err
 }
 
-// Views implements shipper.Cluster.
-func (g *uploadingGroup) Views(ctx context.Context, line string) map[string]shipper.View {
-	m := g.member
-	var leaders []string
-	for group := range m.groups.Count() {
-		if name, _ := m.groups.Leader(group); name != "" && name != m.cfg.Name && !slices.Contains(leaders, name) {
-			leaders = append(leaders, name)
-		}
-	}
-	views := map[string]shipper.View{}
-	for i, answer := range m.postToEach(ctx, leaders, viewPath, []byte(line)) {
-		var view shipper.View
-		if json.Unmarshal(answer, &view) == nil {
-			views[leaders[i]] = view
-		}
-	}
-	return views
-}
-
-// postToEach returns the answers of some nodes in their order. That of a node that fails is nil.
-func (m *member) postToEach(ctx context.Context, nodes []string, path string, body []byte) [][]byte {
+// askLines returns the other nodes' answers to linesPath. That of a node that fails is nil.
+func (m *member) askLines(ctx context.Context) [][]byte {
+	nodes := m.withoutSelf(m.roster.Names())
 	ctx, cancel := context.WithTimeout(ctx, linesTimeout)
 	defer cancel()
 	answers := make([][]byte, len(nodes))
 	var asking sync.WaitGroup
 	for i, name := range nodes {
 		asking.Go(func() {
-			if answer, err := m.post(ctx, relay.Leader{Name: name}, path, body); err == nil {
+			if answer, err := m.post(ctx, relay.Leader{Name: name}, linesPath, nil); err == nil {
 				answers[i] = answer
 			}
 		})
@@ -112,17 +91,4 @@ func (m *member) serveLines(w http.ResponseWriter, _ *http.Request) {
 		return
 	}
 	_, _ = io.WriteString(w, strings.Join(lines, " ")) // the other node may have disconnected
-}
-
-func (m *member) serveView(w http.ResponseWriter, r *http.Request) {
-	var view shipper.View
-	line, err := io.ReadAll(io.LimitReader(r.Body, 1<<10))
-	if err == nil {
-		view, err = m.node.backup.View(r.Context(), string(line))
-	}
-	if err != nil {
-		http.Error(w, err.Error(), http.StatusInternalServerError)
-		return
-	}
-	_ = json.NewEncoder(w).Encode(view) // the other node may have disconnected
 }

@@ -37,7 +37,8 @@ to its newest record, or to the time in --until. The endpoint and keys of S3 com
 one unbroken history; a restored broker begins a new one.
 
 With --if-needed, the command can run before every start of a container. It succeeds and does nothing if the data
-folder has data, or if there is no backup in SRC yet. It fails if the backup is unreachable or damaged.`,
+folder has data, or if 'millrace target init' has prepared SRC and it has no backup yet. It fails if the backup is
+missing, unreachable or damaged.`,
 		Example: `
   millrace restore /srv/backup/monday --data /var/lib/millrace
   millrace restore - --data /var/lib/millrace --force <monday.tar

@@ -40,7 +40,7 @@ func restoreFlags(c *cobra.Command, offline Offline, asJSON *bool) *restoreOptio
 	flags.BoolVar(&o.dryRun, "dry-run", false, "show what would be restored, and write nothing")
 	flags.BoolVar(&o.list, "list", false, "only show which times can be restored")
 	flags.BoolVar(&o.verify, "verify", false, "only check the whole backup for damage; the exit code is 1 if there is a fault")
-	flags.BoolVar(&o.ifNeeded, "if-needed", false, "succeed and do nothing if the data folder has data or no backup exists")
+	flags.BoolVar(&o.ifNeeded, "if-needed", false, "succeed and do nothing if the data folder has data or the target is new")
 	flags.BoolVar(&o.partial, "partial", false, "accept a one-off backup that may lack recent messages, a raft group, or the cold parts of streams")
 	return o
 }
@@ -107,7 +107,7 @@ func (o *restoreOptions) openContinuous(from string) (restoring.Source, error) {
 		return nil, errors.New("this program cannot read continuous backups")
 	}
 	return o.offline.OpenContinuous(restoring.Config{
-		Location: from, KeyFile: o.keyFile, Line: o.line,
+		Location: from, KeyFile: o.keyFile, Line: o.line, Replaces: o.ifNeeded,
 		Warn: func(format string, args ...any) { display.Warn(c, format, args...) },
 		Progress: func(step string, total int64, unit string) restoring.Progress {
 			return terminal.NewProgress(c.ErrOrStderr(), step, total, terminal.Unit(unit))
@@ -208,22 +208,19 @@ func erasedNote(groups []restoring.Group) string {
 	return "left out because of an erasure: " + units.Count(erased, "message")
 }
 
-// earlyEnds returns one sentence about the groups that end early, or "".
+// earlyEnds returns one sentence about the groups that may lack records, or "". However short a lag is, it is named.
 func earlyEnds(groups []restoring.Group) string {
-	var early []int
+	newest := slices.MaxFunc(groups, func(a, b restoring.Group) int { return a.Time.Compare(b.Time) }).Time
+	var notes []string
+	if !slices.ContainsFunc(groups, func(g restoring.Group) bool { return !g.EndsEarly }) {
+		notes = append(notes, "the backup ends at "+display.Time(newest)+", before --until: either nothing happened later, or it was not backed up")
+	}
 	for _, g := range groups {
-		if g.EndsEarly {
-			early = append(early, g.Group)
+		if g.Complete.Before(newest) {
+			notes = append(notes, fmt.Sprintf("group %d lacks whatever it confirmed after %s", g.Group, display.Time(g.Complete)))
 		}
 	}
-	switch len(early) {
-	case 0:
-		return ""
-	case len(groups):
-		newest := slices.MaxFunc(groups, func(a, b restoring.Group) int { return a.Time.Compare(b.Time) })
-		return "the backup ends at " + display.Time(newest.Time) + ", before --until: either nothing happened later, or it was not backed up"
-	}
-	return "the backup ends earlier for " + display.Groups(early) + ", as is normal when a group is idle; records are missing only if uploads were behind"
+	return strings.Join(notes, "; ")
 }
 
 // afterRestore says what a start will do, and reports the faults that the log already had when its base backup was made.

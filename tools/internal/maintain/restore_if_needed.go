@@ -33,13 +33,13 @@ func (o *restoreOptions) skipUnlessNeeded(from string, to destination) (bool, er
 	if exists, err := o.backupExists(from); exists || err != nil {
 		return false, err
 	}
-	if to.interrupted() { // so there was a backup, and its volume is probably not mounted
+	if to.interrupted() { // so there was a backup
 		return false, fmt.Errorf("%s holds an unfinished restore, but %s has no backup; to start without data, empty the data folder", to.data, from)
 	}
-	return true, o.printSkipped("no_backup", "there is no backup in "+from)
+	return true, o.printSkipped("no_backup", "there is no backup in "+from+" yet")
 }
 
-// backupExists reports false only if the location could be read and has no trace of a backup.
+// backupExists reports false only if the location was initialized as a new target, and has no trace of a backup.
 func (o *restoreOptions) backupExists(from string) (bool, error) {
 	if isOneOff(from) {
 		return true, nil
@@ -53,6 +53,10 @@ func (o *restoreOptions) backupExists(from string) (bool, error) {
 	}
 	if below, _ := fs.Glob(os.DirFS(from), "*/"+manifestName); len(below) > 0 { // the pattern is valid
 		return false, fmt.Errorf("%s is not a backup, but %s is one", from, filepath.Join(from, filepath.Dir(below[0])))
+	}
+	if errors.Is(err, restoring.ErrUnseen) {
+		return false, fmt.Errorf("%s has no backup, and may be unmounted or misspelt. If this is the broker's first start, run 'millrace target init %s' once",
+			from, from)
 	}
 	return false, nil
 }

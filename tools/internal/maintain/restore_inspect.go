@@ -132,6 +132,9 @@ func (o *restoreOptions) printLines(lines ...restoring.Line) error {
 		if l.Parent != "" {
 			title += ", restored from " + l.Parent
 		}
+		if l.ReplacedBy != "" {
+			title += ", replaced by " + l.ReplacedBy
+		}
 		var spans []string
 		for _, s := range l.Spans {
 			spans = append(spans, display.Time(s.From)+" to "+display.Time(s.To))

@@ -63,6 +63,7 @@ const (
 
 	ColdFailing      = "cold-failing"
 	ColdReaderPaused = "cold-reader-paused"
+	ColdErased       = "cold-erased"
 )
 
 const (

@@ -44,16 +44,32 @@ func (m *Monitor) MissingBackupFindings(members []api.MemberStatus) []Finding {
 	}}
 }
 
-// backupFindings returns the worst problem of the continuous backup. An old newest record is not one: the broker may be idle.
 func (m *Monitor) backupFindings() []Finding {
 	s := m.Backup()
+	if s == nil {
+		return nil
+	}
+	all := worstBackupProblem(s)
+	if s.ErasedBy != "" {
+		all = append(all, Finding{
+			Kind:   ColdErased,
+			Text:   fmt.Sprintf("at %s, the broker of line %s erased messages from cold objects that this broker reads too", s.ErasedAt.Format(time.RFC3339), s.ErasedBy),
+			Advice: "those messages are gone from this broker's streams; repeat the erasure here to remove its own copies too",
+		})
+	}
+	return all
+}
+
+// worstBackupProblem returns at most one finding. An old newest record is not one: the broker may be idle.
+func worstBackupProblem(s *api.BackupSummary) []Finding {
 	f := Finding{Advice: "fix the cause if one is named, or check the network to the target; the broker retries by itself"}
 	switch {
-	case s == nil:
-		return nil
 	case s.Stopped:
 		f.Kind, f.Text = BackupStopped, "has stopped"
-		f.Advice = "fix the cause or choose another --backup-to, then restart the broker"
+		f.Advice = "do as the cause says; until then nothing is backed up, and streams keep their new messages on the disks"
+	case s.Unreadable:
+		f.Kind, f.Text = BackupFault, "cannot be restored whole"
+		f.Advice = "bring the objects back; 'millrace restore --verify' checks the result"
 	case s.Gap:
 		f.Kind, f.Text = BackupGap, "has a gap: newer records cannot be restored until a new base backup is complete"
 	case s.NewestBaseAge == nil && s.Problem == "":
@@ -73,7 +89,7 @@ func (m *Monitor) backupFindings() []Finding {
 	}
 	overdue := func(age *int64) bool { return age != nil && *age > urgentUnsentSeconds }
 	failing := s.Problem != ""
-	f.Urgent = s.Stopped || overdue(s.OldestUnsentAge) || failing && (s.Gap || s.NewestBaseAge == nil || overdue(s.CheckedAge))
+	f.Urgent = s.Stopped || s.Unreadable || overdue(s.OldestUnsentAge) || failing && (s.Gap || s.NewestBaseAge == nil || overdue(s.CheckedAge))
 	f.Text = fmt.Sprintf("the backup to %s %s", s.Target, f.Text)
 	if s.NewestRecordAge != nil {
 		f.Text += fmt.Sprintf("; its newest record is %v old", units.RoundDuration(time.Duration(*s.NewestRecordAge)*time.Second))

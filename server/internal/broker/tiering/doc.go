@@ -8,7 +8,8 @@
 // A stream takes these steps. Each ends with one record, so a crash or a new leader between any two loses nothing.
 //
 //  1. Upload. Safe records become fragments while they are still cached. Each is read back, and then the log gets the run's new end.
-//  2. Shed. Messages beyond local-bytes leave the index, as they do for retention. They must be uploaded, and a listing must still show them.
+//  2. Shed. Messages beyond local-bytes leave the index, as they do for retention. They must be uploaded, and a listing of the
+//     broker's own target must still show them.
 //  3. Expire. Retention raises the first offset of the cold part. Package offsite deletes the objects once no base backup needs them.
 //
 // After a failed upload the stream begins a new run, because the request may still arrive. So no name in a run is ever used twice.

@@ -15,7 +15,7 @@ import (
 const (
 	// leastFragment is the smallest size that is worth an upload. A stream with a lower local-bytes may exceed it by this much.
 	leastFragment = 256 << 10
-	// streamNames is how many names a stream remembers for each of its two uses.
+	// streamNames is how many names a stream lists at a time.
 	streamNames = 32
 	// A failed step or download is tried again after a pause that doubles.
 	firstPause   = 250 * time.Millisecond
@@ -44,7 +44,6 @@ type stream struct {
 	// doubtFrom is the first cold offset that has yet to be found in the target, while the log says that it has lost fragments.
 	doubtFrom uint64
 
-	stored cold.Finder // has only names that the present step has listed or uploaded
 	oldest cold.Finder // has the names of those that expire next
 
 	damaged bool // a reader has found a fragment of local messages damaged; guarded by the state lock
@@ -55,8 +54,7 @@ func (t *Tier) streamOf(h *state.Host, q *queue.Queue) *stream {
 	tiering := q.AsStream().Tiering()
 	s, ok := (*tiering.Worker()).(*stream)
 	if !ok || s.tier != t {
-		finder := cold.Finder{Store: t.cfg.Pool, Names: streamNames}
-		s = &stream{tier: t, host: h, queue: q, Tiering: tiering, stored: finder, oldest: finder}
+		s = &stream{tier: t, host: h, queue: q, Tiering: tiering, oldest: cold.Finder{Store: t.cfg.Pool, Names: streamNames}}
 		*tiering.Worker() = s
 	}
 	return s
@@ -134,7 +132,6 @@ func (s *stream) store(ctx context.Context, keep int64) (pending int64, err erro
 	} else if t.diskShort.Load() {
 		keep = 0
 	}
-	s.stored.Forget()
 	pending = min(max(keep, leastFragment), cold.FragmentBytes)
 	if err = s.upload(ctx, pending); err == nil {
 		err = s.shed(ctx, keep)
@@ -181,21 +178,47 @@ func (s *stream) shed(ctx context.Context, keep int64) error {
 	if !ok {
 		return nil
 	}
-	if _, err := s.stored.Check(ctx, part, from, shed.After.First); err != nil { // they may have been uploaded days ago
-		if errors.Is(err, cold.ErrMissing) {
-			if err := s.logDoubt(true); err != nil {
-				return err
-			}
-			s.lost, s.doubtFrom = true, 0
-			s.tier.cfg.Logger.Error("the target has lost objects of a stream; the messages that the disks still have are uploaded again",
-				"queue", s.queue.Name, "vhost", s.host.Name, "error", err)
-		}
+	if err := s.checkStored(ctx, part, from, shed.After.First); err != nil {
+		return err
+	}
+	// A target that lacks older messages may be an outdated copy of the real one, so it gets no only copy while the disk has room.
+	if err := s.checkDoubted(ctx); err != nil && !s.tier.diskShort.Load() {
 		return err
 	}
 	if !s.tier.cfg.MayAppend() {
 		return errWaits
 	}
 	return s.host.ShedStream(s.tier.term(), s.queue, &shed)
+}
+
+// checkStored checks that the broker's own target lists the fragments for the offsets from from to before end. They may have been uploaded
+// days ago, or to a disk that has been unmounted since. It also looks for the message before them, and logs a doubt if that is missing.
+func (s *stream) checkStored(ctx context.Context, part *cold.Part, from, end uint64) error {
+	t := s.tier
+	if err := t.cfg.Writer.Verify(ctx); err != nil {
+		return err
+	}
+	finder := cold.Finder{Store: t.cfg.Pool, Names: streamNames}
+	if from > part.First.Offset {
+		if _, err := finder.Check(ctx, part, from-1, from); errors.Is(err, cold.ErrMissing) && !s.queue.AsStream().State().DoubtsCold() {
+			s.doubtFrom = 0
+			if err := s.logDoubt(true); err != nil {
+				return err
+			}
+		} else if err != nil && !errors.Is(err, cold.ErrMissing) {
+			return err
+		}
+	}
+	_, err := finder.Check(ctx, part, from, end)
+	if errors.Is(err, cold.ErrMissing) {
+		if err := s.logDoubt(true); err != nil {
+			return err
+		}
+		s.lost, s.doubtFrom = true, 0
+		t.cfg.Logger.Error("the target has lost objects of a stream; the messages that the disks still have are uploaded again",
+			"queue", s.queue.Name, "vhost", s.host.Name, "error", err)
+	}
+	return err
 }
 
 // checkDoubted keeps a loss among the problems until the cold messages that it may concern are back, or have expired.

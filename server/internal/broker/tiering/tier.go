@@ -21,6 +21,8 @@ import (
 type Writer interface {
 	// Origin returns the group and the line for new runs, or why nothing may be uploaded now. It does not block.
 	Origin() (cold.Origin, error)
+	// Verify returns an error unless the target is present, and still this broker's.
+	Verify(ctx context.Context) error
 	// Put returns when a fragment is stored and checked, or ctx has ended. It may be repeated.
 	Put(ctx context.Context, o cold.Object, content []byte) error
 }
@@ -147,11 +149,11 @@ func (t *Tier) CheckDisk() {
 	}
 }
 
-// AwaitUploads implements [cold.Streams].
-func (t *Tier) AwaitUploads(ctx context.Context) error {
-	err := t.steps.Acquire(ctx, stepsAtOnce)
-	if err == nil {
-		t.steps.Release(stepsAtOnce)
+// Logged implements [cold.Streams].
+func (t *Tier) Logged() []cold.Need {
+	var needs cold.Needs
+	for part := range t.parts {
+		needs.Add(part, endOfLog)
 	}
-	return err
+	return needs.Runs
 }

@@ -145,6 +145,16 @@ func TestAMissingOrDamagedObjectPausesItsReaders(t *testing.T) {
 	}
 }
 
+// wantKeptUntilTheDiskIsShort checks that a target that lacks older messages has got no only copy. It then fills the disk for a minute.
+func (s *site) wantKeptUntilTheDiskIsShort(first uint64) {
+	s.Helper()
+	coretest.Want(s, "the first local offset while the disk has room", s.state().First, first)
+	s.free.Store(s.Config.Alarms.DiskFree + 1<<20)
+	pass(time.Minute)
+	s.free.Store(1 << 40)
+	pass(time.Minute)
+}
+
 func TestABadObjectCostsNoLocalMessage(t *testing.T) {
 	for name, content := range map[string][]byte{"missing": nil, "damaged": []byte("garbage")} {
 		t.Run(name, func(t *testing.T) {
@@ -159,6 +169,9 @@ func TestABadObjectCostsNoLocalMessage(t *testing.T) {
 				coretest.Want(s, "after those", s.read(from(int64(local))).take(all), span(int(local), 100, 1))
 				s.send(200)
 				pass(time.Minute)
+				if content == nil {
+					s.wantKeptUntilTheDiskIsShort(local)
+				}
 				coretest.Want(s, "they have left the disk", s.state().First >= o.End.Offset, true)
 				coretest.Want(s, "a later replay", s.read(from(int64(local))).take(all), span(int(local), s.sent, 1))
 				objects := len(s.bucket.Objects())
@@ -208,6 +221,7 @@ func TestMessagesWhoseObjectsAreLostAreUploadedAgainBeforeTheyLeaveTheDisk(t *te
 		}
 		s.send(200)
 		pass(time.Minute)
+		s.wantKeptUntilTheDiskIsShort(uint64(first))
 		coretest.Want(s, "they have left", s.state().First > 140, true)
 		coretest.Want(s, "a replay", s.read(from(int64(first))).take(all), span(first, s.sent, 1))
 		s.wantProblem(tiering.Storing, fmt.Sprintf("offsets 0 to %d", first-1))

@@ -78,9 +78,6 @@ func (s *stream) upload(ctx context.Context, least int64) error {
 	if s.lost = false; err == nil {
 		s.run = folder
 	}
-	for _, u := range uploads {
-		s.stored.Add(u.object)
-	}
 	return err
 }
 

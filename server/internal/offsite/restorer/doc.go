@@ -1,5 +1,5 @@
 // Package restorer turns a continuous backup into a data folder. It also lists the times that can be restored, and verifies the backup.
-// It never writes to the bucket.
+// None of that writes to the bucket.
 //
 //	source, err := restorer.Open(cfg)
 //	result, err := source.Restore(ctx, emptyFolder, since, until)

@@ -18,10 +18,11 @@ import (
 
 // history reads a line in place.
 type history struct {
-	source *source
-	line   offsite.Line
-	chosen bool
-	groups int
+	source  *source
+	line    offsite.Line
+	chosen  bool
+	groups  int
+	erasers []string // the lines whose erasures apply
 
 	mu       sync.Mutex // held from begin to the end of a call; guards the rest, and the layouts of all groups
 	chunks   *chunkCache
@@ -43,13 +44,20 @@ func (s *source) History(ctx context.Context, at time.Time) (restoring.History, 
 	if h.groups, err = s.countGroups(ctx, h.line.ID); err != nil {
 		return nil, err
 	}
+	if h.erasers = []string{h.line.ID}; h.chosen || s.Line != "" {
+		owners, err := s.target.Lines(ctx)
+		if err != nil {
+			return nil, err
+		}
+		h.erasers = append(owners.Heirs(h.line.ID), owners.Ancestors(h.line.ID)...) // the ancestors' objects are read too
+	}
 	h.chunks = newChunkCache(ctx)
 	return h, nil
 }
 
 // lineAt chooses a line as a restore does. The oldest line also serves earlier times, because its base may have such messages.
 func (s *source) lineAt(ctx context.Context, at time.Time) (offsite.Line, error) {
-	lines, err := s.readLines(ctx)
+	lines, err := s.readSettledLines(ctx)
 	if err != nil {
 		return offsite.Line{}, err
 	}
@@ -123,7 +131,7 @@ func (h *history) Log(ctx context.Context, group int, wanted restoring.Extent) (
 	if err != nil {
 		return nil, err
 	}
-	if l.erased, err = h.source.catalog.Erased(ctx, group); err != nil {
+	if l.erased, err = h.source.catalog.Erased(ctx, h.erasers, group); err != nil {
 		return nil, err
 	}
 	if err := l.endAfter(wanted); err != nil {

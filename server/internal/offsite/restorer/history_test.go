@@ -64,7 +64,7 @@ func (f *fixture) readInPlace(from, to int) (*readOnly, error) {
 	folder, err := bucket.Open(f.cfg.Location, bucket.Config{})
 	f.must(err)
 	b := &readOnly{Bucket: folder, t: f.T}
-	h, err := restorer.OpenCatalog(f.cfg, offsite.New(b, nil)).History(f.Context(), at(to))
+	h, err := restorer.New(f.cfg, b, nil).History(f.Context(), at(to))
 	if err != nil {
 		return b, err
 	}

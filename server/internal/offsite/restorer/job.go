@@ -34,6 +34,7 @@ type job struct {
 	bases        []offsite.Base // those that are old enough, oldest first; at least one
 	since, until time.Time
 	atLeast      segment.LSN // records up to this one are taken for maxSkew longer
+	erasers      []string    // the lines whose erasures apply
 	skipsDamage  bool
 
 	follower *follower.Follower // nil until the first batch
@@ -69,7 +70,7 @@ func (j *job) run(ctx context.Context) (err error) {
 
 // leaveOutErased erases again what the restored log has of the messages that were erased, before or after its end.
 func (j *job) leaveOutErased(ctx context.Context) error {
-	erased, err := j.source.catalog.Erased(ctx, j.group.number)
+	erased, err := j.source.catalog.Erased(ctx, j.erasers, j.group.number)
 	if erased == nil {
 		return err
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/server/internal/offsite"
+	"github.com/millrace-mq/millrace/server/internal/offsite/ownership"
 	"github.com/millrace-mq/millrace/tools/restoring"
 )
 
@@ -18,9 +19,10 @@ var endOfTime = time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC)
 // line is what the bucket has of one history.
 type line struct {
 	offsite.Line
-	groups      []*group // by number, including those that the bucket lacks
-	undescribed bool     // the line's description is lost
-	vanished    bool     // so is its data; only the parent's note is left
+	owners      *ownership.Lines // of the whole target
+	groups      []*group         // by number, including those that the bucket lacks
+	undescribed bool             // the line's description is lost
+	vanished    bool             // so is its data; only the parent's note is left
 }
 
 // group is what the bucket has of one raft group.
@@ -194,6 +196,9 @@ func (l *line) errNoBase(g *group) error {
 // describe includes the faults that verifying each group's objects does not find.
 func (l *line) describe() restoring.Line {
 	described := restoring.Line{Kind: "line", ID: l.ID, Parent: l.Parent, Groups: len(l.groups), Spans: l.spans()}
+	if owner := l.owners.Owner(l.ID); owner != l.ID && !l.vanished {
+		described.ReplacedBy = owner
+	}
 	if err := l.fault(); err != nil {
 		described.Faults = append(described.Faults, err.Error())
 	}

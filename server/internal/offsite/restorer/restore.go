@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/groupdir"
@@ -18,7 +17,7 @@ import (
 
 // Restore implements restoring.Source.
 func (s *source) Restore(ctx context.Context, dir string, since, until time.Time) (restoring.Result, error) {
-	lines, err := s.readLines(ctx)
+	lines, err := s.readSettledLines(ctx)
 	if err != nil {
 		return restoring.Result{}, err
 	}
@@ -55,95 +54,22 @@ func (s *source) Restore(ctx context.Context, dir string, since, until time.Time
 			result.Groups[i].EndsEarly = g.Time.Before(newest.Time)
 		}
 	}
-	s.warnOfLag(jobs, until)
+	for i, j := range jobs {
+		result.Groups[i].Complete = j.completeUntil()
+	}
 	if directory.last() < directory.atLeast { // cutting the other groups back would lose messages too: see access.State.LostIn
 		s.Warn("changes to users, permissions and virtual hosts after %s may be missing; check them after the start", format(directory.done.Time))
 	}
 	if dir == "" {
 		return result, nil
 	}
-	return result, finish(dir, result, directory.access)
+	return result, s.finish(dir, result, directory.access)
 }
 
-// maxLag allows for the time between two marks of an idle group, and for clock skew.
-const maxLag = 2 * time.Minute
-
-// warnOfLag names the groups whose uploads stopped while others went on. An idle group would have kept writing marks.
-func (s *source) warnOfLag(jobs []*job, until time.Time) {
-	var complete []time.Time // for each group, the last time up to which it is known to lack nothing
-	for _, j := range jobs {
-		complete = append(complete, slices.MaxFunc([]time.Time{j.done.Time, j.group.end.Time, j.group.end.Mark.Complete}, time.Time.Compare))
-	}
-	newest := slices.MaxFunc(complete, time.Time.Compare)
-	for i, j := range jobs {
-		if hasMarks := j.group.end.Mark.Last > 0; hasMarks && min(newest.Sub(complete[i]), until.Sub(complete[i])) > maxLag {
-			s.Warn("%sits uploads stopped at %s while other groups went on, so its later records are missing", j.label, format(complete[i]))
-		}
-	}
-}
-
-// choose returns the line to restore to a time. It never settles for an older line because a later one is damaged: that takes --line.
-func (s *source) choose(lines []*line, at time.Time) (*line, error) {
-	shown := current(lines)
-	l, err := liveAt(shown, at)
-	if err != nil {
-		return nil, err
-	}
-	_, end := l.use()
-	for _, other := range lines {
-		if first, last := other.use(); end.Before(at) && !first.After(at) && last.After(end) {
-			why := cmp.Or(other.fault(), fmt.Errorf("line %s was written later, but has no usable base backup for that time", other.ID))
-			return nil, fmt.Errorf("%w; --line %s restores the older data: %s", why, l.ID, join(shown))
-		}
-	}
-	if err := l.fault(); err != nil && s.Line == "" {
-		return nil, fmt.Errorf("%w; --line %s restores what is left: %s", err, l.ID, join(shown))
-	} else if err != nil {
-		s.Warn("%v", err)
-	}
-	if len(shown) > 1 { // an idle broker's line looks like one that has ended
-		s.Warn("using line %s; --line chooses another: %s", l.ID, join(shown))
-	}
-	return l, nil
-}
-
-// liveAt returns the line that was live at a time: of those that had begun, the one that ends last. It refuses if another was written
-// beside it, because either may be a test restore. A gap does not end a line.
-func liveAt(lines []*line, at time.Time) (*line, error) {
-	if len(lines) == 1 {
-		return lines[0], nil
-	}
-	var begun []*line
-	var from, to time.Time // of the line that ends last
-	for _, l := range lines {
-		if first, last := l.extent(); !last.IsZero() && !first.After(at) {
-			if begun = append(begun, l); last.After(to) {
-				from, to = first, last
-			}
-		}
-	}
-	if !to.Before(at) { // then lines that ended earlier do not matter
-		from = at
-	}
-	live := slices.DeleteFunc(begun, func(l *line) bool {
-		_, last := l.extent()
-		return last.Before(from)
-	})
-	switch {
-	case len(live) == 0:
-		return nil, fmt.Errorf("no line covers that time: %s", join(lines))
-	case len(live) > 1:
-		return nil, fmt.Errorf("several lines were written at the same time, so choose one with --line: %s", join(live))
-	}
-	return live[0], nil
-}
-
-func join(lines []*line) string {
-	var texts []string
-	for _, l := range lines {
-		texts = append(texts, l.String())
-	}
-	return strings.Join(texts, "; ")
+// completeUntil returns the last time up to which the restored group is known to lack nothing. An idle group goes on writing marks.
+func (j *job) completeUntil() time.Time {
+	known := slices.MaxFunc([]time.Time{j.done.Time, j.group.end.Time, j.group.end.Mark.Complete}, time.Time.Compare)
+	return slices.MinFunc([]time.Time{known, j.until}, time.Time.Compare).UTC()
 }
 
 // plan returns a job for each group that existed at the time, in order. It refuses a time that one of them cannot reach.
@@ -162,7 +88,7 @@ func (s *source) plan(ctx context.Context, l *line, since, until time.Time) (job
 		if err := l.check(ctx, g, from, until); err != nil {
 			return nil, err
 		}
-		j := &job{source: s, group: g, bases: g.basesUpTo(from), since: cmp.Or(since, endOfTime), until: until}
+		j := &job{source: s, group: g, erasers: l.owners.Heirs(l.ID), bases: g.basesUpTo(from), since: cmp.Or(since, endOfTime), until: until}
 		if len(l.groups) > 1 {
 			j.label = fmt.Sprintf("group %d: ", g.number)
 		}
@@ -172,7 +98,7 @@ func (s *source) plan(ctx context.Context, l *line, since, until time.Time) (job
 }
 
 // finish checks that no virtual host has lost its group, and writes the files that tell a broker of the restore.
-func finish(dir string, result restoring.Result, directory *access.State) error {
+func (s *source) finish(dir string, result restoring.Result, directory *access.State) error {
 	restored := map[int]bool{}
 	for _, g := range result.Groups {
 		restored[g.Group] = true
@@ -193,5 +119,9 @@ func finish(dir string, result restoring.Result, directory *access.State) error 
 			return err
 		}
 	}
-	return os.WriteFile(filepath.Join(dir, groupdir.BackupParent), []byte(result.Line+"\n"), 0o640)
+	parent := result.Line
+	if s.Replaces {
+		parent += groupdir.ClaimedMark
+	}
+	return os.WriteFile(filepath.Join(dir, groupdir.BackupParent), []byte(parent+"\n"), 0o640)
 }

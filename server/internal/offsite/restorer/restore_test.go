@@ -254,19 +254,31 @@ func TestSinceMayPrecedeBasesThatHaveEveryRecord(t *testing.T) {
 }
 
 func TestRestoreTakesTheLineThatWasLive(t *testing.T) {
-	f := backUp(t, history{line: "a", records: 6, bases: []int{2}}, history{line: "b", start: 10, records: 4, bases: []int{2}})
+	f := backUp(t, history{line: "a", records: 6, bases: []int{2}}, history{line: "b", parent: "a", start: 10, records: 4, bases: []int{2}})
 	f.refuses(0, 1, "no line covers")
+	f.restores(9, 6)
+	f.refuses(0, 0, "several lines", "line a covers", "line b (restored from a) covers") // a may be idle, and b a rehearsal
+	f.takeOver("b")
 	f.restores(9, 6)
 	f.restores(13, 3)
 	f.restores(0, 4)
-	f.says(f.warnings, "using line b")
+}
+
+func (f *fixture) takeOver(line string) {
+	cfg := f.cfg
+	cfg.Line = line
+	source, err := restorer.Open(cfg)
+	f.must(err)
+	_, err = source.TakeOver(f.Context(), "")
+	f.must(err)
 }
 
 func TestRestoreDoesNotGuessBetweenLines(t *testing.T) {
 	f := backUp(t, history{line: "a", records: 12, bases: []int{2}}, history{line: "rehearsal", start: 4, records: 4, bases: []int{2}})
-	f.restores(10, 10)
+	f.restores(3, 3)
 	f.refuses(0, 7, "--line", "line a covers", "line rehearsal covers")
-	f.refuses(0, 0, "at the same time", "--line")
+	f.refuses(0, 10, "several lines") // the rehearsal may be an idle replacement
+	f.refuses(0, 0, "several lines", "--line")
 	f.cfg.Line = "rehearsal"
 	f.restores(7, 3)
 	parent, _ := os.ReadFile(filepath.Join(f.data, groupdir.BackupParent))
@@ -331,6 +343,7 @@ func TestALossNeverLeadsToOlderDataUnasked(t *testing.T) {
 	} {
 		t.Run(lost, func(t *testing.T) {
 			f := backUp(t, history{line: "a", records: 8, bases: []int{2}}, history{line: "b", parent: "a", start: 10, records: 6, bases: []int{4}})
+			f.takeOver("b")
 			for pattern := range strings.FieldsSeq(lost) {
 				paths, err := filepath.Glob(filepath.Join(f.cfg.Location, pattern))
 				f.must(err, os.RemoveAll(paths[0]))
@@ -441,12 +454,10 @@ func TestMarksProveThatLastChunksAndNewGroupsAreLost(t *testing.T) {
 func TestAGroupThatLaggedIsNotTakenForAnIdleOne(t *testing.T) {
 	f := backUp(t, history{line: "a", groups: 2, records: 4, bases: []int{2}}, history{line: "a", group: 1, groups: 2, records: 4, bases: []int{2}})
 	f.mark(0, 600, offsite.Mark{Last: 4, Complete: at(600)})
-	f.mark(1, 30, offsite.Mark{Last: 4, Complete: at(30)})
-	f.restores(0, 4, 4)
-	f.says(f.warnings, "group 1: its uploads stopped at 2020-01-01T00:00:30.000Z")
-	f.mark(1, 580, offsite.Mark{Last: 4, Complete: at(580)})
-	f.restores(0, 4, 4)
-	if f.warnings != "" {
-		t.Errorf("an idle group drew the warning %q", f.warnings)
+	for _, second := range []int{30, 599} {
+		f.mark(1, second, offsite.Mark{Last: 4, Complete: at(second)})
+		if groups := f.restores(0, 4, 4).Groups; !groups[0].Complete.Equal(at(600)) || !groups[1].Complete.Equal(at(second)) {
+			t.Errorf("restored %+v, want group 1 to be complete until second %d", groups, second)
+		}
 	}
 }

@@ -9,13 +9,15 @@ import (
 	"github.com/millrace-mq/millrace/internal/bucket"
 	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/server/internal/offsite"
+	"github.com/millrace-mq/millrace/server/internal/offsite/ownership"
 	"github.com/millrace-mq/millrace/tools/restoring"
 )
 
 type source struct {
 	restoring.Config
-	catalog *offsite.Catalog // waits while the store is busy
-	hasty   *offsite.Catalog // does not wait
+	target  *ownership.Target
+	catalog *offsite.Catalog  // waits while the store is busy
+	hasty   *ownership.Target // does not wait, and can write
 }
 
 // Open reads the key file. It does not contact the bucket yet.
@@ -24,11 +26,26 @@ func Open(cfg restoring.Config) (restoring.Source, error) {
 	if err != nil {
 		return nil, err
 	}
-	b, err := bucket.Open(cfg.Location, bucket.Config{})
+	// The only objects that are written are empty, so it does not matter if two writers overwrite each other.
+	b, err := bucket.Open(cfg.Location, bucket.Config{Unconditional: true, Encryption: cfg.SSE, KMSKey: cfg.SSEKMSKey})
 	if err != nil {
 		return nil, err
 	}
-	return &source{cfg, offsite.New(bucket.Patient(b, cfg.Warn), keys), offsite.New(b, keys)}, nil
+	return New(cfg, b, keys), nil
+}
+
+// New is Open for a bucket that the caller has opened.
+func New(cfg restoring.Config, b bucket.Bucket, keys offsite.Keys) restoring.Source {
+	target := ownership.New(bucket.Patient(b, cfg.Warn), keys)
+	return &source{cfg, target, target.Catalog(), ownership.New(b, keys)}
+}
+
+// Init implements restoring.Source.
+func (s *source) Init(ctx context.Context) error { return s.hasty.Init(ctx) }
+
+// TakeOver implements restoring.Source.
+func (s *source) TakeOver(ctx context.Context, original string) ([]string, error) {
+	return s.hasty.TakeOver(ctx, s.Line, original)
 }
 
 // List implements restoring.Source.
@@ -83,8 +100,15 @@ func (s *source) readLines(ctx context.Context) (lines []*line, err error) {
 	if err != nil {
 		return nil, err
 	}
+	if len(described)+len(lost) == 0 {
+		return nil, s.errNoBackup(ctx)
+	}
+	owners, err := s.target.Lines(ctx)
+	if err != nil {
+		return nil, err
+	}
 	for i, description := range slices.Concat(described, lost) {
-		l := &line{Line: description, undescribed: i >= len(described)}
+		l := &line{Line: description, owners: owners, undescribed: i >= len(described)}
 		if l.undescribed {
 			hasData, err := s.catalog.HasData(ctx, l.ID)
 			if err != nil {
@@ -97,10 +121,17 @@ func (s *source) readLines(ctx context.Context) (lines []*line, err error) {
 		}
 		lines = append(lines, l)
 	}
-	if len(lines) == 0 {
-		return nil, fmt.Errorf("%s has %w; give the location as it was given to --backup-to", s.Location, restoring.ErrNoBackup)
-	}
 	return lines, nil
+}
+
+func (s *source) errNoBackup(ctx context.Context) error {
+	isNew, err := s.target.IsNew(ctx)
+	if err != nil {
+		return err
+	} else if isNew {
+		return fmt.Errorf("%s has %w yet", s.Location, restoring.ErrNoBackup)
+	}
+	return fmt.Errorf("%s has %w; give the location as it was given to --backup-to", s.Location, restoring.ErrUnseen)
 }
 
 // findLines returns the lines that have a description, and those that have lost it.
@@ -135,7 +166,7 @@ func (s *source) readGroups(ctx context.Context, l *line) error {
 		if g.fault != nil && !offsite.Unreadable(g.fault) {
 			return g.fault
 		}
-		if err := g.readEnd(ctx, s.hasty.Group(l.ID, n)); err != nil {
+		if err := g.readEnd(ctx, s.hasty.Catalog().Group(l.ID, n)); err != nil {
 			return err
 		}
 		count = max(count, g.end.Mark.Groups)

@@ -26,19 +26,14 @@ const (
 
 var errNoRoom = errors.New("the upload was given up to free disk space")
 
-// sendBases uploads a base whenever one is due, and then cleans. A log that has not grown gets none. It also cleans at first, and
-// daily while the log is idle, because objects may have expired since the last base, or that cleaning was interrupted.
+// sendBases uploads a base whenever one is due. A log that has not grown gets none.
 func (w *lineWriter) sendBases(ctx context.Context) {
-	if at := w.progress.get(); at.restorable() && time.Since(at.base.Created) < baseInterval { // otherwise a base comes first
-		w.clean(ctx)
-	}
 	for {
 		if at := w.progress.get(); at.restorable() && (at.uploaded <= at.base.Last || time.Since(at.base.Created) < baseInterval) {
 			select {
 			case <-w.moved:
 				continue
 			case <-time.After(baseInterval):
-				w.clean(ctx)
 				continue
 			case <-w.finishing:
 			case <-ctx.Done():
@@ -48,27 +43,12 @@ func (w *lineWriter) sendBases(ctx context.Context) {
 		if w.retry(ctx, baseTask, w.sendBase) != nil {
 			return
 		}
-		w.fragmentsClean = false
-		w.clean(ctx)
-	}
-}
-
-func (w *lineWriter) clean(ctx context.Context) {
-	cutoff := time.Now().Add(-w.target.keep)
-	err := w.group.Clean(ctx, cutoff)
-	if err == nil && w.cfg.Group == 0 {
-		err = w.target.catalog.CleanAncestors(ctx, w.line, w.groups(), cutoff)
-	}
-	if err == nil {
-		err = w.cleanFragments(ctx)
-	}
-	if err != nil && ctx.Err() == nil {
-		w.progress.logger.Warn("old backup objects were not deleted; this is retried after the next base or start", "error", err)
+		chans.Signal(w.cleanDue)
 	}
 }
 
 func (w *lineWriter) sendBase(ctx context.Context) error {
-	if err := w.target.catalog.CheckLine(ctx, w.line); err != nil { // first, so that no copy is made while the bucket is down
+	if err := w.lease.Verify(ctx); err != nil { // first, so that no copy is made while the bucket is down
 		return w.reopenAfter(err)
 	}
 	base, err := w.uploadCopy(ctx)
@@ -86,7 +66,7 @@ func (w *lineWriter) sendBase(ctx context.Context) error {
 	if err := w.completeBase(ctx, base); err != nil {
 		return err
 	}
-	w.progress.logger.Info("base backup uploaded", "line", w.line.ID, "last", uint64(base.Last), "bytes", base.Bytes())
+	w.progress.logger.Info("base backup uploaded", "line", w.lease.Line.ID, "last", uint64(base.Last), "bytes", base.Bytes())
 	w.progress.noteRepair()
 	return nil
 }

@@ -5,13 +5,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/chans"
+	"github.com/millrace-mq/millrace/internal/cold"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/offsite"
+	"github.com/millrace-mq/millrace/server/internal/offsite/ownership"
 )
 
 const (
@@ -23,6 +24,11 @@ const (
 	askTimeout = 2 * time.Second
 	askPause   = 100 * time.Millisecond
 
+	// fragmentInterval is the time between two listings of the cold parts that nobody has asked for.
+	fragmentInterval = time.Hour
+	// noticeTime is how long another line's erasure is reported.
+	noticeTime = 24 * time.Hour
+
 	// markChunks is the number of chunks after which the mark is replaced. The next leader reads those that the mark lacks.
 	markChunks = 16
 	// groupMarkInterval is the time between two marks of an idle group that has siblings. By them, a restore tells it from a lagging one.
@@ -31,7 +37,6 @@ const (
 
 var (
 	errReopen   = errors.New("the line must be opened again")
-	errSplit    = errors.New("all nodes need the same --backup-to, and a folder must be mounted on each")
 	errNoAnswer = fmt.Errorf("the target has not answered for %v", checkTimeout)
 )
 
@@ -59,7 +64,8 @@ func (s *Shipper) Check(ctx context.Context) {
 
 // reopenAfter starts over if a check has found the bucket changed. It returns err.
 func (w *lineWriter) reopenAfter(err error) error {
-	if !errors.Is(err, offsite.ErrLost) && !errors.Is(err, offsite.ErrChanged) {
+	disowned := errors.Is(err, ownership.ErrAbsent) || errors.Is(err, ownership.ErrFenced)
+	if !disowned && !errors.Is(err, offsite.ErrLost) && !errors.Is(err, offsite.ErrChanged) {
 		return err
 	}
 	if !w.store.Term().Leased() { // a later leader may have made the change, and the repair is its job
@@ -67,6 +73,9 @@ func (w *lineWriter) reopenAfter(err error) error {
 	}
 	if errors.Is(err, offsite.ErrLost) {
 		w.progress.noteLoss(err)
+	}
+	if disowned { // the status keeps this problem while the line is opened again
+		w.progress.report(logTask, err)
 	}
 	w.cancel(errReopen)
 	w.progress.update(func(at *position) { at.base, at.checked = offsite.Inventory{}, time.Time{} }) // at once, because an upload may hang
@@ -78,6 +87,10 @@ type checker struct {
 	*lineWriter
 	listed time.Time   // when all objects were last listed
 	seen   segment.LSN // the last record of the chunks that were listed since
+
+	fragmentsListed time.Time // when the cold parts were last listed
+	fragmentPages   int       // of that listing
+	told            time.Time // when the newest notice of an erasure was first seen
 
 	marker                 *offsite.Marker
 	marked                 time.Time   // when the last mark was written
@@ -96,7 +109,7 @@ func (c *checker) run(ctx context.Context) {
 		case done := <-c.asks:
 			asked = append(asked, done)
 		case <-c.markDue:
-			if at := c.progress.get(); at.problems[checkTask] == "" || at.split { // otherwise the outage seems to be over
+			if at := c.progress.get(); at.problems[checkTask] == nil { // otherwise the outage seems to be over
 				_ = c.renewMark(ctx) // the next check tries again, and reports a failure
 				continue
 			}
@@ -113,7 +126,7 @@ func (c *checker) run(ctx context.Context) {
 				waiting = false
 			}
 		}
-		c.checkAndReport(ctx)
+		c.checkAndReport(ctx, len(asked) > 0)
 		for _, done := range asked {
 			close(done)
 		}
@@ -121,18 +134,18 @@ func (c *checker) run(ctx context.Context) {
 	}
 }
 
-func (c *checker) checkAndReport(ctx context.Context) {
+func (c *checker) checkAndReport(ctx context.Context, asked bool) {
 	began := time.Now()
 	// The check is not cancelled: a large listing may take longer, and a call to a hung file system cannot be interrupted.
 	hung := time.AfterFunc(checkTimeout, func() { c.progress.report(checkTask, errNoAnswer) })
 	err := c.check(ctx)
 	if err == nil {
-		err = c.checkViews(ctx)
-	}
-	if err == nil {
 		err = c.renewMark(ctx)
 	}
 	hung.Stop()
+	if err == nil {
+		err = c.checkFragments(ctx, asked)
+	}
 	if ctx.Err() != nil {
 		return
 	}
@@ -142,7 +155,7 @@ func (c *checker) checkAndReport(ctx context.Context) {
 	}
 	c.progress.report(checkTask, err)
 	c.progress.update(func(at *position) {
-		if at.slow, at.split = false, errors.Is(err, errSplit); err == nil {
+		if at.slow = false; err == nil {
 			at.checked = began
 		}
 	})
@@ -162,9 +175,11 @@ func (c *checker) check(ctx context.Context) error {
 	if !whole {
 		chain = chain.After(max(c.seen, 1) - 1)
 	}
-	if err := c.target.catalog.CheckLine(ctx, c.line); err != nil {
+	news, err := c.lease.Check(ctx)
+	if err != nil {
 		return c.reopenAfter(err)
 	}
+	c.noteNews(ctx, at.news, news)
 	newest, err := c.group.CheckChain(ctx, chain, at.uploaded)
 	if err == nil && newest > c.store.Log.Last() {
 		err = fmt.Errorf("%w: record %d", offsite.ErrChanged, newest)
@@ -176,7 +191,7 @@ func (c *checker) check(ctx context.Context) error {
 		}
 	}
 	if err != nil {
-		return c.reopenAfter(err)
+		return c.reopenAfter(cmp.Or(c.lease.Verify(ctx), err)) // a folder that has just been unmounted has lost nothing
 	}
 	if c.seen = at.uploaded; whole {
 		c.listed = time.Now()
@@ -184,22 +199,54 @@ func (c *checker) check(ctx context.Context) error {
 	return nil
 }
 
-// checkViews checks on behalf of all groups that their leaders share one target. Otherwise each group's backup is complete, but in a
-// place that lacks the others.
-func (c *checker) checkViews(ctx context.Context) error {
-	if c.cfg.Group != 0 || c.groups() == 1 {
-		return nil
+// noteNews acts on what others have told the line. It deletes their notices once those have been reported for long enough.
+func (c *checker) noteNews(ctx context.Context, before, news ownership.News) {
+	c.progress.update(func(at *position) { at.news = news })
+	if news.Inherited != before.Inherited {
+		c.retryErasures()
+		chans.Signal(c.cleanDue)
 	}
-	views := c.cfg.Cluster.Views(ctx, c.line.ID)
-	for _, node := range slices.Sorted(maps.Keys(views)) {
-		switch view := views[node]; {
-		case !view.Configured:
-			return fmt.Errorf("node %s leads a group, and runs without a backup: %w", node, errSplit)
-		case !view.Created.Equal(c.line.Created):
-			changed := c.reopenAfter(c.target.catalog.CheckLine(ctx, c.line)) // it may have happened to all nodes just now
-			return cmp.Or(changed, fmt.Errorf("node %s leads a group, and finds another backup at this location: %w", node, errSplit))
+	if c.told.IsZero() || len(news.Erasures) > len(before.Erasures) {
+		c.told = time.Now()
+	}
+	if c.cfg.Group == 0 && time.Since(c.told) >= noticeTime {
+		for _, notice := range news.Erasures {
+			_ = c.lease.Dismiss(ctx, notice) // the next check tries again
 		}
 	}
+}
+
+// checkFragments compares the cold parts of streams with a listing, because a restore needs them too. As for the other objects, n pages are
+// listed at most once in n intervals.
+func (c *checker) checkFragments(ctx context.Context, asked bool) error {
+	since := time.Since(c.fragmentsListed)
+	wanted := asked || since >= fragmentInterval || c.progress.get().problems[fragmentTask] != nil
+	if !wanted || since < time.Duration(c.fragmentPages)*checkInterval {
+		return nil
+	}
+	all := offsite.Fragments{c.lease.Catalog}
+	if former := c.target.former; former != nil {
+		all = append(all, former.Catalog())
+	}
+	var fault error
+	for range 2 { // a listing may miss a fragment that is being rewritten
+		var needs []cold.Need
+		var listed int
+		err := c.whileOpen(ctx, func() error {
+			needs = c.streams.Logged()
+			return nil
+		})
+		if err == nil {
+			listed, fault, err = all.Check(ctx, c.cfg.Group, needs)
+		}
+		if err != nil {
+			return err
+		}
+		if c.fragmentsListed, c.fragmentPages = time.Now(), listed/c.target.pageObjects; fault == nil {
+			break
+		}
+	}
+	c.progress.report(fragmentTask, fault)
 	return nil
 }
 

@@ -72,7 +72,7 @@ func ofObject(pattern string, nth int, harm func(path string) error) mishap {
 func truncate(path string) error { return os.Truncate(path, 30) }
 
 var mishaps = map[string]mishap{
-	"emptied":               ofObject("", 1, os.RemoveAll),
+	"group deleted":         ofObject("0", 1, os.RemoveAll),
 	"rolled back":           (*node).snapshot,
 	"no description":        ofObject("line", 1, os.RemoveAll),
 	"no chunks":             ofObject("0/log", 1, os.RemoveAll),
@@ -88,7 +88,7 @@ var mishaps = map[string]mishap{
 
 func mishapNames() []string {
 	all := slices.Sorted(maps.Keys(mishaps))
-	return testsize.Pick([]string{"emptied", "rolled back", "inner chunk deleted", "part truncated"}, all, all)
+	return testsize.Pick([]string{"group deleted", "rolled back", "inner chunk deleted", "part truncated"}, all, all)
 }
 
 func TestLostObjectsAreNoticedAndReplaced(t *testing.T) {
@@ -173,11 +173,14 @@ func TestDiskThatIsMountedLateGetsWhatItLacks(t *testing.T) {
 		mount := n.snapshot()
 		must(t, os.RemoveAll(n.bucket.String()))
 		n.start()
-		n.wantRepaired()
 		n.writeChunks(2)
+		n.wantAbsent()
+		if _, err := os.Stat(n.bucket.String()); err == nil {
+			t.Error("the mount point was written to")
+		}
 		mount()
 		n.writeChunks(3)
-		n.wantRepaired()
+		n.wantComplete(1)
 		if report, err := n.group().Verify(t.Context(), nil); err != nil || len(report.Faults) > 0 {
 			t.Errorf("got %+v, %v", report, err)
 		}
@@ -227,10 +230,10 @@ func TestLargeBackupIsListedWholeLessOften(t *testing.T) {
 		n.page = 2
 		n.start()
 		n.writeChunks(10)
-		before := n.bucket.lists.Load()
+		before := n.bucket.lists.Load() + n.bucket.gets.Load()
 		pass(time.Minute)
-		if n.bucket.lists.Load()-before > 7 {
-			t.Errorf("%d listings in a minute", n.bucket.lists.Load()-before)
+		if requests := n.bucket.lists.Load() + n.bucket.gets.Load() - before; requests > 13 { // each of six checks identifies the target
+			t.Errorf("%d requests in a minute", requests)
 		}
 		must(t, os.Remove(n.objects("0/log/*")[3]))
 		pass(3 * time.Minute)

@@ -79,7 +79,14 @@ func (n *node) coldStream(name string, arguments amqp.Table) (sent []int) {
 var lastMessage atomic.Int64
 
 // publish returns the numbers of new messages, once they have reached the target.
-func (n *node) publish(stream string, count int) (sent []int) {
+func (n *node) publish(stream string, count int) []int {
+	n.t.Helper()
+	defer pass(12 * time.Second)
+	return n.send(stream, count)
+}
+
+// send returns the numbers of new messages, once they are confirmed.
+func (n *node) send(stream string, count int) (sent []int) {
 	n.t.Helper()
 	n.connected(func(c *coretest.Client) {
 		for range count {
@@ -91,20 +98,35 @@ func (n *node) publish(stream string, count int) (sent []int) {
 		}
 		c.MustFlush()
 	})
-	pass(12 * time.Second)
 	return sent
 }
 
 // read returns the numbers of the messages that a consumer gets from the start of a stream, until it pauses.
-func (n *node) read(stream string) (got []int) {
+func (n *node) read(stream string) []int {
 	n.t.Helper()
+	got, _ := n.readRecords(stream)
+	return got
+}
+
+// ordersQueue names the only queue that is no stream.
+const ordersQueue = "orders"
+
+// readRecords is like read, and also returns the records by their numbers. It removes nothing.
+func (n *node) readRecords(name string) (got []int, records map[int]segment.Record) {
+	n.t.Helper()
+	records = map[int]segment.Record{}
 	n.connected(func(c *coretest.Client) {
-		c.MustConsume(stream, queue.Consumer{Tag: "reader", Limit: 10_000, Arguments: amqp.Table{"x-stream-offset": "first"}})
+		consumer := queue.Consumer{Tag: "reader", Limit: 10_000, Arguments: amqp.Table{"x-browse": true}}
+		if name != ordersQueue {
+			consumer.Arguments = amqp.Table{"x-stream-offset": "first"}
+		}
+		c.MustConsume(name, consumer)
 		for before := -1; len(got) > before; {
 			before = len(got)
 			pass(10 * time.Millisecond)
 			for _, d := range c.Sink.Take() {
-				p, err := c.Record(d.LSN).Publish()
+				record := c.Record(d.LSN)
+				p, err := record.Publish()
 				text, _, _ := strings.Cut(string(p.Body), " ")
 				c.Outlet.Sent(1, int64(d.Size))
 				if errors.Is(err, segment.ErrErased) { // a front end leaves it out
@@ -112,11 +134,11 @@ func (n *node) read(stream string) (got []int) {
 				}
 				number, err := strconv.Atoi(text)
 				must(n.t, err)
-				got = append(got, number)
+				got, records[number] = append(got, number), slices.Clone(record)
 			}
 		}
 	})
-	return got
+	return got, records
 }
 
 func (n *node) wantStream(stream string, want []int) {

@@ -2,6 +2,8 @@ package shipper_test
 
 import (
 	"bytes"
+	"cmp"
+	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -114,11 +116,14 @@ func TestABrokerWhoseLineWasDeletedKeepsItsFragments(t *testing.T) {
 	withColdStream(t, func(t *testing.T, n *node, sent []int) {
 		line := n.Status().Line
 		must(t, os.RemoveAll(n.inTarget(line)))
-		if _, err := n.catalog().CleanFragments(t.Context(), line, 0, false); !errors.Is(err, offsite.ErrLost) {
+		if _, err := n.catalog().CleanFragments(t.Context(), line, []string{line}, 0, false); !errors.Is(err, offsite.ErrLost) {
 			t.Errorf("a cleaning before the next check returns %v", err)
 		}
 		pass(time.Minute)
+		n.wantAbsent()
+		must(t, n.target().Init(t.Context()))
 		n.passDays(1)
+		n.wantComplete(1)
 		n.wantStream("s", sent)
 	})
 }
@@ -129,12 +134,15 @@ func TestCleaningStaysDueWhileAnotherLineMayBeDeleted(t *testing.T) {
 		child.start()
 		child.publish("s", batch)
 		child.stop()
-		if again, err := n.catalog().CleanFragments(t.Context(), n.Status().Line, 0, false); !again || err != nil {
+		clean := func() (bool, error) {
+			return n.catalog().CleanFragments(t.Context(), n.Status().Line, []string{n.Status().Line, child.Status().Line}, 0, false)
+		}
+		if again, err := clean(); !again || err != nil {
 			t.Errorf("with two lines, no further cleaning is due: %v", err)
 		}
 		n.wantFragments(3)
 		must(t, os.RemoveAll(n.inTarget(child.Status().Line)))
-		if again, err := n.catalog().CleanFragments(t.Context(), n.Status().Line, 0, false); again || err != nil {
+		if again, err := clean(); again || err != nil {
 			t.Errorf("with one line and one base, another cleaning is due: %v", err)
 		}
 		n.wantFragments(2)
@@ -162,12 +170,21 @@ func TestADivergedCloneKeepsItsFragmentsAfterItsLineHasExpired(t *testing.T) {
 	})
 }
 
-func TestACopyKeepsTheFragmentsOfItsStoppedOriginalAndDeletesItsOwn(t *testing.T) {
+// alone is a cluster of one node.
+type alone string
+
+func (a alone) Line() string                              { return string(a) }
+func (alone) Ancestors(context.Context) ([]string, error) { return nil, nil }
+func (alone) Groups() int                                 { return 1 }
+func (alone) Stopping() bool                              { return true }
+
+func TestACopiedClusterKeepsTheFragmentsOfItsStoppedOriginalAndDeletesItsOwn(t *testing.T) {
 	withColdStream(t, func(t *testing.T, n *node, sent []int) {
 		moved := n.copied()
+		moved.cluster = alone(n.Status().Line)
 		moved.start()
 		moved.publish("s", batch)
-		child := moved.restored("", time.Time{}) // it cleans too, and cannot see that the line's broker is a copy
+		child := moved.restored("", time.Time{})
 		child.start()
 		child.deleteStream("s")
 		child.stop()
@@ -175,6 +192,8 @@ func TestACopyKeepsTheFragmentsOfItsStoppedOriginalAndDeletesItsOwn(t *testing.T
 		moved.stop()
 		child.start()
 		child.outlastUndo()
+		moved.start()
+		moved.stop()
 		n.wantFragments(2)
 		n.start()
 		n.wantStream("s", sent)
@@ -234,36 +253,46 @@ func (n *node) erase(records ...segment.Record) (listed []segment.Erased) {
 	for _, r := range records {
 		listed = append(listed, segment.Erased{LSN: r.LSN(), Time: r.Time()})
 	}
+	slices.SortFunc(listed, func(a, b segment.Erased) int { return cmp.Compare(a.LSN, b.LSN) })
 	must(n.t, coretest.ErrorOf(n.broker.Eraser.Erase(n.t.Context(), listed, n.broker.Log().Last(), access.Author{})))
 	pass(time.Minute)
 	return listed
 }
 
-func TestAnErasureReachesTheFragmentsOfAllLinesAndMayBeRepeated(t *testing.T) {
+// eraseAgain rewrites all fragments, as a leader of a line does.
+func (n *node) eraseAgain(listed []segment.Erased) {
+	n.t.Helper()
+	all, approve := func(cold.Object) bool { return true }, func(cold.Object) (bool, error) { return true, nil }
+	must(n.t, n.catalog().EraseFragments(n.t.Context(), n.Status().Line, 0, (*erasure.Set)(nil).With(listed), all, approve))
+}
+
+func TestAnErasureReachesTheFragmentsOfEndedLinesAndMayBeRepeated(t *testing.T) {
 	withColdStream(t, func(t *testing.T, n *node, _ []int) {
-		child := n.restored("", time.Time{})
-		n.stop()
-		child.start()
-		child.publish("s", batch)
-		records := n.stored()
-		left := slices.Sorted(slices.Values(slices.Delete(slices.Delete(n.storedNumbers(), len(records)-2, len(records)-1), 1, 2)))
-		listed := child.erase(records[1], records[len(records)-2])
+		for range 2 {
+			n.repair()
+			n.passDays(3) // the ended line expires
+		}
+		n.publish("s", batch)
+		records, numbers := n.stored(), n.storedNumbers()
+		first, last := slices.Index(numbers, slices.Min(numbers)), slices.Index(numbers, slices.Max(numbers))
+		left := slices.Sorted(slices.Values(numbers))[1 : len(numbers)-1]
+		listed := n.erase(records[first], records[last])
 		for range 2 {
 			coretest.Want(t, "stored", slices.Sorted(slices.Values(n.storedNumbers())), left)
 			n.wantFragments(3)
-			must(t, n.catalog().EraseFragments(t.Context(), 0, (*erasure.Set)(nil).With(listed))) // as the next leader does
+			n.eraseAgain(listed)
 		}
-		child.wantStream("s", left)
+		n.wantStream("s", left)
 		coretest.Want(t, "faults", n.faults(""), nil)
 	})
 }
 
-func TestARewriteKeepsNoMessageThatAnotherLineIsErasing(t *testing.T) {
+func TestARewriteKeepsNoMessageThatALaterLeaderIsErasing(t *testing.T) {
 	withColdStream(t, func(t *testing.T, n *node, _ []int) {
 		records, left := n.stored(), n.storedNumbers()[2:]
 		theirs, ours := segment.Erased{LSN: records[0].LSN(), Time: records[0].Time()}, segment.Erased{LSN: records[1].LSN(), Time: records[1].Time()}
 		must(t, n.catalog().NoteErasure(t.Context(), n.Status().Line, 0, n.broker.Log().Last(), []segment.Erased{theirs}))
-		must(t, n.catalog().EraseFragments(t.Context(), 0, (*erasure.Set)(nil).With([]segment.Erased{ours})))
+		n.eraseAgain([]segment.Erased{ours})
 		coretest.Want(t, "stored", n.storedNumbers(), left)
 	})
 }

@@ -1,6 +1,6 @@
 // Package shipper uploads a group's log to a continuous backup while this node leads the group. Package offsite has the formats.
 //
-//	target := shipper.NewTarget(bucket, keys, keep)              // one for each node
+//	target := shipper.NewTarget(location, nil, keep)             // one for each node
 //	cfg.Uploader = target.NewShipper(shipper.Config{Data: data}) // one for each term
 //	b, err := broker.Open(cfg)
 //	b.StartUploads()
@@ -9,10 +9,12 @@
 // Chunks have only records that are safe and synced, and are put strictly in order. So two writers always collide on a name, and the loser
 // finds out whether the other has the same history. A base is completed only after the chunks have reached its last record.
 //
+// A shipper writes only through a lease of package ownership, and so only to the broker's own target and line.
+//
 // A shipper does not trust the bucket to keep what it has accepted. It remembers the objects that a restore of the newest record needs,
 // and compares them with a listing every 10 s, and before an operator is told that the backup is up to date. After any difference it opens
 // the line again, as a new leader does, and so uploads what is missing or a new base.
 //
-// One goroutine compresses chunks, up to two upload them, two upload and watch a base, one notes erasures, and one checks the bucket and
-// writes marks. While the log is idle, only the last wakes more than once a day.
+// One goroutine compresses chunks, up to two upload them, two upload and watch a base, one notes erasures, one cleans, and one checks the
+// bucket and writes marks. While the log is idle, only the last wakes more than once an hour.
 package shipper

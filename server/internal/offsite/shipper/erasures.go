@@ -2,6 +2,8 @@ package shipper
 
 import (
 	"context"
+	"fmt"
+	"maps"
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/chans"
@@ -9,13 +11,27 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 )
 
-// HasErasure implements broker.Uploader. The broker repeats the question until the answer is yes, so each call also asks for an attempt.
-func (s *Shipper) HasErasure(record segment.LSN) bool {
-	if record <= s.progress.get().erasedTo {
-		return true
+// HoldsErased implements broker.Uploader. The broker repeats the question until the answer is "", so a call also asks for an attempt.
+func (s *Shipper) HoldsErased(record segment.LSN) string {
+	at := s.progress.get()
+	foreign, attempted := at.erased[record]
+	switch {
+	case !attempted:
+		chans.Signal(s.erased)
+		return "the continuous backup does not know of the erasure yet, or has cold messages to rewrite"
+	case foreign != "":
+		return fmt.Sprintf("they are hidden, but are in cold objects that belong to the broker of line %s; if this broker replaces that one, "+
+			"run 'millrace target take-over %s --line %s --original %s'", foreign, s.target.location, at.line, foreign)
 	}
-	chans.Signal(s.erased)
-	return false
+	return ""
+}
+
+// retryErasures forgets the attempts that have met another broker's fragments.
+func (s *Shipper) retryErasures() {
+	s.progress.update(func(at *position) {
+		at.erased = maps.Clone(at.erased)
+		maps.DeleteFunc(at.erased, func(_ segment.LSN, foreign string) bool { return foreign != "" })
+	})
 }
 
 // ErasedExpires returns by when the backup has deleted the objects with the messages of an erasure that was finished at a time. That takes
@@ -31,24 +47,58 @@ func (w *lineWriter) sendErasures(ctx context.Context) {
 }
 
 func (w *lineWriter) noteErasures(ctx context.Context) error {
-	for _, record := range w.store.History().Erasures {
-		if record <= w.progress.get().erasedTo {
+	unfinished := w.store.History().Erasures
+	for _, record := range unfinished {
+		before := w.progress.get()
+		if _, attempted := before.erased[record]; attempted {
 			continue
 		}
 		if err := w.store.Term().AwaitSafeAndSynced(ctx, record); err != nil {
 			return context.Canceled // the term has ended
 		}
-		listed, err := w.store.Log.Eraser.Listed(record)
-		if err == nil && listed != nil {
-			err = w.target.catalog.NoteErasure(ctx, w.line.ID, w.cfg.Group, record, listed)
-		}
-		if err == nil && listed != nil {
-			err = w.eraseFragments(ctx, (*erasure.Set)(nil).With(listed))
-		}
+		foreign, err := w.erase(ctx, record)
 		if err != nil {
 			return err
 		}
-		w.progress.update(func(at *position) { at.erasedTo = record })
+		w.progress.update(func(at *position) {
+			results := map[segment.LSN]string{}
+			for _, other := range unfinished {
+				if result, attempted := at.erased[other]; attempted {
+					results[other] = result
+				}
+			}
+			if at.erased = results; foreign == "" || at.news.Inherited == before.news.Inherited { // otherwise the attempt is outdated
+				results[record] = foreign
+			}
+		})
 	}
 	return nil
+}
+
+// erase notes an erasure, and removes its messages from the broker's fragments. The log hides them already, so only the uploads under way
+// can still have them. It returns a line whose fragments this broker reads, but must not rewrite, or "".
+func (w *lineWriter) erase(ctx context.Context, record segment.LSN) (foreign string, _ error) {
+	listed, err := w.store.Log.Eraser.Listed(record)
+	if err != nil || listed == nil {
+		return "", err
+	}
+	if err := w.lease.Catalog.NoteErasure(ctx, w.lease.Line.ID, w.cfg.Group, record, listed); err != nil {
+		return "", err
+	}
+	needs, err := w.needs(ctx) // it waits for the uploads
+	if err != nil {
+		return "", err
+	}
+	if err := w.rewriting.acquire(ctx); err != nil {
+		return "", err
+	}
+	defer w.rewriting.release()
+	rights, err := w.lease.Rights(ctx)
+	if err != nil {
+		return "", err
+	}
+	if foreign, err = rights.Erase(ctx, w.cfg.Group, (*erasure.Set)(nil).With(listed), needs); err != nil {
+		return "", err
+	}
+	return foreign, w.lease.Verify(ctx) // the listing of a folder that was unmounted meanwhile is empty
 }

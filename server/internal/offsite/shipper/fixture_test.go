@@ -20,6 +20,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/broker/tiering"
 	"github.com/millrace-mq/millrace/server/internal/offsite"
+	"github.com/millrace-mq/millrace/server/internal/offsite/ownership"
 	"github.com/millrace-mq/millrace/server/internal/offsite/restorer"
 	"github.com/millrace-mq/millrace/server/internal/offsite/shipper"
 	"github.com/millrace-mq/millrace/tools/restoring"
@@ -124,7 +125,9 @@ type node struct {
 	keys    offsite.Keys
 	keyFile string // has those keys, for restores
 	keep    time.Duration
-	page    int // objects; 0 is the default
+	page    int               // objects; 0 is the default
+	former  *ownership.Target // as in --cold-from
+	cluster shipper.Cluster   // nil on a single node
 	cfg     broker.Config
 	broker  *broker.Broker
 	used    atomic.Uint64 // of a disk of diskBytes
@@ -161,15 +164,21 @@ func (n *node) start() {
 	n.t.Helper()
 	n.stop()
 	pass(time.Second)
-	target := shipper.NewTarget(n.bucket, n.keys, n.keep).WithPages(n.page)
-	n.Shipper = target.NewShipper(shipper.Config{Data: n.cfg.Data, Logger: slog.New(slog.NewTextHandler(n, nil))})
-	n.cfg.Uploader, n.cfg.Cold = n.Shipper, tiering.Target{Pool: tiering.NewPool(offsite.Fragments{target.Catalog()}), Writer: n.Shipper}
+	target := shipper.NewTarget(n.target(), n.former, n.keep).WithPages(n.page)
+	n.Shipper = target.NewShipper(shipper.Config{Data: n.cfg.Data, Cluster: n.cluster, Logger: slog.New(slog.NewTextHandler(n, nil))})
+	catalogs := offsite.Fragments{n.catalog()}
+	if n.former != nil {
+		catalogs = append(catalogs, n.former.Catalog())
+	}
+	n.cfg.Uploader, n.cfg.Cold = n.Shipper, tiering.Target{Pool: tiering.NewPool(catalogs), Writer: n.Shipper, ReadsElsewhere: n.former != nil}
 	var err error
 	n.broker, err = broker.Open(n.cfg)
 	must(n.t, err)
 	n.broker.StartUploads()
 	pass(2 * time.Second)
 }
+
+func (n *node) target() *ownership.Target { return ownership.New(n.bucket, n.keys) }
 
 func (n *node) stop() {
 	if b := n.broker; b != nil {
@@ -228,12 +237,13 @@ func (unwatched) Close()    {}
 // source opens a line of the target, or all of them.
 func (n *node) source(line string) restoring.Source {
 	n.t.Helper()
-	source, err := restorer.Open(restoring.Config{
-		Location: n.bucket.String(), KeyFile: n.keyFile, Line: line, Warn: n.t.Logf,
-		Progress: func(string, int64, string) restoring.Progress { return unwatched{} },
-	})
+	keys, err := offsite.ReadKeys(n.keyFile)
 	must(n.t, err)
-	return source
+	return restorer.New(n.restoring(line), n.bucket.Bucket, keys)
+}
+
+func (n *node) restoring(line string) restoring.Config {
+	return restoring.Config{Line: line, Warn: n.t.Logf, Progress: func(string, int64, string) restoring.Progress { return unwatched{} }}
 }
 
 // wantRestorable checks that a restore reaches the end of the log.

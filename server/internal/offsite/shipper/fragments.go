@@ -6,34 +6,59 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"github.com/millrace-mq/millrace/internal/cold"
-	"github.com/millrace-mq/millrace/internal/erasure"
 	"github.com/millrace-mq/millrace/internal/groupdir"
+	"github.com/millrace-mq/millrace/server/internal/offsite"
+	"github.com/millrace-mq/millrace/server/internal/offsite/ownership"
 )
 
 // Origin implements tiering.Writer. Fragments wait while the backup fails: the target may not be the one that the other nodes will read.
 func (s *Shipper) Origin() (cold.Origin, error) {
-	at := s.progress.get()
-	if problem := cmp.Or(at.problems[logTask], at.problems[checkTask]); problem != "" || at.checked.IsZero() {
-		return cold.Origin{}, errors.New(cmp.Or(problem, "the continuous backup has not reached its target yet"))
+	lease, err := s.openLease()
+	if err != nil {
+		return cold.Origin{}, err
 	}
-	return cold.Origin{Group: s.cfg.Group, Line: at.line}, nil
+	return cold.Origin{Group: s.cfg.Group, Line: lease.Line.ID}, nil
+}
+
+// openLease returns the lease of the open line, unless the target fails.
+func (s *Shipper) openLease() (*ownership.Lease, error) {
+	at := s.progress.get()
+	if problem := cmp.Or(at.problems[logTask], at.problems[checkTask]); problem != nil {
+		return nil, errors.New(problem.Error()) // the caller must not take the cause for one of its own requests
+	} else if at.checked.IsZero() {
+		return nil, errors.New("the continuous backup has not reached its target yet")
+	}
+	return at.lease, nil
+}
+
+// Verify implements tiering.Writer.
+func (s *Shipper) Verify(ctx context.Context) error {
+	lease, err := s.openLease()
+	if err == nil {
+		_, err = offsite.Detach(ctx, func() (struct{}, error) { return struct{}{}, lease.Verify(ctx) })
+	}
+	return err
 }
 
 // Put implements tiering.Writer.
 func (s *Shipper) Put(ctx context.Context, o cold.Object, content []byte) error {
-	return s.target.catalog.PutFragment(ctx, o, content)
+	lease, err := s.openLease()
+	if err != nil {
+		return err
+	}
+	return lease.Catalog.PutFragment(ctx, o, content)
 }
 
 // needs returns the fragments that the streams need now.
-func (s *Shipper) needs(ctx context.Context) (cold.Needs, error) {
-	s.copying.Lock()
-	defer s.copying.Unlock()
-	if err := ctx.Err(); err != nil { // the store may be closed
-		return cold.Needs{}, err
-	}
-	return s.streams.Needs(ctx)
+func (s *Shipper) needs(ctx context.Context) (needs cold.Needs, err error) {
+	err = s.whileOpen(ctx, func() error {
+		needs, err = s.streams.Needs(ctx)
+		return err
+	})
+	return needs, err
 }
 
 // addNeeds adds what uploads and undos have added to some earlier needs. The result covers every moment in between, such as that of a copy.
@@ -49,11 +74,11 @@ func (s *Shipper) holdFragments(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	line, err := s.lineID(ctx)
-	if err != nil {
+	lease := s.progress.get().lease
+	if _, err := lease.Join(ctx); err != nil {
 		return err
 	}
-	hold, err := s.target.catalog.Hold(ctx, line, needs.Runs)
+	hold, err := lease.Catalog.Hold(ctx, lease.Line.ID, needs.Runs)
 	if hold != "" && err == nil {
 		s.progress.logger.Warn("the target keeps this broker's cold messages; delete this object when the broker is gone, or has a line of its own with a base backup",
 			"object", hold)
@@ -64,18 +89,28 @@ func (s *Shipper) holdFragments(ctx context.Context) error {
 // heldFile, in a group's folder, names the line in which this copy of a data folder has left a hold for its original.
 const heldFile = "backup-held"
 
-// holdForOriginal keeps the fragments of a stopped broker whose line this one, a copy of its data folder, is about to continue. From then
-// on the line's bases describe only the copy.
+func (s *Shipper) heldPath() string {
+	return filepath.Join(groupdir.Path(s.cfg.Data, s.cfg.Group), heldFile)
+}
+
+// hasHeld reports whether this very copy has continued its original's line.
+func (s *Shipper) hasHeld() bool {
+	note, _ := os.ReadFile(s.heldPath()) // a first term finds none
+	return strings.HasSuffix(string(note), ": "+groupdir.Identity(s.cfg.Data))
+}
+
+// holdForOriginal keeps the fragments of a stopped cluster whose line this one, a copy of its data folders, is about to continue. From then
+// on the line's bases describe only the copy. A member cannot begin a new line as a single node does, because it may just have been moved.
 func (w *lineWriter) holdForOriginal(ctx context.Context) error {
 	if !groupdir.IsCopy(w.cfg.Data) {
 		return nil
 	}
-	path := filepath.Join(groupdir.Path(w.cfg.Data, w.cfg.Group), heldFile)
-	note := w.heading(w.line.ID) + groupdir.Identity(w.cfg.Data)
+	path, line := w.heldPath(), w.lease.Line.ID
+	note := w.heading(line) + groupdir.Identity(w.cfg.Data)
 	if before, _ := os.ReadFile(path); string(before) == note { // a first term finds none
 		return nil
 	}
-	hold, err := w.target.catalog.HoldLine(ctx, w.line.ID, w.cfg.Group)
+	hold, err := w.lease.Catalog.HoldLine(ctx, line, w.cfg.Group)
 	if err != nil {
 		return err
 	}
@@ -85,33 +120,4 @@ func (w *lineWriter) holdForOriginal(ctx context.Context) error {
 	}
 	_ = os.WriteFile(path, []byte(note), 0o640) // otherwise the next term adds a hold
 	return nil
-}
-
-// eraseFragments removes messages from the fragments. The log hides them already, so only the uploads under way can still have them.
-func (w *lineWriter) eraseFragments(ctx context.Context, erased *erasure.Set) error {
-	if err := cmp.Or(w.streams.AwaitUploads(ctx), ctx.Err()); err != nil {
-		return err
-	}
-	if err := w.rewriting.acquire(ctx); err != nil {
-		return err
-	}
-	defer w.rewriting.release()
-	return w.target.catalog.EraseFragments(ctx, w.cfg.Group, erased)
-}
-
-// cleanFragments deletes the fragments that nothing needs.
-func (w *lineWriter) cleanFragments(ctx context.Context) error {
-	if w.fragmentsClean {
-		return nil
-	}
-	trim := w.store.History().Bound.MaxAge > 0
-	if trim {
-		if err := w.rewriting.acquire(ctx); err != nil {
-			return err
-		}
-		defer w.rewriting.release()
-	}
-	again, err := w.target.catalog.CleanFragments(ctx, w.line.ID, w.cfg.Group, trim)
-	w.fragmentsClean = !again
-	return err
 }

@@ -2,13 +2,16 @@ package shipper
 
 import (
 	"cmp"
+	"errors"
 	"log/slog"
 	"sync"
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/bucket"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/offsite"
+	"github.com/millrace-mq/millrace/server/internal/offsite/ownership"
 )
 
 // task is a part of the work that fails and is retried on its own.
@@ -19,6 +22,7 @@ const (
 	baseTask
 	checkTask
 	erasureTask
+	fragmentTask // the check of the cold parts
 	tasks
 )
 
@@ -35,31 +39,45 @@ type position struct {
 	gapEnd               segment.LSN       // the last record that the chain does not cover; 0 if there is none
 	base                 offsite.Inventory // the newest
 	chain                offsite.Chain     // leads from the base, or from gapEnd, to uploaded; its elements never change
-	erasedTo             segment.LSN       // the unfinished erasures up to this record have their notes
+
+	lease *ownership.Lease // nil until the target is identified
+	news  ownership.News   // as of the last check
+	// erased has the unfinished erasures that are noted, each with a line whose fragments still have their messages, or "". It is immutable.
+	erased map[segment.LSN]string
 
 	checked time.Time // when the bucket last matched the fields above; zero while the line is not open
 	slow    bool      // a caller of Check has given up waiting
 	lost    time.Time // when the bucket was last found to have lost objects
 	loss    string    // what it has lost, until that is repaired
 
-	problems [tasks]string
+	problems [tasks]error
 	stopped  bool // for good
-	split    bool // the groups' leaders do not share one target
 }
 
 // restorable reports whether the chunks lead from a base to the last uploaded record.
 func (p position) restorable() bool { return p.base.Last >= max(p.gapEnd, 1) }
 
-func (p position) problem() string { return cmp.Or(p.problems[:]...) }
+func (p position) problem() error {
+	for _, err := range p.problems {
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
 
 func (p position) status(target string) api.BackupStatus {
 	s := api.BackupStatus{
 		Target: target, Line: p.line, NewestRecord: p.newest.UTC(), OldestUnsent: p.oldestUnsent.UTC(), NewestBase: p.base.Created.UTC(),
 		Checked: p.checked.UTC(), Lost: p.lost.UTC(), Unverified: p.slow || p.checked.IsZero(),
-		Gap: p.base.Last > 0 && !p.restorable(), Problem: cmp.Or(p.problem(), p.loss), Stopped: p.stopped || p.split,
+		Gap: p.base.Last > 0 && !p.restorable(), Problem: p.loss, Stopped: p.stopped,
 	}
-	if p.split {
-		s.Problem = p.problems[checkTask]
+	if err := p.problem(); err != nil {
+		s.Problem, s.Stopped = err.Error(), s.Stopped || errors.Is(err, ownership.ErrAbsent)
+	}
+	s.Unreadable = p.problems[fragmentTask] != nil || errors.Is(errors.Join(p.problems[:]...), bucket.ErrArchived)
+	if all := p.news.Erasures; len(all) > 0 {
+		s.ErasedBy, s.ErasedAt = all[len(all)-1].By, all[len(all)-1].At
 	}
 	return s
 }
@@ -90,25 +108,21 @@ func (p *progress) reset(line string) {
 	p.update(func(at *position) {
 		*at = position{
 			line: line, oldestUnsent: cmp.Or(at.oldestUnsent, time.Now()), lost: at.lost, loss: at.loss,
-			problems: [tasks]string{logTask: at.problems[logTask]},
+			problems: [tasks]error{logTask: at.problems[logTask]},
 		}
 	})
 }
 
 // report notes the result of an attempt, and whether the previous one had succeeded. It logs the first failure of a series, and the recovery.
 func (p *progress) report(t task, err error) (wasSound bool) {
-	before, after := p.update(func(at *position) {
-		if at.problems[t] = ""; err != nil {
-			at.problems[t] = err.Error()
-		}
-	})
+	before, after := p.update(func(at *position) { at.problems[t] = err })
 	switch {
-	case before.problem() == "" && err != nil:
+	case before.problem() == nil && err != nil:
 		p.logger.Error("continuous backup failed; it will be retried. Until then the log keeps more history", "error", err)
-	case before.problem() != "" && after.problem() == "":
+	case before.problem() != nil && after.problem() == nil:
 		p.logger.Info("continuous backup has resumed")
 	}
-	return before.problems[t] == ""
+	return before.problems[t] == nil
 }
 
 // noteGap notes that the bucket will never get some records up to last.
@@ -143,6 +157,6 @@ func (p *progress) noteRepair() {
 }
 
 func (p *progress) stop(err error) {
-	p.update(func(at *position) { at.problems[logTask], at.stopped = err.Error(), true })
+	p.update(func(at *position) { at.problems[logTask], at.stopped = err, true })
 	p.logger.Error("continuous backup has stopped", "error", err)
 }

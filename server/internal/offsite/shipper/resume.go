@@ -26,7 +26,7 @@ func (s *Shipper) stoppedPath() string {
 }
 
 func (s *Shipper) heading(line string) string {
-	return fmt.Sprintf("%s/%s: ", s.target.bucket, line)
+	return fmt.Sprintf("%s/%s: ", s.target.location, line)
 }
 
 func (s *Shipper) checkNotStopped(line string) error {
@@ -37,41 +37,23 @@ func (s *Shipper) checkNotStopped(line string) error {
 	return nil
 }
 
-// openedFile, in a group's folder, names the line that this node has last opened, and when that was created. It tells a target that was
-// emptied or unmounted between two terms from a new one.
-const openedFile = "backup-target"
-
-// noteLine reports a line that is not the one that this node has opened before, although it has the same location and id.
-func (w *lineWriter) noteLine() {
-	path, heading := filepath.Join(groupdir.Path(w.cfg.Data, w.cfg.Group), openedFile), w.heading(w.line.ID)
-	note := heading + w.line.Created.Format(time.RFC3339Nano)
-	before, _ := os.ReadFile(path) // a first term finds none
-	if string(before) == note {
-		return
+// openOrClean opens the line. If the target is the broker's but refuses that, it may be full, so what has expired is deleted.
+func (w *lineWriter) openOrClean(ctx context.Context) error {
+	if err := w.identify(ctx); err != nil {
+		return err
 	}
-	// In a cluster, another leader has reported a line that was created again long ago.
-	if strings.HasPrefix(string(before), heading) && (w.cfg.Cluster == nil || time.Since(w.line.Created) < baseInterval) {
-		w.progress.noteLoss(offsite.LostLine(w.line.ID))
+	err := w.open(ctx)
+	if err != nil && !isFinal(err) && !errors.Is(err, context.Canceled) && w.lease.Exists() && time.Since(w.cleaning.last) >= failingCleanInterval {
+		w.clean(ctx)
 	}
-	_ = os.WriteFile(path, []byte(note), 0o640) // a repair does not depend on it
+	return err
 }
 
-// open finds the line, and the position in it. It assumes nothing about the bucket, so it also begins each repair.
+// open finds the position in the line. It assumes nothing about the line's objects, so it also begins each repair.
 func (w *lineWriter) open(ctx context.Context) error {
-	id, err := w.lineID(ctx)
-	if err != nil {
+	if err := w.establish(ctx); err != nil {
 		return err
 	}
-	w.progress.reset(id)
-	if err := w.checkNotStopped(id); err != nil {
-		return err
-	}
-	line := offsite.Line{ID: id, Created: time.Now().UTC(), Cluster: w.store.Control.State().ClusterName()}
-	if w.line, err = w.target.openLine(ctx, line, w.ancestors); err != nil {
-		return err
-	}
-	w.noteLine()
-	w.group = w.target.catalog.Group(id, w.cfg.Group)
 	found, err := w.group.Survey(ctx)
 	if err == nil {
 		err = w.checkNotAhead(found.Newest)
@@ -87,8 +69,12 @@ func (w *lineWriter) open(ctx context.Context) error {
 	if err := w.holdForOriginal(ctx); err != nil {
 		return err
 	}
+	news, err := w.lease.Check(ctx)
+	if err != nil {
+		return err
+	}
 	w.progress.noteRepair()
-	w.progress.update(func(at *position) { at.checked = time.Now() })
+	w.progress.update(func(at *position) { at.checked, at.news = time.Now(), news })
 	return nil
 }
 
@@ -268,6 +254,6 @@ func (w *lineWriter) diverged(how string) error {
 	if w.cfg.Cluster != nil && !w.store.Term().Leased() {
 		return context.Canceled
 	}
-	_ = os.WriteFile(w.stoppedPath(), []byte(w.heading(w.line.ID)+how), 0o640) // the floor keeps the evidence too, while there is room
+	_ = os.WriteFile(w.stoppedPath(), []byte(w.heading(w.lease.Line.ID)+how), 0o640) // the floor keeps the evidence too, while there is room
 	return fmt.Errorf("%w: %s", errDiverged, how)
 }

@@ -17,7 +17,9 @@ import (
 	"github.com/millrace-mq/millrace/internal/chans"
 	"github.com/millrace-mq/millrace/internal/cold"
 	"github.com/millrace-mq/millrace/internal/groupdir"
+	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/offsite"
+	"github.com/millrace-mq/millrace/server/internal/offsite/ownership"
 	"github.com/millrace-mq/millrace/server/internal/store"
 )
 
@@ -48,8 +50,6 @@ type Cluster interface {
 	Groups() int
 	// Stopping reports whether the node is shutting down, so that no other leader may follow.
 	Stopping() bool
-	// Views asks the other nodes that lead a group for their [Target.View] of a line. It omits those that do not answer.
-	Views(ctx context.Context, line string) map[string]View
 }
 
 // Shipper uploads one group's log during one term. It implements broker.Uploader.
@@ -59,6 +59,7 @@ type Shipper struct {
 	target    *Target
 	store     *store.Store
 	streams   cold.Streams
+	change    func(...access.Change) error
 	cancel    context.CancelFunc
 	finishing chan struct{} // closed when only the tail is left to upload
 	done      chan struct{} // closed when run has returned
@@ -68,7 +69,7 @@ type Shipper struct {
 	wake     chan struct{}               // capacity 1
 	erased   chan struct{}               // capacity 1; an erasure waits for its note
 	asks     chan chan struct{}          // requests for a check; the checking goroutine closes each when it has finished
-	copying  sync.Mutex                  // held during Store.Backup and Streams.Needs, which must not outlast Stop
+	copying  sync.Mutex                  // held during calls to the broker, which must not outlast Stop
 
 	rewriting semaphore // held while fragments are rewritten
 }
@@ -77,7 +78,7 @@ type Shipper struct {
 func (t *Target) NewShipper(cfg Config) *Shipper {
 	s := &Shipper{cfg: cfg, target: t, finishing: make(chan struct{}), done: make(chan struct{}), wake: make(chan struct{}, 1)}
 	s.asks, s.erased, s.rewriting = make(chan chan struct{}), make(chan struct{}, 1), make(semaphore, 1)
-	s.progress.logger = cfg.Logger.With("to", t.bucket.String())
+	s.progress.logger = cfg.Logger.With("to", t.location.String())
 	s.progress.reset("")
 	return s
 }
@@ -85,7 +86,7 @@ func (t *Target) NewShipper(cfg Config) *Shipper {
 // Status does not wait for the target, and may be called at any time. See also [Shipper.Check].
 func (s *Shipper) Status() api.BackupStatus {
 	at := s.progress.get()
-	status := at.status(s.target.bucket.String())
+	status := at.status(s.target.location.String())
 	if at.checked.IsZero() { // the shipper may not have started
 		return status
 	}
@@ -100,9 +101,9 @@ func (s *Shipper) Status() api.BackupStatus {
 }
 
 // Start implements broker.Uploader.
-func (s *Shipper) Start(st *store.Store, streams cold.Streams) {
+func (s *Shipper) Start(st *store.Store, streams cold.Streams, change func(...access.Change) error) {
 	ctx, cancel := context.WithCancel(context.Background())
-	s.store, s.streams, s.cancel = st, streams, cancel
+	s.store, s.streams, s.change, s.cancel = st, streams, change, cancel
 	go s.run(ctx)
 }
 
@@ -140,27 +141,37 @@ func (s *Shipper) awaitDone(timeout time.Duration) {
 
 func (s *Shipper) run(ctx context.Context) {
 	defer close(s.done)
-	groupdir.MarkOriginal(s.cfg.Data)
-	err := s.writeLine(ctx)
-	for err == nil && !chans.Closed(s.finishing) {
+	err := s.retry(ctx, logTask, s.markFolder)
+	for again := err == nil; again; again = err == nil && !chans.Closed(s.finishing) {
 		err = s.writeLine(ctx)
 	}
-	if !errors.Is(err, errDiverged) {
-		return
+	switch {
+	case errors.Is(err, ownership.ErrFenced):
+		s.progress.stop(fmt.Errorf("%w. Stop it; or, to back it up separately, %s", err, s.branchAdvice()))
+	case errors.Is(err, errDiverged):
+		s.progress.stop(fmt.Errorf("%w. A data folder was cloned or rolled back; to back this one up separately, %s", err, s.branchAdvice()))
+		_ = s.retry(ctx, baseTask, s.holdFragments) // it fails only when the shipper stops
 	}
-	advice := "restart all nodes with another --backup-to, and with this one in --cold-from if streams have cold messages"
+}
+
+func (s *Shipper) branchAdvice() string {
 	if s.cfg.Cluster == nil {
-		advice = fmt.Sprintf("rename the file %s in the data folder to %s, and restart", groupdir.BackupLine, groupdir.BackupParent)
+		return fmt.Sprintf("rename the file %s in the data folder to %s, and restart", groupdir.BackupLine, groupdir.BackupParent)
 	}
-	s.progress.stop(fmt.Errorf("%w. A data folder was cloned or rolled back; to back this one up separately, %s", err, advice))
-	_ = s.retry(ctx, baseTask, s.holdFragments) // it fails only when the shipper stops
+	return "restart all nodes with another --backup-to, and with this one in --cold-from"
+}
+
+// isFinal reports whether an error ends the uploads of this term.
+func isFinal(err error) bool {
+	return errors.Is(err, errDiverged) || errors.Is(err, ownership.ErrFenced)
 }
 
 // writeLine uploads to the present line. It returns nil when the tail is uploaded, or to start again: the cluster has begun another line,
 // or the bucket is not as expected.
 func (s *Shipper) writeLine(ctx context.Context) error {
-	w := &lineWriter{Shipper: s, moved: make(chan struct{}, 1), markDue: make(chan struct{}, 1), steady: make(semaphore, 1)}
-	if err := s.retry(ctx, logTask, w.open); err != nil {
+	w := &lineWriter{Shipper: s, steady: make(semaphore, 1)}
+	w.moved, w.markDue, w.cleanDue = make(chan struct{}, 1), make(chan struct{}, 1), make(chan struct{}, 1)
+	if err := s.retry(ctx, logTask, w.openOrClean); err != nil {
 		return err
 	}
 	var others sync.WaitGroup
@@ -172,12 +183,13 @@ func (s *Shipper) writeLine(ctx context.Context) error {
 	untilTail, stopNotes := chans.Until(ctx, s.finishing)
 	defer stopNotes()
 	others.Go(func() { w.sendErasures(untilTail) })
+	others.Go(func() { w.keepClean(untilTail) })
 	err := w.sendLog(ctx)
 	if err != nil || !chans.Closed(s.finishing) || s.progress.get().restorable() { // otherwise the tail is useless without the pending base
 		w.cancel(nil)
 	}
 	others.Wait()
-	if errors.Is(context.Cause(ctx), errReopen) && !errors.Is(err, errDiverged) {
+	if errors.Is(context.Cause(ctx), errReopen) && !isFinal(err) {
 		return nil
 	}
 	if err == nil && chans.Closed(s.finishing) && s.cfg.Cluster == nil { // in a cluster, the next leader writes the marks
@@ -186,7 +198,7 @@ func (s *Shipper) writeLine(ctx context.Context) error {
 	return err
 }
 
-// retry repeats an attempt with backoff. It gives up if the histories differ, or the shipper stops.
+// retry repeats an attempt with backoff. It gives up after a final error, or when the shipper stops.
 func (s *Shipper) retry(ctx context.Context, t task, attempt func(context.Context) error) error {
 	for pause := firstPause; ; pause = min(2*pause, longestPause[t]) {
 		last := chans.Closed(s.finishing)
@@ -194,7 +206,7 @@ func (s *Shipper) retry(ctx context.Context, t task, attempt func(context.Contex
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		if errors.Is(err, errDiverged) {
+		if isFinal(err) {
 			return err
 		}
 		// A broker cancels its backups before it stops the shipper.
@@ -256,16 +268,17 @@ func (s *Shipper) groups() int {
 type lineWriter struct {
 	// Immutable once the goroutines have started.
 	*Shipper
-	line    offsite.Line
-	group   *offsite.Group
-	moved   chan struct{} // capacity 1; the bucket has another chunk
-	markDue chan struct{} // capacity 1; the bucket has another chunk or base, which the mark may have to cover
-	steady  semaphore     // held during a check, and while the newest base changes
-	cancel  context.CancelCauseFunc
+	lease    *ownership.Lease
+	group    *offsite.Group
+	moved    chan struct{} // capacity 1; the bucket has another chunk
+	markDue  chan struct{} // capacity 1; the bucket has another chunk or base, which the mark may have to cover
+	cleanDue chan struct{} // capacity 1; a base is complete, or the line has inherited objects
+	steady   semaphore     // held during a check, and while the newest base changes
+	cancel   context.CancelCauseFunc
 
 	awaited atomic.Uint64 // the record for which a base waits, until the next attempt to upload it
 
-	fragmentsClean bool // no fragment can become needless before the next base; owned by the goroutine for bases
+	cleaning cleaning // owned by the goroutine that opens the line, and then by the one that cleans
 }
 
 // superseded reports whether the cluster has begun another line.
@@ -274,5 +287,5 @@ func (w *lineWriter) superseded() bool {
 		return false
 	}
 	id := w.cfg.Cluster.Line()
-	return id != "" && id != w.line.ID
+	return id != "" && id != w.lease.Line.ID
 }

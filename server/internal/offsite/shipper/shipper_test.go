@@ -329,9 +329,8 @@ func TestClonedFolderStopsUntilTheAdviceIsFollowed(t *testing.T) {
 		t.Run(fmt.Sprint(ahead), func(t *testing.T) {
 			inFakeTime(t, func(t *testing.T, n *node) {
 				n.start()
-				n.stop()
-				clone := newNode(t, n.bucket)
-				must(t, os.CopyFS(clone.cfg.Data, os.DirFS(n.cfg.Data)))
+				clone := n.cloned()
+				clone.cfg.Alarms.Sources.Free = func(string) (uint64, error) { return diskBytes - clone.used.Load(), nil }
 				n.start()
 				n.fill(ahead)
 				n.stop()

@@ -81,6 +81,9 @@ func (b *Bucket) begin(ctx context.Context, r Request) error {
 // Origin implements [tiering.Writer].
 func (*Bucket) Origin() (cold.Origin, error) { return cold.Origin{Line: "line"}, nil }
 
+// Verify implements [tiering.Writer].
+func (*Bucket) Verify(context.Context) error { return nil }
+
 // Put implements [tiering.Writer].
 func (b *Bucket) Put(ctx context.Context, o cold.Object, content []byte) error {
 	if err := b.begin(ctx, Put); err != nil {

@@ -1,5 +1,6 @@
 #!/bin/sh
 # Fills an empty volume from the continuous backup in MILLRACE_BACKUP_TO. Run it before every start of the broker.
+# Before the very first start, run 'millrace target init' on the target: an empty one may just be unmounted.
 #
 # In a cluster, run it on one node only, with the host names of the others as arguments. While one of those is ready, the cluster has newer
 # data than the backup, and this node copies that when it joins.
