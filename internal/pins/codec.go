@@ -31,6 +31,9 @@ func (c *Change) Encode() string {
 		e.numbers(uint64(l.Kind), uint64(l.Record), uint64(l.VHost), uint64(l.Queue), uint64(l.Span.From), uint64(l.Span.To), uint64(l.Cut), uint64(l.Time))
 		e.text(l.Name)
 		e.numbers(l.flags())
+		if l.Command != 0 {
+			e.numbers(uint64(l.Command))
+		}
 	}
 	e.numbers(uint64(len(c.Cuts)))
 	for _, cut := range c.Cuts {
@@ -54,8 +57,11 @@ func Decode(encoded string) (*Change, error) {
 			Kind: Kind(d.Number(uint64(kinds - 1))), Record: d.record(), VHost: d.vhost(), Queue: d.queue(),
 			Span: segment.Range{From: d.record(), To: d.record()}, Cut: d.record(), Time: d.time(), Name: d.text(),
 		}
-		flags := d.Number(routineFlag | coldFlag)
+		flags := d.Number(routineFlag | coldFlag | commandFlag)
 		l.Routine, l.Cold = flags&routineFlag != 0, flags&coldFlag != 0
+		if flags&commandFlag != 0 {
+			l.Command = d.time()
+		}
 		if l.Record <= last {
 			d.Fail()
 		}
@@ -74,6 +80,7 @@ func Decode(encoded string) (*Change, error) {
 const (
 	routineFlag = 1 << iota
 	coldFlag
+	commandFlag
 )
 
 func (l *Loss) flags() (flags uint64) {
@@ -82,6 +89,9 @@ func (l *Loss) flags() (flags uint64) {
 	}
 	if l.Cold {
 		flags |= coldFlag
+	}
+	if l.Command != 0 {
+		flags |= commandFlag
 	}
 	return flags
 }

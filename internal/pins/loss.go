@@ -1,6 +1,7 @@
 package pins
 
 import (
+	"math/bits"
 	"slices"
 	"sort"
 
@@ -38,15 +39,11 @@ type Loss struct {
 	Time int64
 	// Routine is set if that queue was a temporary one.
 	Routine bool
-	// Cold is set if that queue was a stream with a cold part, which the record describes.
+	// Cold is set if the deleted or limited queue was a stream with a cold part, which the record describes.
 	Cold bool
+	// Command, unless 0, is shared by the losses that one command has caused in the queues of a virtual host. They count as one.
+	Command int64
 }
-
-// MaxLosses bounds the size of a Set, which every topology snapshot repeats.
-const MaxLosses = 1 << 15
-
-// routineLosses is how many routine losses each virtual host keeps at least. Devices and clients may cause millions a day.
-const routineLosses = 1 << 9
 
 // Kept returns the part of the span that is still pinned. It is empty if From is above To.
 func (l *Loss) Kept() segment.Range {
@@ -61,62 +58,25 @@ func (l *Loss) IsOfExchange() bool { return l.Kind == Removed && l.Span.To == l.
 
 // Add adds the loss in a record, unless the set reflects that record already. now is the record's time.
 func (s *Set) Add(l Loss, now int64) {
-	if n := len(s.Losses); n > 0 && s.Losses[n-1].Record >= l.Record || l.Span.From == 0 || l.Span.From > l.Span.To {
+	n := len(s.Losses)
+	if n > 0 && s.Losses[n-1].Record >= l.Record || l.Span.From == 0 || l.Span.From > l.Span.To {
 		return
 	}
-	if len(s.Losses)%routineLosses == 0 {
-		s.evictRoutine()
+	if n > 0 && l.Kind == Restored && s.Losses[n-1].continuesWith(&l) {
+		l.Command = s.Losses[n-1].Command
 	}
-	if len(s.Losses) >= MaxLosses {
-		s.evict()
-		s.UndoCut = max(s.UndoCut, now)
+	if n%max(routineLosses, 1<<bits.Len(uint(n))>>7) == 0 { // a pass over a long list is rare
+		s.evictRoutine()
+		if s.evict() {
+			s.UndoCut = max(s.UndoCut, now)
+		}
 	}
 	s.Losses = append(s.Losses, l)
 }
 
-// evictRoutine removes the older routine losses of the virtual host that has the most, once it has twice its number.
-func (s *Set) evictRoutine() {
-	host, n := mostFrequent(s.Losses, func(l *Loss) (uint32, bool) { return l.VHost, l.Routine })
-	if n >= 2*routineLosses {
-		s.removeOldest(n-routineLosses, func(l Loss) bool { return l.VHost == host && l.Routine })
-	}
-}
-
-// evict removes the older half of the losses of the virtual host that has the most. If one queue has an eighth of those, only that queue
-// is affected. An application that purges all day then displaces only its own losses.
-func (s *Set) evict() {
-	host, inHost := mostFrequent(s.Losses, func(l *Loss) (uint32, bool) { return l.VHost, true })
-	queue, n := mostFrequent(s.Losses, func(l *Loss) (segment.QueueID, bool) { return l.Queue, l.VHost == host })
-	if n < inHost/8 {
-		queue, n = 0, inHost
-	}
-	s.removeOldest((n+1)/2, func(l Loss) bool { return l.VHost == host && (queue == 0 || l.Queue == queue) })
-}
-
-func (s *Set) removeOldest(n int, matches func(Loss) bool) {
-	s.Losses = slices.DeleteFunc(slices.Clone(s.Losses), func(l Loss) bool {
-		if n == 0 || !matches(l) {
-			return false
-		}
-		n--
-		return true
-	})
-}
-
-// mostFrequent returns the key that is the first to reach the highest count, and that count.
-func mostFrequent[K comparable](losses []Loss, keyOf func(*Loss) (K, bool)) (best K, most int) {
-	counts := make(map[K]int)
-	for i := range losses {
-		key, ok := keyOf(&losses[i])
-		if !ok {
-			continue
-		}
-		counts[key]++
-		if counts[key] > most {
-			best, most = key, counts[key]
-		}
-	}
-	return best, most
+// continuesWith reports whether the list of a restore may belong to the same undo as l. Its record cannot name a command.
+func (l *Loss) continuesWith(restored *Loss) bool {
+	return l.VHost == restored.VHost && (l.Kind == Undone || l.Kind == Restored) && restored.Record == l.Record+1
 }
 
 // isActive reports whether compaction must obey a loss. The others are kept in case the leader's next decision activates them.

@@ -84,7 +84,7 @@ func FuzzDecode(f *testing.F) {
 	sample := &pins.Change{Cuts: []pins.Cut{{Queue: 3, Record: 7}}, Set: pins.Set{
 		Audit: pins.Edge{Record: 1, Time: 2, Short: true}, Undo: pins.Edge{Record: 3, Time: 4}, UndoCut: 5,
 		Queues: []pins.Queue{{ID: 3, VHost: 1, Name: "orders", Keep: 1000, From: pins.Edge{Record: 2}, Deleted: pins.Edge{Record: 9, Time: 8}}},
-		Losses: []pins.Loss{purge(10, 1, 3), {Kind: pins.Restored, Record: 11, Cut: 2, Name: "orders", Time: 6, Routine: true}, {Record: 12, Cold: true}},
+		Losses: []pins.Loss{purge(10, 1, 3), {Kind: pins.Restored, Record: 11, Cut: 2, Name: "orders", Time: 6, Routine: true}, {Record: 12, Cold: true, Command: 13}},
 	}}
 	if got, err := pins.Decode(sample.Encode()); err != nil || !reflect.DeepEqual(got, sample) {
 		f.Fatalf("decoded %+v, %v", got, err)
@@ -101,4 +101,39 @@ func FuzzDecode(f *testing.F) {
 			t.Errorf("%+v became %+v, %v", c, again, err)
 		}
 	})
+}
+
+// addCommand adds the deletions of n queues by one command, and returns the first.
+func addCommand(s *pins.Set, number int64, n int) pins.Loss {
+	next := segment.LSN(10)
+	if len(s.Losses) > 0 {
+		next = s.Losses[len(s.Losses)-1].Record + 1
+	}
+	for i := range segment.LSN(n) {
+		l := purge(next+i, 1, segment.QueueID(next+i))
+		l.Command = number
+		s.Add(l, 7)
+	}
+	return s.Losses[len(s.Losses)-n]
+}
+
+func TestOneCommandIsOneLoss(t *testing.T) {
+	s := pins.Set{Undo: pins.Edge{Record: 1}}
+	earlier, first := addCommand(&s, 0, 1), addCommand(&s, 1, 10*pins.MaxLosses)
+	addCommand(&s, 0, pins.MaxLosses/2)
+	if !isPinned(&s, earlier) || !isPinned(&s, first) || s.UndoCut != 0 {
+		t.Errorf("%d losses are left, cut at %d", len(s.Losses), s.UndoCut)
+	}
+}
+
+func TestLargeCommandsAreEvictedWhole(t *testing.T) {
+	const queues = 30_000
+	s := pins.Set{Undo: pins.Edge{Record: 1}}
+	small := addCommand(&s, 0, 1)
+	for number := range int64(20) {
+		addCommand(&s, number+1, queues)
+	}
+	if n := len(s.Losses); !isPinned(&s, small) || n%queues != 1 || n > 9*pins.MaxLosses || !s.MayHaveEvicted() || s.HasCuts() {
+		t.Errorf("%d losses are left, from record %d on", n, s.Losses[0].Record)
+	}
 }

@@ -18,6 +18,8 @@ type Kept struct {
 // HistoryReach is a snapshot of how far back the log reaches.
 type HistoryReach struct {
 	Messages, Undo, Audit Kept
+	// Crowded says that some losses cannot be undone for their whole time, because there were more than [pins.MaxLosses].
+	Crowded bool
 	// ShortVoters is empty if a majority is short too, because history is then given up at once.
 	ShortVoters []ShortVoter
 	// Lacks is the bytes that history and pins must give up for publishers at present.
@@ -39,7 +41,10 @@ func (h *HistoryFloor) Reach() *HistoryReach {
 	r.Undo, r.Audit = r.kept(r.pins.Undo, 0), r.kept(r.pins.Audit, AuditTime)
 	if h.cfg.RetainBytes > 0 || h.cfg.RetainTime > 0 {
 		r.Undo = r.kept(r.pins.Undo, h.cfg.UndoTime)
-		r.Undo.Short = r.Undo.Short || r.pins.UndoCut != 0 && r.now-r.pins.UndoCut < h.cfg.UndoTime.Milliseconds()
+		if r.pins.UndoCut != 0 && r.now-r.pins.UndoCut < h.cfg.UndoTime.Milliseconds() {
+			r.Undo.Short = r.Undo.Short || r.pins.HasCuts()
+			r.Crowded = !r.Undo.Short && r.pins.MayHaveEvicted()
+		}
 	}
 	r.Lacks = d.lacks()
 	if r.Lacks == 0 && !h.yielding.exhausted.Load() {

@@ -16,6 +16,7 @@ type Kept = store.Kept
 type Reach struct {
 	Now                   time.Time
 	Messages, Undo, Audit Kept
+	Crowded               bool // see [store.HistoryReach]
 	ShortQueues           []ShortQueue
 	ShortVoters           []store.ShortVoter
 }
@@ -29,7 +30,7 @@ type ShortQueue struct {
 // Reach looks at the history, and at the queues of the virtual hosts that pass.
 func (m *Monitor) Reach(pass func(vhost string) bool) Reach {
 	of := m.broker.HistoryReach()
-	r := Reach{Now: time.UnixMilli(m.broker.Now()), Messages: of.Messages, Undo: of.Undo, Audit: of.Audit, ShortVoters: of.ShortVoters}
+	r := Reach{Now: time.UnixMilli(m.broker.Now()), Messages: of.Messages, Undo: of.Undo, Audit: of.Audit, Crowded: of.Crowded, ShortVoters: of.ShortVoters}
 	hosts := make(map[uint32]*state.Host)
 	for _, h := range m.Hosts(pass) {
 		hosts[h.ID] = h
@@ -71,6 +72,9 @@ func shortHistory(r Reach, machine bool) (found []Finding) {
 		"add disk space, or lower --retain-time and give the queues that need it the policy key history-time")
 	add(r.Undo, fmt.Sprintf("the disk has no room to keep all purges, discards and deletions for --undo-time, %s; an undo may be partial", units.RoundDuration(r.Undo.Wanted)),
 		"add disk space, or lower --undo-time")
+	add(Kept{Short: r.Crowded}, fmt.Sprintf("there were more purges, discards and deletions within --undo-time, %s, than the broker keeps; "+
+		"an undo of the older ones may be partial", units.RoundDuration(r.Undo.Wanted)),
+		"find the application that purges or deletes so often with 'millrace audit', or lower --undo-time")
 	add(r.Audit, reaches("the audit trail", "its retention", r.Audit),
 		fmt.Sprintf("it has outgrown the disk or its limit of %s; save it regularly with 'millrace audit --json'", units.RoundSize(int64(store.AuditBytes))))
 	for _, v := range r.ShortVoters {

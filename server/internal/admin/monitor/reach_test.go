@@ -7,9 +7,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/pins"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
+	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/admin/monitor"
 	"github.com/millrace-mq/millrace/server/internal/rigs/coretest"
+	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
 // shortHistories returns the findings about the history, as an administrator or as a tenant sees them.
@@ -75,4 +78,21 @@ func TestHistoryTimeAndUndoThatDoNotFitNeedAttention(t *testing.T) {
 	coretest.Want(t, "another tenant", shortHistories(f, "other", false), "")
 	f.DropPolicy("^orders$", false)
 	coretest.Want(t, "without the policy", shortHistories(f, "/", false), "")
+}
+
+func TestTooManyLossesAreNotBlamedOnTheDisk(t *testing.T) {
+	cfg := coretest.ShortHistory
+	cfg.UndoTime = 24 * time.Hour
+	f := coretest.OpenWith(t, cfg)
+	f.OutliveHistory()
+	store := f.Broker.Internals().Store
+	set := store.History().Pins
+	set.Losses = nil
+	for i := range segment.LSN(pins.MaxLosses + 1) {
+		set.Add(pins.Loss{Kind: pins.Undone, Record: 1<<40 + i, Span: segment.Range{From: 1, To: 1}}, f.Broker.Now())
+	}
+	f.Succeeds(store.CommitFloor(store.Term(), state.Floor{Pins: &pins.Change{Set: set}}))
+	if got := shortHistories(f, "/", true); !strings.Contains(got, "than the broker keeps") || strings.Contains(got, "disk") {
+		t.Errorf("an administrator sees %q", got)
+	}
 }
