@@ -30,7 +30,8 @@ type DiskFile struct {
 type PolicyLoss struct {
 	Queue    string `json:"queue"`
 	Text     string `json:"text"`     // all of it as a sentence
-	Stream   bool   `json:"stream"`   // its loss cannot be undone
+	Stream   bool   `json:"stream"`   // its loss cannot be undone, unless Cold is set
+	Cold     bool   `json:"cold"`     // the stream has had a cold part
 	Messages int    `json:"messages"` // that it has
 	Expired  int    `json:"expired"`
 	Dropped  int    `json:"dropped"` // for a length limit

@@ -1,5 +1,7 @@
 package api
 
+import "cmp"
+
 // Restore has the fields that [Undo], [Seek] and [Rescue] share.
 type Restore struct {
 	DryRun   bool `json:"dry_run"`
@@ -38,6 +40,19 @@ type Loss struct {
 	Time   string `json:"time"`
 }
 
+// ColdLosses says which cold messages of streams an undo does not bring back.
+type ColdLosses struct {
+	// ColdMissing are those of the missing messages that the target no longer has, or that the broker has forgotten.
+	ColdMissing int `json:"cold_missing,omitzero"`
+	// ColdUnchecked says why the broker could not ask the target for them.
+	ColdUnchecked string `json:"cold_unchecked,omitzero"`
+}
+
+// Add adds the losses of further streams.
+func (c *ColdLosses) Add(more ColdLosses) {
+	c.ColdMissing, c.ColdUnchecked = c.ColdMissing+more.ColdMissing, cmp.Or(c.ColdUnchecked, more.ColdUnchecked)
+}
+
 // Undo is the answer to POST /api/undo/{vhost}.
 type Undo struct {
 	Loss
@@ -58,6 +73,7 @@ type Undo struct {
 	OtherLosses        []Loss `json:"other_losses"`
 
 	Misses
+	ColdLosses
 	// Consumers have taken the moved copies of finished messages. Those are left out, unless the request has include_finished.
 	Finished        int            `json:"messages_finished,omitzero"`
 	FinishedLeftOut int            `json:"finished_left_out,omitzero"`
@@ -65,6 +81,9 @@ type Undo struct {
 	UpTo            uint64         `json:"up_to,omitzero"`      // the last record of a series
 	Partitions      int            `json:"partitions,omitzero"` // of a sharded super stream, whose name is in Queue
 }
+
+// IsWhole reports whether the undo brings back all messages of its loss that the queue still needs.
+func (u *Undo) IsWhole() bool { return !u.Partial && u.OverLimit == 0 }
 
 // UndoneRoutes is the answer to POST /api/undo/{vhost} for the kinds delete-exchange and unbind.
 type UndoneRoutes struct {
@@ -106,6 +125,11 @@ type UndoneBulk struct {
 	Delayed        int `json:"delayed"`
 	DelayedLeftOut int `json:"delayed_left_out"`
 
+	ColdLosses
+	// A virtual host returns without its prepared transactions and its deduplication keys.
+	TransactionsLeftOut int  `json:"transactions_left_out,omitzero"`
+	KeysLeftOut         bool `json:"deduplication_keys_left_out,omitzero"`
+
 	// OtherLosses are the deletions of other virtual hosts with the name.
 	OtherLosses []Loss `json:"other_losses,omitzero"`
 }
@@ -125,6 +149,14 @@ func (u *UndoneBulk) Add(part *UndoneBulk) {
 	u.RetainedLeftOut += part.RetainedLeftOut
 	u.Delayed += part.Delayed
 	u.DelayedLeftOut += part.DelayedLeftOut
+	u.ColdLosses.Add(part.ColdLosses)
+	u.TransactionsLeftOut += part.TransactionsLeftOut
+	u.KeysLeftOut = u.KeysLeftOut || part.KeysLeftOut
+}
+
+// IsWhole reports whether the undo brings back all messages, transactions and deduplication keys.
+func (u *UndoneBulk) IsWhole() bool {
+	return u.Missing+u.QueuesWithheld+u.DelayedLeftOut+u.TransactionsLeftOut == 0 && u.ColdUnchecked == "" && !u.KeysLeftOut
 }
 
 // UndoneSeek counts the messages that a seek had restored, and that its undo removes or leaves.

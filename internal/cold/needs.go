@@ -8,7 +8,7 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 )
 
-// Needs says which fragments a group needs at one moment. It includes those of the deleted streams that an undo can bring back.
+// Needs says which fragments a group needs at one moment. It includes those that an undo can bring back.
 type Needs struct {
 	// AsOf is a record. The list has every run that was begun before it, and is needed.
 	AsOf segment.LSN `json:"as_of"`

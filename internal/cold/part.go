@@ -36,10 +36,12 @@ type Part struct {
 	// Retention has removed the messages before First, and those before Local have left the disks.
 	First, Local Point
 	Runs         []Run // oldest first; each ends after First
+	// Undos counts the undos that have moved First back.
+	Undos uint64
 }
 
 // With returns the part after a change, which sets only the points and runs that have moved. No point moves back, so a replay may apply
-// old changes to a newer snapshot.
+// old changes to a newer snapshot. The exception is a change with more Undos: it replaces First and the runs, and outdates earlier changes.
 //
 // A run may begin before the end of an earlier one, whose objects were lost while the disks still had their messages. It replaces those.
 func (p *Part) With(change *Part) *Part {
@@ -47,12 +49,23 @@ func (p *Part) With(change *Part) *Part {
 		return p
 	}
 	p = cmp.Or(p, &Part{})
-	next := &Part{First: later(p.First, change.First), Local: later(p.Local, change.Local), Runs: slices.Clone(p.Runs)}
+	if change.Undos != p.Undos {
+		newer := *p
+		if change.Undos > p.Undos {
+			newer = *change
+		}
+		newer.Local = later(p.Local, change.Local)
+		return &newer
+	}
+	next := &Part{First: later(p.First, change.First), Local: later(p.Local, change.Local), Runs: slices.Clone(p.Runs), Undos: p.Undos}
 	for _, run := range change.Runs {
 		if i := slices.IndexFunc(next.Runs, func(r Run) bool { return r.Folder == run.Folder }); i >= 0 {
 			next.Runs[i].End = later(next.Runs[i].End, run.End)
-		} else {
-			at, _ := slices.BinarySearchFunc(next.Runs, Begun(run.Folder)+1, func(r Run, lsn segment.LSN) int { return cmp.Compare(Begun(r.Folder), lsn) })
+		} else if p.Undos == 0 || run.End.Offset > next.First.Offset { // an undo's run is newer than its successors, and must not replace them
+			at := len(next.Runs)
+			for at > 0 && Begun(next.Runs[at-1].Folder) > Begun(run.Folder) {
+				at--
+			}
 			next.Runs = slices.Insert(next.Runs, at, run)
 		}
 	}
@@ -67,6 +80,25 @@ func (p *Part) With(change *Part) *Part {
 	}
 	next.Runs = slices.DeleteFunc(next.Runs, func(r Run) bool { return r.End.Offset <= max(next.First.Offset, r.From.Offset) })
 	return next
+}
+
+// Since returns the part with the messages that retention has removed since an earlier state, as far as the two know their runs. Either
+// may be nil.
+func (p *Part) Since(earlier *Part) *Part {
+	if p == nil || earlier == nil || earlier.First.Offset >= p.First.Offset {
+		return cmp.Or(p, earlier)
+	}
+	whole := &Part{First: earlier.First, Local: p.Local, Undos: p.Undos}
+	for _, run := range earlier.Runs {
+		if len(p.Runs) > 0 && run.End.Offset > p.Runs[0].From.Offset {
+			run.End = p.Runs[0].From
+		}
+		if run.End.Offset > max(run.From.Offset, whole.First.Offset) {
+			whole.Runs = append(whole.Runs, run)
+		}
+	}
+	whole.Runs = append(whole.Runs, p.Runs...)
+	return whole
 }
 
 // Start returns the point before the first message. The part must have a run.
@@ -121,6 +153,9 @@ func (p *Part) Encode() string {
 		dst = append(binary.AppendUvarint(dst, uint64(len(run.Folder))), run.Folder...)
 		dst = appendPoint(appendPoint(dst, run.From), run.End)
 	}
+	if p.Undos > 0 {
+		dst = binary.AppendUvarint(append(dst, 0), p.Undos)
+	}
 	return string(dst)
 }
 
@@ -135,12 +170,18 @@ func appendPoint(dst []byte, p Point) []byte {
 func DecodePart(encoded string) (*Part, error) {
 	d := decoder{rest: []byte(encoded)}
 	p := &Part{First: d.point(), Local: d.point()}
-	for len(d.rest) > 0 {
+	for len(d.rest) > 0 && d.rest[0] != 0 {
 		run := Run{Folder: string(d.bytes()), From: d.point(), End: d.point()}
 		if _, ok := ParseFolder(run.Folder); !ok {
 			d.fail()
 		}
 		p.Runs = append(p.Runs, run)
+	}
+	if len(d.rest) > 0 {
+		d.rest = d.rest[1:]
+		if p.Undos = d.number(); p.Undos == 0 || len(d.rest) > 0 {
+			d.fail()
+		}
 	}
 	if d.failed {
 		return nil, errors.New("invalid description of a stream's cold part")

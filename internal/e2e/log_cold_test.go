@@ -329,3 +329,46 @@ func TestEraseReachesColdMessages(t *testing.T) {
 	c.Prefetch(allEvents)
 	c.NewConsumer("events", brokertest.ConsumerSpec{Args: amqp.Table{"x-stream-offset": "first"}}).WantBodies(bodies...)
 }
+
+func TestAnUndoReturnsWhatAPolicyTookFromAColdStreamExceptErasedMessages(t *testing.T) {
+	t.Parallel()
+	l := newColdLog(t, "--retain-bytes", "256KiB")
+	l.must("policy set scratch ^ev max-length-bytes=1000 stream-max-segment-size-bytes=1000 --priority 5 --apply-to streams")
+	brokertest.Eventually(t, "the removal", func() bool {
+		var q struct{ Messages int }
+		askLocally(t, l.Broker, "GET", "/api/queues/%2f/events", nil, &q)
+		return q.Messages <= 5
+	})
+	l.run("undo --queue events --yes").WantRefusal(t, 1, "correct the policy first")
+	c := l.Connect(t)
+	c.ConfirmMode()
+	brokertest.Eventually(t, "the end of the history", func() bool {
+		c.SendConfirmed("", "kept", amqp.Publishing{DeliveryMode: 2, Body: make([]byte, 200_000)})
+		return strings.Contains(l.run("log cat --queue events --kind publish --json").Stdout, "history_gap")
+	})
+	c.Disconnect()
+	l.must("erase event-033 --yes")
+	if paths := l.objectsWith("event-033"); len(paths) > 0 {
+		t.Errorf("the erased message is still in %v", paths)
+	}
+
+	l.must("policy set scratch ^ev max-length-bytes=2000000 --priority 5 --apply-to streams")
+	if got := l.run("undo --queue events --yes"); got.Code != 1 || strings.Contains(got.Stdout, "Done") || !strings.Contains(got.Stdout, "length limit") {
+		t.Errorf("under a limit, the undo says %+v", got)
+	}
+	l.must("policy delete scratch")
+	if got := l.must("undo --queue events --yes"); !strings.HasSuffix(got.Stdout, "Done.\n") {
+		t.Errorf("the undo says %+v", got)
+	}
+	l.Process.Kill()
+	l.start()
+	var bodies []string
+	for n := range allEvents {
+		if n != 33 {
+			bodies = append(bodies, eventBody(n))
+		}
+	}
+	c = l.Connect(t)
+	c.Prefetch(allEvents)
+	c.NewConsumer("events", brokertest.ConsumerSpec{Args: amqp.Table{"x-stream-offset": "first"}}).WantBodies(bodies...)
+}

@@ -26,8 +26,8 @@ func DefinedColdPart(definition []byte) *cold.Part {
 	return nil
 }
 
-// DeletedColdPart returns the cold part of the stream in the table of a [DeleteQueue].
-func DeletedColdPart(table amqp.RawTable) *cold.Part {
+// LostColdPart returns the cold part of the stream in the table of a [DeleteQueue], or of a [NoteRemoval] for [Limited].
+func LostColdPart(table amqp.RawTable) *cold.Part {
 	return DefinedColdPart(rawText(table, Definition))
 }
 

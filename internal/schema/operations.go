@@ -98,6 +98,8 @@ const (
 	// These two follow an operator's decision, whose own record is a publish that compaction drops.
 	CommittedBranch  Removal = "transaction.commit"
 	RolledBackBranch Removal = "transaction.rollback"
+	// LimitUndone follows the undo that gives a stream back what [Limited] has removed.
+	LimitUndone Removal = "queue.undo-limit"
 	// These change what a stream remembers of its clients. They count offsets or publishers, and the field "to" has the details.
 	SetOffset        Removal = "offset.set"
 	DeletedOffsets   Removal = "offset.delete"
@@ -106,6 +108,9 @@ const (
 
 // Routine is the flag of a deletion that is a part of a client's ordinary work. The audit trail does not keep it beyond the complete history.
 const Routine = "routine"
+
+// Command is the field with a number that the records of one command share, if it may cover many queues.
+const Command = "command"
 
 // Definition is the field in which the record of a deletion repeats what it deletes, as the entries of a topology snapshot.
 const Definition = "definition"

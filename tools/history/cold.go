@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/millrace-mq/millrace/internal/cold"
+	"github.com/millrace-mq/millrace/internal/pins"
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
 )
@@ -21,10 +22,48 @@ func (t *Topology) applyCold(f *schema.Fields) {
 // payloadOf returns a record's payload, or nil.
 func (t *Topology) AddDeletedColdParts(wanted func(*Queue) bool, payloadOf func(segment.LSN) []byte) {
 	for _, l := range t.pins.Losses {
-		if q := t.queues[l.Queue]; l.Cold && q != nil && q.Cold == nil && wanted(q) {
-			q.Cold = schema.DeletedColdPart(payloadOf(l.Record))
+		if q := t.queues[l.Queue]; l.Cold && l.Kind == pins.Removed && q != nil && q.Cold == nil && wanted(q) {
+			q.Cold = schema.LostColdPart(payloadOf(l.Record))
 		}
 	}
+}
+
+// noteLimit lists the loss in a removal note that describes a cold part, as the broker does.
+func (t *Topology) noteLimit(f *schema.Fields, lsn segment.LSN) {
+	if f.Has(schema.Definition) {
+		span := segment.Range{From: lsn, To: lsn}
+		t.pins.Add(pins.Loss{Kind: pins.Limited, Record: lsn, Queue: segment.QueueID(f.Int("id")), Span: span, Cold: true}, 0)
+	}
+}
+
+// WithLimited adds to some streams, newest first, the cold messages that stricter policies have removed and an undo can bring back. It
+// appends the wanted streams that have only such messages. The topology's own queues do not change.
+func (t *Topology) WithLimited(streams []*Queue, wanted func(*Queue) bool, payloadOf func(segment.LSN) []byte) []*Queue {
+	for _, l := range slices.Backward(t.pins.Losses) {
+		q := t.queues[l.Queue]
+		if !l.Cold || q == nil || !wanted(q) {
+			continue
+		}
+		earlier := schema.LostColdPart(payloadOf(l.Record))
+		if earlier == nil || q.Cold == nil && earlier.Last() == nil {
+			continue
+		}
+		wasRun := func(r cold.Run) bool {
+			return slices.ContainsFunc(earlier.Runs, func(other cold.Run) bool { return other.Folder == r.Folder })
+		}
+		// The undo of a deletion passes the runs on to a new queue.
+		i := slices.IndexFunc(streams, func(s *Queue) bool { return s.ID == q.ID || s.Cold != nil && slices.ContainsFunc(s.Cold.Runs, wasRun) })
+		if i < 0 {
+			i, streams = len(streams), append(streams, q)
+		}
+		whole := *streams[i]
+		if whole.Cold == nil { // its deletion has found no run
+			whole.Cold = &cold.Part{First: earlier.Last().End, Local: earlier.Last().End}
+		}
+		whole.Cold = whole.Cold.Since(earlier)
+		streams[i] = &whole
+	}
+	return streams
 }
 
 // AddStream adds a deleted stream that an earlier topology has, unless this one knows it.

@@ -64,6 +64,8 @@ func (v *vhost) change(op string, f *schema.Fields, lsn segment.LSN) (err error)
 		}
 	case schema.NoteCold:
 		v.topology.applyCold(f)
+	case schema.NoteRemoval:
+		v.topology.noteLimit(f, lsn)
 	case schema.DeclareHolding:
 		q := Queue{ID: readQueueID(f, lsn), VHost: v.id, Host: v.name, Name: f.Text("exchange"), Keeps: f.Text("keeps"), Durable: true}
 		if q.Declared.LSN = segment.LSN(q.ID); lsn != 0 {

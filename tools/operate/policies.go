@@ -133,10 +133,10 @@ func printLosses(c *cobra.Command, losses []api.PolicyLoss) {
 	for _, l := range losses {
 		fmt.Fprintln(c.OutOrStdout(), terminal.Safe(l.Text))
 	}
-	if slices.ContainsFunc(losses, func(l api.PolicyLoss) bool { return l.Stream }) {
-		note(c, "A stream's loss cannot be undone, but 'millrace replay' finds the messages that were on the disks for --undo-time.")
+	if slices.ContainsFunc(losses, func(l api.PolicyLoss) bool { return l.Stream && !l.Cold }) {
+		note(c, "The loss of a stream without a cold part cannot be undone, but 'millrace replay' finds its messages for --undo-time.")
 	}
-	if !isDryRun(c) && slices.ContainsFunc(losses, func(l api.PolicyLoss) bool { return !l.Stream }) {
+	if !isDryRun(c) && slices.ContainsFunc(losses, func(l api.PolicyLoss) bool { return !l.Stream || l.Cold }) {
 		note(c, "To undo: change the policy back, and run 'millrace undo --queue NAME --yes' for each queue.")
 	}
 }

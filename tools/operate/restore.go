@@ -24,10 +24,10 @@ import (
 var lossTitles = map[string]string{
 	"purge": "Purge of", "delete": "Deletion of", "reject": "Rejections in", "seek": "Seek of", "cancel": "Cancellation in",
 	"expire": "Expiry in", "drop": "Length-limit drops in", "replace": "Replacements in", "move": "Move from",
-	"dead-letter": "Dropped dead letters of", "discard": "Discard from",
+	"dead-letter": "Dropped dead letters of", "discard": "Discard from", "limit": "Policy limit on",
 }
 
-const lossKinds = "purge, delete, reject, seek, cancel, discard, move, expire, drop, replace or dead-letter"
+const lossKinds = "purge, delete, reject, seek, cancel, discard, move, expire, drop, limit, replace or dead-letter"
 
 func undoCommand() *cobra.Command {
 	c := &cobra.Command{
@@ -36,6 +36,7 @@ func undoCommand() *cobra.Command {
 			"drops or last-value replacements. Specify its log record, or use --queue for a queue's latest one. The messages\n" +
 			"return to their original positions. A retry, a discard, and the deletion of an exchange or a binding can be undone too.\n" +
 			"So can the deletion of MQTT sessions or retained messages, by its record. With only --vhost, a deleted virtual host returns.\n" +
+			"A stream with a cold part gets back what a stricter policy has removed. An undo that is not whole exits with 1.\n" +
 			"Without --yes, this is a dry run.",
 		Example: "\n  millrace undo --queue billing\n  millrace undo --queue billing --kind purge --yes\n  millrace undo 1234 --yes\n  millrace undo --vhost shop",
 	}
@@ -89,6 +90,8 @@ func exactUndo(c *cobra.Command, answer object) string {
 	}
 	if u.UpTo != 0 {
 		words = append(words, "--kind", u.Kind, "--up-to", fmt.Sprint(u.UpTo))
+	} else if u.Kind == "limit" {
+		words = append(words, "--kind", u.Kind)
 	}
 	return command.Suggest(c, words...) + command.Given(c, "include-finished", "force")
 }
@@ -156,11 +159,10 @@ func describeUndo(u api.Undo) []string {
 	if u.Kind == "seek" {
 		lines = append(lines, "  to remove: "+messages(seek.Removed))
 	}
-	switch missing := messages(u.Missing); {
-	case u.Partial && !slices.Contains([]string{"purge", "delete", "seek"}, u.Kind):
-		lines = append(lines, "  partial undo; no longer in the history: at least "+missing)
-	case u.Partial:
-		lines = append(lines, "  partial undo; no longer in the history: "+missing)
+	if u.Partial && !slices.Contains([]string{"purge", "delete", "seek", "limit"}, u.Kind) {
+		lines = append(lines, "  partial undo; no longer in the history: at least "+messages(u.Missing))
+	} else {
+		lines = appendMissing(lines, u.Missing, u.ColdLosses)
 	}
 	if u.Partitions > 0 {
 		lines[0] = fmt.Sprintf("Deletion of super stream %s, record %d, %s", u.Queue, u.Record, u.Time)
@@ -207,6 +209,28 @@ func describeUndo(u api.Undo) []string {
 		}
 	}
 	return lines
+}
+
+// appendMissing appends a line for each reason why an undo is partial.
+func appendMissing(lines []string, missing int, cold api.ColdLosses) []string {
+	if n := missing - cold.ColdMissing; n > 0 {
+		lines = append(lines, "  partial undo; no longer in the history: "+messages(n))
+	}
+	if cold.ColdMissing > 0 {
+		lines = append(lines, "  partial undo; no longer in the history or the target of cold streams: "+messages(cold.ColdMissing))
+	}
+	if cold.ColdUnchecked != "" {
+		lines = append(lines, "  the undo may be partial; cold messages cannot be checked: "+cold.ColdUnchecked)
+	}
+	return lines
+}
+
+// isWhole reports whether the answer to an undo leaves nothing out.
+func isWhole(answer object) bool {
+	if answer["vhost"] != nil {
+		return new(api.As[api.UndoneBulk](answer)).IsWhole()
+	}
+	return new(api.As[api.Undo](answer)).IsWhole()
 }
 
 func toRestore(r api.QueueRestore) string {
@@ -319,19 +343,27 @@ func applyFlag(c *cobra.Command) *bool {
 
 // printEffects prints the answer to a request that was either applied or a dry run.
 func printEffects[T any](c *cobra.Command, answer object, describe func(T) []string, exact string, asJSON, applied bool) error {
+	partial := applied && c.Name() == "undo" && !isWhole(answer)
+	if partial {
+		defer command.Undone(c, "only a part of the loss was undone")
+	}
 	if asJSON {
 		return printJSON(c.OutOrStdout(), answer)
 	}
 	if api.As[api.Restore](answer).NoDryRun {
 		noteNoDryRun(c)
 	}
-	end := "Dry run: nothing was changed. To apply: " + exact + " --yes"
-	if u := api.As[api.Undo](answer); applied && c.Name() == "undo" && u.Messages == 0 && u.RepeatsLeftOut > 0 {
-		end = "No message was restored."
-	} else if applied {
-		end = "Done."
+	lines := describe(api.As[T](answer))
+	switch u := api.As[api.Undo](answer); {
+	case !applied:
+		lines = append(lines, "Dry run: nothing was changed. To apply: "+exact+" --yes")
+	case partial:
+	case c.Name() == "undo" && u.Messages == 0 && u.RepeatsLeftOut > 0:
+		lines = append(lines, "No message was restored.")
+	default:
+		lines = append(lines, "Done.")
 	}
-	for _, line := range append(describe(api.As[T](answer)), end) {
+	for _, line := range lines {
 		fmt.Fprintln(c.OutOrStdout(), terminal.Safe(line))
 	}
 	return nil

@@ -42,8 +42,12 @@ func describeUndoneBulk(c *cobra.Command, u api.UndoneBulk) []string {
 	if u.Kind != "delete-retained" {
 		lines = append(lines, toRestore(api.QueueRestore{Messages: u.Messages, Bytes: u.Bytes}))
 	}
-	if u.Missing > 0 {
-		lines = append(lines, "  partial undo; no longer in the history: "+messages(u.Missing))
+	lines = appendMissing(lines, u.Missing, u.ColdLosses)
+	if u.TransactionsLeftOut > 0 {
+		lines = append(lines, fmt.Sprint("  partial undo; prepared transactions that do not return, with their messages: ", u.TransactionsLeftOut))
+	}
+	if u.KeysLeftOut {
+		lines = append(lines, "  partial undo; the deduplication keys do not return, so repeated messages are accepted once more")
 	}
 	lines = appendCounts(lines, []tally{
 		{u.Retained, "retained messages to restore"},

@@ -395,7 +395,7 @@ func (o *object) body(data []byte) {
 func decodeChange(payload []byte) (amqp.Table, error) {
 	change, err := amqp.RawTable(payload).Decode()
 	if err == nil {
-		for _, packed := range []string{"removed", schema.Definition, schema.Routine, pins.Field} { // only an undo or a compaction can use these
+		for _, packed := range []string{"removed", schema.Definition, schema.Routine, schema.Command, pins.Field} { // only an undo or a compaction can use these
 			delete(change, packed)
 		}
 		if encoded, ok := change[cold.Field].(string); ok && change["op"] == schema.NoteCold {

@@ -132,6 +132,7 @@ func (r *request) policyLosses(operator bool) (any, error) {
 		l := &losses[i]
 		all = append(all, api.PolicyLoss{
 			Queue: l.Queue.Name, Text: lossText(l), Stream: l.Queue.Stream, Messages: l.Messages, Expired: l.Expired, Dropped: l.Dropped, Expires: l.Expires,
+			Cold: l.Cold,
 		})
 	}
 	return all, err
@@ -173,9 +174,6 @@ func lossText(l *topology.PolicyLoss) string {
 	text := fmt.Sprintf("%s %s about %d of its %s.", subject, verb, lost, all)
 	if l.Doubtful > 0 {
 		text += fmt.Sprintf(" That assumes an even rate of its cold messages; it may lose up to %d.", lost+l.Doubtful)
-	}
-	if l.Cold {
-		text += " No replay can bring back the cold ones."
 	}
 	if l.Expires {
 		text += fmt.Sprintf(" It is deleted unless it is used within %s.", unused)

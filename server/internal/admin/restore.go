@@ -52,7 +52,7 @@ func undo(r *request) (any, error) {
 	case record < 0 || record == 0 && query.Queue == "":
 		return nil, badRequest("specify a queue or a record number")
 	case query.Kind != "" && !query.Kind.Valid():
-		return nil, badRequest(fmt.Sprintf("kind must be purge, delete, reject, seek, cancel, discard, move, expire, drop, replace or dead-letter, not %.100q", query.Kind))
+		return nil, badRequest(fmt.Sprintf("kind must be purge, delete, reject, seek, cancel, discard, move, expire, drop, limit, replace or dead-letter, not %.100q", query.Kind))
 	}
 	u, err := undo(query, dryRun)
 	if err != nil {
@@ -147,8 +147,7 @@ func (r *request) undoRoutes(c *topology.Caller, exchange string, record segment
 
 // restoredBy counts the messages that an undo brings back. A stream returns with its cold part.
 func restoredBy(u *topology.Undone) (messages int, bytes int64) {
-	cold, coldBytes := u.Loss.Stream.Cold.Size()
-	return u.Forecast.Staying + int(cold), u.Forecast.StayingBytes + coldBytes
+	return u.Forecast.Staying + u.Cold.Messages, u.Forecast.StayingBytes + u.Cold.Bytes
 }
 
 func undoAnswer(u *topology.Undone, dryRun bool) api.Undo {
@@ -162,7 +161,7 @@ func undoAnswer(u *topology.Undone, dryRun bool) api.Undo {
 		},
 		Partial: u.Partial, Missing: u.Missing, Expired: f.Expired, Parked: f.Parked, OverLimit: f.NoRoom,
 		DeclaresQueue: u.Declares, QueueExpires: u.Expires, Bindings: u.Bound, BindingsLeftOut: u.Unbound, BindingsWithheld: u.Withheld,
-		DeadLetters: u.LettersFound, DeadLettersLeftOut: u.LettersTaken, OtherLosses: []api.Loss{},
+		DeadLetters: u.LettersFound, DeadLettersLeftOut: u.LettersTaken, ColdLosses: topology.ColdLosses(u.Cold), OtherLosses: []api.Loss{},
 	}
 	addSideEffects(&answer.Restore, f)
 	if u.WithFinished {

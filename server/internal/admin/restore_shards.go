@@ -42,10 +42,11 @@ func (r *request) undoInShards(l *past.LostSuperStream, dryRun, force bool) (api
 		total.Messages += one.Messages
 		total.Bytes += one.Bytes
 		total.Missing += one.Missing
+		total.ColdLosses.Add(one.ColdLosses)
 		total.Bindings += one.Bindings
 		total.BindingsWithheld += one.BindingsWithheld
 	}
-	total.Partial = total.Missing > 0
+	total.Partial = total.Missing > 0 || total.ColdUnchecked != ""
 	return total, nil
 }
 
@@ -62,6 +63,7 @@ func undoInShard(c *topology.Caller, query url.Values) (any, error) {
 		answer.Messages += messages
 		answer.Bytes += bytes
 		answer.Missing += u.Missing
+		answer.ColdLosses.Add(topology.ColdLosses(u.Cold))
 		answer.Bindings += u.Bound
 	}
 	return objectOf(answer), err

@@ -145,7 +145,7 @@ func TestLimitCountsTheColdMessagesThatItRemoves(t *testing.T) {
 	before := f.stream()
 	body := fmt.Sprintf(`{"pattern":"^s","priority":9,"definition":{"max-length-bytes":%d}}`, before.Bytes/2)
 	if l := posted[[]api.PolicyLoss](f, "/api/policies/%2F/cap/dry-run", body); len(l) != 1 ||
-		l[0].Messages != 3*tieredMessages || l[0].Dropped < 299 || l[0].Dropped > 301 || !strings.Contains(l[0].Text, "No replay") {
+		l[0].Messages != 3*tieredMessages || l[0].Dropped < 299 || l[0].Dropped > 301 || !l[0].Cold {
 		t.Errorf("half of the bytes: %+v", l)
 	}
 	if l := posted[[]api.PolicyLoss](f, "/api/policies/%2F/cap/dry-run", `{"pattern":"^s","priority":9,"definition":{"max-age":"1h"}}`); len(l) > 0 {

@@ -348,6 +348,7 @@ func newBroker(cfg Config) *Broker {
 	b.registry = topology.New(topology.Config{
 		State: b.state, Log: func() *wal.Log { return b.log }, Letters: b.letters, Events: b.events, Alarms: b.alarms, Limits: &b.limits, FirstStart: cfg.FirstStart, HostDefaults: cfg.HostDefaults,
 		Groups: cfg.Groups, Term: b.term, Now: b.Now, Gone: b.closeGone, AccessChanged: b.accessChanged, Changed: b.topologyChanged, Stop: b.stop, Logger: cfg.Logger,
+		Tier:         func() *tiering.Tier { return b.Tier },
 		KeepHistory:  func() func() { return b.store.KeepHistory() },
 		AwaitJournal: func() error { _, err := b.store.AwaitSettlements(); return err },
 	})

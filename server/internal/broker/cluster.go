@@ -41,6 +41,7 @@ func (b *Broker) watchCluster() {
 			return
 		case <-b.clusterNews:
 			b.alarms.SetPeersFull(b.cfg.Cluster.Full())
+			b.state.HasDefaultsLevel() // the state remembers the answer
 		case <-alarmsChanged:
 		}
 	}

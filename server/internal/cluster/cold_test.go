@@ -14,6 +14,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/dev/testsize"
 	"github.com/millrace-mq/millrace/internal/policy"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
+	"github.com/millrace-mq/millrace/server/internal/broker/past"
 	"github.com/millrace-mq/millrace/server/internal/broker/topology"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/rigs/coldtest"
@@ -176,6 +177,43 @@ func TestAReplacedNodeLeadsAColdStreamWithoutCopyingIt(t *testing.T) {
 		}
 		c.send(1)
 		c.bucket.Hang(false)
+		c.wantWhole()
+	})
+}
+
+func TestANewLeaderUndoesWhatAPolicyTookFromAColdStream(t *testing.T) {
+	t.Parallel()
+	simtest.Run(t, func(s *simtest.Sim) {
+		s.RetainTime = time.Hour
+		c := startColdStream(s)
+		limitTo := func(more amqp.Table) {
+			s.Must(s.Leader().Connect(func(client *simtest.Client) error {
+				return client.SetPolicy(policy.Policy{Name: "scratch", Pattern: "^s$", Priority: 1, Definition: more})
+			}))
+			simtest.Pass(15 * time.Second)
+		}
+		changeLeader := func() {
+			old := s.Leader()
+			old.Kill()
+			s.Leader()
+			old.Start()
+			s.AwaitHealthy()
+		}
+		c.send(20)
+		c.wantWhole()
+		limitTo(amqp.Table{"max-length-bytes": 1, "stream-max-segment-size-bytes": coldMessageBytes})
+		changeLeader()
+		limitTo(amqp.Table{"local-bytes": 4 * coldMessageBytes})
+		s.Must(s.Leader().Connect(func(client *simtest.Client) error {
+			u, err := client.Undo(past.Query{Queue: "s"}, false)
+			if err == nil && (u.Partial || u.Cold.Messages < 9) {
+				err = fmt.Errorf("the undo has restored %+v", u.Cold)
+			}
+			return err
+		}))
+		c.wantWhole()
+		changeLeader()
+		c.send(5)
 		c.wantWhole()
 	})
 }

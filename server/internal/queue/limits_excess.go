@@ -13,7 +13,7 @@ type Excess struct {
 	Expired  int
 	Dropped  int  // of the others, for a length limit
 	Doubtful int  // further cold messages that may expire, since only the bucket knows their times
-	Cold     bool // some of the lost messages are cold
+	Cold     bool // the queue is a stream that has had a cold part, so that an undo is possible
 	// Limits says that the rules are stricter, so more may follow. Expires says that they would delete the unused queue sooner.
 	Limits, Expires bool
 }
@@ -26,6 +26,7 @@ func isLower(limit, than int64) bool { return limit >= 0 && (than < 0 || limit <
 func (ls *Limits) ExcessUnder(next *Rules, firstYounger segment.LSN, now int64) Excess {
 	e := ls.localExcessUnder(next, firstYounger)
 	parts := ls.q.stream.Parts()
+	e.Cold = ls.q.stream != nil && ls.q.stream.State().Cold != nil
 	if e.Messages += ls.q.stream.ColdMessages(); !parts.BeginsCold() || !e.Limits {
 		return e
 	}
@@ -40,7 +41,6 @@ func (ls *Limits) ExcessUnder(next *Rules, firstYounger segment.LSN, now int64) 
 		expired = parts.ColdMessages
 	}
 	e.Expired, e.Dropped, e.Doubtful = e.Expired+expired, e.Dropped+max(dropped-expired, 0), max(most-max(expired, dropped), 0)
-	e.Cold = expired+dropped > 0
 	return e
 }
 

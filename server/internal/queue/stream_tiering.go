@@ -75,6 +75,12 @@ func (t *Tiering) Reexamine() {
 	t.schedule()
 }
 
+// Undone is called after an undo has added to the cold part.
+func (t *Tiering) Undone() {
+	t.stream.q.stats.changing()
+	t.Reexamine()
+}
+
 func (t *Tiering) schedule() {
 	if q := t.stream.q; !q.deleted {
 		q.agenda.schedule(q)
@@ -167,7 +173,7 @@ func (t *Tiering) Surplus(keep int64) (shed Shed, ok bool) {
 // noteShed adds to a removal what it means for the cold part. If retention removes local messages, the older ones go too.
 func (t *Tiering) noteShed(shed *Shed) error {
 	s, p := t.stream, t.LocalStart()
-	if !t.inUse() {
+	if !t.inUse() && s.State().Cold == nil { // an undo needs the totals, even if no run is left
 		return nil
 	}
 	messages, bytes, err := s.entries.SizeUpTo(shed.After.After)
@@ -176,6 +182,9 @@ func (t *Tiering) noteShed(shed *Shed) error {
 		p.Messages, p.Bytes = run.End.Messages, run.End.Bytes
 	}
 	change := &cold.Part{Local: p}
+	if logged := s.State().Cold; logged != nil {
+		change.Undos = logged.Undos
+	}
 	if shed.After.Cold = change; !shed.Cold {
 		change.First = p
 		return err

@@ -14,14 +14,16 @@ import (
 
 // pinChange pins the messages that the change in record lsn has removed, or the transfers that it has reversed.
 func (h *Host) pinChange(c *Change, lsn segment.LSN, at int64) {
-	l := pins.Loss{Record: lsn, VHost: h.ID, Queue: c.Queue.ID, Routine: c.Routine}
-	l.Cold = c.Op == schema.DeleteQueue && schema.DefinedColdPart(c.Definition).Last() != nil
+	l := pins.Loss{Record: lsn, VHost: h.ID, Queue: c.Queue.ID, Routine: c.Routine, Command: c.Command}
+	part := schema.DefinedColdPart(c.Definition)
+	l.Cold = part.Last() != nil || part != nil && c.Op == schema.NoteRemoval // an earlier limit may have taken all runs
 	span, removes := removedSpan(c.Removal)
+	if !removes && l.Cold { // the target keeps the fragments only as long as the loss is listed
+		span, removes = segment.Range{From: lsn, To: lsn}, true
+	}
 	switch {
 	case removes && c.Op == schema.DeleteQueue: // more messages may have arrived since they were listed
 		l.Span, l.Name, l.Time = segment.Range{From: span.From, To: lsn}, c.Queue.Name, at
-	case l.Cold: // the target keeps the fragments only as long as the loss is listed
-		l.Span, l.Name, l.Time = segment.Range{From: lsn, To: lsn}, c.Queue.Name, at
 	case removes && c.Op == schema.NoteRemoval && c.Note.How == schema.Limited:
 		l.Kind, l.Span = pins.Limited, span
 	case removes && c.Exchange.Name != "": // likewise

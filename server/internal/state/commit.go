@@ -21,6 +21,9 @@ func (h *Host) Commit(log Log, may func() error, changes ...*Change) (last segme
 	}
 	for _, c := range changes {
 		c.VHost, c.Routine = h.ID, h.isRoutine(c)
+		if h.of.hadDefaultsLevel() {
+			c.Command = h.commands.numberOf(c, now)
+		}
 		c.Definition = h.definitionOf(c)
 		h.prepare(c)
 		s.encoded = c.AppendTo(s.encoded[:0])
@@ -35,6 +38,7 @@ func (h *Host) Commit(log Log, may func() error, changes ...*Change) (last segme
 		}
 	}
 	err = log.AppendIf(&s.batch, may, func(first segment.LSN) {
+		h.commands.logged(first)
 		last = h.ApplyCommitted(first, now, changes...)
 		if restores != nil {
 			h.LockQueues() // taken under the append lock, as in Batch.Commit

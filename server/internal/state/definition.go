@@ -9,7 +9,7 @@ import (
 )
 
 // The record of a deletion repeats what it deletes, as the entries that a topology snapshot would have. An undo then needs no snapshot,
-// whose size depends on all other queues.
+// whose size depends on all other queues. The note of a stricter policy repeats the cold part of its stream in the same way.
 
 // maxDefinedBindings bounds such a record, and the time to make it. A larger deletion can be undone only within the complete history.
 const maxDefinedBindings = 10_000
@@ -41,6 +41,10 @@ func (h *Host) definitionOf(c *Change) (entries []byte) {
 	switch {
 	case c.Op == schema.Unbind && byUser && !c.Routine:
 		exchanges = appendExchanges(nil, &c.Binding)
+	case c.Op == schema.NoteRemoval && c.Note.Before != nil && h.of.hadDefaultsLevel():
+		if q, exists := routes.Queue(c.Queue.Name); exists && q.ID == c.Queue.ID && q.AsStream().State().Cold != nil {
+			put(Change{Op: schema.NoteStream, Queue: q.Declaration, Stream: &queue.StreamState{Cold: q.AsStream().State().Cold}})
+		}
 	case c.Op == schema.DeleteExchange:
 		if s := h.of.Control.State().Shared(h.Name, access.SuperStream, c.Exchange.Name); s != nil { // the shard follows the directory
 			entries = appendTable(entries, access.Encode(access.PutShared{Shared: s}))
@@ -95,6 +99,9 @@ func appendExchanges(names []string, b *router.Binding) []string {
 func (c *Change) appendDefinition(dst []byte) []byte {
 	if c.Routine {
 		dst = amqp.AppendFlagField(dst, schema.Routine, true)
+	}
+	if c.Command != 0 {
+		dst = amqp.AppendInt64Field(dst, schema.Command, c.Command)
 	}
 	if len(c.Definition) == 0 {
 		return dst

@@ -67,6 +67,7 @@ type Host struct {
 	ClientKeys  ClientKeys
 	Successors  Successors
 	missed      missedQueues
+	commands    commands
 	declarers   declarers     // of the queues
 	rebinds     atomic.Uint64 // the number of the last Rebind; written with the topology lock held
 

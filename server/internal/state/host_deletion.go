@@ -23,6 +23,10 @@ type HostDeletion struct {
 	First    segment.LSN // the first of those deletions, or 0
 	Messages int
 	Unlisted int // of Messages, those that no deletion lists, because the disk was full
+
+	// No undo brings these back.
+	Transactions int  // prepared, and without an outcome
+	HadKeys      bool // for deduplication
 }
 
 // cancellation is the consumers that a queue had when it was deleted.
@@ -45,9 +49,17 @@ func (h *Host) DeletionFailed() {
 // maxHostDefinition bounds the record, in bytes. It is enough for some 200,000 queues with a binding each.
 const maxHostDefinition = 64 << 20
 
-// Define fills in Topology. The caller must hold the topology lock.
+// Define fills in Topology, Transactions and HadKeys. The caller must hold the topology lock.
 func (d *HostDeletion) Define(h *Host) {
 	d.VHost.Headers = h.Headers() // an undo declares new hidden queues, which inherit nothing
+	if h.of.hadDefaultsLevel() {
+		for branch := range h.Branches.List(XABranches | OpenMessages) {
+			if branch.Outcome == Undecided {
+				d.Transactions++
+			}
+		}
+		d.HadKeys = h.Windows.hasKeys()
+	}
 	all := h.Inventory()
 	for _, p := range slices.Concat(all.Policies.List(false), all.Policies.List(true)) {
 		d.Topology = append(d.Topology, &Change{Op: schema.PutPolicy, Policy: p})
@@ -84,6 +96,12 @@ func (d *HostDeletion) AddTo(record amqp.Table) {
 	if d.First != 0 {
 		record["first"], record["messages"], record["unlisted"] = int64(d.First), int64(d.Messages), int64(d.Unlisted)
 	}
+	if d.Transactions > 0 {
+		record["transactions"] = int64(d.Transactions)
+	}
+	if d.HadKeys {
+		record["had_keys"] = true
+	}
 	if len(entries) <= maxHostDefinition {
 		record[schema.Definition] = string(entries)
 	}
@@ -99,7 +117,7 @@ func DecodeHostDeletion(payload []byte, name string) (*HostDeletion, error) {
 	f := &schema.Fields{Table: t}
 	d := &HostDeletion{
 		First: segment.LSN(f.OptionalInt("first")), Messages: int(f.OptionalInt("messages")), Unlisted: int(f.OptionalInt("unlisted")),
-		Users: make(map[string]uint64),
+		Users: make(map[string]uint64), Transactions: int(f.OptionalInt("transactions")), HadKeys: schema.Optional[bool](f, "had_keys"),
 	}
 	if err := EachChange([]byte(entries), d.decodeEntry); err != nil {
 		return nil, err

@@ -43,10 +43,12 @@ type Change struct {
 	Messages int
 	// Removal lists the messages that a purge or a deletion removed, as [queue.Queue.Removal] does; nil if unknown.
 	Removal []byte
-	// Definition repeats what a deletion or an unbinding deletes, or is empty: see definition.go. Commit sets it.
+	// Definition repeats what a deletion, an unbinding or a limit removes, or is empty: see definition.go. Commit sets it.
 	Definition []byte
 	// Routine marks the deletion of a temporary queue, or of its binding. Clients cause those all day. Commit sets it.
 	Routine bool
+	// Command is [pins.Loss.Command] for the loss that the change adds. Commit sets it.
+	Command int64
 	// HostName is set if the change is a part of the deletion of its virtual host, whose name later snapshots lack. It is not decoded.
 	HostName string
 	// Restore is set for [schema.RestoreQueue].
@@ -207,7 +209,7 @@ func DecodeRecord(payload []byte) (t amqp.Table, op string, err error) {
 func DecodeChange(t amqp.Table) (Change, error) {
 	f := &schema.Fields{Table: t}
 	c := Change{Op: f.Text("op"), VHost: uint32(f.Int("vhost"))}
-	c.Routine = schema.Optional[bool](f, schema.Routine)
+	c.Routine, c.Command = schema.Optional[bool](f, schema.Routine), f.OptionalInt(schema.Command)
 	if entries, ok := t[schema.Definition].(string); ok {
 		c.Definition = []byte(entries)
 	}
@@ -245,6 +247,9 @@ func DecodeChange(t amqp.Table) (Change, error) {
 		c.Note.First = segment.LSN(f.OptionalInt("first"))
 		if removed, ok := t["removed"].(string); ok {
 			c.Queue.ID, c.Removal = segment.QueueID(f.Int("id")), []byte(removed)
+		}
+		if f.Has("max_age") {
+			c.Queue.ID, c.Note.Before = segment.QueueID(f.Int("id")), &Retention{f.Int("max_age"), f.Int("max_bytes")}
 		}
 	case schema.NoteStream, schema.NoteBundles, schema.NoteCold:
 		c.Op, c.Queue.ID, c.Stream = schema.NoteStream, segment.QueueID(f.Int("id")), readStream(f)

@@ -4,6 +4,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
 // RemovalNote tells the audit trail how an operator has removed messages. It changes no state, but pins the messages that its change lists.
@@ -17,7 +18,15 @@ type RemovalNote struct {
 	Edited  string // the parts of a retried message that were changed
 	// First is set for [schema.DeletedSessions]. The deletions of their queues lie between that record and the note.
 	First segment.LSN
+	// Before is set for [schema.Limited] if the queue is a stream. It has the limits that the policy replaces.
+	Before *Retention
 }
+
+// Retention is the limits of a stream, as in [queue.Rules].
+type Retention struct{ MaxAge, MaxBytes int64 }
+
+// RetentionOf returns the limits among a stream's rules.
+func RetentionOf(r queue.Rules) Retention { return Retention{r.MaxAge, r.MaxBytes} }
 
 func (c *Change) appendRemovalNote(dst []byte) []byte {
 	n := c.Note
@@ -29,8 +38,11 @@ func (c *Change) appendRemovalNote(dst []byte) []byte {
 		dst = amqp.AppendInt64Field(dst, "first", int64(n.First))
 	}
 	dst = amqp.AppendTextField(dst, "how", string(n.How))
-	if c.Removal != nil {
+	if c.Removal != nil || len(c.Definition) > 0 {
 		dst = c.appendID(dst)
+	}
+	if n.Before != nil && len(c.Definition) > 0 {
+		dst = amqp.AppendInt64Field(amqp.AppendInt64Field(dst, "max_age", n.Before.MaxAge), "max_bytes", n.Before.MaxBytes)
 	}
 	dst = amqp.AppendInt64Field(dst, "messages", int64(n.Count))
 	dst = amqp.AppendTextField(dst, "name", n.Name)

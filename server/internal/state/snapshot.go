@@ -170,7 +170,7 @@ func (r *Snapshot) changes(used Used, now int64) *segment.Batch {
 func (c *Change) asEntry(lsn segment.LSN) Change {
 	entry := *c
 	entry.By, entry.Declarer, entry.Removal, entry.Undone = access.Author{}, access.Identity{}, nil, false // only the original record has these
-	entry.Definition, entry.Routine = nil, false
+	entry.Definition, entry.Routine, entry.Command = nil, false, 0
 	if entry.Op == schema.RestoreQueue {
 		entry.Restore = &Restore{At: lsn, Predecessors: c.Restore.Predecessors, Renewal: c.Restore.Renewal}
 	}

@@ -25,6 +25,7 @@ type State struct {
 	replay *Replayer
 	// See promotion.go.
 	reservedIDs, staleRules bool
+	defaultsLevel           atomic.Bool // see hadDefaultsLevel
 
 	// Control holds users, permissions and virtual hosts. Writes hold the log's append lock; reads need no lock.
 	Control *access.Control
@@ -214,5 +215,11 @@ func (s *State) RouteSet(ids []segment.QueueID) *segment.RouteSet {
 
 // HasDefaultsLevel reports whether every node understands the records and fields of group.LevelDefaults. No topology lock may be held.
 func (s *State) HasDefaultsLevel() bool {
-	return s.cfg.HasDefaultsLevel == nil || s.cfg.HasDefaultsLevel()
+	if s.cfg.HasDefaultsLevel == nil || s.cfg.HasDefaultsLevel() {
+		s.defaultsLevel.Store(true)
+	}
+	return s.defaultsLevel.Load()
 }
+
+// hadDefaultsLevel is HasDefaultsLevel as of its last call, for callers that hold a lock.
+func (s *State) hadDefaultsLevel() bool { return !s.cfg.Clustered || s.defaultsLevel.Load() }

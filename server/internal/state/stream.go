@@ -60,6 +60,16 @@ func (h *Host) ShedStream(log Log, q *queue.Queue, shed *queue.Shed) error {
 // Overhead returns about how many bytes a message's record takes besides its body. It leaves out the route, which compaction changes.
 func Overhead(p *segment.Publish) uint32 { return overhead(len(p.Keys), len(p.Header)+len(p.Bundle())) }
 
+// SizeOf returns the size of the body of a publish or an erased one, and its [Overhead].
+func SizeOf(r segment.Record) (body, more uint32, err error) {
+	if r.Kind() == segment.KindErased {
+		size, rest, err := r.ErasedSizes()
+		return uint32(size), overhead(0, rest), err
+	}
+	p, err := r.Publish()
+	return uint32(len(p.Body)), Overhead(&p), err
+}
+
 func overhead(keys, header int) uint32 {
 	const fixed = 64 // the record's prefix, a stream's id and offset, padding and the entry in the footer
 	return uint32(fixed + keys + header)
@@ -72,7 +82,11 @@ func CountHeaders(log Log, h *Host, q *queue.Queue, after segment.LSN) error {
 }
 
 // NoteStream logs a change that removes no local message, and applies it. It does nothing if the stream was deleted.
+// A change of the cold part refers to its present state, so no undo may run since the caller has read that.
 func NoteStream(log Log, h *Host, q *queue.Queue, change *queue.StreamState) error {
+	if logged := q.AsStream().State().Cold; logged != nil && change.Cold != nil {
+		change.Cold.Undos = max(change.Cold.Undos, logged.Undos)
+	}
 	batch := segment.Batch{Vital: true} // a full disk may need it to free space
 	h.AppendStream(&batch, q, change, h.of.cfg.Now())
 	return appendUnlessDeleted(log, h, q, &batch, func(segment.LSN) { h.ChangeStream(q, change) })

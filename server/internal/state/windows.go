@@ -154,6 +154,13 @@ func (ws *Windows) reviewLocked(scope *queue.Queue) {
 	}
 }
 
+// hasKeys reports whether any window is open.
+func (ws *Windows) hasKeys() bool {
+	ws.host.LockQueues()
+	defer ws.host.UnlockQuiet()
+	return len(ws.byID) > 0
+}
+
 // closeLocked frees the windows of a deleted host.
 func (ws *Windows) closeLocked() {
 	for _, w := range ws.byID {

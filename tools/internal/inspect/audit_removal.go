@@ -38,6 +38,8 @@ func (n *removalNote) String() string {
 		return "to " + strings.Join(n.to, ", ")
 	case schema.Limited:
 		return "by a policy, about " + units.Count(n.count, "message") + " at once"
+	case schema.LimitUndone:
+		return units.Count(n.count, "message") + " restored"
 	case schema.DeletedSessions:
 		return units.Count(n.count, "session")
 	case schema.SetOffset:

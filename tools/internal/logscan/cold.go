@@ -23,7 +23,7 @@ type ColdChoice struct {
 	// Selected names the streams, and Filter has their range.
 	Selected *selection.Selection
 	Filter   *selection.Filter
-	// All chooses every stream if Selected names no queue.
+	// All chooses every stream if Selected names no queue. It includes the messages that the undo of a policy can bring back.
 	All bool
 	// Held replaces the names, unless it is nil. The reader then marks the cold messages that these queues had at the record At: see
 	// [Reader.InCold].
@@ -122,15 +122,21 @@ func (p *coldParts) open(r *Reader) {
 // chosen returns the chosen streams that have a cold part.
 func (p *coldParts) chosen(r *Reader) (streams []*history.Queue) {
 	if p.Held == nil {
-		return r.coldStreamsOf(p.names, p.Selected)
+		if streams = r.coldStreamsOf(p.names, p.Selected); p.All {
+			return p.names.WithLimited(streams, r.isAmong(p.Selected), r.payloadOf)
+		}
+		return streams
 	}
 	for _, q := range p.Held {
 		then := *q
 		if now := p.names.Queue(q.ID); now != nil && now.Cold != nil { // messages may have left the disks since
-			if messages, _ := q.Cold.Size(); messages > 0 {
-				then.Cold = q.Cold.With(&cold.Part{Local: now.Cold.Local, Runs: now.Cold.Runs})
-			} else {
+			switch messages, _ := q.Cold.Size(); {
+			case messages == 0:
 				then.Cold = now.Cold
+			case now.Cold.Undos != q.Cold.Undos:
+				then.Cold = now.Cold.Since(q.Cold).With(&cold.Part{First: q.Cold.First, Undos: now.Cold.Undos})
+			default:
+				then.Cold = q.Cold.With(&cold.Part{Local: now.Cold.Local, Runs: now.Cold.Runs, Undos: now.Cold.Undos})
 			}
 		}
 		if then.Cold != nil {
@@ -144,10 +150,7 @@ func (p *coldParts) chosen(r *Reader) (streams []*history.Queue) {
 // coldStreamsOf returns the streams with a cold part that a selection names, or all if it names none. It includes the deleted ones that an
 // undo can bring back.
 func (r *Reader) coldStreamsOf(t *history.Topology, selected *selection.Selection) (streams []*history.Queue) {
-	isSelected := func(q *history.Queue) bool {
-		return r.MayRead(q.ID) && (len(selected.Queues) == 0 || slices.Contains(selected.Queues, q.Name)) &&
-			(len(selected.VHosts) == 0 || slices.Contains(selected.VHosts, q.Host))
-	}
+	isSelected := r.isAmong(selected)
 	if r.backup == nil || len(selected.Queues) > 0 { // a backup would fetch a file for each deletion
 		t.AddDeletedColdParts(isSelected, r.payloadOf)
 	}
@@ -162,6 +165,14 @@ func (r *Reader) coldStreamsOf(t *history.Topology, selected *selection.Selectio
 		streams = append(streams, q)
 	}
 	return streams
+}
+
+// isAmong returns a function that reports whether a selection includes a queue, and the user may read it.
+func (r *Reader) isAmong(selected *selection.Selection) func(*history.Queue) bool {
+	return func(q *history.Queue) bool {
+		return r.MayRead(q.ID) && (len(selected.Queues) == 0 || slices.Contains(selected.Queues, q.Name)) &&
+			(len(selected.VHosts) == 0 || slices.Contains(selected.VHosts, q.Host))
+	}
 }
 
 // hasColdIn reports whether a stream may have cold messages in a filter's range, up to a record. The filter may be nil.

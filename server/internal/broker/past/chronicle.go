@@ -96,7 +96,7 @@ func (c *chronicle) add(kind Kind, r segment.Record) *Loss {
 	return l
 }
 
-// hasSeries reports whether a queue's settles belong in the chronicle. A stream's retention cannot be undone.
+// hasSeries reports whether a queue's settles belong in the chronicle. A stream has none: see [Limit].
 func (c *chronicle) hasSeries(id segment.QueueID) bool {
 	if deletion := c.deletions[id]; deletion != nil {
 		return !deletion.Queue.Stream

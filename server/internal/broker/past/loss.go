@@ -33,11 +33,14 @@ const (
 	// DroppedLetters are those of the rejections, expiries and drops whose dead letter no queue took. Only a query for this kind finds them
 	// as a loss of their own.
 	DroppedLetters Kind = "dead-letter"
+	// Limit is what a stricter policy has removed from a stream with a cold part. Package tiering finds it.
+	Limit Kind = "limit"
 )
 
 var nouns = map[Kind]string{
 	Purge: "purge", Deletion: "deletion", Rejection: "rejection", Seek: "seek", Cancellation: "cancellation", Expiry: "TTL expiry",
 	Overflow: "length-limit drop", Replacement: "replacement", Move: "move", Discard: "discard", DroppedLetters: "dead-letter drop",
+	Limit: "policy limit",
 }
 
 // Valid reports whether k is one of the kinds.

@@ -25,7 +25,7 @@ func (h History) StreamState(l *Loss, messages *state.Messages) (queue.StreamSta
 		return s, err
 	}
 	isThis := func(kept pins.Loss) bool { return kept.Record == l.Records.To }
-	if !slices.ContainsFunc(h.Host.History().Pins.Losses, isThis) { // the record has outlived the undo time, but its fragments need not
+	if !slices.ContainsFunc(h.Host.History().Pins.Losses, isThis) { // its fragments may be deleted, and erasures have passed them over
 		s.Cold, s.ColdDoubts = nil, 0
 	}
 	missing := removal.Messages

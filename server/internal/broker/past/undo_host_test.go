@@ -1,6 +1,7 @@
 package past_test
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/chans"
+	"github.com/millrace-mq/millrace/internal/policy"
 	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/segment"
@@ -259,4 +261,56 @@ func TestHostWithManyQueuesLosesNothingBesideAPublisher(t *testing.T) {
 			t.Fatalf("queue %d is empty", i)
 		}
 	}
+}
+
+func TestEachCommandIsOneLoss(t *testing.T) {
+	const queues = 600 // several batches
+	f := coretest.OpenKeeping(t)
+	c := openShop(f)
+	for i := range queues {
+		c.Send(c.Durable(fmt.Sprint("q", i)), "body")
+	}
+	wantCommands := func(after string, n int) {
+		t.Helper()
+		commands := make(map[int64]bool)
+		for _, l := range f.Broker.Internals().Store.History().Pins.Losses {
+			commands[cmp.Or(l.Command, -int64(l.Record))] = true
+		}
+		coretest.Want(t, "losses after "+after, len(commands), n)
+	}
+	for i, limit := range []int{9, 8} {
+		f.Succeeds(c.SetPolicy(policy.Policy{Name: "cap", Pattern: "^q", Definition: amqp.Table{"max-length": limit}}))
+		wantCommands("a policy", i+1)
+	}
+	deleteHost(f)
+	wantCommands("the deletion of the host", 3)
+	coretest.Want(t, "the undo is whole", undoHost(f).IsWhole(), true)
+	wantCommands("its undo", 4)
+	c = inShop(f)
+	for i := range queues {
+		c.DiscardQueue(fmt.Sprint("q", i))
+	}
+	wantCommands("a request for each queue", 5)
+	for range 3 {
+		c.Send(c.Durable("scratch"), "body")
+		c.DiscardQueue("scratch")
+	}
+	f.Crash(coretest.LoseIndex)
+	wantCommands("short-lived queues", 8)
+}
+
+func TestHostUndoIsNotWholeWithoutTransactionsOrKeys(t *testing.T) {
+	f := coretest.OpenKeeping(t)
+	c := openShop(f)
+	c.PrepareAs("x1", c.WorkOf(c.Durable("q"), "body"))
+	deleteHost(f)
+	u := undoHost(f)
+	coretest.Want(t, "transactions, keys, whole", fmt.Sprint(u.TransactionsLeftOut, u.KeysLeftOut, u.IsWhole()), "1 false false")
+
+	c = inShop(f)
+	c.Queue(topology.QueueDeclaration{Name: "once", Durable: true, Arguments: amqp.Table{"x-message-deduplication": true}})
+	c.SendWith("once", "body", amqp.Table{"x-deduplication-header": "key"})
+	deleteHost(f)
+	u = undoHost(f)
+	coretest.Want(t, "transactions, keys, whole", fmt.Sprint(u.TransactionsLeftOut, u.KeysLeftOut, u.IsWhole()), "0 true false")
 }

@@ -12,6 +12,8 @@
 //     broker's own target must still show them.
 //  3. Expire. Retention raises the first offset of the cold part. Package offsite deletes the objects once no base backup needs them.
 //
+// An undo reverses the third step if a stricter policy has caused it: see undo.go.
+//
 // After a failed upload the stream begins a new run, because the request may still arrive. So no name in a run is ever used twice.
 //
 // No lock of the broker is held while a call waits for the bucket. Run has a goroutine for each stream that is

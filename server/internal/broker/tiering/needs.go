@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/millrace-mq/millrace/internal/cold"
 	"github.com/millrace-mq/millrace/internal/erasure"
@@ -15,7 +16,7 @@ import (
 
 const endOfLog = ^segment.LSN(0)
 
-// Needs implements [cold.Streams]. It looks at the deleted streams last, so that it misses none that is deleted meanwhile.
+// Needs implements [cold.Streams]. It looks at the losses last, so that it misses none that happens meanwhile.
 func (t *Tier) Needs(ctx context.Context) (cold.Needs, error) {
 	s := t.cfg.Store
 	needs := cold.Needs{AsOf: s.Log.Last()}
@@ -23,45 +24,77 @@ func (t *Tier) Needs(ctx context.Context) (cold.Needs, error) {
 	if err := t.steps.Acquire(ctx, stepsAtOnce); err != nil {
 		return needs, err
 	}
-	for part := range t.parts {
-		needs.Add(part, cmp.Or(segment.LSN(t.firstRun.Load()), endOfLog))
-	}
+	present, openFrom := t.parts(), cmp.Or(segment.LSN(t.firstRun.Load()), endOfLog)
 	t.steps.Release(stepsAtOnce)
-	for _, loss := range s.History().Pins.Losses {
-		if !loss.Cold {
-			continue
-		}
-		if err := cmp.Or(ctx.Err(), t.addDeleted(&needs, loss.Record)); err != nil {
-			return needs, err
-		}
+	for _, p := range present {
+		needs.Add(p.Part, openFrom)
 	}
+	lost, err := t.lostParts(ctx, present)
+	if err != nil {
+		return needs, err
+	}
+	for _, p := range lost {
+		needs.Add(p.Part, endOfLog)
+	}
+	needs.Runs = cold.MergeNeeds(needs.Runs)
 	// The removals that shortened the list must be safe, or another leader could still need their fragments.
 	return needs, t.term().AwaitSafeAndSynced(ctx, s.Log.Last())
 }
 
-// parts yields the cold parts of all streams.
-func (t *Tier) parts(yield func(*cold.Part) bool) {
+// streamPart is the cold part of a stream, with the ids of that stream and its predecessors.
+type streamPart struct {
+	*cold.Part
+	lineage []segment.QueueID
+}
+
+// parts returns the cold parts of all streams.
+func (t *Tier) parts() (all []streamPart) {
 	for _, h := range t.cfg.Store.Hosts() {
 		for q := range h.QueuesInTurn {
-			if q.Stream && q.AsStream().State().Cold.Last() != nil && !yield(q.AsStream().State().Cold) {
-				return
+			if q.Stream && q.AsStream().State().Cold.Last() != nil {
+				all = append(all, streamPart{q.AsStream().State().Cold, q.Lineage()})
 			}
 		}
 	}
+	return all
 }
 
-// addDeleted adds the cold part of the stream that a record has deleted. No undo can use a record that is gone or damaged.
-func (t *Tier) addDeleted(needs *cold.Needs, lsn segment.LSN) error {
+// lostParts returns the cold parts that the undos of deletions and limits would give. They may overlap the present ones, and each other.
+func (t *Tier) lostParts(ctx context.Context, present []streamPart) (lost []streamPart, _ error) {
+	latest := make(map[segment.QueueID]*cold.Part)
+	for _, p := range present {
+		for _, id := range p.lineage {
+			latest[id] = p.Part
+		}
+	}
+	for _, loss := range slices.Backward(t.cfg.Store.History().Pins.Losses) {
+		if !loss.Cold {
+			continue
+		}
+		var part *cold.Part
+		err := t.readLoss(loss.Record, func(r segment.Record) error {
+			part = schema.LostColdPart(r.Payload())
+			return nil
+		})
+		if err := cmp.Or(ctx.Err(), err); err != nil {
+			return nil, err
+		}
+		if part = latest[loss.Queue].Since(part); part != nil { // an undo also takes what the later runs have lost
+			lost, latest[loss.Queue] = append(lost, streamPart{Part: part}), cmp.Or(latest[loss.Queue], part)
+		}
+	}
+	return lost, nil
+}
+
+// readLoss reads the record of a loss. It skips one that is gone or damaged for good, because no undo can use that.
+func (t *Tier) readLoss(lsn segment.LSN, use func(segment.Record) error) error {
 	view := t.cfg.Store.Log.NewView()
 	defer view.Release()
-	err := view.Read(lsn, func(r segment.Record) error {
-		needs.Add(schema.DeletedColdPart(r.Payload()), endOfLog)
-		return nil
-	})
+	err := view.Read(lsn, use)
 	if err == nil || errors.Is(err, wal.ErrGone) || errors.Is(err, segment.ErrCorrupt) && !t.cfg.AwaitsRepair(lsn) {
 		return nil
 	}
-	return fmt.Errorf("the deletion in record %d: %w", lsn, err)
+	return fmt.Errorf("the loss in record %d: %w", lsn, err)
 }
 
 // CannotErase reports whether one of some messages may be in a fragment that this broker cannot rewrite.
@@ -73,7 +106,12 @@ func (t *Tier) CannotErase(listed *erasure.Set) bool {
 		}
 		own, _ = t.cfg.Writer.Origin() // without a line, all runs count
 	}
-	for part := range t.parts {
+	present := t.parts()
+	lost, err := t.lostParts(t.ctx, present)
+	if err != nil {
+		return true
+	}
+	for _, part := range slices.Concat(present, lost) {
 		for _, run := range part.Runs {
 			records := segment.Range{From: max(run.From.Record, part.First.Record) + 1, To: run.End.Record}
 			if origin, _ := cold.ParseFolder(run.Folder); origin.Line != own.Line && len(listed.Within(records)) > 0 {

@@ -152,8 +152,8 @@ func (t *Tier) CheckDisk() {
 // Logged implements [cold.Streams].
 func (t *Tier) Logged() []cold.Need {
 	var needs cold.Needs
-	for part := range t.parts {
-		needs.Add(part, endOfLog)
+	for _, p := range t.parts() {
+		needs.Add(p.Part, endOfLog)
 	}
 	return needs.Runs
 }

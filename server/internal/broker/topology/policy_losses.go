@@ -15,6 +15,7 @@ import (
 
 // One policy can empty every queue of a virtual host. So a change of the policies is preceded by a record for each queue that it limits. That
 // record is the entry in the audit trail, and pins the queue's messages, so that their drops and expiries can be undone like a purge.
+// For a stream it also describes the cold part: see undo_limit.go.
 
 // PolicyLoss is what a change of the policies takes from one queue.
 type PolicyLoss struct {
@@ -99,6 +100,9 @@ func (h *Host) noteLimitsLocked(changes []*state.Change) error {
 			h.LockQueues()
 			if q := l.Queue; l.Limits && !q.Deleted() && q.LogsLosses() {
 				note := &state.RemovalNote{How: schema.Limited, Name: q.Name, Count: l.Expired + l.Dropped}
+				if q.Stream {
+					note.Before = new(state.RetentionOf(q.Rules()))
+				}
 				notes = append(notes, &state.Change{Op: schema.NoteRemoval, Note: note, Queue: q.Declaration, Removal: q.Removal(true, applied), By: by})
 			}
 			h.UnlockQuiet()

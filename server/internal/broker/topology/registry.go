@@ -11,6 +11,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/broker/deadletter"
 	"github.com/millrace-mq/millrace/server/internal/broker/events"
 	"github.com/millrace-mq/millrace/server/internal/broker/past"
+	"github.com/millrace-mq/millrace/server/internal/broker/tiering"
 	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/rules/definitions"
@@ -36,6 +37,8 @@ type Config struct {
 	KeepHistory func() (release func())
 	// AwaitJournal returns when the log has all that has left the queues so far.
 	AwaitJournal func() error
+	// Tier has the cold parts of streams. It may not exist when the registry is made.
+	Tier func() *tiering.Tier
 	// FirstStart is the first user: see [Registry.FirstStart].
 	FirstStart access.FirstStart
 	// HostDefaults are the limits and operator policies of new virtual hosts.

@@ -12,6 +12,7 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker/past"
+	"github.com/millrace-mq/millrace/server/internal/broker/tiering"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
@@ -36,8 +37,11 @@ type Undone struct {
 	WithFinished bool
 	// Misses counts the messages that a deleted queue has missed since.
 	Misses past.Misses
+	// Cold counts the messages that return to the cold part of a stream. Missing includes its missing ones.
+	Cold tiering.Returned
 
 	renewal queue.Renewal
+	limit   *tiering.LimitUndo // for the kind past.Limit
 }
 
 // Undo reverses a loss of messages. With dryRun it only reports what it would do. Errors
@@ -83,7 +87,10 @@ func (c *Caller) undo(query past.Query, dryRun, force bool) (u Undone, err error
 	if err := h.of.cfg.AwaitJournal(); err != nil { // for the last removals
 		return u, err
 	}
-	if u.Loss, err = h.history().Loss(query); err != nil {
+	if err = c.findLimit(query, &u); err == nil && u.Loss == nil {
+		u.Loss, err = h.history().Loss(query)
+	}
+	if err != nil {
 		return u, err
 	}
 	return c.undoAsShown(u, query, dryRun, force)
@@ -111,6 +118,9 @@ func (c *Caller) undoAsShown(u Undone, query past.Query, dryRun, force bool) (_ 
 // reverse undoes u.Loss, and fills in the rest of u.
 func (c *Caller) reverse(u *Undone, dryRun, force bool) (err error) {
 	h := c.Host
+	if u.Kind == past.Limit {
+		return c.undoLimit(u, dryRun)
+	}
 	if u.Lost, err = h.history().Lost(u.Loss); err != nil {
 		return err
 	}
@@ -142,9 +152,11 @@ func (c *Caller) reverse(u *Undone, dryRun, force bool) (err error) {
 		return err
 	}
 	if q == nil && u.Queue.Stream {
-		if u.Stream, err = h.history().StreamState(u.Loss, &u.Messages); err != nil {
+		returned, err := h.streamAgain(u.Loss, &u.Messages, nil)
+		if err != nil {
 			return err
 		}
+		u.addCold(returned)
 	}
 	if u.Declares = q == nil; !u.Declares {
 		end, err := h.announce(q)

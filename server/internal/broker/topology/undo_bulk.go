@@ -13,6 +13,7 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker/past"
+	"github.com/millrace-mq/millrace/server/internal/broker/tiering"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
@@ -31,6 +32,7 @@ type bulkUndo struct {
 
 	backlogs, retained []*past.Lost
 	delays             []string // the exchanges in which messages waited
+	unchecked          error    // the first failure to ask the target of cold streams
 }
 
 func newBulkUndo(c *Caller, l *past.BulkLoss, dryRun, force bool) *bulkUndo {
@@ -39,6 +41,15 @@ func newBulkUndo(c *Caller, l *past.BulkLoss, dryRun, force bool) *bulkUndo {
 
 func lossOf(l *past.BulkLoss) api.Loss {
 	return api.Loss{Kind: string(l.Kind), Record: uint64(l.Records.To), Time: state.SeekTime(time.UnixMilli(l.Time))}
+}
+
+// ColdLosses returns what an undo reports about the cold messages that do not return.
+func ColdLosses(r tiering.Returned) api.ColdLosses {
+	losses := api.ColdLosses{ColdMissing: r.Missing}
+	if r.Unchecked != nil {
+		losses.ColdUnchecked = r.Unchecked.Error()
+	}
+	return losses
 }
 
 // UndoMQTT brings back the MQTT sessions or retained messages whose deletion a record stands for. It returns nil for any other record.
@@ -112,14 +123,15 @@ func (u *bulkUndo) addBacklog(found *past.Lost) (err error) {
 		u.QueuesWithheld++
 		return nil
 	case l.Queue.Stream:
-		before := l.Stream
-		l.Stream, err = h.history().StreamState(l, &found.Messages)
+		var cold tiering.Returned
+		cold, err = h.streamAgain(l, &found.Messages, u.unchecked)
 		if _, refused := errors.AsType[*refusal.Error](err); refused { // the other queues must not depend on it
-			u.Missing, found.Messages, l.Stream = u.Missing+found.Count, state.Messages{}, before
-			l.Stream, err = h.history().StreamState(l, &found.Messages)
+			u.Missing, found.Messages = u.Missing+found.Count, state.Messages{}
+			cold, err = h.streamAgain(l, &found.Messages, u.unchecked)
 		}
-		messages, bytes := l.Stream.Cold.Size()
-		u.Messages, u.Bytes = u.Messages+int(messages), u.Bytes+bytes
+		u.Messages, u.Bytes, u.Missing = u.Messages+cold.Messages, u.Bytes+cold.Bytes, u.Missing+cold.Missing
+		u.ColdLosses.Add(ColdLosses(cold))
+		u.unchecked = cmp.Or(u.unchecked, cold.Unchecked)
 	}
 	u.backlogs, u.Messages, u.Bytes = append(u.backlogs, found), u.Messages+found.Count, u.Bytes+found.Bytes
 	return err

@@ -208,6 +208,7 @@ func (c *Caller) restoreHost(deleted *access.VHost, dryRun bool) (*bulkUndo, seg
 		err = u.apply()
 	}
 	u.Missing += l.Unlisted
+	u.TransactionsLeftOut, u.KeysLeftOut = l.Transactions, l.HadKeys
 	return u, l.Records.To, err
 }
 

@@ -35,6 +35,8 @@ func (c *Caller) LostSuperStream(query past.Query, exchange string) (*past.LostS
 	switch now := h.sharedSuperStream(l.Name); {
 	case now == nil:
 		return l, nil
+	case h.limitedStream(query) != nil:
+		return nil, nil
 	case now.SharedID == l.SharedID:
 		return nil, refusal.Errorf(refusal.Precondition, "the deletion of super stream '%s' was already undone, with all its partitions", l.Name)
 	}
