@@ -200,7 +200,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The backup of {{ $labels.instance }} has stopped"
-          description: "'millrace attention' shows the cause. Fix it or choose another --backup-to, then restart the broker."
+          description: "'millrace attention' shows the cause, and what to do."
 
       - alert: MillraceBackupMissing
         expr: max by (raft_group) (max_over_time(millrace_backup_stopped{job="millrace"}[1d])) unless on (raft_group) millrace_backup_stopped{job="millrace"}

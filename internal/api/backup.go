@@ -16,6 +16,8 @@ type BackupStatus struct {
 	Checked      time.Time `json:"checked,omitzero"`       // when the target was last seen to have what it had accepted
 	Lost         time.Time `json:"lost,omitzero"`          // when it was last found to have lost objects
 
+	Rival string `json:"rival,omitzero"` // another line that a restore could choose just as well
+
 	// Another line has erased messages from cold objects that this broker reads too.
 	ErasedBy string    `json:"erased_by,omitzero"`
 	ErasedAt time.Time `json:"erased_at,omitzero"`
@@ -35,7 +37,7 @@ func (s *BackupStatus) UpToDate() bool {
 // Add merges the status of another group, and keeps the worse of each fact. The newest record is that of the group that is furthest
 // behind, or the newest of all if none is behind: an idle group's record is old, but nothing in that group is at risk.
 func (s *BackupStatus) Add(other *BackupStatus) {
-	s.Line = cmp.Or(s.Line, other.Line)
+	s.Line, s.Rival = cmp.Or(s.Line, other.Line), cmp.Or(s.Rival, other.Rival)
 	switch {
 	case !other.OldestUnsent.IsZero() && (s.OldestUnsent.IsZero() || other.OldestUnsent.Before(s.OldestUnsent)):
 		s.OldestUnsent, s.NewestRecord = other.OldestUnsent, other.NewestRecord

@@ -272,6 +272,11 @@ func TestABackupIncludesWhatARestoredBrokerHasInherited(t *testing.T) {
 	if got := brokertest.Run(t, "log", "cat", "--data", restored); strings.Contains(got.Stdout, "order 7 ") {
 		t.Fatal("the restored folder has the whole history")
 	}
+	b.run("log cat").WantRefusal(t, 1, "choose one with --line")
+	line, _ := os.ReadFile(filepath.Join(restored, "backup-line"))
+	if got := brokertest.Run(t, "target", "take-over", b.bucket, "--key-file", b.keys, "--line", strings.TrimSpace(string(line)), "--force"); got.Code != 0 {
+		t.Fatalf("take-over: %+v", got)
+	}
 	if got := b.wantOrders("log cat --queue billing", 0, 60, 70, 80); !strings.Contains(got.Stderr, "--line") {
 		t.Errorf("the other line is not named: %s", got.Stderr)
 	}

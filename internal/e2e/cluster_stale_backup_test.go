@@ -92,6 +92,6 @@ func TestGroupsThatBackUpToDifferentPlacesRaiseAnAlarm(t *testing.T) {
 		n.Launch(t)
 	}
 	awaitEvenSpread(t, cluster, count)
-	untilPrinted(t, cluster.Nodes[0], "attention", 1, "finds another backup")
+	untilPrinted(t, cluster.Nodes[0], "attention", 1, "the target is absent")
 	untilPrinted(t, cluster.Nodes[1], "status", 0, "STOPPED")
 }

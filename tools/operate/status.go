@@ -97,6 +97,9 @@ func backupText(s *api.BackupSummary) string {
 	if s.NewestRecordAge != nil {
 		state += "; newest record " + duration(float64(*s.NewestRecordAge)) + " old"
 	}
+	if s.Line != "" {
+		state += "; line " + terminal.Safe(s.Line)
+	}
 	return terminal.Safe(s.Target) + ": " + state
 }
 

@@ -54,8 +54,8 @@ type Source interface {
 	// Init lets the next broker that finds the location take it as its new target.
 	Init(ctx context.Context) error
 	// TakeOver gives the line in [Config.Line] the objects of another, or else of its parent, and fences that one. It returns the lines
-	// that it has taken.
-	TakeOver(ctx context.Context, original string) ([]string, error)
+	// that it has taken. Unless force is set, it waits to see whether that line's broker is running, and then fails.
+	TakeOver(ctx context.Context, original string, force bool) ([]string, error)
 }
 
 // Line describes one unbroken history of a broker or cluster.

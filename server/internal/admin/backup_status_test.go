@@ -31,6 +31,7 @@ func TestBackupNeedsAttentionOnlyIfSomethingIsAtRisk(t *testing.T) {
 		{NewestBase: old, Checked: old, Problem: "denied"}:             "backup-fault, urgent",
 		{NewestBase: recent, Problem: "archived", Unreadable: true}:    "backup-fault, urgent",
 		{NewestBase: recent, ErasedBy: "parent", ErasedAt: recent}:     "cold-erased",
+		{NewestBase: recent, Rival: "copy"}:                            "backup-shared",
 		{NewestBase: recent, Lost: recent}:                             "backup-repaired",
 		{NewestBase: old, Lost: old.AddDate(0, 0, -1)}:                 "",
 		{NewestBase: old, Gap: true}:                                   "backup-gap",

@@ -3,6 +3,7 @@ package offsite
 import (
 	"cmp"
 	"context"
+	"fmt"
 
 	"github.com/millrace-mq/millrace/internal/cold"
 )
@@ -49,7 +50,7 @@ func (all Fragments) Check(ctx context.Context, group int, needs []cold.Need) (l
 		}
 	}
 	if fault != nil && isMissing(fault) {
-		fault = withColdRemedy(fault)
+		fault = fmt.Errorf("%w; if the broker has had another target, give that in --cold-from", withColdRemedy(fault))
 	}
 	return listed, fault, nil
 }

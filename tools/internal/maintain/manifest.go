@@ -71,7 +71,9 @@ func manifestOf(b control.Backup, data string) manifest {
 func readManifest(dir string) (m manifest, err error) {
 	path := filepath.Join(dir, manifestName)
 	text, err := os.ReadFile(path)
-	if errors.Is(err, fs.ErrNotExist) {
+	if errors.Is(err, fs.ErrNotExist) && !isOneOff(dir) {
+		return m, fmt.Errorf("%s is not a finished backup, and has no continuous one; check its name, and that it is mounted", dir)
+	} else if errors.Is(err, fs.ErrNotExist) {
 		return m, fmt.Errorf("%s is not a finished backup: it has no %s", dir, manifestName)
 	}
 	if err != nil {

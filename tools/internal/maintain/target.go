@@ -50,6 +50,9 @@ The cold parts of streams are not copied. If the old target still exists, give i
 		if err != nil {
 			return err
 		}
+		if _, err := source.List(c.Context()); !errors.Is(err, restoring.ErrNoBackup) {
+			return display.Printf(c.OutOrStdout(), "%s has a backup already; only a broker whose data comes from it can take it\n", args[0])
+		}
 		return display.Printf(c.OutOrStdout(), "%s is ready to become a broker's target\n", args[0])
 	}
 	return c
@@ -59,9 +62,11 @@ func takeOverCommand(offline Offline) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "take-over TARGET",
 		Short: "let a restored broker replace its lost original",
-		Long: `Let a restored broker replace its lost original. Start it with --backup-to first; 'millrace restore --list' then shows
-its line. From now on restores choose that line, its erasures reach the original's objects, and the original's line
-expires after --backup-keep. If the original returns, it is fenced: it changes nothing in the target.`,
+		Long: `Let a restored broker replace its lost original. Start it with --backup-to first; 'millrace status' then shows its
+line. The original is fenced: if it returns, it changes nothing in the target. Its line expires after --backup-keep,
+restores no longer choose it, and the restored broker's erasures reach its objects.
+
+The command first waits 20 s, and fails if the original shows that it is running.`,
 		Example: `
   millrace target take-over s3://backups/prod --line 8c1f0a6e2b7d4935`,
 		Args: command.Args("TARGET"),
@@ -70,6 +75,7 @@ expires after --backup-keep. If the original returns, it is fenced: it changes n
 	flags.StringVar(&cfg.Line, "line", "", "the `id` of the restored broker's line; required")
 	flags.StringVar(&cfg.KeyFile, "key-file", "", "decrypt with the keys in this `file`, as given to --backup-key-file")
 	original := flags.String("original", "", "the `id` of the line to take over, if it is not the one that was restored")
+	force := flags.Bool("force", false, "do not wait, and fence the original even if it is running")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if cfg.Line == "" {
 			return command.Usagef("--line is required; 'millrace restore --list' shows the lines")
@@ -85,13 +91,13 @@ expires after --backup-keep. If the original returns, it is fenced: it changes n
 				return err
 			}
 		}
-		taken, err := source.TakeOver(c.Context(), *original)
+		taken, err := source.TakeOver(c.Context(), *original, *force)
 		if err != nil {
 			return err
 		} else if len(taken) == 0 {
 			return display.Printf(c.OutOrStdout(), "line %s has replaced its original already\n", cfg.Line)
 		}
-		return display.Printf(c.OutOrStdout(), "line %s has taken over %s\n", cfg.Line, strings.Join(taken, ", "))
+		return display.Printf(c.OutOrStdout(), "line %s has taken over %s, whose broker is now fenced\n", cfg.Line, strings.Join(taken, ", "))
 	}
 	return c
 }

@@ -60,6 +60,7 @@ const (
 	BackupBehind   = "backup-behind"
 	BackupFault    = "backup-fault"
 	BackupRepaired = "backup-repaired"
+	BackupShared   = "backup-shared"
 
 	ColdFailing      = "cold-failing"
 	ColdReaderPaused = "cold-reader-paused"

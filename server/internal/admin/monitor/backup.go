@@ -50,6 +50,13 @@ func (m *Monitor) backupFindings() []Finding {
 		return nil
 	}
 	all := worstBackupProblem(s)
+	if s.Rival != "" {
+		all = append(all, Finding{
+			Kind:   BackupShared,
+			Text:   fmt.Sprintf("another broker has the line %s in %s, so a restore of this one needs --line %s, also with --if-needed", s.Rival, s.Target, s.Line),
+			Advice: fmt.Sprintf("when that broker is gone for good, run 'millrace target take-over %s --line %s --original %s'", s.Target, s.Line, s.Rival),
+		})
+	}
 	if s.ErasedBy != "" {
 		all = append(all, Finding{
 			Kind:   ColdErased,

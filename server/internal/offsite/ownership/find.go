@@ -116,15 +116,15 @@ func (l *Lease) identify(ctx context.Context, r Request, lines *Lines) error {
 
 func (t *Target) absent() error {
 	return fmt.Errorf("%w: %s lacks this broker's backup, so nothing is written there. Mount it or correct --backup-to; "+
-		"to begin a new backup there, run 'millrace target init %s'", ErrAbsent, t, t)
+		"to move there, give the old target in --cold-from; if that is lost with its cold messages, run 'millrace target init %s'", ErrAbsent, t, t)
 }
 
 func (t *Target) foreign(r Request, line string) error {
-	err := fmt.Errorf("%w: %s holds the backup of another broker, so nothing is written there. Mount the right one, or choose another --backup-to", ErrAbsent, t)
+	err := fmt.Errorf("%w: %s holds only the backup of another broker, so nothing is written there. Mount the right one, or choose another --backup-to", ErrAbsent, t)
 	if r.Remembered.Target != "" {
 		return err
 	}
-	return fmt.Errorf("%w. If this broker's data comes from that one, write %s to the file %s in the data folder", err, line, groupdir.BackupParent)
+	return fmt.Errorf("%w. To replace that broker, restore its backup; if this data comes from it already, write %s to the file %s in the data folder", err, line, groupdir.BackupParent)
 }
 
 func (t *Target) wrongKey(err error) error {

@@ -17,17 +17,18 @@ type Lease struct {
 	// Catalog refuses to change the objects of other brokers, and any object of an absent folder or a fenced line.
 	Catalog *offsite.Catalog
 
-	target *Target
-	id     string // the target's
-	found  record // the line, as Find saw it
-	claims bool   // a new line claims its parent
+	target  *Target
+	request Request
+	id      string // the target's
+	found   record // the line, as Find saw it
+	claims  bool   // a new line claims its parent
 
 	identified atomic.Bool              // the line is known to have had the target's id
 	owned      atomic.Pointer[[]string] // see Owned
 }
 
 func (t *Target) newLease(r Request, own record) *Lease {
-	l := &Lease{Line: cmp.Or(own.Line, r.Line), target: t, found: own}
+	l := &Lease{Line: cmp.Or(own.Line, r.Line), target: t, request: r, found: own}
 	l.Catalog = offsite.New(guard{t.bucket, l}, t.keys)
 	l.owned.Store(&[]string{r.Line.ID})
 	return l
@@ -77,6 +78,9 @@ func (l *Lease) Establish(ctx context.Context, remember func(Memory) error) erro
 		return err
 	}
 	if !slices.Contains(l.found.values[targetFact], l.id) {
+		if _, err := t.Find(ctx, l.request); err != nil { // a folder that has just been unmounted must not get the id
+			return err
+		}
 		if err := t.ensure(ctx, factName(line.ID, targetFact, l.id)); err != nil {
 			return err
 		}
@@ -143,6 +147,23 @@ func (l *Lease) Check(ctx context.Context) (News, error) {
 		news.Erasures = append(news.Erasures, Erasure{at, by})
 	}
 	return news, nil
+}
+
+// Rival returns another line that a restore could choose just as well, or "". It takes one request if the target has no other line.
+func (l *Lease) Rival(ctx context.Context) (string, error) {
+	if folders, err := l.target.folders(ctx); len(folders) < 2 {
+		return "", err
+	}
+	lines, err := l.target.Lines(ctx)
+	if err != nil {
+		return "", err
+	}
+	for _, id := range lines.ids {
+		if id != l.Line.ID && lines.byID[id].exists && len(lines.Successors(id)) == 0 {
+			return id, nil
+		}
+	}
+	return "", nil
 }
 
 // Dismiss deletes a notice.

@@ -1,6 +1,7 @@
 package ownership
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"sync"
@@ -63,7 +64,7 @@ func (r *Rights) keepFragments(ctx context.Context, going string) error {
 
 // Erase removes messages from the broker's fragments of a group. It first tells the other lines that read those fragments.
 //
-// needs is what the broker itself reads. If another broker's fragment among those has such a message, Erase leaves it, and returns its line.
+// needs is what the broker itself reads. If another broker's fragment among those has such a message, Erase leaves it, and returns its owner's line.
 func (r *Rights) Erase(ctx context.Context, group int, erased *erasure.Set, needs cold.Needs) (foreign string, err error) {
 	l := r.lease
 	readers := sync.OnceValues(func() (map[string]cold.Needs, error) { return r.readers(ctx, group) })
@@ -74,7 +75,7 @@ func (r *Rights) Erase(ctx context.Context, group int, erased *erasure.Set, need
 		mu.Lock()
 		defer mu.Unlock()
 		if !r.Owns(o.Line()) {
-			foreign = o.Line()
+			foreign = cmp.Or(r.lines.Owner(o.Line()), o.Line())
 			return false, nil
 		}
 		others, err := readers()

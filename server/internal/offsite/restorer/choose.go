@@ -9,10 +9,8 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/chans"
+	"github.com/millrace-mq/millrace/server/internal/offsite/ownership"
 )
-
-// claimTime is how long a running broker may take to refute a claim that it is lost: two of its checks.
-const claimTime = 20 * time.Second
 
 // readSettledLines is readLines for a caller that chooses among them. It waits until the newest claim could have been refuted.
 func (s *source) readSettledLines(ctx context.Context) ([]*line, error) {
@@ -20,7 +18,7 @@ func (s *source) readSettledLines(ctx context.Context) ([]*line, error) {
 	if err != nil || len(lines) == 1 {
 		return lines, err
 	}
-	wait := min(time.Until(lines[0].owners.NewestClaim().Add(claimTime)), claimTime)
+	wait := min(time.Until(lines[0].owners.NewestClaim().Add(ownership.ClaimTime)), ownership.ClaimTime)
 	if wait <= 0 {
 		return lines, nil
 	}

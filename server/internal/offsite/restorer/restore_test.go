@@ -269,7 +269,7 @@ func (f *fixture) takeOver(line string) {
 	cfg.Line = line
 	source, err := restorer.Open(cfg)
 	f.must(err)
-	_, err = source.TakeOver(f.Context(), "")
+	_, err = source.TakeOver(f.Context(), "", true)
 	f.must(err)
 }
 

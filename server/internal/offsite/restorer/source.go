@@ -44,8 +44,8 @@ func New(cfg restoring.Config, b bucket.Bucket, keys offsite.Keys) restoring.Sou
 func (s *source) Init(ctx context.Context) error { return s.hasty.Init(ctx) }
 
 // TakeOver implements restoring.Source.
-func (s *source) TakeOver(ctx context.Context, original string) ([]string, error) {
-	return s.hasty.TakeOver(ctx, s.Line, original)
+func (s *source) TakeOver(ctx context.Context, original string, force bool) ([]string, error) {
+	return s.hasty.TakeOver(ctx, s.Line, original, force)
 }
 
 // List implements restoring.Source.
@@ -80,6 +80,11 @@ func (s *source) Verify(ctx context.Context) (list []restoring.Line, err error) 
 				err = fragments.Verify(ctx, &report)
 			}
 			if err != nil {
+				return nil, err
+			}
+			if _, err := s.catalog.Erased(ctx, []string{l.ID}, g.number); errors.Is(err, offsite.ErrDamaged) {
+				report.Faults = append(report.Faults, err)
+			} else if err != nil {
 				return nil, err
 			}
 			for _, fault := range report.Faults {

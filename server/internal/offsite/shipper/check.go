@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/chans"
-	"github.com/millrace-mq/millrace/internal/cold"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/offsite"
 	"github.com/millrace-mq/millrace/server/internal/offsite/ownership"
@@ -24,8 +23,6 @@ const (
 	askTimeout = 2 * time.Second
 	askPause   = 100 * time.Millisecond
 
-	// fragmentInterval is the time between two listings of the cold parts that nobody has asked for.
-	fragmentInterval = time.Hour
 	// noticeTime is how long another line's erasure is reported.
 	noticeTime = 24 * time.Hour
 
@@ -62,9 +59,13 @@ func (s *Shipper) Check(ctx context.Context) {
 	}
 }
 
+func isDisowned(err error) bool {
+	return errors.Is(err, ownership.ErrAbsent) || errors.Is(err, ownership.ErrFenced)
+}
+
 // reopenAfter starts over if a check has found the bucket changed. It returns err.
 func (w *lineWriter) reopenAfter(err error) error {
-	disowned := errors.Is(err, ownership.ErrAbsent) || errors.Is(err, ownership.ErrFenced)
+	disowned := isDisowned(err)
 	if !disowned && !errors.Is(err, offsite.ErrLost) && !errors.Is(err, offsite.ErrChanged) {
 		return err
 	}
@@ -88,9 +89,7 @@ type checker struct {
 	listed time.Time   // when all objects were last listed
 	seen   segment.LSN // the last record of the chunks that were listed since
 
-	fragmentsListed time.Time // when the cold parts were last listed
-	fragmentPages   int       // of that listing
-	told            time.Time // when the newest notice of an erasure was first seen
+	told time.Time // when the newest notice of an erasure was first seen
 
 	marker                 *offsite.Marker
 	marked                 time.Time   // when the last mark was written
@@ -126,7 +125,10 @@ func (c *checker) run(ctx context.Context) {
 				waiting = false
 			}
 		}
-		c.checkAndReport(ctx, len(asked) > 0)
+		c.checkAndReport(ctx)
+		if len(asked) > 0 {
+			c.askForShared(ctx)
+		}
 		for _, done := range asked {
 			close(done)
 		}
@@ -134,7 +136,7 @@ func (c *checker) run(ctx context.Context) {
 	}
 }
 
-func (c *checker) checkAndReport(ctx context.Context, asked bool) {
+func (c *checker) checkAndReport(ctx context.Context) {
 	began := time.Now()
 	// The check is not cancelled: a large listing may take longer, and a call to a hung file system cannot be interrupted.
 	hung := time.AfterFunc(checkTimeout, func() { c.progress.report(checkTask, errNoAnswer) })
@@ -143,9 +145,6 @@ func (c *checker) checkAndReport(ctx context.Context, asked bool) {
 		err = c.renewMark(ctx)
 	}
 	hung.Stop()
-	if err == nil {
-		err = c.checkFragments(ctx, asked)
-	}
 	if ctx.Err() != nil {
 		return
 	}
@@ -214,40 +213,6 @@ func (c *checker) noteNews(ctx context.Context, before, news ownership.News) {
 			_ = c.lease.Dismiss(ctx, notice) // the next check tries again
 		}
 	}
-}
-
-// checkFragments compares the cold parts of streams with a listing, because a restore needs them too. As for the other objects, n pages are
-// listed at most once in n intervals.
-func (c *checker) checkFragments(ctx context.Context, asked bool) error {
-	since := time.Since(c.fragmentsListed)
-	wanted := asked || since >= fragmentInterval || c.progress.get().problems[fragmentTask] != nil
-	if !wanted || since < time.Duration(c.fragmentPages)*checkInterval {
-		return nil
-	}
-	all := offsite.Fragments{c.lease.Catalog}
-	if former := c.target.former; former != nil {
-		all = append(all, former.Catalog())
-	}
-	var fault error
-	for range 2 { // a listing may miss a fragment that is being rewritten
-		var needs []cold.Need
-		var listed int
-		err := c.whileOpen(ctx, func() error {
-			needs = c.streams.Logged()
-			return nil
-		})
-		if err == nil {
-			listed, fault, err = all.Check(ctx, c.cfg.Group, needs)
-		}
-		if err != nil {
-			return err
-		}
-		if c.fragmentsListed, c.fragmentPages = time.Now(), listed/c.target.pageObjects; fault == nil {
-			break
-		}
-	}
-	c.progress.report(fragmentTask, fault)
-	return nil
 }
 
 // renewMark replaces the mark if it is outdated. Without a recent mark, a repaired clone of the data folder would take an idle broker's

@@ -20,8 +20,8 @@ func (s *Shipper) HoldsErased(record segment.LSN) string {
 		chans.Signal(s.erased)
 		return "the continuous backup does not know of the erasure yet, or has cold messages to rewrite"
 	case foreign != "":
-		return fmt.Sprintf("they are hidden, but are in cold objects that belong to the broker of line %s; if this broker replaces that one, "+
-			"run 'millrace target take-over %s --line %s --original %s'", foreign, s.target.location, at.line, foreign)
+		return fmt.Sprintf("the messages are hidden, but are in cold objects of another broker, whose line is %s. Erase them there too; or, if "+
+			"that broker is gone for good, fence it with 'millrace target take-over %s --line %s --original %s'", foreign, s.target.location, at.line, foreign)
 	}
 	return ""
 }

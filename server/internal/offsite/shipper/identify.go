@@ -86,7 +86,7 @@ func (s *Shipper) remember(ctx context.Context, m ownership.Memory) error {
 		}
 		value, _ := json.Marshal(m) // strings
 		err := s.change(access.SetParameter{Parameter: access.Parameter{Name: access.BackupTarget, Value: string(value)}})
-		if err != nil && s.store.Term().Ended() {
+		if err != nil && (s.store.Term().Ended() || m == s.remembered()) { // a node that is late with the change is no fault of the backup
 			return context.Canceled
 		}
 		return err

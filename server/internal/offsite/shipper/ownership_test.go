@@ -65,7 +65,7 @@ func listing(t *testing.T, b bucket.Bucket, prefix string) map[string]int64 {
 
 func (n *node) takeOver(original string) {
 	n.t.Helper()
-	must(n.t, coretest.ErrorOf(n.source(n.Status().Line).TakeOver(n.t.Context(), original)))
+	must(n.t, coretest.ErrorOf(n.source(n.Status().Line).TakeOver(n.t.Context(), original, true)))
 	pass(time.Minute)
 }
 
@@ -277,12 +277,19 @@ func TestATakeOverFencesTheOriginal(t *testing.T) {
 		heir := n.restored("", time.Time{})
 		heir.start()
 		heir.erase(first)
+		if _, err := n.source(heir.Status().Line).TakeOver(t.Context(), "", false); err == nil || !strings.Contains(err.Error(), "is running") {
+			t.Fatalf("a take-over of a running broker returns %v", err)
+		}
+		n.wantUpToDate()
+		coretest.Want(t, "the rival line", n.Status().Rival, heir.Status().Line)
 		for range 2 {
 			heir.takeOver("")
 		}
 		coretest.Want(t, "unfinished erasures", len(heir.broker.Eraser.Unfinished()), 0)
 		coretest.Want(t, "stored", n.storedNumbers(), sent[1:])
 		n.wantChosen(heir.Status().Line)
+		heir.wantUpToDate()
+		coretest.Want(t, "the rival line afterwards", heir.Status().Rival, "")
 
 		heir.stop()
 		before := listing(t, n.bucket, "")
@@ -319,7 +326,7 @@ func TestAnErasureReachesTheLinesThatWereTakenOver(t *testing.T) {
 			old := n.restored(line, time.Time{})
 			old.rehearse()
 			old.wantStream("s", want)
-			heir.takeOver("")
+			must(t, coretest.ErrorOf(n.source(heir.Status().Line).TakeOver(t.Context(), "", false)))
 		}
 	})
 }
@@ -448,6 +455,16 @@ func TestAnArchivedOrLostObjectIsNotUpToDate(t *testing.T) {
 		}
 		must(t, os.Rename(path+".away", path))
 		n.wantUpToDate()
+	})
+}
+
+func TestVerifyFindsADamagedNoteOfAnErasure(t *testing.T) {
+	withColdStream(t, func(t *testing.T, n *node, _ []int) {
+		n.erase(n.stored()[0])
+		must(t, os.Truncate(n.objects("erased/0/*")[0], 20))
+		if faults := n.faults(""); len(faults) != 1 || !strings.Contains(faults[0], "it lists erased messages") {
+			t.Errorf("the faults are %q", faults)
+		}
 	})
 }
 

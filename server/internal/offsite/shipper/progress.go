@@ -42,6 +42,7 @@ type position struct {
 
 	lease *ownership.Lease // nil until the target is identified
 	news  ownership.News   // as of the last check
+	rival string           // see [ownership.Lease.Rival]
 	// erased has the unfinished erasures that are noted, each with a line whose fragments still have their messages, or "". It is immutable.
 	erased map[segment.LSN]string
 
@@ -70,10 +71,10 @@ func (p position) status(target string) api.BackupStatus {
 	s := api.BackupStatus{
 		Target: target, Line: p.line, NewestRecord: p.newest.UTC(), OldestUnsent: p.oldestUnsent.UTC(), NewestBase: p.base.Created.UTC(),
 		Checked: p.checked.UTC(), Lost: p.lost.UTC(), Unverified: p.slow || p.checked.IsZero(),
-		Gap: p.base.Last > 0 && !p.restorable(), Problem: p.loss, Stopped: p.stopped,
+		Gap: p.base.Last > 0 && !p.restorable(), Problem: p.loss, Stopped: p.stopped, Rival: p.rival,
 	}
 	if err := p.problem(); err != nil {
-		s.Problem, s.Stopped = err.Error(), s.Stopped || errors.Is(err, ownership.ErrAbsent)
+		s.Problem, s.Stopped = err.Error(), s.Stopped || isDisowned(err)
 	}
 	s.Unreadable = p.problems[fragmentTask] != nil || errors.Is(errors.Join(p.problems[:]...), bucket.ErrArchived)
 	if all := p.news.Erasures; len(all) > 0 {

@@ -169,7 +169,7 @@ func isFinal(err error) bool {
 // writeLine uploads to the present line. It returns nil when the tail is uploaded, or to start again: the cluster has begun another line,
 // or the bucket is not as expected.
 func (s *Shipper) writeLine(ctx context.Context) error {
-	w := &lineWriter{Shipper: s, steady: make(semaphore, 1)}
+	w := &lineWriter{Shipper: s, sharedAsks: make(chan chan struct{}), steady: make(semaphore, 1)}
 	w.moved, w.markDue, w.cleanDue = make(chan struct{}, 1), make(chan struct{}, 1), make(chan struct{}, 1)
 	if err := s.retry(ctx, logTask, w.openOrClean); err != nil {
 		return err
@@ -184,6 +184,7 @@ func (s *Shipper) writeLine(ctx context.Context) error {
 	defer stopNotes()
 	others.Go(func() { w.sendErasures(untilTail) })
 	others.Go(func() { w.keepClean(untilTail) })
+	others.Go(func() { w.watchShared(untilTail) })
 	err := w.sendLog(ctx)
 	if err != nil || !chans.Closed(s.finishing) || s.progress.get().restorable() { // otherwise the tail is useless without the pending base
 		w.cancel(nil)
@@ -275,6 +276,8 @@ type lineWriter struct {
 	cleanDue chan struct{} // capacity 1; a base is complete, or the line has inherited objects
 	steady   semaphore     // held during a check, and while the newest base changes
 	cancel   context.CancelCauseFunc
+
+	sharedAsks chan chan struct{} // requests for watchShared; each is closed when that is done
 
 	awaited atomic.Uint64 // the record for which a base waits, until the next attempt to upload it
 

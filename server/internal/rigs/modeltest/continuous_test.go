@@ -95,7 +95,7 @@ func restartAndUpload(r *run) {
 }
 
 // awaitBackup returns when the backup leads from a base to the broker's start, which was the last step.
-func (r *run) awaitBackup() {
+func (r *run) awaitBackup() (line string) {
 	started := r.times[len(r.times)-1]
 	r.eventually(func() string {
 		var overview struct {
@@ -105,8 +105,10 @@ func (r *run) awaitBackup() {
 		if b := overview.Backup; b.NewestBase.IsZero() || b.Gap || b.NewestRecord.Before(started) {
 			return fmt.Sprintf("the backup has not caught up: %+v", b)
 		}
+		line = overview.Backup.Line
 		return ""
 	})
+	return line
 }
 
 // appendPoint adds the present time, unless the model cannot predict the result of a crash.

@@ -229,7 +229,7 @@ func (o *outside) restoreNear(b backup) {
 		}
 	}
 	if o.target != "" {
-		o.awaitBackup()
+		o.command("target", "take-over", o.target, "--line", o.awaitBackup(), "--force")
 	}
 	if o.oneIn(3) {
 		o.restartNear(o.oneIn(2))
