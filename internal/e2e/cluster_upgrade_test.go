@@ -5,6 +5,9 @@ import (
 	"flag"
 	"fmt"
 	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -30,7 +33,8 @@ func TestClusterIsUpgradedNodeByNodeUnderLoad(t *testing.T) {
 	for _, groups := range []int{1, 3} {
 		t.Run(fmt.Sprint("groups=", groups), func(t *testing.T) {
 			t.Parallel()
-			u := startReleasedCluster(t, *upgradeFrom, groups)
+			target := filepath.Join(t.TempDir(), "target")
+			u := startReleasedCluster(t, *upgradeFrom, groups, "--backup-to", target)
 			first, second, last := u.Nodes[0], u.Nodes[1], u.Nodes[2]
 			u.lead(last)
 			oldLevel := last.Status(t).FeatureLevel
@@ -48,6 +52,7 @@ func TestClusterIsUpgradedNodeByNodeUnderLoad(t *testing.T) {
 			u.await("the feature level of a new cluster", func() bool { return last.Status(t).FeatureLevel == newLevel })
 			u.awaitClients()
 
+			u.wantIdentified(target)
 			u.wantTransferKeepsNonPersistentMessages()
 			u.wantNothingLost()
 		})
@@ -102,6 +107,20 @@ func TestClusterIsUpgradedFromAnOlderReleaseAsItsRefusalSays(t *testing.T) {
 	}
 }
 
+// wantIdentified checks that the release's backup has gone on as one line, and that the cluster now misses its target.
+func (u *upgradingCluster) wantIdentified(target string) {
+	u.t.Helper()
+	u.await("an identity of the target, and a backup without faults", func() bool {
+		ids, _ := filepath.Glob(filepath.Join(target, "*/owner/target-*"))
+		got := brokertest.Run(u.t, "restore", target, "--verify")
+		return len(ids) == 1 && got.Code == 0 && strings.Count(got.Stdout, "line ") == 1
+	})
+	if err := os.Rename(target, target+".away"); err != nil {
+		u.t.Fatal(err)
+	}
+	untilPrinted(u.t, u.Nodes[0], "attention", 1, "the target is absent")
+}
+
 func (u *upgradingCluster) awaitBaseLevel() {
 	u.t.Helper()
 	for _, n := range u.Nodes {
@@ -118,8 +137,8 @@ type upgradingCluster struct {
 }
 
 // startReleasedCluster starts the nodes and the clients. Each group's queue q has one persistent message.
-func startReleasedCluster(t *testing.T, binary string, groups int) *upgradingCluster {
-	c := brokertest.NewCluster(t, "--cluster-groups", fmt.Sprint(groups), "--cluster-rebalance-after", "0")
+func startReleasedCluster(t *testing.T, binary string, groups int, flags ...string) *upgradingCluster {
+	c := brokertest.NewCluster(t, append(flags, "--cluster-groups", fmt.Sprint(groups), "--cluster-rebalance-after", "0")...)
 	u := &upgradingCluster{Cluster: c, t: t, groups: groups}
 	for _, n := range u.Nodes {
 		n.Binary = binary

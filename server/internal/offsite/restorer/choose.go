@@ -54,6 +54,9 @@ func (s *source) choose(lines []*line, at time.Time) (*line, error) {
 	} else if err != nil {
 		s.Warn("%v", err)
 	}
+	if len(shown) > 1 {
+		s.Warn("using line %s; --line chooses another: %s", l.ID, join(shown))
+	}
 	return l, nil
 }
 

@@ -262,6 +262,7 @@ func TestRestoreTakesTheLineThatWasLive(t *testing.T) {
 	f.restores(9, 6)
 	f.restores(13, 3)
 	f.restores(0, 4)
+	f.says(f.warnings, "using line b")
 }
 
 func (f *fixture) takeOver(line string) {
