@@ -42,7 +42,7 @@ func TestBackupNeedsAttentionOnlyIfSomethingIsAtRisk(t *testing.T) {
 		f.user = "guest"
 		got := ""
 		for _, found := range get[[]api.Finding](f, "/api/attention") {
-			if strings.HasPrefix(found.Kind, "backup") && strings.Contains(found.Text, s.Problem) {
+			if (strings.HasPrefix(found.Kind, "backup") || found.Kind == "cold-erased") && strings.Contains(found.Text, s.Problem) {
 				if got += found.Kind; found.Urgent {
 					got += ", urgent"
 				}

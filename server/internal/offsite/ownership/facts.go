@@ -41,7 +41,7 @@ func (f facts) first(kind string) string {
 // readFacts takes one request, because a line's description and facts sort after all of its other objects.
 func (t *Target) readFacts(ctx context.Context, line string) (facts, error) {
 	f := facts{values: map[string][]string{}}
-	for object, err := range t.bucket.List(ctx, line+"/", line+"/line") {
+	for object, err := range t.bucket.List(ctx, line+"/", line+"/l") { // given a folder's name, SeaweedFS would skip its objects
 		if err != nil {
 			return f, err
 		}

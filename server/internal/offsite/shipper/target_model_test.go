@@ -109,7 +109,10 @@ func (l *location) Get(ctx context.Context, name string) ([]byte, error) {
 }
 
 func (l *location) List(ctx context.Context, prefix, after string) iter.Seq2[bucket.Object, error] {
-	return l.about(prefix+after).List(ctx, prefix, after)
+	if strings.HasSuffix(after, "/l") { // the listing of a line's facts
+		return l.about("/owner/").List(ctx, prefix, after)
+	}
+	return l.about(prefix).List(ctx, prefix, after)
 }
 
 func (l *location) Folders(ctx context.Context, prefix string) ([]string, error) {
