@@ -63,6 +63,6 @@ func MergeNeeds(needs []Need) []Need {
 type Streams interface {
 	// Needs returns what the group needs now, once the uploads that are under way have been logged or given up.
 	Needs(ctx context.Context) (Needs, error)
-	// Logged returns the fragments that the log has of the existing streams. It waits for no upload.
-	Logged() []Need
+	// OnlyCopies returns the fragments with the messages of existing streams that have left the disks. It waits for no upload.
+	OnlyCopies() []Need
 }

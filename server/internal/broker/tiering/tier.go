@@ -149,11 +149,16 @@ func (t *Tier) CheckDisk() {
 	}
 }
 
-// Logged implements [cold.Streams].
-func (t *Tier) Logged() []cold.Need {
-	var needs cold.Needs
+// OnlyCopies implements [cold.Streams].
+func (t *Tier) OnlyCopies() (needs []cold.Need) {
 	for _, p := range t.parts() {
-		needs.Add(p.Part, endOfLog)
+		var all cold.Needs
+		all.Add(p.Part, endOfLog)
+		for _, need := range all.Runs {
+			if need.End = min(need.End, p.Local.Offset); need.From < need.End {
+				needs = append(needs, need)
+			}
+		}
 	}
-	return needs.Runs
+	return needs
 }

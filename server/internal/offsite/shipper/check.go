@@ -25,6 +25,8 @@ const (
 
 	// noticeTime is how long another line's erasure is reported.
 	noticeTime = 24 * time.Hour
+	// rewriteTime is how long that line usually takes to rewrite its fragments.
+	rewriteTime = 5 * time.Minute
 
 	// markChunks is the number of chunks after which the mark is replaced. The next leader reads those that the mark lacks.
 	markChunks = 16
@@ -207,6 +209,9 @@ func (c *checker) noteNews(ctx context.Context, before, news ownership.News) {
 	}
 	if c.told.IsZero() || len(news.Erasures) > len(before.Erasures) {
 		c.told = time.Now()
+	}
+	if len(news.Erasures) > 0 && time.Since(c.told) < rewriteTime { // the owner may be erasing what this broker's erasures wait for
+		c.retryErasures()
 	}
 	if c.cfg.Group == 0 && time.Since(c.told) >= noticeTime {
 		for _, notice := range news.Erasures {

@@ -66,7 +66,7 @@ func (w *lineWriter) checkFragments(ctx context.Context) (listed int, fault, err
 	}
 	var needs []cold.Need
 	err = w.whileOpen(ctx, func() error {
-		needs = w.streams.Logged()
+		needs = w.streams.OnlyCopies()
 		return nil
 	})
 	if err != nil {

@@ -14,6 +14,8 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/offsite/ownership"
 )
 
+var errNotReached = errors.New("the continuous backup has not reached its target yet")
+
 // Origin implements tiering.Writer. Fragments wait while the backup fails: the target may not be the one that the other nodes will read.
 func (s *Shipper) Origin() (cold.Origin, error) {
 	lease, err := s.openLease()
@@ -29,17 +31,19 @@ func (s *Shipper) openLease() (*ownership.Lease, error) {
 	if problem := cmp.Or(at.problems[logTask], at.problems[checkTask]); problem != nil {
 		return nil, errors.New(problem.Error()) // the caller must not take the cause for one of its own requests
 	} else if at.checked.IsZero() {
-		return nil, errors.New("the continuous backup has not reached its target yet")
+		return nil, errNotReached
 	}
 	return at.lease, nil
 }
 
-// Verify implements tiering.Writer.
+// Verify implements tiering.Writer. It succeeds in a full target too, which still has the fragments so far.
 func (s *Shipper) Verify(ctx context.Context) error {
-	lease, err := s.openLease()
-	if err == nil {
-		_, err = offsite.Detach(ctx, func() (struct{}, error) { return struct{}{}, lease.Verify(ctx) })
+	lease := s.progress.get().lease
+	if lease == nil {
+		_, err := s.Origin()
+		return cmp.Or(err, errNotReached)
 	}
+	_, err := offsite.Detach(ctx, func() (struct{}, error) { return struct{}{}, lease.Verify(ctx) })
 	return err
 }
 

@@ -97,7 +97,7 @@ func (s *Shipper) remember(ctx context.Context, m ownership.Memory) error {
 func (s *Shipper) hadTarget() bool {
 	ancestors, _ := groupdir.Lines(s.cfg.Data) // Find reports the error
 	wasRestored := slices.ContainsFunc(ancestors, func(id string) bool { return !strings.HasSuffix(id, groupdir.EndedMark) })
-	return wasRestored || groupdir.Has(groupdir.Path(s.cfg.Data, s.cfg.Group), openedFile) || len(s.streams.Logged()) > 0
+	return wasRestored || groupdir.Has(groupdir.Path(s.cfg.Data, s.cfg.Group), openedFile) || len(s.streams.OnlyCopies()) > 0
 }
 
 // whileOpen makes a call to the broker, unless the shipper has stopped and the store may be closed.

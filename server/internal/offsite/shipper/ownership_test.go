@@ -271,6 +271,17 @@ func TestACopyIsToldOfItsParentsErasure(t *testing.T) {
 	})
 }
 
+func TestTheOwnersErasureFinishesThatOfACopy(t *testing.T) {
+	withColdStream(t, func(t *testing.T, n *node, _ []int) {
+		staging, first := n.restored("", time.Time{}), n.stored()[0]
+		staging.start()
+		staging.erase(first)
+		coretest.Want(t, "unfinished erasures", len(staging.broker.Eraser.Unfinished()), 1)
+		n.erase(first)
+		coretest.Want(t, "after the owner's erasure", len(staging.broker.Eraser.Unfinished()), 0)
+	})
+}
+
 func TestATakeOverFencesTheOriginal(t *testing.T) {
 	withColdStream(t, func(t *testing.T, n *node, sent []int) {
 		line, first := n.Status().Line, n.stored()[0]
