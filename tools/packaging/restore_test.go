@@ -65,6 +65,35 @@ func TestContainersRestoreBeforeTheyStart(t *testing.T) {
 	}
 }
 
+func TestAContainersFirstStartNeedsAPreparedTarget(t *testing.T) {
+	binary, programs, target := brokertest.Binary(t), t.TempDir(), t.TempDir()
+	if err := os.Symlink(binary, filepath.Join(programs, "millrace")); err != nil {
+		t.Fatal(err)
+	}
+	scripts, _ := filepath.Abs("container/scripts")
+	env := []string{"PATH=" + programs + ":" + scripts + ":/usr/bin:/bin", "MILLRACE_DATA=" + t.TempDir(), "MILLRACE_BACKUP_TO=" + target}
+	want := func(code int, text string, args ...string) {
+		t.Helper()
+		cmd := exec.Command("sh", append([]string{filepath.Join(scripts, "docker-entrypoint.sh")}, args...)...)
+		cmd.Env = env
+		if out, err := cmd.CombinedOutput(); cmd.ProcessState.ExitCode() != code || !strings.Contains(string(out), text) {
+			t.Fatalf("%q: %v, want the exit code %d and %q:\n%s", args, err, code, text, out)
+		}
+	}
+
+	const composeRun = "docker compose run --rm millrace "
+	manual, err := os.ReadFile("../../docs/reference/container.md")
+	_, documented, found := strings.Cut(string(manual), composeRun)
+	if !found {
+		t.Fatalf("the manual lacks %q: %v", composeRun, err)
+	}
+	documented, _, _ = strings.Cut(documented, "\n")
+
+	want(1, "millrace target init "+target, "restore-if-needed.sh")
+	want(0, target, strings.Fields(strings.Replace(documented, "/var/lib/millrace-backup", target, 1))...)
+	want(0, "nothing was restored", "restore-if-needed.sh")
+}
+
 // toolsOfImage returns a folder with the image's wget and timeout. It is empty if BusyBox is not installed.
 func toolsOfImage(t *testing.T) string {
 	t.Helper()

@@ -43,7 +43,8 @@ services:
   mq-1:
     <<: *node
     hostname: mq-1
-    # If all volumes are empty, this node restores the backup, and the others copy from it.
+    # If all volumes are empty, this node restores the backup, and the others copy from it. With MILLRACE_BACKUP_TO, run this once
+    # before the very first start: docker compose -f cluster.yaml run --rm mq-1 target init TARGET
     command: [sh, -c, restore-if-needed.sh mq-2 mq-3 && exec millrace serve]
     ports: ["127.0.0.1:5672:5672", "127.0.0.1:1883:1883", "127.0.0.1:15672:15672"]
     volumes: ["mq-1:/var/lib/millrace", "backup:/var/lib/millrace-backup"]

@@ -11,7 +11,8 @@ services:
       context: ../../..
       dockerfile: tools/packaging/container/Dockerfile
     image: millrace:0.3.0
-    # With MILLRACE_BACKUP_TO, an empty volume is first filled from the backup.
+    # With MILLRACE_BACKUP_TO, an empty volume is first filled from the backup. A target without a backup may just be unmounted, so the
+    # container fails until you have run this once: docker compose run --rm millrace target init TARGET
     command: [sh, -c, restore-if-needed.sh && exec millrace serve]
     environment:
       MILLRACE_DEFAULT_USER: ${MILLRACE_DEFAULT_USER:-admin}

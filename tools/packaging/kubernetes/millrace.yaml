@@ -84,6 +84,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       initContainers:
         # If all volumes are empty, the first pod restores the continuous backup, and the others copy from it.
+        # Before the very first start with a backup, run 'millrace target init TARGET' once, from any machine that can write there.
         - name: restore
           image: millrace:0.3.0
           imagePullPolicy: IfNotPresent
