@@ -43,6 +43,11 @@ func (r *run) addHost(name string, group int) {
 	r.note("create %s in group %d through node %s", l.tag, group, via)
 	if name != defaultHost {
 		r.await("virtual host "+name+" to be created", func(ctx context.Context) error { return l.createHost(ctx, via) })
+	} else {
+		r.await("x-transaction-id to be turned on in "+name, func(ctx context.Context) error {
+			_, err := via.Request(ctx, http.MethodPut, "/api/vhosts/"+url.PathEscape(name), `{"ignore_transaction_id": false}`)
+			return err
+		})
 	}
 	r.await("the queues of "+name+" to be declared", func(context.Context) error { return l.declareQueues(via) })
 	r.await("the shovels of "+name+" to be created", func(ctx context.Context) error { return l.createShovels(ctx, via) })
