@@ -243,7 +243,7 @@ chaos-control: ## the same with a broker that confirms before a majority has syn
 	go run ./server/internal/rigs/chaos -control -duration $(CHAOS) $(ARGS)
 
 .PHONY: backups
-backups: ## chaos for CHAOS with a backup folder that is emptied, swapped and unmounted, and again with outages of a real SeaweedFS; restores must agree
+backups: ## chaos for CHAOS with a backup folder that goes absent and must stay empty, then tests and chaos with a real SeaweedFS; restores must agree
 	go run ./server/internal/rigs/chaos -backup-folder -fault target -duration $(CHAOS) $(ARGS)
 	$(STRICT_TEST) -count=1 -timeout 20m -run SeaweedFS ./internal/bucket ./server/internal/offsite/shipper ./internal/e2e -args -seaweedfs
 	go run ./server/internal/rigs/chaos -backup -duration $(CHAOS) $(ARGS)

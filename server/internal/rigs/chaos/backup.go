@@ -88,6 +88,11 @@ func (r *run) pauseLoads(paused bool) {
 	}
 }
 
+// managementURL returns the --url of a running node.
+func (r *run) managementURL() string {
+	return fmt.Sprintf("http://%s:%s@%s", user, password, r.runningNode().HTTP)
+}
+
 // checkBackup is checkUpToDate for a cluster under load.
 func (r *run) checkBackup() {
 	r.pauseLoads(true)
@@ -103,8 +108,7 @@ func (r *run) checkUpToDate() {
 		if logged, err = r.digests(ctx); err != nil {
 			return err
 		}
-		url := fmt.Sprintf("http://%s:%s@%s", user, password, r.runningNode().HTTP)
-		out, err := exec.CommandContext(ctx, r.program, "status", "--url", url).CombinedOutput()
+		out, err := exec.CommandContext(ctx, r.program, "status", "--url", r.managementURL()).CombinedOutput()
 		if err != nil || !bytes.Contains(out, []byte(r.backupTo+": up to date")) {
 			return errors.Join(fmt.Errorf("the status is %s", out), err)
 		}

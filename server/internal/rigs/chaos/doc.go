@@ -38,9 +38,10 @@
 //     moved away, and `millrace log verify` passes on every replica.
 //
 // `make backups` runs it with a continuous backup. With -backup that goes to a store of package seaweed, whose outages join the faults.
-// With -backup-folder it goes to a folder, which is emptied, swapped and unmounted. After each round the publishers pause until
-// `millrace status` says "up to date", and a restore must then have every record. At the end all data folders are deleted, and the backup
-// must restore each group with the digest that it had. That in the store must also pass `millrace restore --verify`.
+// With -backup-folder it goes to a folder, which is emptied, swapped and unmounted. The target is then absent: `millrace attention` must
+// say so, and the folder must stay empty until the disk is mounted again or the rig runs `millrace target init`. After each round the
+// publishers pause until `millrace status` says "up to date", and a restore must then have every record. At the end all data folders are
+// deleted, and the backup must restore each group with the digest that it had. That in the store must also pass `millrace restore --verify`.
 //
 //	make chaos CHAOS=2m ARGS="-backup-folder -fault target"
 //

@@ -228,10 +228,10 @@ var faults = []fault{
 	}},
 
 	{name: "target emptied", needs: backupFolder, inject: func(r *run, n roles) {
-		r.changeTarget(n, "empty the target", r.disks.empty)
+		r.replaceTarget(n, "empty the target", r.disks.empty)
 	}},
 	{name: "target swapped", needs: backupFolder | mounts, inject: func(r *run, n roles) {
-		r.changeTarget(n, "swap the target for a new disk", r.disks.insert)
+		r.replaceTarget(n, "swap the target for a new disk", r.disks.insert)
 	}},
 	{name: "target unmounted, mounted late", needs: backupFolder | mounts, inject: unmountTarget},
 
