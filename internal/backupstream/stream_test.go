@@ -12,7 +12,7 @@ import (
 func streamOf(t testing.TB, name string) []byte {
 	var out bytes.Buffer
 	w := NewWriter(&out)
-	if err := errors.Join(w.Add(File{strings.NewReader("content"), name, 7, "outgoing/x"}), w.Finish(Summary{})); err != nil {
+	if err := errors.Join(w.Add(File{strings.NewReader("content"), name, 7}), w.Finish(Summary{})); err != nil {
 		t.Fatal(err)
 	}
 	return out.Bytes()

@@ -58,6 +58,9 @@ func withoutPath(err error) error { return cmp.Or(errors.Unwrap(err), err) }
 
 // publish gives a scratch file its name.
 func (f folder) publish(scratch, name string) (err error) {
+	if _, err := os.Stat(scratch); err != nil { // a disk that was unmounted during the sync must leave no folders in its mount point
+		return withoutPath(err)
+	}
 	for range 10 { // Delete removes a folder that it finds empty
 		if err = os.MkdirAll(f.path(path.Dir(name)), 0o700); err == nil {
 			if err = f.renameExclusive(scratch, name); errors.Is(err, fs.ErrExist) {
