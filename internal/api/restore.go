@@ -82,8 +82,11 @@ type Undo struct {
 	Partitions      int            `json:"partitions,omitzero"` // of a sharded super stream, whose name is in Queue
 }
 
-// IsWhole reports whether the undo brings back all messages of its loss that the queue still needs.
-func (u *Undo) IsWhole() bool { return !u.Partial && u.OverLimit == 0 }
+// IsWhole reports whether the undo brings back all messages and bindings of its loss. Messages that are back already are not missing,
+// nor are the finished ones that the request did not include.
+func (u *Undo) IsWhole() bool {
+	return !u.Partial && u.OverLimit+u.Replaced+u.ExpiredLeftOut+u.BindingsLeftOut+u.BindingsWithheld == 0
+}
 
 // UndoneRoutes is the answer to POST /api/undo/{vhost} for the kinds delete-exchange and unbind.
 type UndoneRoutes struct {
@@ -97,6 +100,9 @@ type UndoneRoutes struct {
 	BindingsLeftOut  int      `json:"bindings_left_out"`
 	BindingsWithheld int      `json:"bindings_withheld"`
 }
+
+// IsWhole reports whether the undo brings back all bindings.
+func (u *UndoneRoutes) IsWhole() bool { return u.BindingsLeftOut+u.BindingsWithheld == 0 }
 
 // UndoneBulk is the answer to POST /api/vhosts/{name}/undo, and to POST /api/undo/{vhost} for the kinds delete-sessions and delete-retained.
 type UndoneBulk struct {
@@ -113,6 +119,9 @@ type UndoneBulk struct {
 	// PermissionsLeftOut are those of users who have been deleted since. QueuesWithheld have names that other users' queues have taken.
 	PermissionsLeftOut int `json:"permissions_left_out"`
 	QueuesWithheld     int `json:"queues_withheld"`
+	// BindingsLeftOut have lost one end. BindingsWithheld are from exchanges that other users have redeclared.
+	BindingsLeftOut  int `json:"bindings_left_out,omitzero"`
+	BindingsWithheld int `json:"bindings_withheld,omitzero"`
 
 	Messages int   `json:"messages"`
 	Bytes    int64 `json:"bytes"`
@@ -141,6 +150,8 @@ func (u *UndoneBulk) Add(part *UndoneBulk) {
 	u.Bindings += part.Bindings
 	u.Policies += part.Policies
 	u.QueuesWithheld += part.QueuesWithheld
+	u.BindingsLeftOut += part.BindingsLeftOut
+	u.BindingsWithheld += part.BindingsWithheld
 	u.Messages += part.Messages
 	u.Bytes += part.Bytes
 	u.Missing += part.Missing
@@ -154,9 +165,11 @@ func (u *UndoneBulk) Add(part *UndoneBulk) {
 	u.KeysLeftOut = u.KeysLeftOut || part.KeysLeftOut
 }
 
-// IsWhole reports whether the undo brings back all messages, transactions and deduplication keys.
+// IsWhole reports whether the undo brings back all that was deleted.
 func (u *UndoneBulk) IsWhole() bool {
-	return u.Missing+u.QueuesWithheld+u.DelayedLeftOut+u.TransactionsLeftOut == 0 && u.ColdUnchecked == "" && !u.KeysLeftOut
+	messages := u.Missing + u.RetainedLeftOut + u.DelayedLeftOut + u.TransactionsLeftOut
+	definitions := u.QueuesWithheld + u.BindingsLeftOut + u.BindingsWithheld + u.PermissionsLeftOut
+	return messages+definitions == 0 && u.ColdUnchecked == "" && !u.KeysLeftOut
 }
 
 // UndoneSeek counts the messages that a seek had restored, and that its undo removes or leaves.

@@ -31,7 +31,7 @@ func TestShardedSuperStreamComesBackWholeByAnyName(t *testing.T) {
 			request = map[string]any{"record": planned.Record}
 		}
 		untilAnswered(t, c.Nodes[round%3], http.MethodPost, "/api/undo/"+name.vhost, request, &done)
-		if want := (round + 1) * partitionCount; planned.Messages != want || done.Messages != want || planned.Bindings != done.Bindings {
+		if want := (round + 1) * partitionCount; planned.Messages != want || done.Messages != want || planned.Bindings != done.Bindings || !planned.IsWhole() || !done.IsWhole() {
 			t.Fatalf("by %v: planned %+v and did %+v, want %d messages", name, planned, done, want)
 		}
 		conn := c.dial(t, 2)

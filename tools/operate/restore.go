@@ -230,6 +230,9 @@ func isWhole(answer object) bool {
 	if answer["vhost"] != nil {
 		return new(api.As[api.UndoneBulk](answer)).IsWhole()
 	}
+	if answer["exchange"] != nil {
+		return new(api.As[api.UndoneRoutes](answer)).IsWhole()
+	}
 	return new(api.As[api.Undo](answer)).IsWhole()
 }
 

@@ -60,6 +60,8 @@ func describeUndoneBulk(c *cobra.Command, u api.UndoneBulk) []string {
 		{u.Parameters, "shovels, upstreams and sets to restore"},
 		{u.Repeats, "messages skipped because they are back already"},
 		{u.RetainedLeftOut, "retained messages skipped because they have expired or their topics have newer ones"},
+		{u.BindingsLeftOut, "bindings skipped because one end no longer exists"},
+		{u.BindingsWithheld, "bindings skipped because another user has redeclared their exchange (--force restores them)"},
 		{u.PermissionsLeftOut, "permissions skipped because their users have been deleted"},
 		{u.QueuesWithheld, "queues skipped because another one has their name and cannot take their messages ('undo --queue' says why)"},
 		{u.DelayedLeftOut, "delayed messages that no queue has taken (" + command.Suggest(c, "rescue") + " routes them again)"},

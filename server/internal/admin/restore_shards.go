@@ -44,6 +44,7 @@ func (r *request) undoInShards(l *past.LostSuperStream, dryRun, force bool) (api
 		total.Missing += one.Missing
 		total.ColdLosses.Add(one.ColdLosses)
 		total.Bindings += one.Bindings
+		total.BindingsLeftOut += one.BindingsLeftOut
 		total.BindingsWithheld += one.BindingsWithheld
 	}
 	total.Partial = total.Missing > 0 || total.ColdUnchecked != ""
@@ -57,7 +58,7 @@ func undoInShard(c *topology.Caller, query url.Values) (any, error) {
 		return nil, badRequest("super_stream must be a number")
 	}
 	partitions, routes, err := c.UndoInShard(number, query.Get("dry_run") != "false", query.Get("force") == "true")
-	answer := api.Undo{Bindings: len(routes.Bound), BindingsWithheld: routes.Withheld}
+	answer := api.Undo{Bindings: len(routes.Bound), BindingsLeftOut: routes.Unbound, BindingsWithheld: routes.Withheld}
 	for _, u := range partitions {
 		messages, bytes := restoredBy(&u)
 		answer.Messages += messages
@@ -65,6 +66,8 @@ func undoInShard(c *topology.Caller, query url.Values) (any, error) {
 		answer.Missing += u.Missing
 		answer.ColdLosses.Add(topology.ColdLosses(u.Cold))
 		answer.Bindings += u.Bound
+		answer.BindingsLeftOut += u.Unbound
+		answer.BindingsWithheld += u.Withheld
 	}
 	return objectOf(answer), err
 }

@@ -200,6 +200,7 @@ func TestNewHostAndNewUserInheritNothing(t *testing.T) {
 	done, err := tryUndoHost(f, record, false, nil)
 	f.Succeeds(err)
 	coretest.Want(t, "permissions left out", done.PermissionsLeftOut, 1)
+	coretest.Want(t, "whole", done.IsWhole(), false)
 	coretest.Want(t, "the new user may enter", f.Broker.Access().MayEnter("bob", "shop"), false)
 	coretest.Want(t, "messages", inShop(f).Empty("orders"), "old")
 }
@@ -313,4 +314,14 @@ func TestHostUndoIsNotWholeWithoutTransactionsOrKeys(t *testing.T) {
 	deleteHost(f)
 	u = undoHost(f)
 	coretest.Want(t, "transactions, keys, whole", fmt.Sprint(u.TransactionsLeftOut, u.KeysLeftOut, u.IsWhole()), "0 true false")
+}
+
+func TestHostUndoIsWholeWithoutTheBindingsOfExclusiveQueues(t *testing.T) {
+	t.Parallel()
+	f := coretest.OpenKeeping(t)
+	c := openShop(f)
+	c.Queue(topology.QueueDeclaration{Name: "replies", Exclusive: true})
+	c.Bind("amq.direct", "replies", "key")
+	deleteHost(f)
+	coretest.Want(t, "whole", undoHost(f).IsWhole(), true)
 }

@@ -79,6 +79,7 @@ func (c *Caller) UndoMQTT(record segment.LSN, dryRun, force bool) (*api.UndoneBu
 		}
 		if !force {
 			c.withholdBindings(&one)
+			u.BindingsWithheld += one.Withheld
 		}
 		declaration := one.Queue
 		declaration.ID = 0
@@ -182,7 +183,8 @@ func (u *bulkUndo) bind(queues []string) error {
 	}
 	slices.SortFunc(u.exchanges, func(a, b router.Exchange) int { return cmp.Compare(a.Name, b.Name) })
 	exchanges := slices.CompactFunc(u.exchanges, func(a, b router.Exchange) bool { return a.Name == b.Name })
-	changes, _ := u.bindAgainLocked(queues, exchanges, u.bindings)
+	changes, unbound := u.bindAgainLocked(queues, exchanges, u.bindings)
+	u.BindingsLeftOut = unbound
 	for _, c := range changes {
 		if c.Undone = c.Op == schema.DeclareExchange; c.Undone {
 			u.Exchanges++

@@ -7,6 +7,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/internal/schema"
+	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker/past"
@@ -130,7 +131,9 @@ func accessOfHost(s *access.State, l *past.LostHost, counts *api.UndoneBulk) (ch
 				counts.PermissionsLeftOut++
 			}
 		case access.SetTopicPermission:
-			wanted = isUser(c.Permission.User)
+			if wanted = isUser(c.Permission.User); !wanted {
+				counts.PermissionsLeftOut++
+			}
 		case access.SetVHostParameter:
 			wanted = true
 			counts.Parameters++
@@ -184,6 +187,7 @@ func (c *Caller) restoreHost(deleted *access.VHost, dryRun bool) (*bulkUndo, seg
 	}
 	l, u := all[0], newBulkUndo(c, &all[0].BulkLoss, dryRun, true)
 	var policies []*state.Change
+	returns := make(map[string]bool) // not the exclusive queues, which ended with their connections
 	for _, change := range l.Topology {
 		switch change.By = c.author(); change.Op {
 		case schema.PutPolicy:
@@ -193,9 +197,11 @@ func (c *Caller) restoreHost(deleted *access.VHost, dryRun bool) (*bulkUndo, seg
 		case schema.DeclareExchange:
 			u.exchanges = append(u.exchanges, change.Exchange)
 		case schema.DeclareQueue:
-			u.queues = append(u.queues, change)
+			u.queues, returns[change.Queue.Name] = append(u.queues, change), true
 		case schema.Bind:
-			u.bindings = append(u.bindings, change.Binding)
+			if b := change.Binding; b.DestinationKind == router.ToExchange || returns[b.Destination] {
+				u.bindings = append(u.bindings, b)
+			}
 		}
 	}
 	if u.Policies = len(policies); !dryRun {

@@ -2,8 +2,10 @@ package topology
 
 import (
 	"cmp"
+	"slices"
 
 	"github.com/millrace-mq/millrace/internal/refusal"
+	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker/past"
 )
@@ -75,6 +77,13 @@ func (c *Caller) UndoInShard(number uint64, dryRun, force bool) (partitions []Un
 	}
 	if own == 0 && err == nil {
 		routes, err = c.UndoRoutes(l.Name, l.Exchange, dryRun, force)
+	}
+	if own == 0 && err == nil && dryRun { // the partitions will be back before their bindings
+		for _, b := range routes.Bindings {
+			if b.DestinationKind == router.ToQueue && slices.ContainsFunc(partitions, func(u Undone) bool { return u.Queue.Name == b.Destination }) {
+				routes.Unbound = max(routes.Unbound-1, 0)
+			}
+		}
 	}
 	return partitions, routes, err
 }

@@ -191,7 +191,7 @@ func TestUndoOfDeletedRetainedMessagesKeepsNewerOnes(t *testing.T) {
 	undone := s.deleteAndUndo("mqtt-retained/%2F?prefix=a", func() {
 		device.Publish(mqtt.Publish{Topic: []byte("a/2"), Payload: []byte("newer"), Retain: true, QoS: 1})
 	})
-	if undone.Retained != 1 || undone.RetainedLeftOut != 1 {
+	if undone.Retained != 1 || undone.RetainedLeftOut != 1 || undone.IsWhole() {
 		t.Errorf("%+v", undone)
 	}
 	for range 2 {
@@ -225,5 +225,19 @@ func TestUndoOfDeletedSessionsBringsBackSubscriptionsAndMessages(t *testing.T) {
 				t.Errorf("%s got a message of %q", id, topic)
 			}
 		}
+	}
+}
+
+func TestUndoOfDeletedSessionsCountsTheBindingsThatItSkips(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, server.Config{})
+	device := s.resume("meter", false)
+	device.subscribe("a:1")
+	device.Disconnect()
+	s.api("PUT", "exchanges/%2F/orders", `{"type":"fanout"}`)
+	s.api("POST", "bindings/%2F/e/orders/q/mqtt-subscription-meterqos1", `{}`)
+	undone := s.deleteAndUndo("mqtt-sessions/%2F?prefix=meter", func() { s.api("DELETE", "exchanges/%2F/orders", "") })
+	if undone.Bindings != 1 || undone.BindingsLeftOut != 1 || undone.IsWhole() {
+		t.Errorf("%+v", undone)
 	}
 }
