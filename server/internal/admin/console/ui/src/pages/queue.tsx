@@ -203,7 +203,7 @@ function Actions({ queue, address }: { queue: Queue; address: string }) {
       </button>
       {readsLog && button('replay', 'Replay…')}
       {readsLog && !isStream && button('seek', 'Seek…')}
-      {readsLog && !isStream && <UndoButton />}
+      {readsLog && <UndoButton />}
       {!isStream && button('purge', 'Purge…', 'btn danger')}
       {button('delete', 'Delete…', 'btn danger')}
       {action === 'publish' && <PublishDialog vhost={vhost} exchange="" routingKey={name} onClose={close} />}

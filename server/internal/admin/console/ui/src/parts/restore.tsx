@@ -50,15 +50,47 @@ interface Forecast extends SideEffects {
   messages_replaced: number;
 }
 
+/** Missing counts the messages that an undo cannot find. */
+export interface Missing {
+  messages_missing: number;
+  cold_missing?: number; // of those
+  cold_unchecked?: string;
+}
+
+/** missing says which messages an undo cannot find. With atLeast, the log may lack more than it can count. */
+export const missing = ({ messages_missing, cold_missing = 0, cold_unchecked }: Missing, atLeast = false) => [
+  (messages_missing > cold_missing || (atLeast && !cold_missing && !cold_unchecked)) &&
+    `No longer in the log: ${atLeast ? 'at least ' : ''}${counted(messages_missing - cold_missing, 'message')}.`,
+  cold_missing && `No longer in the log or the backup target: ${counted(cold_missing, 'cold message')}.`,
+  cold_unchecked && `Cold messages may be missing, because the backup target cannot be checked: ${visible(cold_unchecked)}.`,
+];
+
+/** SkippedBindings counts the bindings that an undo does not restore. */
+export interface SkippedBindings {
+  bindings_left_out?: number;
+  bindings_withheld?: number;
+}
+
+export const skippedBindings = ({ bindings_left_out, bindings_withheld }: SkippedBindings) => [
+  bindings_left_out && `Skipped because one end was deleted: ${counted(bindings_left_out, 'binding')}.`,
+  bindings_withheld && `Skipped because another user has declared one end again: ${counted(bindings_withheld, 'binding')}.`,
+];
+
+/** undoNotice reports an undo. It is a success only if nothing was left out. */
+export function undoNotice(restored: string, leftOut: unknown[]): Notice {
+  const texts = leftOut.filter((text) => typeof text === 'string');
+  return texts.length > 0 ? { text: ['Partial undo.', restored, ...texts].join(' '), bad: true } : { text: restored };
+}
+
 /** Undone describes the effects of an undo. */
-interface Undone extends Forecast, Misses {
+interface Undone extends Forecast, Misses, Missing {
   kind: keyof typeof losses;
   record: number;
   time: string;
   messages: number;
   bytes: number;
   partial: boolean;
-  messages_missing: number;
+  expired_left_out: number;
   declares_queue: boolean;
   bindings: number;
   bindings_left_out: number;
@@ -87,6 +119,8 @@ const losses = {
   move: 'The move or retry',
   expire: 'The TTL',
   drop: 'The length limit',
+  limit: 'The policy',
+  'dead-letter': 'Dropping dead letters',
   replace: 'Newer last values',
 };
 
@@ -136,14 +170,19 @@ export function UndoDialog({ vhost, queue, kind, record, group, triage, onUndone
   if (!finishedOffered && (fault.includes('--include-finished') || plan?.finished_left_out)) offerFinished(true);
   const undo = async () => {
     if (!plan) throw new Error('Nothing to undo.');
-    const done = await send<Undone>('POST', address, { ...asked, record: plan.record, up_to: plan.up_to });
+    const shown = { record: plan.record, up_to: plan.up_to, kind: plan.kind === 'limit' ? plan.kind : undefined };
+    const done = await send<Undone>('POST', address, { ...asked, ...shown });
+    if (!done) throw new Error('Nothing to undo.');
     onUndone?.();
-    if (Object.keys(done?.missed ?? {}).length > 0) missed.current = plan.record;
-    const removed = done?.messages_removed ? `, ${counted(done.messages_removed, 'message')} removed` : '';
-    const skipped = (done?.finished_left_out ?? 0) + (done?.messages_over_limit ?? 0);
-    const rest =
-      (skipped ? `, ${counted(skipped, 'message')} skipped` : '') + (done?.partial ? '; others are no longer in the log' : '');
-    return { text: `${counted(done?.messages ?? 0, 'message')} restored${removed}${rest}.`, bad: !!done?.partial };
+    if (Object.keys(done.missed ?? {}).length > 0) missed.current = plan.record;
+    const removed = done.messages_removed ? `, ${counted(done.messages_removed, 'message')} removed` : '';
+    const skipped = done.finished_left_out ? `, ${counted(done.finished_left_out, 'message')} skipped` : '';
+    const unfit = done.messages_over_limit + done.messages_replaced + done.expired_left_out;
+    return undoNotice(`${counted(done.messages, 'message')} restored${removed}${skipped}.`, [
+      ...missing(done, done.partial),
+      unfit && `Skipped because the queue would not keep them: ${counted(unfit, 'message')}.`,
+      ...skippedBindings(done),
+    ]);
   };
   if (missedFrom) return <RescueDialog vhost={vhost} from={missedFrom} inGroup={inGroup} onClose={onClose} />;
   return (
@@ -185,7 +224,8 @@ function effects(plan: Undone): string[] {
     plan.messages_removed && `${counted(plan.messages_removed, 'message')} that the seek restored will be removed again.`,
     plan.unacked_left_out && `${counted(plan.unacked_left_out, 'message')} that the seek restored will stay: unacked.`,
     plan.consumed_left_out && `${counted(plan.consumed_left_out, 'message')} that the seek restored already left the queue.`,
-    plan.partial && `At least ${counted(plan.messages_missing, 'more message')} cannot be restored: no longer in the log.`,
+    plan.expired_left_out && `${counted(plan.expired_left_out, 'more message')} will be skipped: the TTL has ended.`,
+    ...missing(plan, plan.partial),
     plan.repeats_left_out && `${counted(plan.repeats_left_out, 'message')} will be skipped: already back in the queue.`,
     plan.declares_queue && 'The queue will be declared again with its original arguments.',
     plan.bindings && `${counted(plan.bindings, 'binding')} will be restored.`,
@@ -314,7 +354,8 @@ function UndoRoutesDialog({
     const done = await send<UndoneRoutes>('POST', address, { exchange, record: plan.record, force });
     const missed = await send<Rescued>('POST', `/api/rescue${path(vhost)}`, { from: plan.record, dry_run: true });
     if (Object.keys(missed?.queues ?? {}).length > 0) onUnroutable(plan.record);
-    return `${done?.declares_exchanges ? 'The exchange and ' : ''}${counted(done?.bindings ?? 0, 'binding')} restored.`;
+    const restored = `${done?.declares_exchanges ? 'The exchange and ' : ''}${counted(done?.bindings ?? 0, 'binding')} restored.`;
+    return undoNotice(restored, skippedBindings(done ?? {}));
   };
   return (
     <Dialog title={`Undo in ${visible(exchange)}`} submit="Restore" act={undo} onClose={() => setQuery({ undo: '' })}>

@@ -1,11 +1,11 @@
 import { path, send } from '../api';
 import { counted } from '../format';
 import { Dialog } from './dialog';
-import { useDryRun } from './restore';
+import { type Missing, missing, type SkippedBindings, skippedBindings, undoNotice, useDryRun } from './restore';
 import { visible } from './text';
 
 /** Undone counts what the undo of a deleted virtual host, or of deleted MQTT sessions or retained messages, brings back. */
-interface Undone {
+interface Undone extends Missing, SkippedBindings {
   messages: number;
   retained: number;
   delayed: number;
@@ -14,11 +14,12 @@ interface Undone {
   bindings: number;
   permissions: number;
   parameters: number;
-  messages_missing: number;
   retained_left_out: number;
   permissions_left_out: number;
   queues_withheld: number;
   delayed_left_out: number;
+  transactions_left_out?: number;
+  deduplication_keys_left_out?: boolean;
 }
 
 function restored(undone: Undone): string {
@@ -36,7 +37,10 @@ function restored(undone: Undone): string {
 
 const losses = (undone: Undone) =>
   [
-    undone.messages_missing && `No longer in the log: ${counted(undone.messages_missing, 'message')}.`,
+    ...missing(undone),
+    ...skippedBindings(undone),
+    undone.transactions_left_out && `Lost with their messages: ${counted(undone.transactions_left_out, 'prepared transaction')}.`,
+    undone.deduplication_keys_left_out && 'The deduplication keys do not return, so repeated messages are accepted once more.',
     undone.retained_left_out && `Expired or replaced since: ${counted(undone.retained_left_out, 'retained message')}.`,
     undone.permissions_left_out && `Of deleted users: ${counted(undone.permissions_left_out, 'permission')}.`,
     undone.queues_withheld && `Skipped because the name is taken: ${counted(undone.queues_withheld, 'queue')}.`,
@@ -59,7 +63,7 @@ export function BulkUndoDialog({ vhost, ofHost, record, onUndone, onClose }: Pro
     const done = plan && (await send<Undone>('POST', address, { record }));
     if (!done) throw new Error('Nothing to undo.');
     onUndone();
-    return { text: [`Restored ${restored(done)}.`, ...losses(done)].join(' '), bad: done.messages_missing > 0 };
+    return undoNotice(`Restored ${restored(done)}.`, losses(done));
   };
   return (
     <Dialog title={`${ofHost ? 'Bring back' : 'Undo in'} ${visible(vhost)}`} submit="Restore" act={undo} onClose={onClose}>

@@ -175,4 +175,33 @@ export default async function ({ step, page, broker, api, dialog, button, field,
     await button('Restore 2 messages').click();
     await seen('2 ready');
   });
+
+  await step('reports an undo that skips a binding as partial', async () => {
+    await api('PUT', '/api/exchanges/%2F/gone', { type: 'fanout' });
+    await api('POST', '/api/bindings/%2F/e/gone/q/taken', {});
+    await api('DELETE', '/api/queues/%2F/taken');
+    await api('DELETE', '/api/exchanges/%2F/gone');
+    await open('queues/%2F/taken?undo=delete');
+    await button('Restore 2 messages').click();
+    await seen('Partial undo. 2 messages restored. Skipped because one end was deleted: 1 binding.');
+    await seen('2 ready');
+  });
+
+  await step('reports the undo of a policy on a cold stream as partial if the target lacks messages', async () => {
+    const answer = { kind: 'limit', record: 7, time: new Date().toISOString(), messages: 5, bytes: 50, partial: true };
+    const lost = { messages_missing: 3, cold_missing: 3, cold_unchecked: 'no answer' };
+    await api('PUT', '/api/queues/%2F/tiered', { durable: true, arguments: { 'x-queue-type': 'stream' } });
+    await page.route('**/api/undo/*', (route) => route.fulfill({ json: { ...answer, ...lost } }));
+    try {
+      await open('queues/%2F/tiered');
+      await button('Undo last loss…').click();
+      await seen(/^The policy at /, dialog);
+      await button('Restore 5 messages').click();
+      await seen(/^Partial undo. 5 messages restored. .* target: 3 cold messages. .* cannot be checked: no answer/);
+    } finally {
+      await page.unroute('**/api/undo/*');
+      await open('queues');
+      await api('DELETE', '/api/queues/%2F/tiered');
+    }
+  });
 }
