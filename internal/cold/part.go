@@ -36,7 +36,7 @@ type Part struct {
 	// Retention has removed the messages before First, and those before Local have left the disks.
 	First, Local Point
 	Runs         []Run // oldest first; each ends after First
-	// Undos counts the undos that have moved First back.
+	// Undos counts the undos that have moved First back, or replaced lost fragments.
 	Undos uint64
 }
 
@@ -99,6 +99,27 @@ func (p *Part) Since(earlier *Part) *Part {
 	}
 	whole.Runs = append(whole.Runs, p.Runs...)
 	return whole
+}
+
+// Replace returns runs with a new one in its place. It has the only copy of its offsets, so it may cut another run in two. A part with
+// such runs must have Undos, because With would otherwise sort them by age.
+func Replace(runs []Run, newer Run) []Run {
+	var before, after []Run
+	for _, run := range runs {
+		if head := run; run.From.Offset < newer.From.Offset {
+			if head.End.Offset > newer.From.Offset {
+				head.End = newer.From
+			}
+			before = append(before, head)
+		}
+		if tail := run; run.End.Offset > newer.End.Offset {
+			if tail.From.Offset < newer.End.Offset {
+				tail.From = newer.End
+			}
+			after = append(after, tail)
+		}
+	}
+	return slices.Concat(before, []Run{newer}, after)
 }
 
 // Start returns the point before the first message. The part must have a run.

@@ -19,6 +19,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/bundle"
 	"github.com/millrace-mq/millrace/internal/dev/amqp1test"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
@@ -427,10 +428,10 @@ func TestAOneOffBackupOfAColdStreamIsPartial(t *testing.T) {
 	coldProtocols[1].open(t, b.Broker, coldEvents, coldQuery{}).readTo(b.end)
 }
 
-func TestEachShardOfASuperStreamKeepsItsColdPartThroughAKill(t *testing.T) {
-	skipUnlessColdSlow(t)
-	const end = 600
-	c := startShardedCluster(t, append([]string{"--backup-to", t.TempDir()}, withoutHistory...)...)
+// startColdShards starts a cluster whose sharded super stream has a cold part and some messages in each partition.
+func startColdShards(t *testing.T, end int, flags ...string) shardedCluster {
+	t.Helper()
+	c := startShardedCluster(t, append([]string{"--backup-to", t.TempDir()}, flags...)...)
 	setLocalBytes(t, c.Nodes[0].Broker, "events", "orders", coldLocal*coldEvents.size)
 	conn := c.dial(t, 0)
 	for i := range partitionCount {
@@ -443,8 +444,33 @@ func TestEachShardOfASuperStreamKeepsItsColdPartThroughAKill(t *testing.T) {
 	for i := range partitionCount {
 		awaitCold(t, c.Nodes[0].Broker, "events", orders(i), 2*coldLocal)
 	}
+	return c
+}
+
+func TestEachShardOfASuperStreamKeepsItsColdPartThroughAKill(t *testing.T) {
+	skipUnlessColdSlow(t)
+	const end = 600
+	c := startColdShards(t, end, withoutHistory...)
 	c.leaderOf(t, 0).Kill()
 	c.AwaitGroups(t, shardCount+1)
+	readColdShards(t, c, end)
+}
+
+func TestAShardedSuperStreamComesBackWithItsColdPartitions(t *testing.T) {
+	skipUnlessColdSlow(t)
+	const end = 600
+	c := startColdShards(t, end)
+	c.dial(t, 1).Must(wire.DeleteSuperStream, "orders")
+	var done api.Undo
+	untilAnswered(t, c.Nodes[0], http.MethodPost, "/api/undo/events", map[string]any{"queue": "orders"}, &done)
+	if done.Messages != end*partitionCount || !done.IsWhole() {
+		t.Fatalf("the undo did %+v", done)
+	}
+	readColdShards(t, c, end)
+}
+
+func readColdShards(t *testing.T, c shardedCluster, end int) {
+	t.Helper()
 	for i := range partitionCount {
 		conn := streamtest.Dial(t, c.Active()[0].StreamAddress(t), "events")
 		conn.Must(wire.Subscribe, uint8(0), orders(i), wire.Start{Kind: wire.StartFirst}, uint16(0), 0)

@@ -16,6 +16,11 @@ import (
 // maxMarks bounds the gaps of a restored stream, because every topology snapshot repeats them.
 const maxMarks = 1 << 16
 
+// Lineage returns the ids of the loss's queue and its predecessors.
+func (l *Loss) Lineage() []segment.QueueID {
+	return append([]segment.QueueID{l.Queue.ID}, l.predecessors...)
+}
+
 // StreamState returns the state with which a deleted stream gets its messages back, each at its old offset. Messages that are gone leave
 // gaps. Errors are *refusal.Error unless the log fails.
 func (h History) StreamState(l *Loss, messages *state.Messages) (queue.StreamState, error) {
@@ -36,7 +41,7 @@ func (h History) StreamState(l *Loss, messages *state.Messages) (queue.StreamSta
 	}
 	view := h.Log.NewView()
 	defer view.Release()
-	ids := append([]segment.QueueID{l.Queue.ID}, l.predecessors...) // an earlier undo has kept the offsets too
+	ids := l.Lineage() // an earlier undo has kept the offsets too
 	s.Marks = nil
 	next, last := s.First, l.Records.To
 	for i := range messages.Lists {

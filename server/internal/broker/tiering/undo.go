@@ -18,7 +18,7 @@ import (
 
 // The note of a stricter policy describes the stream's cold part, and pins its local messages. The undo moves the first point of the cold part
 // back. Local messages that were removed before their upload return as a new run. The index cannot take them, because it has only the
-// newest messages, and those that followed them may be cold by now.
+// newest messages, and those that followed them may be cold by now. So do the messages whose fragments the target lacks.
 
 // Returned counts the cold messages of an undo.
 type Returned struct {
@@ -27,6 +27,8 @@ type Returned struct {
 	Missing  int // further ones that neither the target nor the log has
 	// Unchecked says why the target could not be asked for the fragments, or is nil.
 	Unchecked error
+
+	inLog int // of Messages, those that [Tier.Refill] must upload again
 }
 
 // Limit is a policy that has made the retention of a stream stricter. An undone deletion may stand for the policies that were set while the
@@ -72,6 +74,8 @@ const (
 func (p *piece) exists() bool  { return p.place == inTarget || p.place == inLog }
 func (p *piece) messages() int { return int(max(p.end.Messages-p.from.Messages, 0)) }
 
+var errRetention = errors.New("retention has just removed further messages")
+
 // Checkpoints wait for an undo, so each of its waits for the target is limited.
 const (
 	listingTimeout = 30 * time.Second
@@ -106,34 +110,14 @@ func (t *Tier) findPiece(finder *cold.Finder, part *cold.Part, from, limit cold.
 	return p, nil
 }
 
-// Check counts the cold messages of a deleted stream, and those of them whose fragments the target lacks. part may be nil. If
-// failed is the Unchecked of an earlier stream, the target is not asked again.
-func (t *Tier) Check(part *cold.Part, failed error) (r Returned) {
-	messages, bytes := part.Size()
-	if messages == 0 {
-		return r
+// findPieces is findPiece, but takes from the log what the target lacks, if the broker can upload it again.
+func (s *logSource) findPieces(finder *cold.Finder, part *cold.Part, from, limit cold.Point) ([]piece, error) {
+	t := s.tier
+	p, err := t.findPiece(finder, part, from, limit)
+	if err != nil || p.place != misplaced || t.cfg.Writer == nil || !t.cfg.Store.HasDefaultsLevel() {
+		return []piece{p}, err
 	}
-	if r = (Returned{Messages: int(messages), Bytes: bytes, Unchecked: failed}); failed != nil {
-		return r
-	}
-	finder := cold.Finder{Store: t.cfg.Pool, Names: 1000}
-	for at := part.First; at.Offset < part.Local.Offset; {
-		p, run := piece{from: at, end: part.Local, place: nowhere}, part.RunAt(at.Offset)
-		if run != nil && run.From.Offset <= at.Offset {
-			if p, r.Unchecked = t.findPiece(&finder, part, at, part.Local); r.Unchecked != nil {
-				break
-			}
-		} else if run != nil && run.From.Offset < p.end.Offset {
-			p.end = run.From
-		}
-		if at = p.end; !p.exists() {
-			r.Messages, r.Bytes = r.Messages-p.messages(), r.Bytes-(p.end.Bytes-p.from.Bytes)
-			if p.place == misplaced { // the stream had lost the others before
-				r.Missing += p.messages()
-			}
-		}
-	}
-	return r
+	return s.replace(p)
 }
 
 // limitsOf returns the limits of a stream that can be undone, from a record on, newest first.
@@ -176,7 +160,7 @@ func (t *Tier) PlanUndo(h *state.Host, q *queue.Queue, record segment.LSN, delet
 	if u.whole == nil {
 		return nil, nil
 	}
-	u.first, u.source = u.whole.First, newLogSource(t, q)
+	u.first, u.source = u.whole.First, newLogSource(t, &q.Declaration, q.AsStream().State(), q.Lineage())
 	for _, l := range limits {
 		u.whole = u.whole.Since(l.part)
 	}
@@ -197,18 +181,18 @@ func (u *LimitUndo) findPieces() (err error) {
 	t := u.stream.tier
 	finder := cold.Finder{Store: t.cfg.Pool, Names: 1000}
 	for at := u.whole.First; at.Offset < u.first.Offset; at = u.pieces[len(u.pieces)-1].end {
-		var p piece
+		found := make([]piece, 1)
 		if run := u.whole.RunAt(at.Offset); run != nil && run.From.Offset <= at.Offset {
-			p, err = t.findPiece(&finder, u.whole, at, u.first)
+			found, err = u.source.findPieces(&finder, u.whole, at, u.first)
 		} else if run != nil && run.From.Offset < u.first.Offset {
-			p, _, err = u.source.next(at, run.From)
+			found[0], _, err = u.source.next(at, run.From)
 		} else {
-			p, _, err = u.source.next(at, u.first)
+			found[0], _, err = u.source.next(at, u.first)
 		}
 		if err != nil {
 			return err
 		}
-		u.pieces = append(u.pieces, p)
+		u.pieces = append(u.pieces, found...)
 	}
 	return nil
 }
@@ -262,30 +246,45 @@ func (u *LimitUndo) firstKept(limits state.Retention, from int, total int64) int
 	return from
 }
 
-// Undo carries out a plan that has messages. No stream takes a step meanwhile, so the runs stay as they are, and Needs misses no upload.
-func (t *Tier) Undo(u *LimitUndo) error {
+// pauseSteps lets no stream take a step until resume is called. So the runs stay as they are, and Needs misses no upload.
+func (t *Tier) pauseSteps() (resume func(), _ error) {
 	ctx, cancel := context.WithTimeout(t.ctx, uploadTimeout)
 	defer cancel()
 	if err := t.steps.Acquire(ctx, stepsAtOnce); err != nil {
-		return fmt.Errorf("uploads to the target are still under way: %w", err)
+		return nil, fmt.Errorf("uploads to the target are still under way: %w", err)
 	}
-	defer t.steps.Release(stepsAtOnce)
+	return func() { t.steps.Release(stepsAtOnce) }, nil
+}
+
+// Undo carries out a plan that has messages.
+func (t *Tier) Undo(u *LimitUndo) error {
+	resume, err := t.pauseSteps()
+	if err != nil {
+		return err
+	}
+	defer resume()
 	s := u.stream
-	uploaded, err := u.upload()
+	uploaded, err := s.uploadPieces(u.source, u.pieces)
 	if err != nil {
 		return err
 	}
 	logged := s.queue.AsStream().State()
 	if logged.Cold.First.Offset != u.first.Offset {
-		return errors.New("retention has just removed further messages")
+		return errRetention
 	}
-	part := *logged.Cold.Since(&cold.Part{First: u.pieces[0].from, Runs: u.whole.Runs})
-	part.Runs = slices.Concat(part.Runs, uploaded)
-	slices.SortStableFunc(part.Runs, func(a, b cold.Run) int { return cmp.Compare(a.From.Offset, b.From.Offset) })
+	return s.logUndo(*logged.Cold.Since(&cold.Part{First: u.pieces[0].from, Runs: u.whole.Runs}), u.pieces, uploaded)
+}
+
+// logUndo logs the cold part that an undo gives, with the runs that it has uploaded for some pieces. The steps must be paused.
+func (s *stream) logUndo(part cold.Part, pieces []piece, uploaded []cold.Run) error {
+	for _, run := range uploaded {
+		part.Runs = cold.Replace(part.Runs, run)
+	}
 	part.Undos++
+	s.run = "" // it may be in two pieces now, and a change would extend the first
 	change := &queue.StreamState{Cold: &part}
-	if slices.ContainsFunc(u.pieces, func(p piece) bool { return p.place == misplaced }) {
-		change.ColdDoubts, s.doubtFrom = logged.ColdDoubts|1, 0
+	if slices.ContainsFunc(pieces, func(p piece) bool { return p.place == misplaced }) {
+		change.ColdDoubts, s.doubtFrom = s.queue.AsStream().State().ColdDoubts|1, 0
 	}
 	if err := s.note(change); err != nil {
 		return err
@@ -294,34 +293,34 @@ func (t *Tier) Undo(u *LimitUndo) error {
 	return nil
 }
 
-// upload uploads the pieces that only the log has, and returns their runs.
-func (u *LimitUndo) upload() (runs []cold.Run, err error) {
-	for _, p := range u.pieces {
+// uploadPieces uploads the pieces that only the log has, and returns their runs.
+func (s *stream) uploadPieces(source *logSource, pieces []piece) (runs []cold.Run, err error) {
+	for _, p := range pieces {
 		if p.place != inLog {
 			continue
 		}
 		if n := len(runs); n == 0 || runs[n-1].End.Offset != p.from.Offset {
-			if u.stream.tier.cfg.Writer == nil {
+			if s.tier.cfg.Writer == nil {
 				return nil, errNoBackup
 			}
-			folder, err := u.stream.folderAfter(nil, p.from)
+			folder, err := s.folderAfter(nil, p.from)
 			if err != nil {
 				return nil, err
 			}
 			runs = append(runs, cold.Run{Folder: folder, From: p.from})
 		}
 		run := &runs[len(runs)-1]
-		if run.End, err = u.put(run.Folder, p); err != nil {
+		if run.End, err = s.putPiece(source, run.Folder, p); err != nil {
 			return nil, err
 		}
 	}
 	return runs, nil
 }
 
-// put uploads the fragment of a piece, and returns its end.
-func (u *LimitUndo) put(folder string, p piece) (cold.Point, error) {
-	t := u.stream.tier
-	found, records, err := u.source.next(p.from, p.end)
+// putPiece uploads the fragment of a piece, and returns its end.
+func (s *stream) putPiece(source *logSource, folder string, p piece) (cold.Point, error) {
+	t := s.tier
+	found, records, err := source.next(p.from, p.end)
 	ctx, cancel := context.WithTimeout(t.ctx, uploadTimeout)
 	defer cancel()
 	if err == nil && found != p {
@@ -337,6 +336,6 @@ func (u *LimitUndo) put(folder string, p piece) (cold.Point, error) {
 	}
 	defer release()
 	one := &upload{object: cold.Object{Folder: folder, From: p.from.Offset, After: p.from.Record, End: p.end}}
-	err = u.stream.put(ctx, one, records, size)
+	err = s.put(ctx, one, records, size)
 	return one.object.End, err
 }

@@ -1,6 +1,8 @@
 package tiering_test
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -9,13 +11,17 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/cold"
 	"github.com/millrace-mq/millrace/internal/dev/testsize"
 	"github.com/millrace-mq/millrace/internal/pins"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
+	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/broker/past"
 	"github.com/millrace-mq/millrace/server/internal/broker/tiering"
 	"github.com/millrace-mq/millrace/server/internal/broker/topology"
+	"github.com/millrace-mq/millrace/server/internal/rigs/coldtest"
 	"github.com/millrace-mq/millrace/server/internal/rigs/coretest"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
@@ -126,6 +132,56 @@ func (s *site) wantWholeDeletionUndo() {
 	if u := s.undo(); u.Kind != past.Deletion || u.Partial {
 		s.Fatalf("the undo of %s is partial: %t", u.Loss, u.Partial)
 	}
+}
+
+func TestAnUndoBringsBackWhatOtherChangesOfPoliciesHaveRemoved(t *testing.T) {
+	for name, limitTo := range map[string]func(*site, int){
+		"operator policy": func(s *site, limit int) { s.OperatorPolicy("^s$", amqp.Table{"max-length-bytes": limit}) },
+		"imported definitions": func(s *site, limit int) {
+			s.Define(fmt.Sprintf(`{"policies": [{"vhost": "/", "name": "cap", "pattern": "^s$", "priority": 1,
+				"definition": {"max-length-bytes": %d}}]}`, limit), nil)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inFakeTime(t, withUndo, func(s *site) {
+				s.keepLocal(localBytes)
+				s.send(90)
+				limitTo(s, messageBytes)
+				pass(time.Minute)
+				s.wantNoUndo("correct the policy first")
+				limitTo(s, 1000*messageBytes)
+				s.age()
+				s.Crash(coretest.LoseIndex)
+				s.wantWholeUndo()
+				s.wantAll("a replay", 0)
+			})
+		})
+	}
+}
+
+func TestASuperStreamComesBackWithItsColdPartitions(t *testing.T) {
+	inFakeTime(t, withUndo, func(s *site) {
+		partitions := []topology.Partition{{Stream: "s", Key: "0"}, {Stream: "empty", Key: "1"}}
+		s.Client().DiscardQueue("s")
+		s.Succeeds(s.Client().CreateSuperStream("super", partitions, nil))
+		s.keepLocal(localBytes)
+		s.send(90)
+		s.Succeeds(s.Client().DeleteSuperStream("super"))
+		s.age()
+		s.Crash(coretest.LoseIndex)
+		for _, p := range partitions {
+			u, err := s.Client().Undo(past.Query{Queue: p.Stream}, false)
+			s.Succeeds(err)
+			coretest.Want(s, "partial", u.Partial, false)
+		}
+		u, err := s.Client().UndoRoutes("super", 0, false, false)
+		s.Succeeds(err)
+		coretest.Want(s, "skipped bindings", u.Unbound+u.Withheld, 0)
+		back, err := s.Host().Partitions("super")
+		s.Succeeds(err)
+		coretest.Want(s, "partitions", back, partitions)
+		s.wantAll("a replay", 0)
+	})
 }
 
 func TestOneUndoCoversSuccessiveLimits(t *testing.T) {
@@ -240,6 +296,7 @@ func TestAnUndoCountsTheMessagesThatTheTargetLacks(t *testing.T) {
 				s.send(120)
 				o := s.fragmentWith(40)
 				lose(s)
+				s.age() // or the log would have them
 				content := s.bucket.Set(o, nil)
 				u := s.undo()
 				coretest.Want(s, "partial, and missing", []any{u.Partial, u.Missing}, []any{true, int(o.End.Offset - o.From)})
@@ -250,6 +307,110 @@ func TestAnUndoCountsTheMessagesThatTheTargetLacks(t *testing.T) {
 			})
 		})
 	}
+}
+
+// coldLosses remove the cold part, and return their undos.
+var coldLosses = map[string]func(*site) (undo func() (missing int)){
+	"limit": func(s *site) func() int {
+		s.misapply(mistakes["size, all cold"])
+		s.keepLocal(localBytes)
+		return func() int { return s.undo().Missing }
+	},
+	"deletion": func(s *site) func() int {
+		s.Client().DiscardQueue("s")
+		return func() int { return s.undo().Missing }
+	},
+	"virtual host": func(s *site) func() int {
+		s.Succeeds(s.Broker.ChangeAccess(access.DeleteVHost{Name: "/"}))
+		return func() int {
+			inGroup := func(_ int, deleted *access.VHost, dryRun bool) (*api.UndoneBulk, error) {
+				return s.Broker.Registry().UndoInGroup(deleted, access.Author{}, dryRun)
+			}
+			u, err := s.Broker.Registry().UndoHost(topology.HostUndo{Name: "/", InGroup: inGroup})
+			s.Succeeds(err)
+			return u.Missing
+		}
+	},
+}
+
+func TestAnUndoTakesFromTheLogWhatTheTargetLacks(t *testing.T) {
+	for name, lose := range coldLosses {
+		for _, offsets := range [][]uint64{{0}, {40}, {20, 70}, {0, 16, 32, 48, 64, 80}} {
+			t.Run(fmt.Sprint(name, offsets), func(t *testing.T) {
+				inFakeTime(t, broker.Config{RetainBytes: 1 << 23, UndoTime: time.Hour}, func(s *site) {
+					s.keepLocal(localBytes)
+					s.send(120)
+					var lost []cold.Object
+					for _, offset := range offsets {
+						lost = append(lost, s.fragmentWith(offset))
+					}
+					undo := lose(s)
+					for _, o := range lost {
+						s.bucket.Set(o, nil)
+					}
+					coretest.Want(s, "missing", undo(), 0)
+					s.wantAll("after the undo", 0)
+					s.send(60)
+					s.Crash()
+					s.wantAll("after later uploads", 0)
+					pass(2 * time.Hour)
+					s.age()
+					s.Crash(coretest.LoseIndex)
+					s.Client().DiscardQueue("s")
+					s.wantWholeDeletionUndo()
+					s.wantAll("without the log", 0)
+					coretest.Want(s, "messages", s.Client().Ready("s"), s.sent)
+					s.wantNoProblem()
+				})
+			})
+		}
+	}
+}
+
+func TestAnUndoTakesThePartOfTheLostFragmentsThatTheLogHas(t *testing.T) {
+	for name, lose := range coldLosses {
+		t.Run(name, func(t *testing.T) {
+			inFakeTime(t, broker.Config{RetainBytes: 1 << 23, UndoTime: time.Hour}, func(s *site) {
+				const old = 40
+				s.keepLocal(localBytes)
+				s.send(old)
+				store := s.Broker.Internals().Store
+				floor := store.Log.Last() + 1
+				s.send(80)
+				s.Succeeds(store.CommitFloor(store.Term(), state.Floor{Record: floor}))
+				lost := []cold.Object{s.fragmentWith(old - 16), s.fragmentWith(old), s.fragmentWith(old + 16)}
+				undo := lose(s)
+				content := make(map[cold.Object][]byte)
+				for _, o := range slices.Compact(lost) {
+					content[o] = s.bucket.Set(o, nil)
+				}
+				coretest.Want(s, "missing", undo(), old-int(lost[0].From))
+				coretest.Want(s, "the later messages", s.read(from(int64(old))).take(all), span(old, s.sent, 1))
+				for o, bytes := range content {
+					s.bucket.Set(o, bytes)
+				}
+				s.wantAll("when the objects are back", 0)
+			})
+		})
+	}
+}
+
+func TestAnUndoCountsTheMessagesThatItCannotUploadAgain(t *testing.T) {
+	inFakeTime(t, broker.Config{RetainBytes: 1 << 23, UndoTime: time.Hour}, func(s *site) {
+		s.keepLocal(localBytes)
+		s.send(120)
+		o := s.fragmentWith(40)
+		s.Client().DiscardQueue("s")
+		s.bucket.Set(o, nil)
+		s.bucket.Before.Store(new(func(_ context.Context, r coldtest.Request) error {
+			if r == coldtest.Put {
+				return errors.New("the target is full")
+			}
+			return nil
+		}))
+		u := s.undo()
+		coretest.Want(s, "partial, and missing", []any{u.Partial, u.Missing}, []any{true, int(o.End.Offset - o.From)})
+	})
 }
 
 func TestAnUndoDuringAnOutageIsNotWhole(t *testing.T) {

@@ -175,6 +175,7 @@ func (c *Caller) reverse(u *Undone, dryRun, force bool) (err error) {
 	if err != nil || dryRun {
 		return err
 	}
+	h.refill(u)
 	return h.settleRestore()
 }
 

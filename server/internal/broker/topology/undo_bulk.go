@@ -31,12 +31,16 @@ type bulkUndo struct {
 	bindings  []router.Binding
 
 	backlogs, retained []*past.Lost
-	delays             []string // the exchanges in which messages waited
-	unchecked          error    // the first failure to ask the target of cold streams
+	delays             []string                    // the exchanges in which messages waited
+	unchecked          error                       // the first failure to ask the target of cold streams
+	cold               map[string]tiering.Returned // by stream
 }
 
 func newBulkUndo(c *Caller, l *past.BulkLoss, dryRun, force bool) *bulkUndo {
-	return &bulkUndo{Caller: c, force: force, UndoneBulk: api.UndoneBulk{Loss: lossOf(l), DryRun: dryRun, VHost: c.Host.Name}}
+	return &bulkUndo{
+		Caller: c, force: force, cold: make(map[string]tiering.Returned),
+		UndoneBulk: api.UndoneBulk{Loss: lossOf(l), DryRun: dryRun, VHost: c.Host.Name},
+	}
 }
 
 func lossOf(l *past.BulkLoss) api.Loss {
@@ -132,7 +136,7 @@ func (u *bulkUndo) addBacklog(found *past.Lost) (err error) {
 		}
 		u.Messages, u.Bytes, u.Missing = u.Messages+cold.Messages, u.Bytes+cold.Bytes, u.Missing+cold.Missing
 		u.ColdLosses.Add(ColdLosses(cold))
-		u.unchecked = cmp.Or(u.unchecked, cold.Unchecked)
+		u.unchecked, u.cold[l.Queue.Name] = cmp.Or(u.unchecked, cold.Unchecked), cold
 	}
 	u.backlogs, u.Messages, u.Bytes = append(u.backlogs, found), u.Messages+found.Count, u.Bytes+found.Bytes
 	return err
@@ -163,6 +167,10 @@ func (u *bulkUndo) apply() error {
 	}
 	if err != nil || u.DryRun {
 		return err
+	}
+	for name, cold := range u.cold {
+		missing, bytes := h.of.cfg.Tier().Refill(h.Host, h.QueueNamed(name), cold)
+		u.Messages, u.Bytes, u.Missing, u.ColdMissing = u.Messages-missing, u.Bytes-bytes, u.Missing+missing, u.ColdMissing+missing
 	}
 	return h.settleRestore()
 }

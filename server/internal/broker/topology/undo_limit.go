@@ -43,6 +43,8 @@ func (c *Caller) findLimit(query past.Query, u *Undone) (err error) {
 		return nil
 	} else if err := c.MayUse(access.Write, access.Queue(q.Name)); err != nil {
 		return err
+	} else if !h.of.cfg.State.HasDefaultsLevel() { // older nodes cannot read the record of the undo
+		return refusal.Errorf(refusal.Precondition, "the undo of a policy on stream '%s' needs all nodes of the cluster to be upgraded first", q.Name)
 	}
 	switch u.limit, err = h.of.cfg.Tier().PlanUndo(h.Host, q, query.Record, query.Kind == past.Limit); {
 	case err != nil:
@@ -82,6 +84,13 @@ func (u *Undone) addCold(r tiering.Returned) {
 	u.Partial = u.Partial || r.Missing > 0 || r.Unchecked != nil
 }
 
+// refill uploads the messages of a restored stream whose fragments the target lacks, and counts those that stay missing.
+func (h *Host) refill(u *Undone) {
+	missing, bytes := h.of.cfg.Tier().Refill(h.Host, h.QueueNamed(u.Queue.Name), u.Cold)
+	u.Cold.Messages, u.Cold.Bytes, u.Cold.Missing = u.Cold.Messages-missing, u.Cold.Bytes-bytes, u.Cold.Missing+missing
+	u.Missing, u.Partial = u.Missing+missing, u.Partial || missing > 0
+}
+
 // streamAgain sets the state with which a deleted stream comes back, and counts its cold messages. Missing fragments stay in the cold part,
 // because they may only be misplaced. failed is as for [tiering.Tier.Check].
 func (h *Host) streamAgain(l *past.Loss, messages *state.Messages, failed error) (r tiering.Returned, err error) {
@@ -89,7 +98,7 @@ func (h *Host) streamAgain(l *past.Loss, messages *state.Messages, failed error)
 	if err != nil {
 		return r, err
 	}
-	if r = h.of.cfg.Tier().Check(s.Cold, failed); s.Cold == nil {
+	if r = h.of.cfg.Tier().Check(&l.Queue, &s, l.Lineage(), failed); s.Cold == nil {
 		forgotten, _ := l.Stream.Cold.Size()
 		r.Missing = int(forgotten)
 	} else if r.Missing > 0 {
