@@ -45,38 +45,41 @@ func (e Earlier) with(former formerRead) Earlier {
 }
 
 // WithEarlier fills in the field Earlier of the changes, which are about to be applied to s. The new permissions cover the messages from
-// the time now on, in ms. It reports whether that may limit a user who is no administrator.
-func (s *State) WithEarlier(changes []Change, now int64) (limits bool) {
+// the time next on, in ms, and the caller must wait for that time if WithEarlier says so. An administrator's read permission begins a
+// millisecond earlier and needs no wait, because that user may read the older messages now anyway.
+func (s *State) WithEarlier(changes []Change, next int64) (mustWait bool) {
 	d := draft{State: *s}
 	for i, c := range changes {
 		switch c := c.(type) {
 		case SetPermission:
 			p := c.Permission
-			user, _ := d.User(p.User)
-			limits = limits || !user.MayAdminister()
+			until := next - 1
+			if user, _ := d.User(p.User); !user.MayAdminister() {
+				until, mustWait = next, true
+			}
 			old, _ := d.Permission(p.User, p.VHost)
 			if c.Earlier == "" { // an undone virtual host brings its own
 				if c.Earlier = d.earlier(p.User, p.VHost); old.Read != p.Read {
-					c.Earlier = c.Earlier.with(formerRead{Until: now, Read: old.Read})
+					c.Earlier = c.Earlier.with(formerRead{Until: until, Read: old.Read})
 				}
 			}
 			changes[i] = c
 		case SetTopicPermission:
 			p := c.Permission
-			limits, c.Earlier = true, d.endTopics(p.User, p.VHost, now, func(old *topicPermission) bool { return old.Exchange == p.Exchange && old.Read != p.Read })
+			mustWait, c.Earlier = true, d.endTopics(p.User, p.VHost, next, func(old *topicPermission) bool { return old.Exchange == p.Exchange && old.Read != p.Read })
 			changes[i] = c
 		case ClearTopicPermission:
-			limits, c.Earlier = true, d.endTopics(c.User, c.VHost, now, func(old *topicPermission) bool { return old.Exchange == c.Exchange })
+			mustWait, c.Earlier = true, d.endTopics(c.User, c.VHost, next, func(old *topicPermission) bool { return old.Exchange == c.Exchange })
 			changes[i] = c
 		case ClearTopicPermissions:
-			limits, c.Earlier = true, d.endTopics(c.User, c.VHost, now, func(*topicPermission) bool { return true })
+			mustWait, c.Earlier = true, d.endTopics(c.User, c.VHost, next, func(*topicPermission) bool { return true })
 			changes[i] = c
 		}
 		if changes[i].apply(&d) != nil {
 			break // ValidWith reports it
 		}
 	}
-	return limits
+	return mustWait
 }
 
 // endTopics returns a user's Earlier with the topic permissions that end now.

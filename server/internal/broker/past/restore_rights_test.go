@@ -210,6 +210,18 @@ func TestHistoryBeginsExactlyAtTheGrant(t *testing.T) {
 	})
 }
 
+func TestAFormerAdministratorKeepsTheHistorySinceTheGrant(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		admin := coretest.OpenWith(t, broker.Config{RetainBytes: 1 << 30, KeepUnroutable: true}).Client()
+		admin.Post("amq.fanout", "", coretest.Persistent, "after")
+		guest, _ := admin.F.Broker.Registry().Access().User("guest")
+		guest.Tags = nil
+		coretest.Want(t, "demote", admin.F.Broker.ChangeAccess(access.PutUser{User: guest}), nil)
+		backfill(admin, "amq.fanout", "late", "")
+		coretest.Want(t, "backfill", admin.Drain("late"), "after")
+	})
+}
+
 func TestBackfillKeepsToTheMemoryOfItsHost(t *testing.T) {
 	c := coretest.WithHistory(t)
 	const messages = 20_000

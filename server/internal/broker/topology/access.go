@@ -81,7 +81,7 @@ func (r *Registry) ChangeAccessBy(author access.Author, changes ...access.Change
 // changeDirectory makes the changes that plan returns, and gives parameters their ids. plan is called with the write lock held.
 func (r *Registry) changeDirectory(author access.Author, plan func() ([]access.Change, error)) error {
 	dated := r.cfg.State.HasDefaultsLevel()
-	var granted int64 // the time from which new read permissions count, if they limit a user
+	var granted int64 // the time from which new read permissions count, if that needs a wait
 	r.write.Lock()
 	before := r.Access()
 	lsn, err := r.changeAccessLocked(author, func() ([]access.Change, error) {
