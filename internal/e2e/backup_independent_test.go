@@ -67,9 +67,9 @@ func TestABackupOnTheDataDiskTakesItsFullSizeOrIsRefused(t *testing.T) {
 		backup, restored := filepath.Join(disk.Folder, "backup"), filepath.Join(disk.Folder, "restored")
 		wantFullSize := func(args ...string) {
 			t.Helper()
-			before := disk.Free()
+			before := disk.FreeWhenSynced()
 			run(t, args...)
-			if taken := before - disk.Free(); taken < mebibytes<<20*3/4 {
+			if taken := before - disk.FreeWhenSynced(); taken < mebibytes<<20*3/4 {
 				t.Errorf("%q took %d bytes", args, taken)
 			}
 		}

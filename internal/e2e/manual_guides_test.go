@@ -95,10 +95,14 @@ func TestGuideBacksUpAndRestores(t *testing.T) {
 	m.run("millrace queue get orders --remove", "order-4711")
 	m.stop()
 	m.run(next(), "")
-	m.run(next(), "Found 1 message")
 	m.env = []string{"MILLRACE_DATA=restored"}
-	m.serve("millrace serve")
+	m.serve("millrace serve --backup-to s3://backups/prod --backup-key-file backup.key")
 	m.run(browseOrders, "order-4711")
+	m.await("millrace status", "up to date")
+	m.swap("8c1f0a6e2b7d4935", "$(cat restored/backup-line) --force")
+	m.run(next(), "has taken over")
+	m.env = nil
+	m.run(next(), "Found 1 message")
 }
 
 func TestGuideFormsRecoversAndShardsACluster(t *testing.T) {

@@ -79,6 +79,15 @@ func (d *Disk) Free() int64 {
 	return free
 }
 
+// FreeWhenSynced is like Free, but first commits the pending changes. btrfs counts the space of a deleted file as free only after that.
+func (d *Disk) FreeWhenSynced() int64 {
+	d.t.Helper()
+	for range 2 { // the first commit may only release the space for the next
+		d.check(d.volume.sync())
+	}
+	return d.Free()
+}
+
 func (d *Disk) check(err error) {
 	d.t.Helper()
 	if errors.Is(err, ErrUnavailable) {

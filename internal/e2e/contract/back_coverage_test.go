@@ -17,8 +17,8 @@ var noWayBack = map[string][]string{
 		"/backup", "/queue-matches", "/queues/*/*/get", "/queues/*/*/messages/list", "/queues/*/*/messages/groups", "/queues/*/*/messages/download",
 	},
 	"it adds no message to a queue": {
-		"cluster", "connection", "context", "definitions", "erase", "exchange", "limits", "mqtt", "offset", "permission", "policy", "serve", "topic-permission",
-		"user", "vhost", "binding delete", "log compact", "log rebuild-index", "log verify",
+		"cluster", "connection", "context", "definitions", "erase", "exchange", "limits", "mqtt", "offset", "permission", "policy", "serve", "target",
+		"topic-permission", "user", "vhost", "binding delete", "log compact", "log rebuild-index", "log verify",
 		"queue cancel", "queue declare", "queue delete", "queue discard", "queue pause", "queue purge", "queue release", "queue resume",
 		"/all-configuration", "/auth", "/cluster", "/definitions", "/erase", "/login", "/rebalance", "/users", "/vhosts",
 		"/queues/*/*/actions", "/queues/*/*/messages/discard", "/queues/*/*/pause", "/queues/*/*/resume",

@@ -29,6 +29,7 @@ var notRemoving = map[string][]string{
 	"it has no undo, and the table \"erase\" of its own": {"erase", "/erase"},
 	"it puts the messages elsewhere":                     {"move", "queue move", "queue retry", "/queues/*/*/move", "/queues/*/*/messages/retry"},
 	"it acts as a consumer or publisher":                 {"queue get", "transaction", "/queues/*/*/get", "/transactions"},
+	"it only says whose a backup is":                     {"target"},
 	"it changes a stopped broker's files":                {"log compact", "log verify", "restore"},
 	"it deletes queues as the row \"deletion\" does":     {"DELETE /stream/super-streams/*/*"},
 }
