@@ -199,7 +199,7 @@ func TestNewHostAndNewUserInheritNothing(t *testing.T) {
 	coretest.Want(t, "the other deletion", plan.OtherLosses[0].Record, uint64(record))
 	done, err := tryUndoHost(f, record, false, nil)
 	f.Succeeds(err)
-	coretest.Want(t, "permissions left out", done.PermissionsLeftOut, 1)
+	coretest.Want(t, "a permission and a topic permission left out", done.PermissionsLeftOut, 2)
 	coretest.Want(t, "whole", done.IsWhole(), false)
 	coretest.Want(t, "the new user may enter", f.Broker.Access().MayEnter("bob", "shop"), false)
 	coretest.Want(t, "messages", inShop(f).Empty("orders"), "old")

@@ -55,6 +55,11 @@ func (s *logSource) check() (r Returned, lacking []piece) {
 // Refill uploads the cold messages that Check has found only in the log, once their stream q is back. It returns how many of them stay
 // missing, and about their bytes. No lock may be held.
 func (t *Tier) Refill(h *state.Host, q *queue.Queue, checked Returned) (missing int, bytes int64) {
+	if q != nil && q.Stream { // the worker may have examined it between its declaration and the note of its cold part
+		h.LockQueues()
+		q.AsStream().Tiering().Reexamine()
+		h.UnlockAndDispatch()
+	}
 	if checked.inLog == 0 {
 		return 0, 0
 	}
