@@ -28,7 +28,8 @@ type facts struct {
 	values    map[string][]string // by kind, sorted
 }
 
-func (f facts) exist() bool { return f.described || len(f.values[targetFact]) > 0 }
+// established reports whether a broker has begun the line here.
+func (f facts) established() bool { return f.described || len(f.values[targetFact]) > 0 }
 
 // first returns the first value of a kind, or "".
 func (f facts) first(kind string) string {
@@ -64,8 +65,8 @@ func (t *Target) ensure(ctx context.Context, name string) error {
 	return nil
 }
 
-// dated returns the value of a fact that a line states now.
-func dated(by string) string { return fmt.Sprintf("%d-%s", time.Now().UnixMilli(), by) }
+// dated returns the value of a fact that a line states at a time.
+func dated(at time.Time, by string) string { return fmt.Sprintf("%d-%s", at.UnixMilli(), by) }
 
 // parseDated parses a result of dated.
 func parseDated(value string) (at time.Time, by string) {

@@ -96,7 +96,7 @@ func (l *Lease) identify(ctx context.Context, r Request, lines *Lines) error {
 		return nil
 	}
 	l.id = cmp.Or(own.first(targetFact), parent.first(targetFact), rand.Text())
-	related := own.exists || own.exist() || parent.exists
+	related := own.exists || own.established() || parent.exists
 	if i := slices.IndexFunc(lines.ids, func(id string) bool { return lines.byID[id].exists }); i >= 0 && !related {
 		return t.foreign(r, lines.ids[i])
 	}

@@ -24,7 +24,7 @@ type Lease struct {
 	claims  bool   // a new line claims its parent
 
 	identified atomic.Bool              // the line is known to have had the target's id
-	owned      atomic.Pointer[[]string] // see Owned
+	owned      atomic.Pointer[[]string] // the last result of Rights
 }
 
 func (t *Target) newLease(r Request, own record) *Lease {
@@ -39,7 +39,7 @@ func (l *Lease) Exists() bool { return l.found.ID != "" }
 
 // Loss returns an error that matches offsite.ErrLost if Find has found the line, but not its description.
 func (l *Lease) Loss() error {
-	if l.Exists() || !l.found.exist() && !l.found.exists {
+	if l.Exists() || !l.found.established() && !l.found.exists {
 		return nil
 	}
 	return lostDescription(l.Line.ID)
@@ -62,7 +62,7 @@ func (l *Lease) Join(ctx context.Context) (bool, error) {
 func (l *Lease) Establish(ctx context.Context, remember func(Memory) error) error {
 	t, line := l.target, l.Line
 	if l.Exists() { // the location may have changed since Find
-		if _, err := l.read(ctx); err != nil {
+		if err := l.Verify(ctx); err != nil {
 			return err
 		}
 	}
@@ -103,7 +103,7 @@ func (l *Lease) read(ctx context.Context) (facts, error) {
 		return f, err
 	}
 	hadID := l.identified.Load() || slices.Contains(l.found.values[targetFact], l.id)
-	if hadID && !slices.Contains(f.values[targetFact], l.id) || !f.exist() {
+	if hadID && !slices.Contains(f.values[targetFact], l.id) || !f.established() {
 		return f, l.target.absent()
 	}
 	return f, f.fence(l.Line.ID)
@@ -168,7 +168,7 @@ func (l *Lease) Rival(ctx context.Context) (string, error) {
 
 // Dismiss deletes a notice.
 func (l *Lease) Dismiss(ctx context.Context, e Erasure) error {
-	return l.target.bucket.Delete(ctx, factName(l.Line.ID, erasedFact, fmt.Sprintf("%d-%s", e.At.UnixMilli(), e.By)))
+	return l.target.bucket.Delete(ctx, factName(l.Line.ID, erasedFact, dated(e.At, e.By)))
 }
 
 // Rights reads which objects the broker may change now. The lease's catalog allows those from then on.

@@ -81,7 +81,7 @@ func (r *Rights) Erase(ctx context.Context, group int, erased *erasure.Set, need
 		others, err := readers()
 		for line, needs := range others {
 			if err == nil && !told[line] && (needs.AsOf == 0 || needs.Has(o)) {
-				err = l.target.ensure(ctx, factName(line, erasedFact, dated(l.Line.ID)))
+				err = l.target.ensure(ctx, factName(line, erasedFact, dated(time.Now(), l.Line.ID)))
 				told[line] = err == nil
 			}
 		}

@@ -33,7 +33,7 @@ func (t *Target) TakeOver(ctx context.Context, line, original string, force bool
 	}
 	for _, other := range slices.Backward(taken) { // a repeat finds the earlier lines only through the later ones
 		if r := lines.byID[other]; r.exists && r.first(takenFact) == "" {
-			err = t.ensure(ctx, factName(other, takenFact, dated(line)))
+			err = t.ensure(ctx, factName(other, takenFact, dated(time.Now(), line)))
 		}
 		if err == nil { // after the fence, so that the objects never have two owners
 			err = t.ensure(ctx, factName(line, hasFact, other))

@@ -9,7 +9,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/offsite"
 )
 
-// sharedInterval is the time between two runs of watchShared that nobody has asked for.
+// sharedInterval is the time between two periodic checks by watchShared. A status request may trigger one sooner.
 const sharedInterval = time.Hour
 
 // watchShared checks what a restore needs outside the line: the cold parts of streams, and that no other line is in the way. A listing may

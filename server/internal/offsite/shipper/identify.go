@@ -30,7 +30,6 @@ func (s *Shipper) markFolder(context.Context) error {
 
 // identify finds the broker's target and line. It writes nothing.
 func (w *lineWriter) identify(ctx context.Context) error {
-	w.lease = nil
 	id, err := w.lineID(ctx)
 	if err != nil {
 		return err
