@@ -111,8 +111,12 @@ func (b *Batch) BeginPublish(h PublishHead) {
 	}
 	// Ten bytes bound a varint; the body is bounded before anything is reserved for it.
 	size := publishFixed + 40 + 10*len(h.Queues) + (10+offsetSize)*len(h.Streams) + len(h.Keys) + len(h.Header) + len(h.Bundle)
-	if h.Link.Original != 0 {
-		size += 12 + len(h.Link.Exchange)
+	if h.Link.Exists() {
+		if !h.Link.isValid() {
+			b.fault(fmt.Errorf("impossible link %+v", h.Link))
+			return
+		}
+		size += linkFixed + len(h.Link.Exchange)
 	}
 	if h.BodySize < 0 || h.BodySize > MaxRecord-size {
 		b.fault(fmt.Errorf("%w: body of %d bytes", ErrTooLarge, h.BodySize))
@@ -128,8 +132,8 @@ func (b *Batch) BeginPublish(h PublishHead) {
 	if h.Bundle != nil {
 		b.buf = appendBundle(b.buf, h.Bundle)
 	}
-	if h.Link.Original != 0 {
-		b.buf = appendLink(b.buf, h.Link)
+	if h.Link.Exists() {
+		b.buf = appendLink(b.buf, &h.Link)
 	}
 	if h.Due > 0 {
 		b.buf = appendDue(b.buf, h.Due)

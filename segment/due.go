@@ -8,7 +8,7 @@ const routeDue = 7
 // Due returns the time before which queues do not deliver the message, in ms since 1970. It is 0 if the message is not scheduled.
 func (p Publish) Due() int64 {
 	_, route, _ := cutOffsets(p.Route)
-	_, _, route, _ = cutLink(route)
+	route, _ = skipLink(route)
 	due, _, _ := cutDue(route)
 	return due
 }

@@ -48,7 +48,7 @@ func isMovedCopy(r Record) bool {
 	}
 	p, _ := r.Publish() // a malformed one has no link
 	link, _ := p.Link()
-	return link.Original != 0
+	return link.Original != 0 && link.Kind != LinkShovel && !link.InBundle
 }
 
 func removesOnlyFrom(r Record, base LSN) bool {

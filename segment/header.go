@@ -57,9 +57,13 @@ const FeatureComplete uint64 = 1 << 8
 // have erased messages, and its publishes may refer to its route sets. A reader that does not know the bit would take both for damage.
 const FeatureErased uint64 = 1 << 9
 
+// FeatureLinkKinds is the required feature bit of a file, of either kind, whose publishes may have any [Link], and not only a plain one.
+// A reader that does not know the bit would take their routes for damaged.
+const FeatureLinkKinds uint64 = 1 << 10
+
 // The required feature bits that this build sets in every segment and in every old-generation file. It also understands
-// FeatureContinues and FeatureSelective, in a segment FeatureReplicated, and in an old-generation file FeatureMessagesOnly,
-// FeatureComplete and FeatureErased.
+// FeatureContinues, FeatureSelective and FeatureLinkKinds, in a segment FeatureReplicated, and in an old-generation file
+// FeatureMessagesOnly, FeatureComplete and FeatureErased.
 const (
 	RequiredInSegments = SegmentFeatures | FeatureWholeState | FeatureBridges
 	RequiredInOldFiles = OldFeatures | FeatureWholeState | FeatureBridges
@@ -72,7 +76,7 @@ const (
 )
 
 // segmentHeader describes the header of a segment; constant after start.
-var segmentHeader = headerKind{magic: "MILLRACE", version: Version, required: RequiredInSegments | FeatureContinues | FeatureReplicated | FeatureSelective, end: headerFileSize + 8}
+var segmentHeader = headerKind{magic: "MILLRACE", version: Version, required: RequiredInSegments | FeatureContinues | FeatureReplicated | FeatureSelective | FeatureLinkKinds, end: headerFileSize + 8}
 
 // Header is what the first page of a segment says.
 type Header struct {

@@ -16,7 +16,7 @@ const (
 // oldHeader describes the header of an old-generation file; constant after start.
 var oldHeader = headerKind{
 	magic: "MILLROLD", version: OldVersion, end: oldFields,
-	required: RequiredInOldFiles | FeatureContinues | FeatureMessagesOnly | FeatureSelective | FeatureComplete | FeatureErased,
+	required: RequiredInOldFiles | FeatureContinues | FeatureMessagesOnly | FeatureSelective | FeatureComplete | FeatureErased | FeatureLinkKinds,
 }
 
 // OldHeader is what the first page of an old-generation file says.

@@ -151,7 +151,7 @@ func appendRerouted(dst []byte, r Record, p Publish, queues []QueueID) []byte {
 	dst = append(dst, r[:RecordHeaderSize+publishFixed]...)
 	route := len(dst)
 	_, old, _ := cutOffsets(p.Route)
-	_, _, old, _ = cutLink(old) // the caller has checked the route
+	old, _ = skipLink(old) // the caller has checked the route
 	_, old, _ = cutDue(old)
 	dst = append(dst, p.Route[:len(p.Route)-len(old)]...) // everything before the queues stays
 	dst = appendRoute(dst, queues)

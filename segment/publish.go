@@ -15,6 +15,8 @@ type Publish struct {
 	Keys   []byte // exchange and routing key, two short strings as on the wire
 	Header []byte // content-header payload exactly as on the wire
 	Body   []byte
+
+	lsn LSN // of the record, for [Link.Distance]
 }
 
 // Publish cuts a publish record into its parts without copying. The route's ids are checked only
@@ -53,6 +55,7 @@ func (r Record) cutPublish(also Kind) (Publish, error) {
 		Keys:   p[route : route+keys : route+keys],
 		Header: p[route+keys : route+keys+header : route+keys+header],
 		Body:   p[route+keys+header:],
+		lsn:    r.LSN(),
 	}, nil
 }
 

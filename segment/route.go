@@ -56,7 +56,7 @@ func decodeQueues(dst []QueueID, p []byte, n uint64) ([]QueueID, error) {
 // decodeRouteHead returns the count of inline ids and their bytes, or the id of a set.
 func decodeRouteHead(route []byte) (ids []byte, n, set uint64, isSet bool, err error) {
 	_, route, ok := cutOffsets(route)
-	if _, _, route, err = cutLink(route); err != nil {
+	if route, err = skipLink(route); err != nil {
 		return nil, 0, 0, false, err
 	}
 	if _, route, err = cutDue(route); err != nil {

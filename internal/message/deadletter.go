@@ -108,9 +108,10 @@ func (l *DeadLetter) Set(dead *Message, name, cause string, to Destination, now 
 	}
 	l.keys = amqp.AppendShortstr(amqp.AppendShortstr(l.keys[:0], to.Exchange), key)
 	l.Message = Message{
-		Keys: l.keys, Header: header, Body: dead.Body, Link: segment.Link{Original: dead.Link.Original},
+		Keys: l.keys, Header: header, Body: dead.Body, Link: dead.Link,
 		Time: now.UnixMilli(), Expiration: -1, Flags: segment.FlagDeadLettered | dead.Flags&hidden,
 	}
+	l.Message.Link.Exchange = ""
 	return nil
 }
 

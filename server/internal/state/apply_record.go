@@ -167,7 +167,7 @@ func (r *Replayer) applyPublish(record segment.Record, queues []segment.QueueID)
 		if err != nil {
 			return err
 		}
-		if m.Redelivered = r.state.repeatsLost(link); m.Redelivered {
+		if m.Redelivered = r.state.repeatsLost(&link); m.Redelivered {
 			r.state.repeats.add(m.LSN)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/millrace-mq/millrace/internal/message"
+	"github.com/millrace-mq/millrace/internal/message/copies"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/queue"
@@ -70,7 +71,7 @@ func (b *Batch) Publish(h *Host, p *message.Message, r *Route) (transient bool) 
 	added.queues = r.Queues
 	setQueueMessage(&added.message, p, size, transient)
 	added.message.Overhead = overhead(len(p.Keys), len(p.Header.Raw))
-	added.message.Redelivered = h.of.repeatsLost(p.Link)
+	added.message.Redelivered = h.of.repeatsLost(&p.Link)
 	b.indexBytes += indexBytes(p, r)
 	if b.identified(p) {
 		b.stageClaims(p, r)
@@ -110,6 +111,9 @@ func (b *Batch) write(h *Host, p *message.Message, r *Route, transient bool) (si
 	head := segment.PublishHead{
 		Flags: p.Flags, Time: p.Time, VHost: h.ID, Queues: r.ids, Set: r.set, Streams: r.streamIDs,
 		Keys: p.Keys, Header: p.Header.Raw, BodySize: p.Size(), Link: p.Link, Due: p.Due,
+	}
+	if !p.Link.IsPlain() && !h.of.hadDefaultsLevel() {
+		head.Link = copies.Plain(p.Link)
 	}
 	if len(r.Queues) == 0 {
 		head.Flags |= segment.FlagUnroutable

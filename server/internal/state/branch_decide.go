@@ -233,7 +233,7 @@ func (b *Batch) publishHeld(h *Host, d *Decision, store Store) {
 			_, id := d.ID.Message()
 			p.AddTransactionID(id)
 		}
-		if p.Link.Original = m.lsn; s.record.Scheduled {
+		if p.Link = (segment.Link{Original: m.lsn}); s.record.Scheduled {
 			p.Due = 1
 		}
 		if len(m.live.Queues) > 0 || len(m.route.Queues) == 0 && len(s.record.Queues) == 0 && store.KeepsUnroutable(p) {

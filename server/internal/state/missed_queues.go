@@ -4,6 +4,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/millrace-mq/millrace/internal/message/copies"
 	"github.com/millrace-mq/millrace/segment"
 )
 
@@ -50,9 +51,7 @@ func (m *missedQueues) addReplayed(id segment.QueueID, record segment.Record) {
 
 // commitsHeld reports whether a publish is the copy of a message that a prepared transaction has held.
 func commitsHeld(record segment.Record) bool {
-	p, _ := record.Publish() // a malformed one has no link
-	link, _ := p.Link()
-	return link.Original != 0 && record.Flags()&copyFlags == 0
+	return record.Kind() == segment.KindPublish && copies.OriginalOf(record) != 0 && record.Flags()&copyFlags == 0
 }
 
 // restored removes the queues whose messages a restore into a newer queue may have taken.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/RoaringBitmap/roaring/v2/roaring64"
 
+	"github.com/millrace-mq/millrace/internal/message/copies"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
@@ -80,8 +81,12 @@ func (r *repeats) load(encoded string) error {
 
 // repeatsLost reports whether a message is the copy of one from before the rewind. The lost records may have had such a copy too, which a
 // consumer may have got.
-func (s *State) repeatsLost(link segment.Link) bool {
-	return link.Original != 0 && s.Used.rewound != 0 && (link.Original <= s.Used.rewound || s.repeats.has(link.Original))
+func (s *State) repeatsLost(link *segment.Link) bool {
+	if s.Used.rewound == 0 {
+		return false
+	}
+	original := copies.Original(*link)
+	return original != 0 && (original <= s.Used.rewound || s.repeats.has(original))
 }
 
 // flagRepeats flags the messages from before the rewind among those that an undo, backfill, rescue or seek puts into a queue. The lost

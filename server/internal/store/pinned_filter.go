@@ -4,6 +4,7 @@ import (
 	"slices"
 	"sort"
 
+	"github.com/millrace-mq/millrace/internal/message/copies"
 	"github.com/millrace-mq/millrace/internal/pins"
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
@@ -68,7 +69,7 @@ func (p *pinnedRecords) ownerOfMessage(r segment.Record, queues []segment.QueueI
 		}
 	}
 	// A copy shows that its original has come back, or is a step on the way: a message that fails and is retried counts only once.
-	if owner, pinned = p.ownerOfOriginal(originalOf(r)); pinned {
+	if owner, pinned = p.ownerOfOriginal(copies.OriginalOf(r)); pinned {
 		for _, id := range queues {
 			if !slices.Contains(p.route, id) {
 				p.route = append(p.route, id.Former())
@@ -87,12 +88,6 @@ func (q *pinnedQueue) keeps(lsn segment.LSN) (pinOwner, bool) {
 		return historyOf(q.id), true
 	}
 	return undoOf(q.id), q.routed.Has(lsn) || q.listed.Has(lsn)
-}
-
-func originalOf(r segment.Record) segment.LSN {
-	p, _ := r.Routed() // a malformed one has no link
-	link, _ := p.Link()
-	return link.Original
 }
 
 // maxHops bounds the copies in other files that are followed back to a pinned message.
@@ -118,7 +113,7 @@ func (p *pinnedRecords) lookUp(lsn segment.LSN) (owner pinOwner, pinned bool, or
 	}
 	var queues []segment.QueueID
 	_ = cursor.Use(func(r segment.Record) (err error) {
-		original = originalOf(r)
+		original = copies.OriginalOf(r)
 		queues, err = cursor.Queues(nil)
 		return err
 	})

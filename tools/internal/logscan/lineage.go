@@ -5,6 +5,7 @@ import (
 
 	"github.com/RoaringBitmap/roaring/v2/roaring64"
 
+	"github.com/millrace-mq/millrace/internal/message/copies"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/wal"
 )
@@ -107,7 +108,5 @@ func OriginalOf(r segment.Record) segment.LSN {
 	if r.Kind() != segment.KindPublish || r.Flags()&(segment.FlagMoved|segment.FlagForwarded|segment.FlagDeadLettered) == 0 {
 		return 0
 	}
-	publish, _ := r.Publish() // a malformed one has no link
-	link, _ := publish.Link()
-	return link.Original
+	return copies.OriginalOf(r)
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/RoaringBitmap/roaring/v2/roaring64"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/message/copies"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/wal"
 	"github.com/millrace-mq/millrace/wal/lookup"
@@ -82,12 +83,7 @@ func originalOf(r segment.Record) segment.LSN {
 	if r.Kind() != segment.KindPublish {
 		return 0
 	}
-	p, err := r.Publish()
-	if err != nil {
-		return 0
-	}
-	link, _ := p.Link() // a malformed one is none
-	return link.Original
+	return copies.OriginalOf(r)
 }
 
 // PublishedBy returns the records, from one on, that a user, a connection or an address has published, and their copies. An address may lack its port.
@@ -97,7 +93,7 @@ func (r *Reader) PublishedBy(name string, from segment.LSN, progress func() erro
 	found, cursor := roaring64.New(), r.Log.Cursor(from)
 	defer cursor.Close()
 	cursor.Sift(r.Log.Last(), newSieves(r, func() wal.Sieve { return keepIf(func(m segment.Record) bool { return originalOf(m) != 0 }) })...)
-	var copies [][2]segment.LSN // with their originals, whose publishers may be named later
+	var linked [][2]segment.LSN // with their originals, whose publishers may be named later
 	for n := recordsPerCall; cursor.Next(); n += 1 + cursor.Dropped().Records {
 		if n >= recordsPerCall {
 			n = 0
@@ -106,7 +102,7 @@ func (r *Reader) PublishedBy(name string, from segment.LSN, progress func() erro
 			}
 		}
 		if original := originalOf(cursor.Record()); original != 0 {
-			copies = append(copies, [2]segment.LSN{cursor.LSN(), original})
+			linked = append(linked, [2]segment.LSN{cursor.LSN(), original})
 		}
 		if cursor.Record().Kind() != segment.KindPublishers {
 			continue
@@ -123,7 +119,7 @@ func (r *Reader) PublishedBy(name string, from segment.LSN, progress func() erro
 			}
 		}
 	}
-	for _, c := range copies {
+	for _, c := range linked {
 		if found.Contains(uint64(c[1])) {
 			found.Add(uint64(c[0]))
 		}

@@ -69,7 +69,7 @@ func (l *ledger) read(from, to segment.LSN) error {
 				return err
 			}
 			link, err := p.Link()
-			return cmp.Or(err, l.link(r.LSN(), link.Original), l.noteForwarded(r))
+			return cmp.Or(err, l.link(r.LSN(), copies.Original(link)), l.noteForwarded(r))
 		case segment.KindSettle:
 			s, err := r.Settle()
 			if err == nil && s.Reason == segment.SettleSeek && batch.Cause == state.Undo {

@@ -59,5 +59,5 @@ func (r *received) replacedBefore(id segment.QueueID, lsn segment.LSN) bool {
 
 // hasMessage reports whether the queue has had a message, in any of its records.
 func (r *received) hasMessage(p *published) bool {
-	return r.HasMessage(p.LSN, p.message.Link.Original, p.message.Flags)
+	return r.HasMessage(p.LSN, copies.Original(p.message.Link), p.message.Flags)
 }

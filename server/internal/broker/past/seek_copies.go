@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/message"
+	"github.com/millrace-mq/millrace/internal/message/copies"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/broker/intake"
 	"github.com/millrace-mq/millrace/server/internal/queue"
@@ -27,10 +28,11 @@ func (found *Sought) findCopies(q *queue.Queue, l *ledger, last segment.LSN) err
 	}
 	loop, unsettled := retryLoop{host: h.Host, end: q}, true
 	visit := func(p *published) error {
+		original := copies.Original(p.message.Link)
 		if p.LSN > last {
-			l.links.Add(p.LSN, p.message.Link.Original)
+			l.links.Add(p.LSN, original)
 		}
-		if p.message.Link.Original == 0 || restored.Records().Contains(uint64(p.LSN)) || !restored.Has(p.LSN) {
+		if original == 0 || restored.Records().Contains(uint64(p.LSN)) || !restored.Has(p.LSN) {
 			return nil
 		}
 		holders := h.queuesWith(p)

@@ -7,6 +7,7 @@ import (
 	"github.com/RoaringBitmap/roaring/v2/roaring64"
 
 	"github.com/millrace-mq/millrace/internal/message"
+	"github.com/millrace-mq/millrace/internal/message/copies"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
@@ -163,7 +164,7 @@ func isFurtherLetter(view *wal.View, lsn, original segment.LSN, source string) (
 		if r.Kind() == segment.KindPublish && r.Flags()&segment.FlagDeadLettered != 0 {
 			m, err := message.AsRouted(r)
 			_, diedThere := message.DeathIn(&m.Header, source)
-			is = err == nil && m.Link.Original == original && diedThere && message.DeathReason(&m.Header) == queue.CauseMaxLength.String()
+			is = err == nil && copies.Original(m.Link) == original && diedThere && message.DeathReason(&m.Header) == queue.CauseMaxLength.String()
 		}
 		return nil
 	})

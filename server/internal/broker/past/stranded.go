@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/millrace-mq/millrace/internal/message/copies"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
@@ -46,7 +47,7 @@ type missedQueue struct {
 
 // missedQueues returns the queues for which a message is still stranded.
 func (l *ledger) missedQueues(p *published) (missed []missedQueue) {
-	held := p.message.Link.Original
+	held := copies.Original(p.message.Link)
 	const notCommitted = segment.FlagDeadLettered | segment.FlagMoved | segment.FlagForwarded
 	heldForLong := held != 0 && held < l.from && p.message.Flags&notCommitted == 0
 	for _, id := range p.queues {

@@ -6,6 +6,7 @@ import (
 	"github.com/RoaringBitmap/roaring/v2/roaring64"
 
 	"github.com/millrace-mq/millrace/internal/message"
+	"github.com/millrace-mq/millrace/internal/message/copies"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
@@ -21,11 +22,11 @@ type transfer struct {
 // transfers visits the transfers whose settle records are in a range, in the order of their copies.
 func (h History) transfers(from, to segment.LSN, visit func(transfer)) error {
 	const batch = state.MoveRecords
-	var copies []moveCopy // each batch of a move has its copies first, and then one settle
+	var recent []moveCopy // each batch of a move has its copies first, and then one settle
 	return h.walk(max(from, batch+1)-batch, to, func(r segment.Record, _ []segment.QueueID) error {
 		if r.Kind() == segment.KindPublish && r.Flags()&(segment.FlagMoved|segment.FlagDeadLettered) != 0 {
 			m, err := message.AsRouted(r)
-			copies = append(copies[max(len(copies)-batch, 0):], moveCopy{link{r.LSN(), m.Link.Original}, r.Flags()&segment.FlagMoved == 0})
+			recent = append(recent[max(len(recent)-batch, 0):], moveCopy{link{r.LSN(), copies.Original(m.Link)}, r.Flags()&segment.FlagMoved == 0})
 			return err
 		}
 		if r.Kind() != segment.KindSettle || r.LSN() < from {
@@ -42,12 +43,12 @@ func (h History) transfers(from, to segment.LSN, visit func(transfer)) error {
 			for span := range s.Ranges() {
 				moved.AddRange(uint64(span.From), uint64(span.To)+1)
 			}
-			for _, c := range lastCopies(copies, int(moved.GetCardinality())) {
+			for _, c := range lastCopies(recent, int(moved.GetCardinality())) {
 				if moved.Contains(uint64(c.original)) { // compaction may have dropped some copies
 					visit(transfer{c.link, s.Queue, r.LSN(), true})
 				}
 			}
-			copies = copies[:0]
+			recent = recent[:0]
 		}
 		return err
 	})
@@ -60,14 +61,14 @@ type moveCopy struct {
 }
 
 // lastCopies returns the copies of the last n messages.
-func lastCopies(copies []moveCopy, n int) []moveCopy {
-	i := len(copies)
+func lastCopies(recent []moveCopy, n int) []moveCopy {
+	i := len(recent)
 	for ; i > 0 && n > 0; n-- {
-		for i--; i > 0 && copies[i].letter && copies[i-1].original == copies[i].original && copies[i-1].copy+1 == copies[i].copy; {
+		for i--; i > 0 && recent[i].letter && recent[i-1].original == recent[i].original && recent[i-1].copy+1 == recent[i].copy; {
 			i--
 		}
 	}
-	return copies[i:]
+	return recent[i:]
 }
 
 // loggedUndo is an undo that the ledger has read.

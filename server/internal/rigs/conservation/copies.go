@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/millrace-mq/millrace/internal/message"
+	"github.com/millrace-mq/millrace/internal/message/copies"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/segment"
 )
@@ -57,6 +58,7 @@ func (p *replay) countCopy(r record, published *segment.Publish, header *amqp.He
 	if err != nil {
 		return err
 	}
+	link.Original = copies.Original(link)
 	// A local bridge and a replay mark their copies as moved too.
 	resent := r.Flags()&segment.FlagMoved != 0 && !p.moved[link.Original]
 	if resent || r.Flags()&(segment.FlagMoved|segment.FlagDeadLettered|segment.FlagForwarded) == 0 {
