@@ -3,7 +3,7 @@ package schema
 import "slices"
 
 // Keeping says in which parts of a log durable classic queues keep transient messages. A cluster begins such a part, and a single node that
-// takes the folder over ends it. Transient messages outside these parts have no logged acks, so they must never outlast a start.
+// takes the folder over ends it. Transient messages outside these parts may have no logged acks, so they must never outlast a start.
 //
 // It lists the [KeepTransient] records in log order. A value is immutable.
 type Keeping []KeepingChange

@@ -106,6 +106,10 @@ const (
 	ForgotPublishers Removal = "offset.forget-publishers"
 )
 
+// SettledFrom is the field of [StartBroker] and [RaiseFloor] that names the record from which on every settlement is logged. Before it,
+// the log may not say how a message left its queue if it would not have outlasted a restart there. A start without the field ends the promise.
+const SettledFrom = "settled_from"
+
 // Routine is the flag of a deletion that is a part of a client's ordinary work. The audit trail does not keep it beyond the complete history.
 const Routine = "routine"
 

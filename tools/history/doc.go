@@ -6,8 +6,8 @@
 // first topology snapshot supplies the earlier topology. Retired messages do not matter, because no queue still held
 // them.
 //
-// The package does no I/O, reads no clock, takes no locks and starts no goroutines. It marks results that the log cannot
-// confirm: transient messages, and messages in transient queues, leave without a record (see [Held.Transient]).
+// The package does no I/O, reads no clock, takes no locks and starts no goroutines. Older and compacted records cannot
+// always tell how a message left its queue: ask [Topology.KnowsEnd].
 //
 //	topology, contents := history.NewTopology(), history.NewContents()
 //	for cursor.Next() {

@@ -14,11 +14,12 @@ import (
 // Pins returns what the log keeps before its complete history, as of the last record. It lacks the losses since the last snapshot.
 func (t *Topology) Pins() pins.Set { return t.pins }
 
-// applyFloor applies the pins of a history floor. lsn is 0 in a snapshot.
+// applyFloor applies a history floor. lsn is 0 in a snapshot.
 func (t *Topology) applyFloor(f *schema.Fields, lsn segment.LSN) error {
 	if lsn == 0 {
 		t.pins = pins.Set{}
 	}
+	t.settled = max(t.settled, segment.LSN(f.OptionalInt(schema.SettledFrom)))
 	change, err := pins.Decode(schema.Optional[string](f, pins.Field))
 	if change != nil {
 		t.pins.Apply(change)

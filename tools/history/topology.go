@@ -34,6 +34,7 @@ type Topology struct {
 	shards    map[string][]int // likewise; nil unless the host is sharded
 	directory segment.LSN
 	keeping   schema.Keeping
+	settled   segment.LSN // see [schema.SettledFrom]
 	pins      pins.Set
 	snapshot  segment.LSN // the last one that was applied
 
@@ -105,6 +106,7 @@ func (t *Topology) applySnapshot(r segment.Record) error {
 				t.unclaimed[q] = struct{}{}
 			}
 		}
+		t.settled = 0
 		clear(t.hosts)
 		clear(t.groups)
 		clear(t.shards)
@@ -170,7 +172,7 @@ func (t *Topology) change(f *schema.Fields, lsn segment.LSN) error {
 	case schema.NoteDirectory:
 		t.directory = segment.LSN(f.Int("record"))
 	case schema.StartBroker:
-		t.started = t.at
+		t.started, t.settled = t.at, segment.LSN(f.OptionalInt(schema.SettledFrom))
 	case schema.StartConsumer:
 		t.consumers[lsn] = readConsumer(f, t.at)
 	default:

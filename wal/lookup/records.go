@@ -114,7 +114,11 @@ func (b *Builder) topology(r segment.Record) bool {
 	f := schema.Fields{Table: table}
 	op := f.Text("op")
 	switch op {
-	case schema.RaiseFloor, schema.NoteStream, schema.NoteBundles, schema.NoteCold, schema.NoteRemoval, schema.PurgeQueue, schema.ReleaseWaiting, schema.CancelWaiting:
+	case schema.RaiseFloor:
+		if !f.Has(schema.SettledFrom) { // floors are frequent
+			return true
+		}
+	case schema.NoteStream, schema.NoteBundles, schema.NoteCold, schema.NoteRemoval, schema.PurgeQueue, schema.ReleaseWaiting, schema.CancelWaiting:
 		return true // they can be frequent, and change no route or name
 	case schema.DeleteQueue:
 		b.add(QueueDeletion(segment.QueueID(f.Int("id"))))

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
@@ -104,11 +105,14 @@ func (vh *VHost) resumeQueues(now int64) (messages int) {
 }
 
 // logStart appends the start record, which marks the end of all earlier transient messages and queues.
+//
+// Its field [schema.SettledFrom] needs no feature level. A node of an older release ignores it, and its own start, which lacks the field,
+// withdraws the promise.
 func (b *Broker) logStart(now int64) error {
-	var batch segment.Batch
-	batch.Vital = true
+	from := cmp.Or(b.state.History().SettledFrom, b.log.Last()+1)
+	batch := segment.Batch{Vital: true}
 	batch.Append(segment.KindStart, 0, 0, now, amqp.Table{
-		"op": schema.StartBroker, "version": b.cfg.Version, "clean": b.recovery.Log.Clean,
+		"op": schema.StartBroker, "version": b.cfg.Version, "clean": b.recovery.Log.Clean, schema.SettledFrom: int64(from),
 	}.Raw())
-	return b.term.AppendIf(&batch, nil, nil)
+	return b.term.AppendIf(&batch, nil, func(segment.LSN) { b.state.SetSettledFrom(from) })
 }

@@ -30,6 +30,7 @@ type journalWriter struct {
 
 	blocked atomic.Bool // in an append, which a full disk may hold up
 	full    atomic.Bool // that append was refused for lack of space, and is being repeated
+	skipped atomic.Bool // a queue has left a settlement out meanwhile, and the log does not say so yet
 
 	publishersTimer *time.Timer
 	publishersWait  atomic.Bool // that timer is running
@@ -51,6 +52,7 @@ type journalWriter struct {
 	places   []places
 	starts   []*queue.ConsumerRef
 	names    state.ConsumerNames // in the batch
+	resumed  segment.LSN         // the batch sets [state.History.SettledFrom] to this, unless it is 0
 }
 
 type raise struct {
@@ -144,6 +146,17 @@ func (w *journalWriter) Blocked() bool { return w.blocked.Load() }
 // Full reports whether that append has been refused for lack of space.
 func (w *journalWriter) Full() bool { return w.full.Load() }
 
+// skip implements [queue.Agenda.SkipSettlement].
+func (w *journalWriter) skip() bool {
+	if !w.full.Load() {
+		return false
+	}
+	if !w.skipped.Swap(true) {
+		w.hurry()
+	}
+	return true
+}
+
 // run writes the journal whenever it is woken, until the broker's stop channel is closed.
 func (w *journalWriter) run(stop <-chan struct{}) {
 	defer close(w.done)
@@ -225,6 +238,10 @@ func isPermanent(err error) bool {
 func (w *journalWriter) gather(vh *VHost) {
 	w.host = vh
 	now := w.broker.Now()
+	if w.skipped.Swap(false) {
+		w.resumed = w.broker.log.Last() + 1
+		w.broker.state.AppendSettledFrom(&w.batch, w.resumed)
+	}
 	vh.LockQueues()
 	vh.Queues.Agenda.DiskIsLow = w.broker.alarms.Active()&alarm.Disk != 0
 	w.starts = vh.Queues.Agenda.TakeStarts(w.starts[:0], state.StartsAtOnce)
@@ -275,6 +292,7 @@ func (w *journalWriter) write() error {
 	}
 	last := first + segment.LSN(w.batch.Count()-1)
 	w.batch.Reset()
+	w.resumed = 0
 	clear(w.places)
 	w.places = w.places[:0]
 	if err == nil && len(w.raises) > 0 && !w.broker.handover.closed.Load() {
@@ -312,6 +330,9 @@ func (w *journalWriter) append() (first segment.LSN, err error) {
 	applied := func(lsn segment.LSN) {
 		first = lsn
 		w.host.HoldSettled(&w.batch)
+		if w.resumed != 0 {
+			w.broker.state.SetSettledFrom(w.resumed)
+		}
 		for _, r := range w.raises {
 			w.host.horizonLogged(r.queue, r.to, r.gaps)
 		}

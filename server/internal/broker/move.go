@@ -469,9 +469,7 @@ func (m *mover) commit(r *MoveResult) (last segment.LSN, err error) {
 func (m *mover) logClaims(now int64) {
 	var left []segment.Range
 	for i := range m.claims {
-		if claim := &m.claims[i]; claim.Logged() {
-			left = state.AppendToRanges(left, claim.LSN)
-		}
+		left = state.AppendToRanges(left, m.claims[i].LSN)
 	}
 	if len(left) == 0 {
 		return

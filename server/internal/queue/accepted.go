@@ -73,15 +73,15 @@ func DeletedQueue(id segment.QueueID, agenda *Agenda) *Queue {
 // LSN returns the message's record.
 func (a *Accepted) LSN() segment.LSN { return a.entry.lsn }
 
-// Logged reports whether the log must say that the entry was acknowledged: it would come back with a restart, or with the undo of its
-// queue's deletion.
+// Logged reports whether the caller's batch must say that the entry was acknowledged: it would come back with a restart, or with the undo
+// of its queue's deletion. The journal logs the others, so that they cost no sync.
 func (a *Accepted) Logged() bool { return a.Queue.deleted || a.Queue.Durable && !a.entry.transient }
 
 // Finish removes the entry, after the log has taken the commit.
 func (a *Accepted) Finish() {
 	if q := a.Queue; !q.deleted {
 		q.stats.countAckedBy(a.protocol)
-		q.removeLogged(a.entry, segment.RemovedAcked)
+		a.Remove()
 	}
 }
 
@@ -113,4 +113,10 @@ func (s *Session) Regain(tag Tag, a *Accepted) {
 }
 
 // Remove removes a lent entry, after the log has taken its move. The session counts the acknowledgement when it comes.
-func (a *Accepted) Remove() { a.Queue.removeLogged(a.entry, segment.RemovedAcked) }
+func (a *Accepted) Remove() {
+	if a.Logged() {
+		a.Queue.removeLogged(a.entry, segment.RemovedAcked)
+	} else {
+		a.Queue.remove(a.entry, segment.RemovedAcked, a.By)
+	}
+}

@@ -27,6 +27,9 @@ type Agenda struct {
 	// DeferAutoAck, if set, is offered the auto-ack of a durable message just before the session's outlet gets the delivery. If it returns
 	// false, the message is removed at once.
 	DeferAutoAck func(*Session, AutoAck) bool
+	// SkipSettlement, if set, is asked before the journal grows by a settlement that only the log tools read. It returns true while the
+	// disk has no room for the journal, and must then log that the history is incomplete. It takes no lock.
+	SkipSettlement func() bool
 	// DiskIsLow keeps the horizons of queues with consumers open. The journal writer sets it before it calls [Horizon.Next].
 	DiskIsLow bool
 	// Rewound is the record to which a restore or recovery last took the log back, or 0. [Queue.Recovered] reads it.

@@ -176,7 +176,7 @@ func TestDeleteEndsConsumersAndMakesSettlingHarmless(t *testing.T) { // QUEUE-13
 	f.settle(two, 1, false, queue.Rejected)
 	want(t, "unsettled", one.Unsettled()+two.Unsettled(), 0)
 	want(t, "deliveries of a deleted queue", out.words(), "")
-	want(t, "journal of a deleted queue", f.takeWritten(q), "")
+	want(t, "journal: only the ack before the deletion", f.takeWritten(q), "ack 1-1")
 	if err := one.Settle(2, false, queue.Acked); !errors.Is(err, queue.ErrUnknownTag) {
 		t.Errorf("settled twice: %v", err)
 	}

@@ -168,10 +168,8 @@ func (q *Queue) Consume(c *Consumer) error {
 		q.startSelecting(c)
 	}
 	q.keys.grouped().rebalance()
-	if q.Durable {
-		c.ref = &ConsumerRef{Queue: q, Session: c.Session, Consumer: c}
-		q.agenda.addStart(c.ref)
-	}
+	c.ref = &ConsumerRef{Queue: q, Session: c.Session, Consumer: c}
+	q.agenda.addStart(c.ref)
 	q.agenda.schedule(q)
 	q.wake()
 	return nil

@@ -7,7 +7,7 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 )
 
-// ConsumerRef identifies a consumer of a durable queue in the log: a subscription, or a channel that uses basic.get. Settle records refer
+// ConsumerRef identifies a consumer in the log: a subscription, or a channel that uses basic.get. Settle records refer
 // to a consumer record, which the broker writes when the consumer starts and repeats when the last one is too old. The exported fields are
 // immutable; the state lock guards the rest.
 type ConsumerRef struct {
@@ -36,8 +36,11 @@ func (ref *ConsumerRef) SetNamed(lsn segment.LSN, generation uint64) {
 }
 
 // addStart lists a new consumer for the log. The list is not drained while the disk is full, and it keeps connections in memory, so ended
-// consumers are removed whenever it has doubled.
+// consumers are removed whenever it has doubled. A consumer of a queue that is not durable is logged only with its first settlement.
 func (a *Agenda) addStart(ref *ConsumerRef) {
+	if !ref.Queue.Durable {
+		return
+	}
 	const minSweep = 256
 	if len(a.starts) >= max(a.sweepAt, minSweep) {
 		a.starts = slices.DeleteFunc(a.starts, (*ConsumerRef).gone)
@@ -68,7 +71,7 @@ func (a *Agenda) TakeStarts(dst []*ConsumerRef, limit int) []*ConsumerRef {
 	return dst
 }
 
-// refOf returns the log's reference to the consumer of a delivery, or nil if the queue is not durable.
+// refOf returns the log's reference to the consumer of a delivery.
 func (s *Session) refOf(q *Queue, c *Consumer) *ConsumerRef {
 	if c != nil {
 		return c.ref
@@ -76,9 +79,9 @@ func (s *Session) refOf(q *Queue, c *Consumer) *ConsumerRef {
 	return s.getters[q]
 }
 
-// beginGetting registers the channel as a basic.get consumer of a durable queue, once.
+// beginGetting registers the channel as a basic.get consumer of a queue, once.
 func (s *Session) beginGetting(q *Queue) {
-	if !q.Durable || s.getters[q] != nil {
+	if s.getters[q] != nil {
 		return
 	}
 	const minSweep = 16

@@ -61,12 +61,12 @@ func TestJournalRecordsReturns(t *testing.T) {
 	q, s := consumed(f, "pptp")
 	f.settle(s, 2, true, queue.Returned) // and comes as 5 and 6
 	f.settle(s, 6, true, queue.Acked)
-	want(t, "told", f.takeTold(q), "c: return 1-2, c: ack 4-4, c: ack 1-2")
+	want(t, "told", f.takeTold(q), "c: return 1-2, c: ack 3-4, c: ack 1-2")
 	q, s = consumed(f, "tp")
 	f.settle(s, 1, false, queue.Returned)
-	want(t, "of a transient one", f.takeTold(q), "")
+	want(t, "of a transient one", f.takeTold(q), "c: return 5-5")
 	s.Close()
-	want(t, "at the end of a channel", f.takeTold(q), "c: return 6-6")
+	want(t, "at the end of a channel", f.takeTold(q), "c: return 6-6, c: return 5-5")
 }
 
 func TestDeadMessageNamesItsConsumer(t *testing.T) {

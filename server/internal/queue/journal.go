@@ -37,33 +37,33 @@ type journalGroup struct {
 // but a message can return any number of times, and the journal is not drained while the disk is full.
 const maxReturns = 1 << 16
 
-// add notes a settled or returned entry and reports whether there is something to write. Transient entries need no record (recovery drops
-// them), unless they are lost, which can be undone. One that continues a run is included, which keeps the run whole.
+// extend adds an entry to the last range of its group, and reports whether it could.
 //
 // Entries that are adjacent in the queue form a range, even if other records lie between them. Up to exactTo they must be adjacent in the
 // log.
-func (j *journal) add(e entry, what Settlement, by *ConsumerRef, exactTo segment.LSN) bool {
-	if g := j.find(what, by); g != nil {
-		r := &j.runs[g.last]
-		follows := e.position == g.next
-		if r.To <= exactTo {
-			follows = e.lsn == r.To+1
-		}
-		if follows {
-			r.To = e.lsn
-			g.next = e.position + 1
-			return true
-		}
+func (j *journal) extend(e entry, what Settlement, by *ConsumerRef, exactTo segment.LSN) bool {
+	g := j.find(what, by)
+	if g == nil {
+		return false
 	}
-	if e.transient && !what.isHistory() {
-		return len(j.runs) > 0
+	r := &j.runs[g.last]
+	follows := e.position == g.next
+	if r.To <= exactTo {
+		follows = e.lsn == r.To+1
 	}
+	if follows {
+		r.To, g.next = e.lsn, e.position+1
+	}
+	return follows
+}
+
+// add begins a new range with an entry.
+func (j *journal) add(e entry, what Settlement, by *ConsumerRef) {
 	if len(j.runs) >= maxReturns && (what.Reason == segment.SettleReturn || what.Reason == segment.SettleWait) {
 		j.keepLatest(e.lsn, what)
-		return true
+		return
 	}
 	j.append(segment.Range{From: e.lsn, To: e.lsn}, what, by, e.position+1)
-	return true
 }
 
 // keepLatest notes a return or a wait in counts.
@@ -161,14 +161,19 @@ func (j *journal) takeCounts(scratch []segment.Range, emit Journal) []segment.Ra
 	return scratch
 }
 
-// hasLoss reports whether the journal has removals that an undo may ask for. The log needs them even if the queue is deleted.
-func (j *journal) hasLoss() bool {
-	return slices.ContainsFunc(j.groups, func(g journalGroup) bool { return g.what.loses() })
+// log adds a settlement to the journal. Only a full disk makes it skip one: see [Agenda.SkipSettlement].
+func (q *Queue) log(e entry, what Settlement, by *ConsumerRef) {
+	if !q.journal.extend(e, what, by, q.exactTo()) {
+		if !q.needsRecord(e, what) && q.agenda.SkipSettlement != nil && q.agenda.SkipSettlement() {
+			return
+		}
+		q.journal.add(e, what, by)
+	}
+	q.agenda.scheduleJournal(q)
 }
 
-// log adds a settlement to the journal. A queue that is not durable logs only what an undo or a seek needs.
-func (q *Queue) log(e entry, what Settlement, by *ConsumerRef) {
-	if (q.Durable || what.isHistory() && q.LogsLosses()) && q.journal.add(e, what, by, q.exactTo()) {
-		q.agenda.scheduleJournal(q)
-	}
+// needsRecord reports whether the broker itself depends on a settlement's record. A restart needs those of the messages that survive it,
+// an undo the losses, and a seek the releases of scheduled messages. Only the log tools read the others.
+func (q *Queue) needsRecord(e entry, what Settlement) bool {
+	return q.Durable && !e.transient || q.Undoable() && (what.loses() || what.Wait.Kind() == segment.WaitScheduled)
 }

@@ -35,11 +35,11 @@ func TestSettledMessagesAreWrittenAsRanges(t *testing.T) {
 		{"backwards", "ppp", []queue.Tag{3, 2, 1}, "ack 3-3, ack 2-2, ack 1-1"},
 		{"with a hole", "pppp", []queue.Tag{1, 2, 4}, "ack 1-2, ack 4-4"},
 		{"over another queue's records", "pxxp", []queue.Tag{1, 2}, "ack 1-4"},
-		{"transient", "t", []queue.Tag{1}, ""},
+		{"transient", "t", []queue.Tag{1}, "ack 1-1"},
 		{"transient in a run", "ptp", []queue.Tag{1, 2, 3}, "ack 1-3"},
-		{"transient before a run", "tpp", []queue.Tag{1, 2, 3}, "ack 2-3"},
+		{"transient before a run", "tpp", []queue.Tag{1, 2, 3}, "ack 1-3"},
 		{"transient behind a run", "ppt", []queue.Tag{1, 2, 3}, "ack 1-3"},
-		{"transient between runs", "ppptp", []queue.Tag{1, 4, 5}, "ack 1-1, ack 5-5"},
+		{"transient between runs", "ppptp", []queue.Tag{1, 4, 5}, "ack 1-1, ack 4-5"},
 		{"transient one that was jumped over", "ptp", []queue.Tag{1, 3}, "ack 1-1, ack 3-3"},
 	} {
 		t.Run(test.name, func(t *testing.T) {

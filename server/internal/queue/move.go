@@ -71,9 +71,6 @@ func (q *Queue) GroupHolders(dst []segment.LSN, from segment.LSN) ([]segment.LSN
 // HoldsGroup reports whether a message is one of the [Queue.GroupHolders].
 func (q *Queue) HoldsGroup(lsn segment.LSN) bool { return !q.deleted && q.lanes.blocksGroup(lsn) }
 
-// Logged reports whether the log must record that the message leaves, for a restart or for an undo.
-func (c *Claim) Logged() bool { return c.queue.Durable || !c.queue.Exclusive }
-
 // By is the consumer that the log names for the move.
 func (c *Claim) By() *ConsumerRef { return c.session.refOf(c.queue, nil) }
 

@@ -10,8 +10,8 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 )
 
-// Removal lists the messages that a purge or a deletion removed, so that it can be undone. The log has no other source for that, because
-// transient messages leave without a record. A backlog without gaps takes a few bytes per 4,096 messages.
+// Removal lists the messages that a purge or a deletion removed, so that it can be undone. Settle records cannot tell that, because
+// compaction drops them. A backlog without gaps takes a few bytes per 4,096 messages.
 type Removal struct {
 	Messages int
 	// AsOf is a record: all messages up to it had entered the queue.

@@ -17,7 +17,7 @@ func removalOf(cause segment.RemovalCause) Settlement {
 	return Settlement{Reason: cause.Reason(), Mark: cause.Mark()}
 }
 
-// loses reports whether a settlement removes messages that no consumer has processed. The log has it even for transient messages.
+// loses reports whether a settlement removes messages that no consumer has processed.
 func (s Settlement) loses() bool {
 	switch s.Reason {
 	case segment.SettleAck, segment.SettleNoAck, segment.SettleErase, segment.SettlePurge: // a purge lists its messages itself
@@ -26,14 +26,8 @@ func (s Settlement) loses() bool {
 	return s.Reason.Removes() && s != removalOf(segment.RemovedOther)
 }
 
-// isHistory reports whether the log needs a settlement even if its message does not survive a restart. An undo needs the losses, and a
-// seek the releases of scheduled messages.
-func (s Settlement) isHistory() bool {
-	return s.loses() || s.Wait.Kind() == segment.WaitScheduled
-}
-
-// LogsLosses reports whether the log records the messages that leave the queue unprocessed, so that they can be explained and restored.
-func (q *Queue) LogsLosses() bool { return q.Durable || !q.Exclusive && q.rules.Holds == ForConsumers }
+// Undoable reports whether the messages that leave the queue unprocessed can be restored.
+func (q *Queue) Undoable() bool { return q.Durable || !q.Exclusive && q.rules.Holds == ForConsumers }
 
 // remove removes an entry and notes that for the log. by is the consumer that had it, or nil.
 func (q *Queue) remove(e entry, cause segment.RemovalCause, by *ConsumerRef) {
@@ -106,7 +100,7 @@ func (q *Queue) removeAll() {
 		q.stats.countRemoved(q.lanes.live()+q.stream.bundled()+q.stream.ColdMessages(), segment.RemovedWithQueue)
 	}
 	q.removedRange(1, lastLSN)
-	if !q.allowsScheduling() || q.Exclusive || !q.journal.hasLoss() {
+	if !q.allowsScheduling() { // the last settlements of other queues follow the deletion in the log
 		q.journal = journal{}
 	}
 	q.postponed, q.letters, q.declines, q.annotated = nil, nil, nil, annotated{}
@@ -195,7 +189,7 @@ func (q *Queue) Purge() int {
 // inFlightLSNs returns the sorted LSNs in flight if the queue has several lanes, because one lane's purged ranges may span another's
 // unsettled messages. It returns false if the index cannot be read.
 func (q *Queue) inFlightLSNs() (held []segment.LSN, ok bool) {
-	if !q.HasPriorities() || q.lanes.inFlight() == 0 || !q.Durable {
+	if !q.HasPriorities() || q.lanes.inFlight() == 0 {
 		return nil, true
 	}
 	for lane := range q.lanes.each {
@@ -209,9 +203,6 @@ func (q *Queue) inFlightLSNs() (held []segment.LSN, ok bool) {
 
 // notePurged adds a purged range to the journal, leaving out the messages in held.
 func (q *Queue) notePurged(from, to segment.LSN, held []segment.LSN) {
-	if !q.Durable {
-		return
-	}
 	q.agenda.scheduleJournal(q)
 	i, _ := slices.BinarySearch(held, from)
 	for ; i < len(held) && held[i] <= to; i++ {

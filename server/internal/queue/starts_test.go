@@ -5,7 +5,7 @@ import "testing"
 // While the disk is full nobody takes the starts, and clients may come and go for ever.
 func TestStartsAreBoundedByLiveConsumers(t *testing.T) {
 	var a Agenda
-	q := &Queue{}
+	q := &Queue{Declaration: Declaration{Durable: true}}
 	there := &ConsumerRef{Queue: q, Session: &Session{}, Consumer: &Consumer{queue: q}}
 	a.addStart(there)
 	for range 10_000 {
@@ -25,7 +25,7 @@ func TestStartsAreBoundedByLiveConsumers(t *testing.T) {
 // Those that are gone do not count: nobody would ask again for who stands behind a portion of them.
 func TestStartsBehindOthersThatAreGoneAreTaken(t *testing.T) {
 	var a Agenda
-	q := &Queue{}
+	q := &Queue{Declaration: Declaration{Durable: true}}
 	for range 10 {
 		a.addStart(&ConsumerRef{Queue: q, Session: &Session{}, Consumer: &Consumer{}})
 	}

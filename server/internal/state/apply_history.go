@@ -135,6 +135,20 @@ func (s *State) CommitFloor(log Log, f Floor) error {
 	return nil
 }
 
+// AppendSettledFrom adds a record that moves [History.SettledFrom] forward. The caller passes the same LSN to SetSettledFrom when the log
+// has taken the batch.
+func (s *State) AppendSettledFrom(batch *segment.Batch, from segment.LSN) {
+	f := Floor{Record: s.History().Floor, settledFrom: from}
+	batch.Append(segment.KindTopology, 0, 0, s.cfg.Now(), f.appendTo(nil))
+}
+
+// SetSettledFrom applies a logged [History.SettledFrom]. Outside a replay, the append lock is held.
+func (s *State) SetSettledFrom(from segment.LSN) {
+	if s.History().SettledFrom != from {
+		s.changeHistory(func(h *History) { h.SettledFrom = from })
+	}
+}
+
 // applyFloor applies a record of CommitFloor, or the entry that snapshots and checkpoints have for the history.
 func (s *State) applyFloor(t amqp.Table, lsn segment.LSN) (err error) {
 	s.changeHistory(func(h *History) { err = h.apply(t) })
@@ -158,9 +172,9 @@ func loses(reason segment.SettleReason) bool {
 }
 
 // holdSettled holds the messages that the settle record lsn removed from q, which is nil if it has been deleted. Streams and holding
-// queues drop messages as part of their work, and the space of those must come back at once.
+// queues drop messages as part of their work, and the space of those must come back at once. An exclusive queue's cannot be restored.
 func (s *State) holdSettled(q *queue.Queue, settled *segment.Settle, lsn segment.LSN) {
-	if !loses(settled.Reason) || q != nil && (q.Stream || q.Rules().Holds != queue.ForConsumers) {
+	if !loses(settled.Reason) || q != nil && (q.Stream || q.Exclusive || q.Rules().Holds != queue.ForConsumers) {
 		return
 	}
 	s.changeHistory(func(kept *History) {

@@ -32,7 +32,7 @@ func (r *Replayer) Apply(record segment.Record, queues []segment.QueueID) error 
 		}
 		return nil
 	case segment.KindStart:
-		return r.applyStart(record.LSN())
+		return r.applyStart(record)
 	case segment.KindErasure:
 		return r.applyErasure(record)
 	}

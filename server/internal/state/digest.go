@@ -74,6 +74,7 @@ func (d *Digest) hashView(v *View) (err error) {
 		// Holds and pins differ if one node has read records of an older version that the other knows only from a checkpoint.
 		delete(t, "holds")
 		delete(t, pins.Field)
+		delete(t, schema.SettledFrom) // an older version leaves it out of its checkpoints
 		if op == schema.RaiseFloor && t["record"] == int64(0) {
 			return nil
 		}

@@ -100,14 +100,20 @@ func (r *Replayer) applyBeside(record segment.Record, queues []segment.QueueID) 
 	return err
 }
 
-// takes reports whether a replay puts a message into a queue. The log never says when transient messages leave, or those of a queue that
-// is not durable. A follower that took them would keep them, and their log files, until the leader's next start.
+// takes reports whether a replay puts a message into a queue. A follower takes only those that outlast a restart: it would never deliver
+// the others, and the log may not say when they leave. See [History.SettledFrom].
 func (r *Replayer) takes(q *queue.Queue, lsn segment.LSN, transient bool) bool {
 	return !r.state.cfg.Follows || q.Keeps(lsn, transient)
 }
 
 // applyStart does to the entries before a start record what the leader's recovery did.
-func (r *Replayer) applyStart(lsn segment.LSN) (err error) {
+func (r *Replayer) applyStart(record segment.Record) (err error) {
+	lsn := record.LSN()
+	if lsn > r.snapshotLSN {
+		field, _, _ := amqp.RawTable(record.Payload()).Lookup(schema.SettledFrom) // a malformed record promises nothing
+		from, _ := field.Int()
+		r.state.SetSettledFrom(segment.LSN(from))
+	}
 	for _, h := range r.state.Hosts() {
 		h.LockQueues()
 		h.Queues.Agenda.NoteStart()

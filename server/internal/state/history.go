@@ -27,6 +27,9 @@ type History struct {
 	Bound Bound
 	// Erasures has the records of the erasures that some member has yet to finish, in ascending order. The slice is immutable.
 	Erasures []segment.LSN
+	// SettledFrom is the record from which on every settlement is logged, even that of a message which does not outlast a restart. It is 0
+	// after the start of a release that did not log those. Only the log tools depend on it.
+	SettledFrom segment.LSN
 }
 
 // Bound limits the age of the history. The zero value is no limit.
@@ -50,6 +53,8 @@ type Floor struct {
 	Bound    *Bound          // or nil, if it stays
 	// AsOf, unless 0, makes the decision void if a later record holds any of Released. It is not logged.
 	AsOf segment.LSN
+
+	settledFrom segment.LSN // or 0, if it stays
 }
 
 // maxHolds bounds the size of a History, which every topology snapshot repeats.
@@ -73,7 +78,7 @@ func (h *History) CoversAll(r segment.Range) bool {
 
 // Raise applies a decision.
 func (h *History) Raise(f Floor) {
-	h.Floor = max(h.Floor, f.Record)
+	h.Floor, h.SettledFrom = max(h.Floor, f.Record), max(h.SettledFrom, f.settledFrom)
 	h.Holds = slices.DeleteFunc(h.Holds, func(hold Hold) bool { return hold.By < h.Floor })
 	for _, r := range f.Released {
 		h.cut(r)
@@ -96,7 +101,7 @@ func (h *History) clone() History {
 }
 
 func (h *History) isZero() bool {
-	return h.Floor == 0 && len(h.Holds) == 0 && h.Pins.IsZero() && h.Bound == Bound{} && len(h.Erasures) == 0
+	return h.Floor == 0 && len(h.Holds) == 0 && h.Pins.IsZero() && h.Bound == Bound{} && len(h.Erasures) == 0 && h.SettledFrom == 0
 }
 
 // holdRemoved holds removed messages, except in expired files. Removals that go on could otherwise keep those for ever.
@@ -167,6 +172,9 @@ func (f *Floor) appendTo(dst []byte) []byte {
 	if released != nil {
 		dst = amqp.AppendTextField(dst, "released", string(released))
 	}
+	if f.settledFrom != 0 {
+		dst = amqp.AppendInt64Field(dst, schema.SettledFrom, int64(f.settledFrom))
+	}
 	return dst
 }
 
@@ -184,7 +192,7 @@ func (h *History) appendTo(dst []byte) []byte {
 		dst = amqp.AppendTextField(dst, "erasures", string(records))
 	}
 	dst = amqp.AppendTextField(dst, "holds", string(holds))
-	floor := Floor{Record: h.Floor}
+	floor := Floor{Record: h.Floor, settledFrom: h.SettledFrom}
 	if h.Bound != (Bound{}) {
 		floor.Bound = &h.Bound
 	}
@@ -202,6 +210,7 @@ func appendRange(dst []byte, r segment.Range) []byte {
 func (h *History) apply(t amqp.Table) error {
 	f := &schema.Fields{Table: t}
 	floor, whole := Floor{Record: segment.LSN(f.Int("record"))}, f.Has("holds")
+	floor.settledFrom = segment.LSN(f.OptionalInt(schema.SettledFrom))
 	holds, holdsSound := decodeHolds(schema.Optional[string](f, "holds"), true)
 	released, releasedSound := decodeHolds(schema.Optional[string](f, "released"), false)
 	erasures, erasuresSound := decodeHolds(schema.Optional[string](f, "erasures"), false)

@@ -140,7 +140,9 @@ func newHost(of *State, id uint32, name string) *Host {
 	h.Topology.Holding = make(map[HoldingKey]*queue.Queue)
 	h.Count()
 	h.Queues.ByID = make(map[segment.QueueID]*queue.Queue)
-	h.Queues.Agenda = &queue.Agenda{OnChange: of.NoteActivity, Now: of.cfg.Now, KeyLimit: h.IndexMemory.Limit, KeepsTransient: h.KeepsTransientIn}
+	h.Queues.Agenda = &queue.Agenda{
+		OnChange: of.NoteActivity, Now: of.cfg.Now, KeyLimit: h.IndexMemory.Limit, KeepsTransient: h.KeepsTransientIn, SkipSettlement: of.cfg.SkipSettlement,
+	}
 	h.Queues.Agenda.DeliveryTimes = of.cfg.DeliveryTimes
 	h.Queues.pager.Limit = h.IndexMemory.Limit
 	return h

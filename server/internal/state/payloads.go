@@ -28,7 +28,7 @@ func (v *View) Payloads(yield func(payload []byte)) {
 			chunk = chunk[:0]
 		}
 	}
-	if v.used != (Used{}) || len(v.keeping) > 0 {
+	if v.used != (Used{}) || len(v.keeping) > 0 || !v.history.isZero() {
 		chunk = appendEntry(chunk, v.used.appendTo)
 	}
 	for _, c := range v.keeping { // before the holding queues: see applyDeclareHolding

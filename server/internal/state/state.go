@@ -74,6 +74,8 @@ type Config struct {
 	Clustered bool
 	// HasDefaultsLevel, if set, returns false while a cluster may have nodes of 0.2.0.
 	HasDefaultsLevel func() bool
+	// SkipSettlement is [queue.Agenda.SkipSettlement].
+	SkipSettlement func() bool
 	// Interrupted, if set, returns an error once requests should stop waiting for a checkpoint.
 	Interrupted func() error
 

@@ -91,7 +91,7 @@ func (c *Checkpointer) Run(stop <-chan struct{}) {
 // writeNowTimeout bounds the wait for a checkpoint that a restore or a full disk holds up.
 const writeNowTimeout = 30 * time.Second
 
-// WriteNow has Run write a checkpoint, even if the log has not grown: transient messages leave their queues without a record.
+// WriteNow has Run write a checkpoint, even if the log has not grown.
 func (c *Checkpointer) WriteNow() error {
 	ctx, cancel := chans.Until(context.Background(), c.store.cfg.Stop)
 	defer cancel()

@@ -227,7 +227,7 @@ func (w *Worker) carry(h *state.Host, now time.Time) error {
 // stage adds what becomes of one message to the batch.
 func (w *Worker) stage(h *state.Host, d *queue.Death, now time.Time) {
 	h.LockQueues()
-	gone, rules, undoable := d.Queue.Deleted(), d.Queue.Rules(), d.Queue.LogsLosses()
+	gone, rules, undoable := d.Queue.Deleted(), d.Queue.Rules(), d.Queue.Undoable()
 	h.UnlockQuiet()
 	if gone {
 		return
@@ -416,7 +416,7 @@ func (w *Worker) logTransfers(h *state.Host, now int64) {
 	defer h.UnlockQuiet()
 	for i := range w.carried {
 		d := &w.carried[i]
-		if !d.Queue.LogsLosses() || d.Copied {
+		if d.Copied {
 			continue
 		}
 		w.batch.Settled(h, segment.SettleHead{

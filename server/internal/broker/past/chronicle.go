@@ -96,12 +96,13 @@ func (c *chronicle) add(kind Kind, r segment.Record) *Loss {
 	return l
 }
 
-// hasSeries reports whether a queue's settles belong in the chronicle. A stream has none: see [Limit].
+// hasSeries reports whether a queue's settles belong in the chronicle. A stream has none: see [Limit]. An exclusive queue's messages
+// are private, and cannot come back.
 func (c *chronicle) hasSeries(id segment.QueueID) bool {
 	if deletion := c.deletions[id]; deletion != nil {
-		return !deletion.Queue.Stream
+		return !deletion.Queue.Stream && !deletion.Queue.Exclusive
 	}
-	return id == c.queue.ID && !c.queue.Stream
+	return id == c.queue.ID && !c.queue.Stream && !c.queue.Exclusive
 }
 
 // extend adds a settle record to a series, unless its kind is empty. A queue's last settles may follow its deletion in the log.

@@ -15,7 +15,7 @@ import (
 // A move or a retry hands a message to other consumers. Once one of them has taken the copy, or a later copy of it, the message is finished,
 // and an undo would have it processed twice. A dead letter that was never moved only reports a failure, so consuming it finishes nothing.
 //
-// The log lacks the acks of transient messages, and compaction drops the others. So a copy counts as consumed if its queue no longer has it,
+// Older releases did not log the acks of transient messages, and compaction drops acks. So a copy counts as consumed if its queue no longer has it,
 // and the log shows no other way in which it left.
 
 // LoadCopies brings the records into memory in which FindFinished and FindLetters look for copies. Those searches hold up consumers and

@@ -98,7 +98,7 @@ func (h *Host) noteLimitsLocked(changes []*state.Change) error {
 		applied := h.of.cfg.Log().Barrier()
 		for _, l := range losses {
 			h.LockQueues()
-			if q := l.Queue; l.Limits && !q.Deleted() && q.LogsLosses() {
+			if q := l.Queue; l.Limits && !q.Deleted() && q.Undoable() {
 				note := &state.RemovalNote{How: schema.Limited, Name: q.Name, Count: l.Expired + l.Dropped}
 				if q.Stream {
 					note.Before = new(state.RetentionOf(q.Rules()))

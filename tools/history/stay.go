@@ -1,0 +1,35 @@
+package history
+
+import "github.com/millrace-mq/millrace/segment"
+
+// Stay is the time that a message spends in one queue.
+type Stay struct {
+	Queue   segment.QueueID
+	Message segment.LSN
+	// Entered is the record that put the message into the queue: its own, or a restore.
+	Entered   segment.LSN
+	Transient bool
+	// Compacted is set if Entered is older than the complete history.
+	Compacted bool
+}
+
+// KnowsEnd reports whether the log would have the settle record that ended a stay, if there was one. A settle record is always true, so ask
+// only about a stay without one. If the result is true, the message is still in its queue, or it left with the queue's deletion or a
+// restart. If it is false, the outcome is unknown:
+//
+//   - The message would not outlast a restart, and entered before all settlements were logged. Older releases left those out, and so does
+//     a broker whose disk is completely full.
+//   - Compaction may have dropped the record. It keeps a settlement only while the queue exists and the message's record names it.
+//
+// Ask after the last record that you read, because a later record can withdraw the promise. The last settle records of a queue may follow
+// its deletion, up to the next start.
+func (t *Topology) KnowsEnd(s Stay) bool {
+	q := t.queues[s.Queue]
+	if s.Queue.IsFormer() || s.Compacted && (q == nil || !q.Exists()) {
+		return false
+	}
+	if q != nil && q.Durable && (!s.Transient || t.KeepsTransient(s.Queue, s.Message)) {
+		return true
+	}
+	return t.settled != 0 && s.Entered >= t.settled
+}
