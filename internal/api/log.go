@@ -15,7 +15,7 @@ const (
 )
 
 // LogFilters are the flags that select records.
-var LogFilters = []string{"since", "from", "to", "kind", "vhost", "exchange", "queue", "key", "header", "body", "body-regexp", "selector", "where", "unroutable", DecodeAsFlag, SchemaDataFlag, IncludeUndecodedFlag}
+var LogFilters = []string{"since", "from", "to", "kind", "vhost", "exchange", "queue", "key", "header", "body", "body-regexp", "selector", "where", "acked-by", "rejected-by", "unroutable", DecodeAsFlag, SchemaDataFlag, IncludeUndecodedFlag}
 
 var logFormats = []string{"json", "output", "decode", "max-body", "separator"}
 

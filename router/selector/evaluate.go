@@ -183,6 +183,9 @@ func (e *Evaluator[M]) field(f *field) Value {
 	if f.path != nil {
 		return e.bodyField(f)
 	}
+	if f.variable != nil {
+		return f.variable()
+	}
 	if f.header != "" || f.property == noProperty {
 		var v Value
 		var work int

@@ -88,10 +88,11 @@ var jmsNames = map[string]Property{
 type field struct {
 	header       string
 	property     Property
-	application  bool   // header names an application property of AMQP 1.0
-	binaryIsText bool   // a binary value counts as a string
-	path         []step // into the body
-	pathKey      string // equal for equal paths
+	application  bool         // header names an application property of AMQP 1.0
+	binaryIsText bool         // a binary value counts as a string
+	path         []step       // into the body
+	pathKey      string       // equal for equal paths
+	variable     func() Value // see [Variables]
 }
 
 // plainField resolves an identifier without a prefix.

@@ -22,11 +22,13 @@ const (
 	dialectSQL
 )
 
-func parse(text string, d dialect) (*Selector, error) {
+func parse(text string, d dialect) (*Selector, error) { return parseWith(text, d, Variables{}) }
+
+func parseWith(text string, d dialect, v Variables) (*Selector, error) {
 	if len(text) > MaxLength && d != dialectSQL {
 		return nil, errorAt(text, MaxLength, "the selector has %d bytes; the limit is %d", len(text), MaxLength)
 	}
-	p := parser{scanner: scanner{text: text, dialect: d}}
+	p := parser{scanner: scanner{text: text, dialect: d}, variables: v}
 	p.next()
 	if p.tok.kind == tokenEnd && p.err == nil {
 		return nil, nil
@@ -44,7 +46,8 @@ func parse(text string, d dialect) (*Selector, error) {
 // parser has one method for each level of precedence, from or down to operand. They never return nil, even after an error.
 type parser struct {
 	scanner
-	depth int
+	depth     int
+	variables Variables
 }
 
 var (
@@ -310,6 +313,9 @@ func (p *parser) field(t token) *field {
 		}
 	}
 	name := strings.Join(keys, ".")
+	if p.variables.Resolve != nil && prefix == p.variables.Prefix {
+		return p.variable(t, name)
+	}
 	switch prefix {
 	case "headers":
 		return &field{header: name}

@@ -32,6 +32,9 @@ func (t *Topology) AddConsumer(r segment.Record, when time.Time) {
 	}
 }
 
+// ForgetConsumers frees the memory of all consumers so far, for a caller that does not ask for them.
+func (t *Topology) ForgetConsumers() { clear(t.consumers) }
+
 // Delivery reports whether a queue may have delivered the message, and from when on it can. due is zero unless the message is scheduled.
 func (s *Story) Delivery(id segment.QueueID) (handedOut bool, due time.Time) {
 	for i := range s.events {

@@ -34,9 +34,9 @@ func (f *Filter) CountUndecoded(lsn segment.LSN, reason string) {
 	f.undecoded.Count(uint64(lsn), reason)
 }
 
-// ForgetFailures resets [Filter.Undecoded] and [Filter.Failed], for a caller that reads the same records again.
+// ForgetFailures resets [Filter.Undecoded], [Filter.Untold] and [Filter.Failed], for a caller that reads the same records again.
 func (f *Filter) ForgetFailures() {
-	if f.undecoded = (api.Undecoded{}); f.where != nil {
+	if f.undecoded, f.outcomes.untold = (api.Undecoded{}), (Untold{}); f.where != nil {
 		f.where.failed, f.where.err = 0, nil
 	}
 }

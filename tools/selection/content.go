@@ -19,6 +19,9 @@ type ContentTest struct {
 func (f *Filter) ContentTest() *ContentTest {
 	content := f.source
 	content.Since, content.From, content.To, content.Where = "", "", "", ""
+	if content.AckedBy, content.RejectedBy = nil, nil; f.outcomes.selector != nil {
+		content.Selector = ""
+	}
 	own, err := content.Compile(time.Time{}, nil)
 	if err != nil {
 		return nil

@@ -41,6 +41,7 @@ type Filter struct {
 	unroutable bool
 	text       bodies.Matcher
 	undecoded  api.Undecoded
+	outcomes   outcomeTest
 
 	messages bool // a test that only a message can pass
 	passed   bool // the current record has passed those tests: see MatchTested
@@ -95,17 +96,19 @@ func (s *Selection) Compile(now time.Time, names Names) (*Filter, error) {
 			return nil, fmt.Errorf("--body-regexp: %w", err)
 		}
 	}
-	if s.Selector != "" {
-		if f.selector, err = selector.Parse(s.Selector); err != nil {
-			return nil, fmt.Errorf("--selector: %w", err)
-		}
+	if err := f.compileSelector(); err != nil {
+		return nil, fmt.Errorf("--selector: %w", err)
+	}
+	if err := f.compileOutcomes(); err != nil {
+		return nil, err
 	}
 	if s.Where != "" {
 		if f.where, err = compileExpression(s.Where); err != nil {
 			return nil, fmt.Errorf("--where: %w", err)
 		}
 	}
-	f.messages = len(f.exchange) > 0 || f.keys != nil || len(f.headers) > 0 || len(f.body) > 0 || f.bodyLike != nil || f.selector != nil
+	f.messages = len(f.exchange) > 0 || f.keys != nil || len(f.headers) > 0 || len(f.body) > 0 || f.bodyLike != nil || f.selector != nil ||
+		f.TestsOutcomes()
 	return f, nil
 }
 
@@ -150,7 +153,7 @@ func (f *Filter) Match(r segment.Record, when time.Time, queues []segment.QueueI
 	kind, lsn, hidden := r.Kind(), r.LSN(), f.hiddenKind(r, queues)
 	var matches bool
 	switch {
-	case f.Done() || f.messages && kind != segment.KindPublish || !f.ofKind(r, hidden),
+	case f.Done() || f.messages && kind != segment.KindPublish && (kind != segment.KindSettle || !f.asksForSettles()) || !f.ofKind(r, hidden),
 		f.reader != nil && f.reader.Hidden(),
 		f.Before(lsn, when) || f.Past(lsn, when),
 		f.unroutable && r.Flags()&segment.FlagUnroutable == 0,
@@ -163,7 +166,7 @@ func (f *Filter) Match(r segment.Record, when time.Time, queues []segment.QueueI
 	case kind == segment.KindPublish:
 		matches = f.matchPublish(r, when, queues)
 	default:
-		matches = f.where == nil || f.where.other(f, r, kind.String(), when)
+		matches = (f.where == nil || f.where.other(f, r, kind.String(), when)) && (!f.messages || f.matchSettled(r))
 	}
 	if matches {
 		f.matched++
@@ -172,7 +175,7 @@ func (f *Filter) Match(r segment.Record, when time.Time, queues []segment.QueueI
 }
 
 func (f *Filter) matchPublish(r segment.Record, when time.Time, queues []segment.QueueID) bool {
-	if (!f.messages || f.passed) && f.where == nil {
+	if (!f.messages || f.passed) && f.where == nil && !f.TestsOutcomes() {
 		return true
 	}
 	p, err := history.MaskBody(r).Publish()
@@ -180,7 +183,8 @@ func (f *Filter) matchPublish(r segment.Record, when time.Time, queues []segment
 		return false
 	}
 	defer f.countUnread(r.LSN())
-	return f.matchMessage(r.LSN(), &p, r.Flags()) && (f.where == nil || f.where.message(f, r, r.Kind().String(), &p, when, queues))
+	return f.matchMessage(r.LSN(), &p, r.Flags()) && (f.where == nil || f.where.message(f, r, r.Kind().String(), &p, when, queues)) &&
+		f.matchOutcomes(f.outcomes.log, 0, &p)
 }
 
 // matchMessage applies the tests that only a message can pass.
@@ -191,7 +195,7 @@ func (f *Filter) matchMessage(lsn segment.LSN, p *segment.Publish, flags segment
 		f.keys != nil && !f.keys.match(p, flags),
 		len(f.headers) > 0 && !f.matchHeaders(p.Header),
 		len(f.body) > 0 && !f.text.Contains(f.body),
-		f.selector != nil && !f.matchSelector(p, flags),
+		f.selector != nil && !f.satisfies(f.selector, p, flags),
 		f.bodyLike != nil && !f.matchBody(lsn):
 		return false
 	}
@@ -270,7 +274,7 @@ func (f *Filter) matchBranch(r segment.Record, when time.Time, queues []segment.
 		return !f.messages && f.toQueues(queues) && (f.where == nil || f.where.other(f, r, history.TransactionKind, when))
 	}
 	p, flags, routed := b.Message()
-	if !f.toQueues(queues) && !f.toQueues(routed) {
+	if !f.toQueues(queues) && !f.toQueues(routed) || f.TestsOutcomes() { // only its copy at the commit has an outcome
 		return false
 	}
 	defer f.countUnread(r.LSN())

@@ -34,6 +34,8 @@ type Selection struct {
 	Unroutable bool   // only messages that no binding matched
 	Selector   string // in the language of x-selector
 
+	AckedBy, RejectedBy []string // connection names, consumer tags or users: any of both lists suffices
+
 	Decoding *bodies.Options // turns on the binary formats; it may be nil
 	// IncludeUndecoded lets a test for missing content select a body that could not be decoded.
 	IncludeUndecoded bool
@@ -55,6 +57,8 @@ func Flags(flags *pflag.FlagSet) *Selection {
 	flags.StringVar(&s.BodyLike, "body-regexp", "", "select messages whose body matches this regular `expression` (Go syntax)")
 	flags.StringVar(&s.Selector, "selector", "", "select messages for which this SQL `condition` on headers, properties and JSON body is true, such as \"tenant = 'acme' AND body.total > 100\"")
 	flags.StringVar(&s.Where, "where", "", "select records for which this `expression` is true, such as size > 1000 && headers[\"tenant\"] == \"acme\"")
+	flags.StringArrayVar(&s.AckedBy, "acked-by", nil, "select messages acked by this connection `name`, consumer tag or user (repeatable)")
+	flags.StringArrayVar(&s.RejectedBy, "rejected-by", nil, "select messages rejected by this connection `name`, consumer tag or user (repeatable)")
 	flags.BoolVar(&s.Unroutable, "unroutable", false, "select unroutable messages")
 	flags.Uint64Var(&s.Limit, "limit", 0, "stop after this `number` of records")
 	s.Decoding = bodies.LogFlags(flags)

@@ -10,6 +10,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/message/routingkey"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/router"
+	"github.com/millrace-mq/millrace/router/selector"
 	"github.com/millrace-mq/millrace/segment"
 )
 
@@ -74,12 +75,12 @@ func (m *keyMatcher) match(p *segment.Publish, flags segment.Flags) bool {
 	return m.routes()
 }
 
-func (f *Filter) matchSelector(p *segment.Publish, flags segment.Flags) bool {
+func (f *Filter) satisfies(s *selector.Selector, p *segment.Publish, flags segment.Flags) bool {
 	header, err := amqp.ParseHeader(p.Header)
 	if err != nil {
 		return false
 	}
-	return f.text.Satisfies(f.selector, msgfield.New(p.Keys, &header, flags, nil))
+	return f.text.Satisfies(s, msgfield.New(p.Keys, &header, flags, nil))
 }
 
 // headerTest asks for a header.

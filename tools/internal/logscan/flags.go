@@ -73,6 +73,9 @@ func ReportFilter(c *cobra.Command, filter *selection.Filter) error {
 	if u := filter.Undecoded(); u.Bodies > 0 {
 		display.Warn(c, "warning: %s", terminal.Safe(u.Warning()))
 	}
+	if u := filter.Untold(); u.Messages > 0 {
+		display.Warn(c, "warning: %s", u.Warning())
+	}
 	return filter.Err()
 }
 

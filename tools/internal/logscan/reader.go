@@ -48,6 +48,7 @@ type Reader struct {
 	only     restriction
 	bundle   unbundling
 	chosen   message.Unbundler // for MessageAt
+	outcomes *outcomeLog       // nil until they are needed
 
 	last             segment.LSN // the record read last
 	unreported       int64       // bytes of records since the last progress update
@@ -87,6 +88,7 @@ func (r *Reader) Close() {
 	if r.cursor != nil {
 		r.cursor.Close()
 	}
+	r.outcomes.close()
 	r.HideProgress()
 	_ = r.Log.Close() // nothing was written
 }

@@ -23,6 +23,7 @@ type restriction struct {
 	queues map[segment.QueueID]bool // nil is no restriction
 	since  map[uint64]int64         // see [api.LogScope.Since]
 	viewer uint64                   // see [api.LogScope.Viewer]
+	user   string                   // the name under which the viewer consumes; empty if others may have it too
 
 	// Of the current record:
 	hidden  bool
@@ -54,7 +55,7 @@ func (r *Reader) restrict(record segment.Record) {
 		for _, id := range r.Queues {
 			only.newest = max(only.newest, id.Plain())
 		}
-		tooOld := func(id segment.QueueID) bool { return record.Time() < only.since[uint64(id.Plain())] }
+		tooOld := func(id segment.QueueID) bool { return only.tooOld(record, id) }
 		r.Queues = slices.DeleteFunc(r.Queues, func(id segment.QueueID) bool { return !r.MayRead(id) || tooOld(id) })
 		r.Restored = slices.DeleteFunc(r.Restored, func(q *Restored) bool { return tooOld(q.ID) })
 		only.hidden = len(r.Queues)+len(r.Restored) == 0 || only.clean(record, r.Queues) != nil
@@ -68,6 +69,18 @@ func (r *Reader) restrict(record segment.Record) {
 		h, err := record.Horizon()
 		only.hidden = err != nil || !r.MayRead(h.Queue)
 	}
+}
+
+// tooOld reports whether a message is older than the user's permission to read a queue.
+func (x *restriction) tooOld(r segment.Record, id segment.QueueID) bool {
+	return r.Time() < x.since[uint64(id.Plain())]
+}
+
+// fresh returns the same restriction for another reader.
+func (x *restriction) fresh() restriction {
+	other := *x
+	other.batch = segment.Batch{}
+	return other
 }
 
 // clean removes the parts of a message that no consumer can get, so that neither the output nor a filter reveals them.
