@@ -57,6 +57,9 @@ func (c *Conn) Transfers() bool { return c.server[amqp.TransferProperty] == true
 // Stamps reports whether the broker tells origins and takes stamps: see [amqp.OnceProperty].
 func (c *Conn) Stamps() bool { return c.server[amqp.OnceProperty] == true }
 
+// Replays reports whether the broker has [amqp.ReplayProperty].
+func (c *Conn) Replays() bool { return c.server[amqp.ReplayProperty] == true }
+
 // SetTimeout limits how long reads and writes may take from now on; 0 is no limit.
 func (c *Conn) SetTimeout(d time.Duration) {
 	_ = c.net.SetWriteDeadline(deadline(d)) // a connection that is closed says so when it is used

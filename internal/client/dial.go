@@ -28,6 +28,8 @@ type Config struct {
 	External bool
 	// Spares asks Millrace to refuse a publish for which a queue would drop its oldest messages.
 	Spares bool
+	// Replay, unless it is empty, makes the publishes a replay from that source: see [amqp.ReplayProperty].
+	Replay string
 }
 
 // Dial connects, logs in and opens [FirstChannel]. When the context ends, so does the connection.
@@ -144,6 +146,9 @@ func startOk(a Address, config Config) *amqp.ConnectionStartOk {
 	}
 	if config.Spares {
 		properties[amqp.SpareProperty] = true
+	}
+	if config.Replay != "" {
+		properties[amqp.ReplayProperty] = config.Replay
 	}
 	if config.Name != "" {
 		properties["connection_name"] = config.Name

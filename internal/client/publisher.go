@@ -41,7 +41,7 @@ type Publishing struct {
 	Body      []byte      // as long as the header says
 	Mandatory bool        // it comes back when it reaches no queue
 	Ticket    amqp.Ticket // only if the broker [Conn.Transfers]
-	Stamp     amqp.Stamp  // only with a ticket, and if the broker takes [Conn.Stamps]
+	Stamp     amqp.Stamp  // only with a ticket if the broker takes [Conn.Stamps], or in a replay if it [Conn.Replays]
 }
 
 // Publisher publishes on a connection of its own, with confirms. One goroutine calls its methods.
@@ -52,6 +52,8 @@ type Publisher struct {
 	config PublisherConfig
 	moved  chan struct{} // capacity 1: something in mu has changed
 	ended  chan struct{} // closed when nothing is read any more
+
+	counted chan uint32 // capacity 1: the answer to Duplicates
 
 	// Owned by the caller.
 	out    []byte
@@ -89,7 +91,7 @@ func NewPublisher(conn *Conn, config PublisherConfig) (*Publisher, error) {
 	if conn.Bridges() {
 		conn.AcceptFrames(MaxReceivedHeader) // for returned messages
 	}
-	p := &Publisher{conn: conn, config: config, moved: make(chan struct{}, 1), ended: make(chan struct{})}
+	p := &Publisher{conn: conn, config: config, moved: make(chan struct{}, 1), ended: make(chan struct{}), counted: make(chan uint32, 1)}
 	p.mu.confirms, p.mu.refused = NewConfirms(config.Window), math.MaxUint64
 	go p.read()
 	return p, nil
@@ -171,6 +173,22 @@ func (p *Publisher) Outcomes(ctx context.Context) (confirmed func(publish uint64
 	defer p.mu.Unlock()
 	floor, nacked := p.mu.confirms.Floor(), slices.Clone(p.mu.nacked)
 	return func(publish uint64) bool { return publish <= floor && !slices.Contains(nacked, publish) }
+}
+
+// Duplicates asks a broker that [Conn.Replays] how many of the publishes so far it has dropped as duplicates. It works after a refusal too.
+func (p *Publisher) Duplicates(ctx context.Context) (uint32, error) {
+	p.out = amqp.AppendMethod(p.out, FirstChannel, &amqp.QueueDeclare{Passive: true, Arguments: amqp.Table{amqp.DuplicatesArgument: true}})
+	if err := p.Flush(); err != nil {
+		return 0, err
+	}
+	select {
+	case n := <-p.counted:
+		return n, nil
+	case <-p.ended:
+		return 0, p.failure(errors.New("the connection is closed"))
+	case <-ctx.Done():
+		return 0, context.Cause(ctx)
+	}
 }
 
 // Close ends the connection in good order. What was not confirmed before may be lost; see Wait.

@@ -79,6 +79,12 @@ func (p *Publisher) method(f amqp.Frame) (done bool, err error) {
 		if p.config.Returned != nil {
 			p.config.Returned(returned.Keys, returned.ReplyCode, returned.ReplyText)
 		}
+	case amqp.QueueDeclareOkID:
+		m, err := amqp.DecodeMethod(f.Payload)
+		if ok, is := m.(*amqp.QueueDeclareOk); is && len(p.counted) == 0 { // only this goroutine sends
+			p.counted <- ok.MessageCount
+		}
+		return false, err
 	case amqp.ConnectionBlockedID, amqp.ConnectionUnblockedID:
 		return false, p.block(f)
 	case amqp.ConnectionCloseOkID:

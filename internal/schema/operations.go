@@ -89,6 +89,7 @@ const (
 	Retried         Removal = "queue.retry"
 	Discarded       Removal = "queue.discard"
 	Downloaded      Removal = "queue.download" // the messages stay
+	Replayed        Removal = "replay"         // nothing is removed; it is noted when it begins, and again with a count
 	Taken           Removal = "queue.get"
 	Rejected        Removal = "queue.reject"
 	Limited         Removal = "queue.limit"         // by a policy; it precedes the removals, estimates their count, and lists all of the queue's messages

@@ -31,25 +31,33 @@ type Message struct {
 	Ready time.Time
 	// Lag is how long before Time the broker received the message. A queue compares that moment with the Ready of others.
 	Lag time.Duration
+	// Part is one more than the stream offset of a message in a bundle. It is 0 if the message has a record of its own.
+	Part uint64
+	// Replays is the record that a replay has made this copy from, and ReplaysPart the Part of that message. Both are 0 for other messages.
+	Replays     segment.LSN
+	ReplaysPart uint64
 }
 
 // The fields of a message, in the order in which they are written; docs/spec/archive.md.
 const (
-	messageLSN       protowire.Number = 1
-	messageTime      protowire.Number = 2
-	messageFlags     protowire.Number = 3
-	messageVHost     protowire.Number = 4
-	messageExchange  protowire.Number = 5
-	messageKey       protowire.Number = 6
-	messageQueue     protowire.Number = 7
-	messageHeader    protowire.Number = 8
-	messageBody      protowire.Number = 9
-	messageReleased  protowire.Number = 10
-	messageOriginal  protowire.Number = 11
-	messageDue       protowire.Number = 12
-	messageFollowing protowire.Number = 13
-	messageReady     protowire.Number = 14
-	messageLag       protowire.Number = 15
+	messageLSN         protowire.Number = 1
+	messageTime        protowire.Number = 2
+	messageFlags       protowire.Number = 3
+	messageVHost       protowire.Number = 4
+	messageExchange    protowire.Number = 5
+	messageKey         protowire.Number = 6
+	messageQueue       protowire.Number = 7
+	messageHeader      protowire.Number = 8
+	messageBody        protowire.Number = 9
+	messageReleased    protowire.Number = 10
+	messageOriginal    protowire.Number = 11
+	messageDue         protowire.Number = 12
+	messageFollowing   protowire.Number = 13
+	messageReady       protowire.Number = 14
+	messageLag         protowire.Number = 15
+	messagePart        protowire.Number = 16
+	messageReplays     protowire.Number = 17
+	messageReplaysPart protowire.Number = 18
 )
 
 // AppendMessage appends a message as it is encoded in an archive.
@@ -82,12 +90,15 @@ func (m *Message) append(dst []byte) []byte {
 	dst = appendTime(dst, messageDue, m.Due)
 	dst = appendNumber(dst, messageFollowing, uint64(m.Following))
 	dst = appendTime(dst, messageReady, m.Ready)
-	return appendNumber(dst, messageLag, uint64(m.Lag.Milliseconds()))
+	dst = appendNumber(dst, messageLag, uint64(m.Lag.Milliseconds()))
+	dst = appendNumber(dst, messagePart, m.Part)
+	dst = appendNumber(dst, messageReplays, uint64(m.Replays))
+	return appendNumber(dst, messageReplaysPart, m.ReplaysPart)
 }
 
 // size is about how many bytes append appends, and no fewer.
 func (m *Message) size() int {
-	const fields = 132 // tags, lengths and numbers
+	const fields = 168 // tags, lengths and numbers
 	n := fields + len(m.VHost) + len(m.Exchange) + len(m.Key) + len(m.Header) + len(m.Body)
 	for _, name := range m.Queues {
 		n += len(name) + 8
@@ -128,6 +139,12 @@ func (m *Message) decode(data []byte, known names) error {
 			m.Ready = f.time()
 		case messageLag:
 			m.Lag = time.Duration(f.uint()) * time.Millisecond
+		case messagePart:
+			m.Part = f.uint()
+		case messageReplays:
+			m.Replays = segment.LSN(f.uint())
+		case messageReplaysPart:
+			m.ReplaysPart = f.uint()
 		case messageDue:
 			m.Due = f.time()
 		case messageHeader:

@@ -41,6 +41,10 @@ type Config struct {
 	Force bool
 	// Spares makes Millrace refuse a message for which a queue would drop its oldest.
 	Spares bool
+	// Replay, unless it is empty, has Millrace treat the messages as a replay, and names their source in its audit trail.
+	Replay string
+	// Name is that of the connections; empty is Product.
+	Name string
 	// Progress is the file that is kept true; "" is none. Begin is what it said before.
 	Progress string
 	Begin    Progress
@@ -65,14 +69,15 @@ func (c *Config) SkipsCopies() bool {
 
 // Result is what became of messages.
 type Result struct {
-	Messages  uint64            // that were confirmed, once for all their queues
-	Publishes uint64            // made for them
-	BodyBytes uint64            // of all messages that were sent, confirmed or not
-	Unrouted  map[string]uint64 // that reached no queue, by exchange and key in words
-	Nowhere   uint64            // that have no queue to go to
-	Letters   uint64            // dead letters that were left out
-	Last      segment.LSN       // all up to this record are confirmed; 0: none
-	Unbound   []Unbound         // bindings of queues made anew that could not be made
+	Messages   uint64            // that were confirmed, once for all their queues
+	Publishes  uint64            // made for them
+	BodyBytes  uint64            // of all messages that were sent, confirmed or not
+	Unrouted   map[string]uint64 // that reached no queue, by exchange and key in words
+	Duplicates uint64            // that deduplication has dropped; only Millrace tells, and only in a replay
+	Nowhere    uint64            // that have no queue to go to
+	Letters    uint64            // dead letters that were left out
+	Last       segment.LSN       // all up to this record are confirmed; 0: none
+	Unbound    []Unbound         // bindings of queues made anew that could not be made
 }
 
 // Lost is how many messages reached no queue.
@@ -81,6 +86,11 @@ func (r *Result) Lost() (sum uint64) {
 		sum += n
 	}
 	return sum
+}
+
+// Arrived is how many messages have reached all their queues. It is a lower bound if messages were published once for each queue.
+func (r *Result) Arrived() uint64 {
+	return r.Messages - min(r.Messages, r.Lost()+r.Duplicates+r.Nowhere)
 }
 
 // Sender sends messages to a broker. One goroutine uses it.
@@ -153,7 +163,7 @@ func Open(ctx context.Context, config Config) (*Sender, error) {
 }
 
 func (s *Sender) connect() (*client.Conn, error) {
-	config := client.Config{Product: s.config.Product, Name: s.config.Product}
+	config := client.Config{Product: s.config.Product, Name: cmp.Or(s.config.Name, s.config.Product)}
 	var err error
 	if s.target, err = newTarget(s.ctx, &s.config, config); err != nil {
 		return nil, err
@@ -170,7 +180,7 @@ func (s *Sender) connect() (*client.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	config.Spares = s.config.Spares
+	config.Spares, config.Replay = s.config.Spares, s.config.Replay
 	conn, err := client.DialWith(s.ctx, s.config.Address, config, s.config.Connect)
 	if err != nil {
 		return nil, err
@@ -208,6 +218,9 @@ func (s *Sender) prepareAndPublish(ctx context.Context, m *archive.Message) erro
 		return fmt.Errorf("message of record %d: %w", m.LSN, err)
 	}
 	p := client.Publishing{Body: m.Body, Mandatory: true}
+	if s.config.Replay != "" && m.LSN != 0 && s.target.conn.Replays() {
+		p.Stamp = amqp.ReplayedRecord{LSN: uint64(m.LSN), Time: m.Time.Add(-m.Lag).UnixMilli(), Offset: max(m.Part, 1) - 1}.Stamp()
+	}
 	if p.Header, err = s.edit(m, &header); err != nil {
 		return fmt.Errorf("message of record %d: %w", m.LSN, err)
 	}
@@ -465,6 +478,18 @@ func (s *Sender) note(now bool) error {
 	return s.progress.Save(s.config.Progress)
 }
 
+// countDuplicates asks for the duplicates of a replay.
+func (s *Sender) countDuplicates() error {
+	if s.config.Replay == "" || s.result.Publishes == 0 || !s.target.conn.Replays() {
+		return nil
+	}
+	soon, cancel := context.WithTimeout(s.ctx, client.CallTimeout)
+	defer cancel()
+	n, err := s.publisher.Duplicates(soon)
+	s.result.Duplicates = uint64(n)
+	return err
+}
+
 // Finish waits for what is not confirmed yet, saves the progress and ends the connections. When the context has ended, or
 // ends meanwhile, it waits no longer than a few seconds. The result is true whatever the error is.
 func (s *Sender) Finish(ctx context.Context) (Result, error) {
@@ -473,6 +498,9 @@ func (s *Sender) Finish(ctx context.Context) (Result, error) {
 		soon, cancel := context.WithTimeout(s.ctx, patience)
 		err = s.publisher.Wait(soon)
 		cancel()
+	}
+	if _, refused := errors.AsType[*client.Refused](err); err == nil || refused {
+		err = cmp.Or(err, s.countDuplicates())
 	}
 	if err == nil && s.config.Declare && s.config.Route.Queue != "" {
 		err = s.target.queue(s.config.Route.Queue) // also if no message has gone there

@@ -10,8 +10,8 @@ import (
 
 // The headers that tell where a message comes from.
 const (
-	HeaderLSN  = "x-millrace-lsn"  // number of its record, a signed 64-bit integer
-	HeaderTime = "x-millrace-time" // when the log took it in: text as in 2026-01-02T15:04:05.123Z
+	HeaderLSN  = message.HeaderReplayLSN
+	HeaderTime = message.HeaderReplayTime
 )
 
 // stamp appends to dst the content header of a message with headers that tell where it comes from; those of an earlier

@@ -61,7 +61,7 @@ const (
 	StampSettles StampKind = 2
 )
 
-// Stamp follows the fields of a basic.publish with a [Ticket], unless it is zero.
+// Stamp follows the fields of a basic.publish with a [Ticket] or of a replay, unless it is zero.
 type Stamp struct {
 	Number uint64
 	Name   Token

@@ -16,6 +16,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/chans"
 	"github.com/millrace-mq/millrace/internal/cold"
 	"github.com/millrace-mq/millrace/internal/message"
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/router/selector"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
@@ -28,8 +29,10 @@ import (
 type replay struct {
 	plan   api.LogQuery // chooses the messages and their order
 	queue  string       // whose messages are replayed; empty for a search
+	source string       // names the queue in the audit trail
 	to     destination
-	rate   int64 // messages per second; 0 is unlimited
+	after  replayPlace // an earlier request has dealt with the messages up to this one; zero for none
+	rate   int64       // messages per second; 0 is unlimited
 	dryRun bool
 }
 
@@ -38,7 +41,7 @@ const (
 	shownFirst = 5
 	// replayedAtOnce is how many messages are published between two checks of the pace and the alarms.
 	replayedAtOnce = 100
-	// reportEvery is how often a replay reports its progress, and checks whether publishers are still blocked.
+	// reportEvery is how often a waiting replay reports its progress, and checks whether publishers are still blocked.
 	reportEvery = time.Second
 )
 
@@ -59,6 +62,14 @@ func replayMessages(r *request) (any, error) {
 		return nil, err
 	}
 	p := replay{rate: b.number("rate", 0), dryRun: b.flag("dry_run", false)}
+	selected := b.selection("select")
+	queue := cmp.Or(b.text("queue"), selected.Get("queue"))
+	if p.source = cmp.Or(queue, "history"); queue != "" && !b.has("to_queue") && !b.has("to_exchange") && !b.has("to_origin") {
+		b.fields["to_queue"] = queue
+	}
+	if b.has("after") && !p.after.parse(b.text("after")) {
+		b.wrong("after", `the "last" of an earlier replay`)
+	}
 	if p.to, err = r.destination(b); err != nil {
 		return nil, err
 	}
@@ -74,7 +85,7 @@ func replayMessages(r *request) (any, error) {
 			flags.Set("at", at)
 		}
 	} else {
-		maps.Copy(flags, b.selection("select"))
+		maps.Copy(flags, selected)
 		r.warnings = selector.Doubts(flags.Get("selector"))
 	}
 	if p.dryRun {
@@ -88,6 +99,8 @@ func replayMessages(r *request) (any, error) {
 		return nil, badRequest("specify either queue or select")
 	case missing && !b.has("to_queue"):
 		return nil, badRequest("missing requires to_queue: it skips the messages that are already in that queue")
+	case missing && b.has("after"):
+		return nil, badRequest("specify only one of missing and after")
 	case p.rate < 0:
 		return nil, badRequest("rate must not be negative")
 	}
@@ -125,13 +138,16 @@ func (b *body) selection(name string) url.Values {
 }
 
 // write implements list. A dry run sends the first messages and a line with the totals. A real run sends the totals, and then a
-// progress line each second.
+// progress line after each batch.
 func (p replay) write(w http.ResponseWriter, r *request) error {
 	ctx, out, end := r.streamLines(w)
 	defer end()
-	plan := replayPlan{found: replayFound{Kind: "found"}}
+	plan := replayPlan{found: replayFound{Kind: "found"}, skipTo: p.after}
 	if err := r.api.readLogLines(ctx, p.plan, plan.read); err != nil {
 		return err
+	}
+	if plan.skipTo != (replayPlace{}) {
+		return badRequest(fmt.Sprintf("after: the selection has no message %s", p.after))
 	}
 	for _, line := range plan.shown {
 		_, _ = out.Write(line)
@@ -140,8 +156,10 @@ func (p replay) write(w http.ResponseWriter, r *request) error {
 	if p.dryRun {
 		return nil
 	}
-	if err := p.publish(ctx, r, &plan, out); err != nil && ctx.Err() == nil {
-		out.tell(object{"kind": "error", "reason": r.api.failureOf(r, err).reason})
+	n := replayed{Kind: "replayed", Last: p.after.String()}
+	if err := p.publish(ctx, r, &plan, &n, out); err != nil && ctx.Err() == nil {
+		reason := fmt.Sprintf("%v; %d of %s arrived", r.api.failureOf(r, err).reason, n.Arrived, units.Count(plan.found.Messages, "message"))
+		out.tell(object{"kind": "error", "reason": reason})
 	}
 	return nil
 }
@@ -182,15 +200,18 @@ func (l *lineReader) Write(p []byte) (int, error) {
 
 // replayed is a progress line.
 type replayed struct {
-	Kind     string `json:"kind"`     // replayed
-	Messages int    `json:"messages"` // that have been published
-	Unrouted int    `json:"unrouted"` // of those, the unroutable ones
-	Gone     int    `json:"gone"`     // removed from the log since they were found
+	Kind     string `json:"kind"`          // replayed
+	Messages int    `json:"messages"`      // that have been published
+	Unrouted int    `json:"unrouted"`      // of those, the unroutable ones
+	Gone     int    `json:"gone"`          // removed from the log since they were found
+	Arrived  int    `json:"arrived"`       // Messages less Unrouted
+	Last     string `json:"last,omitzero"` // the last message that was dealt with; a repeat sends the rest if it has this in "after"
 	Done     bool   `json:"done"`
+	Complete bool   `json:"complete"` // it is done, the history had all messages, and all have arrived
 }
 
 // publish sends the messages at the requested rate. It waits while publishers are blocked.
-func (p *replay) publish(ctx context.Context, r *request, plan *replayPlan, out *lines) error {
+func (p *replay) publish(ctx context.Context, r *request, plan *replayPlan, n *replayed, out *lines) error {
 	atOnce := replayedAtOnce
 	if p.rate > 0 {
 		atOnce = max(1, min(atOnce, int(p.rate/10)))
@@ -201,9 +222,8 @@ func (p *replay) publish(ctx context.Context, r *request, plan *replayPlan, out 
 			return err
 		}
 		defer address.close()
-		n := replayed{Kind: "replayed"}
+		c.BeginReplay(p.source)
 		due := time.Now()
-		reported := due
 		var fragment *cold.Fragment
 		for {
 			if o, ok := plan.takeFragment(); ok {
@@ -214,11 +234,10 @@ func (p *replay) publish(ctx context.Context, r *request, plan *replayPlan, out 
 			}
 			lsns, offsets, dueTimes := plan.take(atOnce, r.api.Broker.Now())
 			taken := len(lsns)
-			if n.Done = taken == 0; n.Done || time.Since(reported) >= reportEvery {
+			if taken == 0 {
+				n.Done, n.Complete = true, n.Unrouted+n.Gone == 0 && plan.found.Gap == nil
+				c.EndReplay()
 				out.tell(n)
-				reported = time.Now()
-			}
-			if n.Done {
 				return nil
 			}
 			for r.api.Broker.Alarms().Active() != 0 {
@@ -230,8 +249,8 @@ func (p *replay) publish(ctx context.Context, r *request, plan *replayPlan, out 
 			if err := cmp.Or(p.mayRead(c.Permits), c.Rights.MayStay()); err != nil {
 				return err
 			}
-			if err := c.republish(address, fragment, lsns, offsets, dueTimes, &n); err != nil {
-				out.tell(n)
+			err := c.republish(address, fragment, lsns, offsets, dueTimes, n)
+			if out.tell(n); err != nil {
 				return err
 			}
 			if p.rate == 0 {
@@ -253,10 +272,14 @@ func (c *connection) republish(to *addresser, f *cold.Fragment, lsns []segment.L
 		return to.of(m)
 	})
 	n.Messages += result.Moved + result.Unrouted
+	n.Arrived += result.Moved
 	n.Unrouted += result.Unrouted
 	n.Gone += result.Gone
+	if last := result.Moved + result.Unrouted + result.Gone - 1; last >= 0 && to.err == nil {
+		n.Last = replayPlace{lsns[last], offsets[last]}.String()
+	}
 	if err == nil && len(result.Full) > 0 {
-		return badRequest(fmt.Sprintf("queue %q is full and rejects messages", result.Full[0]))
+		return badRequest(fmt.Sprintf("queue %q is full", result.Full[0]))
 	}
 	return cmp.Or(err, to.err)
 }

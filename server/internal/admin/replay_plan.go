@@ -16,6 +16,7 @@ import (
 type replayPlan struct {
 	fragments []plannedFragment // those that have yet to be read, in order
 	passed    int               // bytes of steps that were taken
+	skipTo    replayPlace       // messages are skipped up to and including this one; zero from then on
 	found     replayFound
 	shown     [][]byte // whole lines, for a dry run
 
@@ -23,6 +24,26 @@ type replayPlan struct {
 	// bytes, and the broker holds the whole plan.
 	steps        []byte
 	added, taken [3]int64 // the last message of each
+}
+
+// replayPlace names a message of a plan: its record, and its offset if it is in a stream.
+type replayPlace struct {
+	lsn    segment.LSN
+	offset uint64
+}
+
+// String returns "" for the zero value.
+func (p replayPlace) String() string {
+	if p.lsn == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%d.%d", p.lsn, p.offset)
+}
+
+// parse reverses String, and reports whether it could.
+func (p *replayPlace) parse(text string) bool {
+	_, _ = fmt.Sscanf(text, "%d.%d", &p.lsn, &p.offset) // the comparison finds all mistakes
+	return p.String() == text
 }
 
 // replayFound is the line with a replay's totals.
@@ -56,6 +77,12 @@ func (p *replayPlan) read(text []byte) error {
 		}
 		p.fragments = append(p.fragments, plannedFragment{o, len(p.steps)})
 	case "send":
+		if p.skipTo != (replayPlace{}) {
+			if p.skipTo == (replayPlace{segment.LSN(line.LSN), line.Offset}) {
+				p.skipTo = replayPlace{}
+			}
+			return nil
+		}
 		f.Messages, f.Bytes = f.Messages+1, f.Bytes+line.Size
 		f.First, f.Last = min(cmp.Or(f.First, line.LSN), line.LSN), max(f.Last, line.LSN)
 		for i, n := range [...]int64{int64(line.LSN), int64(line.Offset), line.Due} {

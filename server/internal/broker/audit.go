@@ -2,7 +2,6 @@ package broker
 
 import (
 	"fmt"
-	"slices"
 
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
@@ -20,12 +19,7 @@ func (m *mover) noteMove(now int64) {
 		return
 	}
 	note := m.audit.Note
-	note.Count, note.Resumes, note.To = len(m.claims), m.result.Moved > 0, note.To[:0]
-	for q := range m.batch.Queues {
-		if len(note.To) < maxNotedQueues && !slices.Contains(note.To, q.Name) {
-			note.To = append(note.To, q.Name)
-		}
-	}
+	note.Count, note.Resumes, note.To = len(m.claims), m.result.Moved > 0, appendNotedQueues(note.To[:0], &m.batch)
 	m.batch.Note(m.session.connection.host, m.audit, now)
 }
 

@@ -102,6 +102,7 @@ type Connection struct {
 	exclusive []*queue.Queue          // queues to delete with the connection (QUEUE-10)
 	sweep     int                     // length of exclusive at which deleted queues are pruned
 	noLocal   func(*queue.Queue) bool // see SkipLocal; usually nil
+	replay    *republishing           // see BeginReplay; usually nil
 
 	awaitedConfirms bool // AwaitLastConfirms has waited
 }
@@ -196,6 +197,7 @@ func (c *Connection) Close() {
 	if c.reader != nil && c.borrowed.pending() { // another connection waits for the borrowed entries
 		c.Drop()
 	}
+	c.EndReplay()
 	for _, q := range c.exclusive {
 		c.vhost.DeleteIf(q, func() bool { return true })
 	}

@@ -49,6 +49,9 @@ func (c *Connection) Flush() error {
 	}
 	c.appended = stored.Last
 	c.notePublisherLocked(&c.batch, stored)
+	if r := c.replay; r != nil {
+		r.count(&c.batch, r.staged)
+	}
 	c.routeCounts.flushSourcesLocked()
 	// Even a transient duplicate is confirmed only once its original is safe.
 	if c.confirming.pending() && (c.batch.HasDuplicates() || c.batch.KeptLate()) {
@@ -144,6 +147,9 @@ func (c *Connection) fullQueueLocked() *queue.Queue {
 func (c *Connection) Drop() {
 	c.replies.flush()
 	c.batch.Reset()
+	if c.replay != nil {
+		c.replay.staged = 0
+	}
 	if c.borrowed.pending() {
 		c.borrowed.end()
 	}

@@ -91,7 +91,7 @@ type MoveResult struct {
 	HeldBack   int      // follow a message of their group that stays
 	Gone       int      // had left their queue, or the log
 	Full       []string // queues that refused a message
-	Overflowed []string // queues that got more than their length limits, and dead-letter the excess; or drop it, in a replay or a race
+	Overflowed []string // queues that got more than their length limits, and dead-letter the excess; or drop it, in a race
 	Denied     error    // the first refusal of an address with FromHeaders; such messages count as Unrouted
 }
 
@@ -210,11 +210,13 @@ func (vh *VHost) streamStays(q *queue.Queue) error {
 	return refusal.Errorf(refusal.Precondition, "queue '%s' in vhost '%s' is a stream; replay its messages from the log instead", q.Name, vh.Name)
 }
 
-// Replay publishes messages of the log again, as [Session.Move] does, but removes them from no queue. For each record that is a bundle,
-// offsets says which of its messages is meant. f has those that are in the cold part of a stream, or is nil.
+// Replay publishes messages of the log again, as [Session.Move] does, but removes them from no queue. It ends before the first message
+// that a queue has no room for. For each record that is a bundle, offsets says which of its messages is meant. f has those that are in the
+// cold part of a stream, or is nil.
 func (s *Session) Replay(f *cold.Fragment, lsns []segment.LSN, offsets []uint64, to Addresser) (MoveResult, error) {
 	m := mover{session: s, address: to, offsets: offsets, fragment: f}
-	for len(lsns) > 0 {
+	s.connection.noteReplayBegun()
+	for len(lsns) > 0 && !m.isRefusedReplay(&m.result) {
 		done, err := m.step(lsns)
 		if err != nil {
 			return m.result, err
@@ -223,6 +225,8 @@ func (s *Session) Replay(f *cold.Fragment, lsns []segment.LSN, offsets []uint64,
 	}
 	return m.result, nil
 }
+
+func (m *mover) isRefusedReplay(r *MoveResult) bool { return m.source == nil && r.Refused > 0 }
 
 // step moves one batch of messages, and returns how many of lsns are done. That is none if the batch must be staged again.
 func (m *mover) step(lsns []segment.LSN) (done int, err error) {
@@ -237,9 +241,12 @@ func (m *mover) step(lsns []segment.LSN) (done int, err error) {
 	view := c.vhost.broker.NewView()
 	defer view.Release()
 	m.batch.Begin(c.host)
-	m.batch.Spares = m.source != nil
+	m.batch.Spares = true
 	staged := m.result
 	for ; done < min(len(lsns), movedAtOnce) && m.batch.Messages() < movedAtOnce && m.batch.Len() < maxBatchBytes && !m.batch.Wide(); done++ {
+		if m.isRefusedReplay(&staged) {
+			break
+		}
 		if m.address != nil { // a discard reads nothing
 			view.Preload(lsns[done:])
 		}
@@ -250,7 +257,9 @@ func (m *mover) step(lsns []segment.LSN) (done int, err error) {
 	last, err := m.commit(&staged)
 	m.values.endBatch(last)
 	if errors.Is(err, errDestinationChanged) {
-		m.result.Full = staged.Full
+		if m.result.Full = staged.Full; m.source == nil { // a replay asks again, or it would stop at an earlier message
+			m.full, m.result.Full = nil, nil
+		}
 		return 0, nil
 	}
 	if err != nil {
@@ -291,7 +300,9 @@ func (m *mover) stage(view *wal.View, lsn segment.LSN, place int, r *MoveResult)
 	if err := m.applyEdit(&p); err != nil {
 		return err
 	}
-	p.Time = c.vhost.broker.Now()
+	if p.Time = c.vhost.broker.Now(); m.source == nil {
+		p.Link = replayLink(m.record, &m.bundle, m.offsets[place])
+	}
 	if err := p.ForgetFailures(); err != nil {
 		return fmt.Errorf("record %d: %w", lsn, err)
 	}
@@ -403,7 +414,11 @@ func (m *mover) admit(p *message.Message, route *state.Route, r *MoveResult) int
 	if slices.ContainsFunc(m.full, route.Holds) {
 		return intake.Admission{Refused: true}
 	}
-	a := m.session.connection.routes.admit(&m.batch, p, route, intake.Moved)
+	fate := intake.Moved
+	if m.source == nil {
+		fate = intake.Returned
+	}
+	a := m.session.connection.routes.admit(&m.batch, p, route, fate)
 	if a.Refused = a.Refused || a.LetterReaches(m.source); a.Refused {
 		for _, q := range a.Full {
 			m.full, r.Full = append(m.full, q), append(r.Full, q.Name)
@@ -451,8 +466,11 @@ func (m *mover) commit(r *MoveResult) (last segment.LSN, err error) {
 			m.claims[i].Finish()
 		}
 	}
-	if m.first = cmp.Or(m.first, stored.Last); m.Edit != nil {
+	if m.first = cmp.Or(m.first, stored.Last); m.Edit != nil || m.source == nil {
 		c.notePublisherLocked(&m.batch, stored)
+	}
+	if c.replay != nil {
+		c.replay.count(&m.batch, m.batch.Messages())
 	}
 	m.claims = m.claims[:0]
 	for q := range m.batch.Queues {

@@ -206,6 +206,9 @@ func (s *Session) admit(p *message.Message, route *state.Route, fate intake.Fate
 // queues still get it, and a full queue may dead-letter it (LEN-04).
 func (s *Session) withoutFull(p *message.Message, r *state.Route, fate intake.Fate) *state.Route {
 	c := s.connection
+	if c.replay != nil {
+		fate = intake.Returned
+	}
 	a := c.routes.admit(&c.batch, p, r, fate)
 	if a.Full == nil {
 		return r

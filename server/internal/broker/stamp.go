@@ -19,9 +19,7 @@ func (s *Session) PublishStamped(p *message.Message, to Transfer, stamp *amqp.St
 	if !s.Confirms.isEnabled() || stamp.Kind > amqp.StampScope || stamp.Number > math.MaxInt64 {
 		return false, refusal.Errorf(refusal.Precondition, "a stamp needs publisher confirms, a known kind and a number below 2^63")
 	}
-	if stamp.Follows && s.Confirms.expectsResend() {
-		s.Confirms.number()
-		s.Confirms.decline("")
+	if stamp.Follows && s.declinesNext() {
 		return true, nil
 	}
 	if stamp.Kind == amqp.StampScope {
@@ -47,6 +45,16 @@ func (s *Session) PublishStamped(p *message.Message, to Transfer, stamp *amqp.St
 		s.Confirms.expectResend()
 	}
 	return routed, nil
+}
+
+// declinesNext refuses the next publish, and reports true, if the client must send the previous one again.
+func (s *Session) declinesNext() bool {
+	if !s.Confirms.expectsResend() {
+		return false
+	}
+	s.Confirms.number()
+	s.Confirms.decline("")
+	return true
 }
 
 // borrowed holds the entries that leave their queues with a connection's next batch. The connection's reader owns it.

@@ -51,7 +51,9 @@ func (m *missedQueues) addReplayed(id segment.QueueID, record segment.Record) {
 
 // commitsHeld reports whether a publish is the copy of a message that a prepared transaction has held.
 func commitsHeld(record segment.Record) bool {
-	return record.Kind() == segment.KindPublish && copies.OriginalOf(record) != 0 && record.Flags()&copyFlags == 0
+	p, _ := record.Publish() // a malformed one has no link
+	link, _ := p.Link()
+	return link.Kind == segment.LinkCopy && copies.Original(link) != 0 && record.Flags()&copyFlags == 0
 }
 
 // restored removes the queues whose messages a restore into a newer queue may have taken.

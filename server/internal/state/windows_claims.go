@@ -443,6 +443,14 @@ func (b *Batch) spareDuplicatesLocked(h *Host, p *message.Message) map[*queue.Qu
 // HasDuplicates reports whether Commit has dropped a message, or some of its queues.
 func (b *Batch) HasDuplicates() bool { return b.claims != nil && len(b.claims.dropped) > 0 }
 
+// Duplicates returns how many messages Commit has dropped, for all their queues or for some.
+func (b *Batch) Duplicates() int {
+	if b.claims == nil {
+		return 0
+	}
+	return len(b.claims.dropped)
+}
+
 // isDuplicateIn reports whether a queue has dropped the message at a place.
 func (b *Batch) isDuplicateIn(place int, q *queue.Queue) bool {
 	if !b.HasDuplicates() {

@@ -36,6 +36,10 @@ func (n *removalNote) String() string {
 	switch n.how {
 	case schema.MovedAway:
 		return "to " + strings.Join(n.to, ", ")
+	case schema.Replayed:
+		if n.count == 0 {
+			return "started"
+		}
 	case schema.Limited:
 		return "by a policy, about " + units.Count(n.count, "message") + " at once"
 	case schema.LimitUndone:

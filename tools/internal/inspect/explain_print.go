@@ -198,7 +198,9 @@ func (e *explanation) describeMessage(b *strings.Builder, out terminal.Terminal)
 		fmt.Fprintf(b, "Republished by the broker: it was message %d in queue %s\n", m.FromLSN, display.Name(m.FromQueue))
 	} else if m.Edit != nil && m.Edit.Record == m.LSN {
 		return
-	} else if link, _ := e.publish.Link(); link.Original != 0 && e.record.Flags()&segment.FlagMoved != 0 {
+	} else if link, _ := e.publish.Link(); link.Kind == segment.LinkReplay {
+		fmt.Fprintf(b, "A replay of message %d\n", link.Original)
+	} else if link.Original != 0 && e.record.Flags()&segment.FlagMoved != 0 {
 		fmt.Fprintf(b, "A copy of message %d\n", link.Original)
 	} else if e.record.Flags()&segment.FlagDeadLettered != 0 {
 		b.WriteString("Republished by the broker as a dead letter; the original message is no longer in the log\n")

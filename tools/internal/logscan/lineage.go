@@ -105,8 +105,15 @@ func (l *Lineage) readFile(lsn segment.LSN) {
 
 // OriginalOf returns the record that a publish is a direct copy of, or 0.
 func OriginalOf(r segment.Record) segment.LSN {
-	if r.Kind() != segment.KindPublish || r.Flags()&(segment.FlagMoved|segment.FlagForwarded|segment.FlagDeadLettered) == 0 {
+	if r.Kind() != segment.KindPublish || r.Flags()&(segment.FlagMoved|segment.FlagForwarded|segment.FlagDeadLettered) == 0 && !IsReplay(r) {
 		return 0
 	}
 	return copies.OriginalOf(r)
+}
+
+// IsReplay reports whether a record is a message that an operator has sent again from the log.
+func IsReplay(r segment.Record) bool {
+	publish, _ := r.Publish() // a malformed one has no link
+	link, _ := publish.Link()
+	return link.Kind == segment.LinkReplay
 }

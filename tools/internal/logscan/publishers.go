@@ -46,7 +46,7 @@ func (fs *Filters) PublisherOf(lsn segment.LSN) (_ *segment.Publisher, in segmen
 	return nil, 0, nil
 }
 
-// ownPublisher finds the publisher of one record. Of the copies, only a moved one can have a publisher: the user who has edited it.
+// ownPublisher finds the publisher of one record. Of the copies, only a moved or replayed one can have a publisher: the operator.
 func (fs *Filters) ownPublisher(lsn segment.LSN) (found *segment.Publisher, original segment.LSN) {
 	cursor := fs.reader.Log.Cursor(lsn)
 	defer cursor.Close()
@@ -54,7 +54,7 @@ func (fs *Filters) ownPublisher(lsn segment.LSN) (found *segment.Publisher, orig
 		return nil, 0
 	}
 	vhost, original := cursor.Record().VHost(), originalOf(cursor.Record())
-	if original != 0 && cursor.Record().Flags()&segment.FlagMoved == 0 {
+	if original != 0 && cursor.Record().Flags()&segment.FlagMoved == 0 && !IsReplay(cursor.Record()) {
 		return nil, original
 	}
 	passed := false // a list has named a later message, so only the other lists of its batch remain

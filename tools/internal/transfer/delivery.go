@@ -38,6 +38,7 @@ type delivery struct {
 	exchange  string
 	key       string
 	published bool
+	only      []string // with Route.Queues, the only queues that get messages; nil for all
 	config    republish.Config
 	asJSON    bool
 	total     int64 // messages that will be sent; 0: not known
@@ -65,7 +66,7 @@ func deliveryFlags(c *cobra.Command, broker string) *delivery {
 	f.IntVar(&d.config.Window, "window", 1000, "maximum number of unconfirmed messages")
 	f.BoolVar(&d.config.DeadLetters, "dead-letters", false, "also send dead letters and moved copies, which would repeat their originals")
 	f.BoolVar(&d.config.WithoutUserID, "without-user-id", false, "remove the user-id property, which must otherwise match the logged-in user")
-	f.BoolVar(&d.config.Force, "force", false, "continue even if a broker would count deliveries, change routing keys or apply CC headers again")
+	f.BoolVar(&d.config.Force, "force", false, "continue even if a broker would count deliveries, change routing keys, apply CC headers again or drop older messages")
 	f.BoolVar(&d.config.AllowUnrouted, "allow-unrouted", false, "continue, and exit with 0, even if messages are unroutable")
 	f.BoolVar(&d.asJSON, "json", false, "print JSON, one object per line")
 	return d
@@ -116,6 +117,8 @@ func (d *delivery) warnBlocked(reason string) {
 func (d *delivery) target() string {
 	r, where := &d.config.Route, ", as they were published"
 	switch {
+	case d.only != nil:
+		where = ", to queue " + strings.Join(d.only, ", ")
 	case r.Queues:
 		where = ", to their queues"
 	case r.Queue != "":
@@ -184,41 +187,64 @@ func (d *delivery) run(ctx context.Context, what string) error {
 			err = printErr
 		}
 	}
-	if err == nil && result.Lost() > 0 && !d.config.AllowUnrouted {
-		faults = command.ErrFaults
+	if !d.isComplete(&result) {
+		faults = cmp.Or(faults, command.ErrFaults)
 	}
-	return cmp.Or(err, faults)
+	return cmp.Or(d.explainRefusal(err), faults)
+}
+
+// isComplete reports whether the source had all the selected messages, and all that were sent have arrived or need not.
+func (d *delivery) isComplete(r *republish.Result) bool {
+	unrouted := r.Lost() > 0 || d.only != nil && r.Nowhere > 0
+	return gapOf(d.source) == nil && r.Duplicates == 0 && (!unrouted || d.config.AllowUnrouted)
+}
+
+// explainRefusal says how a replay can get past a full queue.
+func (d *delivery) explainRefusal(err error) error {
+	if _, refused := errors.AsType[*client.Refused](err); refused && d.config.Replay != "" && d.config.Spares {
+		return fmt.Errorf("%w; make room, or use --force to let a queue drop its oldest messages", err)
+	}
+	return err
 }
 
 // sentMessages is the result that --json prints.
 type sentMessages struct {
-	Kind      string            `json:"kind"` // sent
-	Target    string            `json:"target"`
-	Messages  uint64            `json:"messages"`  // confirmed
-	Publishes uint64            `json:"publishes"` // made for them
-	BodyBytes uint64            `json:"body_bytes"`
-	Last      uint64            `json:"last"` // all up to this record are confirmed
-	Unrouted  map[string]uint64 `json:"unrouted,omitempty"`
-	Nowhere   uint64            `json:"nowhere,omitempty"`
-	Letters   uint64            `json:"dead_letters_left_out,omitempty"`
-	Moved     uint64            `json:"moved_copies_left_out,omitempty"`
-	Complete  bool              `json:"complete"`
-	Unbound   []missingBinding  `json:"unbound,omitempty"` // bindings that the queues have lost
-	Gap       *api.HistoryGap   `json:"history_gap,omitempty"`
-	Undecoded api.Undecoded     `json:"undecoded,omitzero"`
+	Kind       string            `json:"kind"` // sent
+	Target     string            `json:"target"`
+	Messages   uint64            `json:"messages"` // confirmed
+	Arrived    uint64            `json:"arrived"`  // of those, in all their queues
+	Duplicates uint64            `json:"duplicates,omitempty"`
+	Publishes  uint64            `json:"publishes"` // made for them
+	BodyBytes  uint64            `json:"body_bytes"`
+	Last       uint64            `json:"last"` // all up to this record are confirmed
+	Unrouted   map[string]uint64 `json:"unrouted,omitempty"`
+	Nowhere    uint64            `json:"nowhere,omitempty"`
+	Letters    uint64            `json:"dead_letters_left_out,omitempty"`
+	Moved      uint64            `json:"moved_copies_left_out,omitempty"`
+	Complete   bool              `json:"complete"`
+	Unbound    []missingBinding  `json:"unbound,omitempty"` // bindings that the queues have lost
+	Gap        *api.HistoryGap   `json:"history_gap,omitempty"`
+	Undecoded  api.Undecoded     `json:"undecoded,omitzero"`
 }
 
 func (d *delivery) printResult(out io.Writer, r *republish.Result, failed error) error {
 	if d.asJSON {
 		return display.JSON(out, sentMessages{
 			"sent",
-			d.target(), r.Messages, r.Publishes, r.BodyBytes, uint64(r.Last), r.Unrouted, r.Nowhere, r.Letters, d.skipped.moved, failed == nil, missingBindings(r.Unbound),
+			d.target(), r.Messages, r.Arrived(), r.Duplicates, r.Publishes, r.BodyBytes, uint64(r.Last), r.Unrouted, r.Nowhere, r.Letters, d.skipped.moved, failed == nil && d.isComplete(r), missingBindings(r.Unbound),
 			gapOf(d.source), undecodedOf(d.source),
 		})
 	}
 	var text strings.Builder
-	fmt.Fprintf(&text, "%s, %s: confirmed by %s\n",
-		units.Count(r.Messages, "message"), units.Count(r.BodyBytes, "payload byte"), terminal.Safe(d.target()))
+	if selected := uint64(d.total); d.config.Replay != "" && r.Arrived() < selected {
+		fmt.Fprintf(&text, "%d of %s arrived at %s\n", r.Arrived(), units.Count(selected, "message"), terminal.Safe(d.target()))
+	} else {
+		fmt.Fprintf(&text, "%s, %s: confirmed by %s\n",
+			units.Count(r.Messages, "message"), units.Count(r.BodyBytes, "payload byte"), terminal.Safe(d.target()))
+	}
+	if r.Duplicates > 0 {
+		fmt.Fprintf(&text, "dropped as duplicates: %d; --to-queues bypasses deduplication\n", r.Duplicates)
+	}
 	if failed != nil && r.Last != 0 {
 		fmt.Fprintf(&text, "confirmed up to record %d\n", r.Last)
 	}
@@ -241,8 +267,11 @@ func (d *delivery) printSkipped(out io.Writer, letters uint64) (err error) {
 	if letters > 0 {
 		err = display.Printf(out, line, "dead letters", letters)
 	}
-	if d.skipped.moved > 0 && err == nil {
-		err = display.Printf(out, line, "moved copies", d.skipped.moved)
+	if moved := d.skipped.moved - d.skipped.replayed; moved > 0 && err == nil {
+		err = display.Printf(out, line, "moved copies", moved)
+	}
+	if d.skipped.replayed > 0 && err == nil {
+		err = display.Printf(out, "copies from earlier replays skipped: %d\n", d.skipped.replayed)
 	}
 	return err
 }

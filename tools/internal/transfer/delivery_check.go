@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"slices"
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/client"
@@ -57,6 +58,10 @@ func (d *delivery) each(ctx context.Context, fn func(*archive.Message) error) er
 		}
 		if m.Time.After(d.newest) {
 			d.newest = m.Time
+		}
+		if d.only != nil {
+			isOther := func(queue string) bool { return !slices.Contains(d.only, queue) }
+			m.Queues, m.Released = slices.DeleteFunc(m.Queues, isOther), slices.DeleteFunc(m.Released, isOther)
 		}
 		isNew := plan.add(m)
 		if d.config.Progress != "" && earlier.Scheduled == nil { // an older version has begun in log order

@@ -36,7 +36,9 @@ contents of queues. Properties, headers and bodies are copied byte for byte. 'mi
 'millrace replay' publish an archive; docs/spec/archive.md describes the format.
 
 Without --held, the archive contains every matching message that is still in the log, including acked ones. Without
---vhost, all virtual hosts are exported. The broker can be running.`,
+--vhost, all virtual hosts are exported. The broker can be running.
+
+If the selection begins before the history does, the archive has what is left, and the exit code is 1.`,
 		Example: `
   millrace log export --since 1h --exchange orders -o orders.archive --url http://ann:secret@broker:15672
   millrace log export --queue shipping --held -o shipping.archive --force
@@ -65,7 +67,10 @@ Without --held, the archive contains every matching message that is still in the
 		if err != nil {
 			return err
 		}
-		return export(c, from, s.head(from.String()), *out, *force, *asJSON)
+		if err = export(c, from, s.head(from.String()), *out, *force, *asJSON); err == nil && gapOf(from) != nil {
+			return command.ErrFaults // the source has warned
+		}
+		return err
 	}
 	return c
 }

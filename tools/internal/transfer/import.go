@@ -96,7 +96,7 @@ func (d *delivery) fromArchive(s *archiveSource) error {
 // setDefaultRoute sends an archive of queue contents directly to queues, unless a flag sets the route.
 func (d *delivery) setDefaultRoute(head *archive.Head) {
 	if d.routeUnset() {
-		d.config.Route.Queues = head.Content == archive.Held
+		d.config.Route.Queues = head.Content == archive.Held || d.only != nil
 	}
 }
 

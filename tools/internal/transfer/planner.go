@@ -4,6 +4,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/RoaringBitmap/roaring/v2/roaring64"
+
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/internal/message/copies"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
@@ -19,13 +21,13 @@ type planner struct {
 	toOrigin bool // each dead letter goes to the queue in which it last died; only the API has this route
 
 	links  copies.Links
-	sent   map[string]*copies.Set // by queue, or under "" if all messages take one route
+	sent   map[string]*sentSet // by queue, or under "" if all messages take one route
 	last   segment.LSN
 	newest time.Time // the latest arrival so far
 }
 
 func newPlanner(config *republish.Config) *planner {
-	return &planner{config: config, sent: make(map[string]*copies.Set)}
+	return &planner{config: config, sent: make(map[string]*sentSet)}
 }
 
 // forgetCopies is called before the messages of another log, whose record numbers mean other messages.
@@ -38,12 +40,11 @@ func (p *planner) forgetCopies() {
 // sending. A message that then has a Ready time must pass through a [dueOrder].
 func (p *planner) add(m *archive.Message) bool {
 	p.place(m)
-	if p.config.DeadLetters {
-		return true
-	}
 	p.links.Add(m.LSN, m.Original)
 	flags := m.Flags
-	m.Flags &^= segment.FlagForwarded // the exchange makes this copy again only if its original is sent
+	if !p.config.DeadLetters {
+		m.Flags &^= segment.FlagForwarded // the exchange makes this copy again only if its original is sent
+	}
 	switch {
 	case p.config.LeavesOut(m): // the sender counts it
 		return true
@@ -63,14 +64,33 @@ func (p *planner) add(m *archive.Message) bool {
 func (p *planner) isNew(destination string, m *archive.Message, flags segment.Flags) bool {
 	sent := p.sent[destination]
 	if sent == nil {
-		sent = copies.NewSet(&p.links)
+		sent = &sentSet{Set: copies.NewSet(&p.links)}
 		p.sent[destination] = sent
 	}
-	if m.Original != 0 && sent.HasMessage(m.LSN, m.Original, flags) {
+	mayRepeat := m.Original != 0 && (!p.config.DeadLetters || m.Replays != 0)
+	if mayRepeat && sent.HasMessage(m.LSN, m.Original, flags) {
 		return false
 	}
-	sent.Add(m.LSN)
-	return true
+	sent.Add(m.LSN) // also for a repeated replay, whose own copies are then repeats too
+	if m.Part != 0 {
+		sent.addOriginal(m.LSN, m.Part)
+	}
+	return m.Replays == 0 || sent.addOriginal(m.Replays, m.ReplaysPart)
+}
+
+// sentSet has the messages that a destination gets.
+type sentSet struct {
+	*copies.Set
+	// originals has what Set cannot tell: the messages of bundles, and those for which an earlier replay's copy stands in.
+	originals roaring64.Bitmap
+}
+
+// partBits is enough to tell apart the messages of one bundle, whose offsets are consecutive.
+const partBits = 22
+
+// addOriginal reports whether a message is new to originals.
+func (s *sentSet) addOriginal(lsn segment.LSN, part uint64) bool {
+	return s.originals.CheckedAdd(uint64(lsn)<<partBits | part%(1<<partBits))
 }
 
 // place leaves a Ready time only on a message that later ones may have overtaken. Those times never precede an earlier message, even if the
@@ -93,12 +113,18 @@ func (p *planner) place(m *archive.Message) {
 }
 
 // skippedCopies counts the repeats that a planner has found.
-type skippedCopies struct{ letters, moved uint64 }
+type skippedCopies struct {
+	letters, moved uint64
+	replayed       uint64 // of the moved ones
+}
 
 func (s *skippedCopies) add(m *archive.Message) {
-	if m.Flags&segment.FlagDeadLettered != 0 {
+	switch {
+	case m.Replays != 0:
+		s.moved, s.replayed = s.moved+1, s.replayed+1
+	case m.Flags&segment.FlagDeadLettered != 0:
 		s.letters++
-	} else {
+	default:
 		s.moved++
 	}
 }

@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os/user"
+	"reflect"
 	"strconv"
 	"strings"
 	"time"
@@ -48,12 +50,17 @@ func ReplayCommand() *cobra.Command {
 		GroupID: command.GroupHistory,
 		Long: `Publish past messages again, with confirms, to Millrace or RabbitMQ. The source is a data folder (--data; its broker
 can be running), the log of a remote broker (--url), an archive (--archive), or a queue on a running broker (--from-url
-and --from-queue). Messages go to their original exchanges, to another exchange (--to-exchange), or directly to a queue
-(--to-queue). Without --to-url, those of a log go back to its broker. Others go to the broker of --url, --data,
-MILLRACE_URL, MILLRACE_DATA, the current context, or this machine. So do those of a continuous backup (--backup).
+and --from-queue). With --queue, messages go to that queue and no other. Otherwise they go to their original exchanges.
+--to-queue, --to-exchange and --as-published name another destination. Without --to-url, the messages of a log go back
+to its broker. Others go to the broker of --url, --data, MILLRACE_URL, MILLRACE_DATA, the current context, or this
+machine. So do those of a continuous backup (--backup).
 
 Messages stay in their virtual host unless --to-url names another; %2F names /. All are checked before the first is
 sent. At a terminal, the command then shows how many each queue will receive, and asks, unless you add --yes.
+Without a terminal, it needs a filter or --yes.
+
+The exit code is 1 if the history lacks a part of the selection, or if a message does not arrive: it is unroutable, a
+queue drops it as a duplicate, or a queue is full. Messages that go directly to a queue are not deduplicated.
 
 Messages are sent at their original pace. --speed 10x is ten times faster, --rate sets a fixed publish rate, and
 --flat-out sends at full speed. Copies from a queue have no timestamps and are sent at full speed. After a stall of
@@ -61,8 +68,8 @@ more than a second, the replay does not speed up to catch up. --dry-run counts t
 
 Each message gets two headers: x-millrace-lsn, its record number, and x-millrace-time, the time it was logged.
 Everything else is unchanged, including the routing key. A replay to the original exchanges applies CC and BCC
-headers, and skips dead letters. A message that was retried, moved or delayed has several records, but is sent
-once; --dead-letters sends all. Scheduled messages are sent in the order in which they were due.
+headers, and skips dead letters. A message that was retried, moved, delayed or replayed has several records, but is
+sent once; --dead-letters sends all. Scheduled messages are sent in the order in which they were due.
 
 --progress-file records which messages are selected and confirmed, so that the same command can resume. After a crash
 it may send the last second again, but it skips none. Ctrl-C waits for outstanding confirms, saves the file and
@@ -90,7 +97,7 @@ towards a quorum queue's delivery limit. That needs --force, even with --dry-run
 	f.BoolVar(&r.flatOut, "flat-out", false, "send at full speed")
 	f.BoolVar(&r.noHeaders, "no-headers", false, "do not add the headers x-millrace-lsn and x-millrace-time")
 	f.BoolVar(&r.dryRun, "dry-run", false, "send nothing; show what would be sent, by exchange and queue")
-	f.BoolVarP(&r.yes, "yes", "y", false, "do not ask for confirmation at a terminal")
+	f.BoolVarP(&r.yes, "yes", "y", false, "do not ask for confirmation; needed without a terminal if there is no filter")
 	f.StringVar(&r.delivery.config.Progress, "progress-file", "", "save the progress in this `file`, so that the same command can resume")
 	f.BoolVar(&r.archive.skipDamaged, "skip-damaged", false, "skip damaged parts of the archive")
 	r.selected = logscan.SelectionFlags(c)
@@ -106,6 +113,9 @@ towards a quorum queue's delivery limit. That needs --force, even with --dry-run
 		r.archive.selected, r.archive.now, r.archive.filtered = *r.selected, now, selectionText(f) != ""
 		if err := r.check(c); err != nil {
 			return err
+		}
+		if err := r.checkConsent(c); err != nil {
+			return errors.Join(err, r.delivery.source.finish())
 		}
 		return r.run(c)
 	}
@@ -124,14 +134,38 @@ func (r *replay) check(c *cobra.Command) error {
 	if err := r.pace(flags.Changed("rate")); err != nil {
 		return err
 	}
-	r.delivery.config.Stamp = !r.noHeaders
+	d, queues := r.delivery, r.selected.Queues
+	d.config.Stamp, d.config.Spares = !r.noHeaders, !d.config.Force
+	d.config.Replay, d.config.Name = cmp.Or(strings.Join(queues, ", "), r.broker.queue, "history"), replayConnectionName()
+	if len(queues) > 0 && d.routeUnset() {
+		d.only, d.config.Route.Queues = queues, true
+	}
 	switch {
 	case flags.Changed("archive"):
-		return r.delivery.fromArchive(&r.archive)
+		return d.fromArchive(&r.archive)
 	case flags.Changed("from-url") || flags.Changed("from-queue"):
 		return r.fromBroker(c)
 	}
 	return r.fromLog(c)
+}
+
+// replayConnectionName names the operator in the log, also if the command logs in as guest.
+func replayConnectionName() string {
+	if operator, err := user.Current(); err == nil {
+		return "millrace replay by " + operator.Username
+	}
+	return "millrace replay"
+}
+
+// checkConsent refuses to send the whole history unasked.
+func (r *replay) checkConsent(c *cobra.Command) error {
+	s := *r.selected
+	s.VHosts, s.Decoding, s.IncludeUndecoded = nil, nil, false // these leave out none of a virtual host's messages
+	chosen := !reflect.ValueOf(s).IsZero() || r.broker.queue != "" || r.archive.lines != nil || r.archive.head.Selection != ""
+	if chosen || r.yes || r.dryRun || command.Interactive(c) {
+		return nil
+	}
+	return command.Usagef("without a filter, all past messages would be sent again; select some, as with --queue or --since, or add --yes")
 }
 
 // findDestination sends the messages of a log back to its broker, unless --to-url names another. With any other source, --url and --data

@@ -111,7 +111,7 @@ func (f *forecast) checkQueues(m *archive.Message, queues []string) {
 // warnings says which messages may not arrive. unchecked says that the destination has not been asked for its exchanges and queues.
 func (f *forecast) warnings(unchecked bool) (lines []string) {
 	for _, name := range slices.Sorted(maps.Keys(f.duplicates)) {
-		lines = append(lines, fmt.Sprintf("queue %s may drop %s as already received; --to-queue bypasses deduplication",
+		lines = append(lines, fmt.Sprintf("queue %s may drop %s as already received; --to-queues bypasses deduplication",
 			display.Name(name), units.Count(f.duplicates[name], "message")))
 	}
 	if missing := slices.Sorted(maps.Keys(f.missing)); unchecked && len(missing) > 0 {

@@ -46,6 +46,7 @@ func (all senders) finish(ctx context.Context) (sum republish.Result, err error)
 		sum.Messages += r.Messages
 		sum.Publishes += r.Publishes
 		sum.BodyBytes += r.BodyBytes
+		sum.Duplicates += r.Duplicates
 		sum.Letters += r.Letters
 		for name, n := range r.Unrouted {
 			sum.Unrouted[name] += n

@@ -5,7 +5,21 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/message/copies"
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/tools/archive"
 )
+
+// identify notes which message of a bundle the current one is, and with links which message it is a replay of.
+func (s *logSource) identify(m *archive.Message, publish *segment.Publish, links bool) {
+	if s.reader.Bundle() != nil {
+		_, offset := publish.StreamOffsets().First()
+		m.Part = offset + 1
+	}
+	if link, _ := publish.Link(); links && link.Kind == segment.LinkReplay { // a malformed link is none
+		if m.Replays = link.Original; link.InBundle {
+			m.ReplaysPart = link.Offset + 1
+		}
+	}
+}
 
 // ancestry shortens the links between copies so that they survive a selection. A message that was dead-lettered or moved, and has come back,
 // is in its queue twice but only linked through the other queue. The zero value is empty.

@@ -328,6 +328,7 @@ func (s *logSource) emit(fn func(*archive.Message) error, original segment.LSN, 
 		Header: publish.Header, Body: publish.Body, Following: s.reader.Following(), Original: original,
 	}
 	m.Lag = max(m.Time.Sub(time.UnixMilli(r.Time())), 0).Truncate(time.Millisecond)
+	s.identify(&m, &publish, held == nil)
 	m.VHost, _ = s.reader.VHostName(r.VHost())
 	s.host = m.VHost
 	s.reader.Former.Count(r, m.VHost)
@@ -375,6 +376,7 @@ func (s *logSource) finish() error {
 	_ = logscan.ReportFilter(s.command, s.filter) // each has returned it
 	if missed := s.reader.Missed(); missed > 0 {
 		display.Warn(s.command, "%s skipped: removed by the broker in the meantime", units.Count(missed, "record"))
+		return cmp.Or(s.reader.Finish(), command.ErrFaults)
 	}
 	return s.reader.Finish()
 }

@@ -264,7 +264,9 @@ func (ch *channel) publishContent() (err error) {
 	if ch.conn.features.spares {
 		ch.conn.Client.SpareQueued()
 	}
-	if ch.conn.features.tickets && ch.content.method.Ticket != 0 {
+	if ch.conn.features.replays {
+		routed, err = ch.publishReplayed(p)
+	} else if ch.conn.features.tickets && ch.content.method.Ticket != 0 {
 		routed, err = ch.publishMoved(p, ch.content.method.Ticket)
 	} else if ch.content.method.Stamp.Present() {
 		err = amqp.Errorf(amqp.NotImplemented, amqp.BasicPublishID, "a stamp without a ticket")
@@ -279,6 +281,33 @@ func (ch *channel) publishContent() (err error) {
 
 // publishMoved publishes a message of the transfer extension.
 func (ch *channel) publishMoved(p *message.Message, ticket amqp.Ticket) (routed bool, err error) {
+	to, err := transferOf(p, ticket)
+	if err != nil {
+		return false, err
+	}
+	if m := &ch.content.method; m.Stamp.Present() {
+		return ch.PublishStamped(p, to, &m.Stamp)
+	}
+	return ch.PublishMoved(p, to)
+}
+
+// publishReplayed publishes a message of a client with [amqp.ReplayProperty].
+func (ch *channel) publishReplayed(p *message.Message) (routed bool, err error) {
+	source, _ := ch.conn.Facts().Properties[amqp.ReplayProperty].(string)
+	ch.conn.Client.BeginReplay(source)
+	m := &ch.content.method
+	if m.Ticket == 0 {
+		return ch.PublishReplayed(p, nil, m.Stamp.Replayed())
+	}
+	to, err := transferOf(p, m.Ticket)
+	if err != nil {
+		return false, err
+	}
+	return ch.PublishReplayed(p, &to, m.Stamp.Replayed())
+}
+
+// transferOf returns the destination of a message with a ticket.
+func transferOf(p *message.Message, ticket amqp.Ticket) (broker.Transfer, error) {
 	name, key := p.Keys.Split()
 	to := broker.Transfer{Address: broker.Address{Key: string(key)}, Ticket: ticket}
 	switch kind := ticket.Kind(); kind {
@@ -287,12 +316,9 @@ func (ch *channel) publishMoved(p *message.Message, ticket amqp.Ticket) (routed 
 	case amqp.TicketToExchange, amqp.TicketFederated, amqp.TicketShovelled:
 		to.Exchange, to.Bridged, to.FollowsCopies = string(name), kind != amqp.TicketToExchange, kind == amqp.TicketFederated
 	default:
-		return false, amqp.Errorf(amqp.NotImplemented, amqp.BasicPublishID, "ticket=%d", ticket)
+		return to, amqp.Errorf(amqp.NotImplemented, amqp.BasicPublishID, "ticket=%d", ticket)
 	}
-	if m := &ch.content.method; m.Stamp.Present() {
-		return ch.PublishStamped(p, to, &m.Stamp)
-	}
-	return ch.PublishMoved(p, to)
+	return to, nil
 }
 
 // returnUnroutable returns an unroutable message to its publisher (PUB-04): with its confirm (PUB-05), when the transaction

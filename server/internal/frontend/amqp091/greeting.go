@@ -36,6 +36,7 @@ func (g greeting) frame() []byte {
 		delete(start.ServerProperties, amqp.TransferProperty) // booleans too
 		delete(start.ServerProperties, amqp.OnceProperty)
 		delete(start.ServerProperties, amqp.BridgeProperty)
+		delete(start.ServerProperties, amqp.ReplayProperty)
 	}
 	frame := amqp.AppendMethod(nil, 0, start)
 	lastGreeting.Store(&encodedGreeting{g, frame})
@@ -67,6 +68,7 @@ func (g greeting) serverProperties() amqp.Table {
 		amqp.TransferProperty: true,
 		amqp.OnceProperty:     true,
 		amqp.BridgeProperty:   true,
+		amqp.ReplayProperty:   true,
 		amqp.IdentityProperty: g.identity,
 	}
 }

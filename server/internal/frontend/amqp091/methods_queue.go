@@ -9,6 +9,10 @@ func (ch *channel) queueDeclare(m *amqp.QueueDeclare) error {
 	if m.Passive && m.Arguments[amqp.SettledArgument] == true {
 		return ch.awaitSettlements(m)
 	}
+	if m.Passive && m.Arguments[amqp.DuplicatesArgument] == true {
+		ch.replyUnless(m.NoWait, &amqp.QueueDeclareOk{MessageCount: uint32(ch.conn.Client.ReplayedDuplicates())})
+		return nil
+	}
 	if known, ok := m.Arguments[amqp.TransferKnownArgument].([]any); ok && m.Passive {
 		return ch.replyIfOK(ch.conn.Client.CheckTransferRest(known), m.NoWait, &amqp.QueueDeclareOk{})
 	}

@@ -1,0 +1,102 @@
+package broker
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/millrace-mq/millrace/internal/message"
+	"github.com/millrace-mq/millrace/internal/refusal"
+	"github.com/millrace-mq/millrace/internal/schema"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
+	"github.com/millrace-mq/millrace/server/internal/state"
+)
+
+// republishing is the state of a connection with which an operator sends past messages again. The connection's reader owns it.
+//
+// The audit trail gets one note before the first message, which survives a crash, and one with the count. A note in each batch would flood
+// the trail, because a replay at its original pace has a batch for each message.
+type republishing struct {
+	note       state.RemovalNote // counts the messages that have arrived since the last note
+	staged     int               // messages of the connection's batch that have a queue
+	duplicates int
+	bundle     message.Unbundler // for the originals
+}
+
+// BeginReplay makes the connection's publishes a replay. source names the queues that the messages come from. Only the connection's reader
+// may call it.
+func (c *Connection) BeginReplay(source string) {
+	if c.replay == nil {
+		c.replay = &republishing{note: state.RemovalNote{How: schema.Replayed, Name: fmt.Sprintf("%.255s", source)}}
+	}
+}
+
+// PublishReplayed publishes a message of a replay: as its publisher did, or to an address if to is not nil. A full queue refuses it for all
+// queues, and makes no dead letter of it. All later messages are refused too, so the confirms say exactly where to resume. Errors are
+// *refusal.Error.
+func (s *Session) PublishReplayed(p *message.Message, to *Transfer, original amqp.ReplayedRecord) (routed bool, err error) {
+	c := s.connection
+	if !s.Confirms.isEnabled() {
+		return false, refusal.Errorf(refusal.Precondition, "a replay needs publisher confirms")
+	}
+	if s.declinesNext() {
+		return true, nil
+	}
+	s.AllOrNone = true
+	if to != nil || c.vhost.broker.state.HasDefaultsLevel() { // without its kind, the link of an ordinary publish means a commit
+		p.Link = c.verifiedLink(p, original)
+	}
+	if to == nil {
+		routed, err = s.Publish(p)
+	} else {
+		routed, err = s.PublishMoved(p, *to)
+	}
+	if err == nil && routed && !s.Confirms.Refused() {
+		c.replay.staged++
+		c.noteReplayBegun()
+	}
+	return routed, err
+}
+
+// ReplayedDuplicates returns how many messages of a replay were dropped as duplicates, for all their queues or for some. It completes the
+// audit entry. The connection's batch must be empty.
+func (c *Connection) ReplayedDuplicates() int {
+	if c.replay == nil {
+		return 0
+	}
+	c.EndReplay()
+	return c.replay.duplicates
+}
+
+// noteReplayBegun starts the audit entry of a replay, unless it has one. No lock may be held.
+func (c *Connection) noteReplayBegun() {
+	if r := c.replay; r != nil && !r.note.Resumes {
+		c.LogRemoval(r.note)
+		r.note.Resumes = true
+	}
+}
+
+// EndReplay adds the messages that have arrived to the audit entry of a replay, if there is one. Close does so too. No lock may be held.
+func (c *Connection) EndReplay() {
+	if r := c.replay; r != nil && r.note.Count > 0 {
+		c.LogRemoval(r.note)
+		r.note.Count = 0
+	}
+}
+
+// count takes a batch that the log has, with so many routed messages.
+func (r *republishing) count(batch *state.Batch, messages int) {
+	dropped := min(batch.Duplicates(), messages)
+	r.duplicates += dropped
+	r.note.Count += messages - dropped
+	r.note.To = appendNotedQueues(r.note.To, batch)
+}
+
+// appendNotedQueues adds the queues of a batch to those that an audit entry names.
+func appendNotedQueues(names []string, batch *state.Batch) []string {
+	for q := range batch.Queues {
+		if len(names) < maxNotedQueues && !slices.Contains(names, q.Name) {
+			names = append(names, q.Name)
+		}
+	}
+	return names
+}
