@@ -90,7 +90,7 @@ var commandUses = map[use][]string{
 	},
 	sends: {
 		"file send: files $DEFINITIONS", "file receive: files received", "file clean: kept",
-		"log import: $ARCHIVE --to-queue sink", "replay: --archive $ARCHIVE --to-queue sink --flat-out",
+		"log import: $ARCHIVE --to-queue sink", "replay: --archive $ARCHIVE --to-queue sink --flat-out --yes",
 		"replay: --from-url $AMQP --from-queue q --to-queue sink", "move: sink --from-url $AMQPold --declare",
 	},
 	readsLog: {

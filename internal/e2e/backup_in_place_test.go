@@ -155,7 +155,7 @@ func TestCommandsReadABackupLikeTheDataFolder(t *testing.T) {
 	sendOrders(t, target, "again", 0, 0)
 	for _, line := range []string{
 		"log cat", "log stat", "log search absent", "log explain --message-id absent", "log export -o " + archive,
-		"replay --flat-out --to-queue again --data " + target.Dir,
+		"replay --yes --flat-out --to-queue again --data " + target.Dir,
 	} {
 		if got := b.run(line); got.Code != 1 || !strings.Contains(got.Stderr, "missing from the backup") {
 			t.Errorf("%s: exit code %d, %s", line, got.Code, got.Stderr)

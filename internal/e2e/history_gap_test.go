@@ -66,12 +66,16 @@ func TestRangeBeforeTheHistoryIsReported(t *testing.T) {
 					continue
 				}
 				args := append(strings.Fields(line+" "+selection), source)
-				if got := brokertest.Run(t, args...); got.Code != 0 || (strings.Count(got.Stderr, api.HistoryGapWarning) == 1) != wantGap {
+				code := 0
+				if wantGap && (args[1] == "export" || args[1] == "--flat-out") { // these leave something incomplete behind
+					code = 1
+				}
+				if got := brokertest.Run(t, args...); got.Code != code || (strings.Count(got.Stderr, api.HistoryGapWarning) == 1) != wantGap {
 					t.Errorf("%q: want a warning: %t, got %+v", args, wantGap, got)
 				}
 				got := brokertest.Run(t, append(args, "--json")...)
 				malformed := slices.ContainsFunc(slices.Collect(strings.Lines(got.Stdout)), func(l string) bool { return !json.Valid([]byte(l)) })
-				if got.Code != 0 || malformed || strings.Contains(got.Stdout, `"history_gap"`) != wantGap {
+				if got.Code != code || malformed || strings.Contains(got.Stdout, `"history_gap"`) != wantGap {
 					t.Errorf("%q: want a gap in JSON: %t, got %+v", args, wantGap, got)
 				}
 			}

@@ -198,7 +198,7 @@ func TestTenantsReplayKeepsAnMQTTMessageExact(t *testing.T) {
 	properties := mqtt.Properties{}.AppendNumber(mqtt.PayloadFormat, 1).AppendPair([]byte("tag"), []byte("a")).AppendPair([]byte("tag"), []byte("b"))
 	s.device(t, "sensor").Publish(mqtt.Publish{QoS: 2, ID: 1, Topic: []byte("v1.0/t"), Properties: properties, Payload: []byte("x")})
 	subscriber := s.device(t, "scada", "v1.0/+")
-	run(t, "replay", "--url", s.tenant, "--queue", "telemetry", "--key", "v1.0/+", "--no-headers")
+	run(t, "replay", "--url", s.tenant, "--queue", "telemetry", "--key", "v1.0/+", "--no-headers", "--as-published")
 	if m := subscriber.Message(); m.QoS != 2 || string(m.Topic) != "v1.0/t" || string(m.Properties) != string(properties) {
 		t.Errorf("got QoS %d, topic %s and properties %q", m.QoS, m.Topic, m.Properties)
 	}

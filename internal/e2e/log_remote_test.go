@@ -81,7 +81,7 @@ func TestRemoteLogShowsOnlyWhatTheUserMayRead(t *testing.T) {
 		"log cat --where true":                    "use --selector",
 		"log export -o - --held --queue payrol":   "no queue",
 		"log export -o " + archive:                "1 message",
-		"replay --to-queue billing":               "ACCESS_REFUSED",
+		"replay --to-queue billing --yes":               "ACCESS_REFUSED",
 		"audit":                                   "Not administrator",
 	} {
 		got := brokertest.Run(t, append(strings.Fields(line), "--url", clerk)...)
@@ -147,7 +147,7 @@ func TestRemoteOutputWithoutItsEndIsAFailure(t *testing.T) {
 	cutting := httptest.NewServer(proxy)
 	defer cutting.Close()
 	archive := filepath.Join(t.TempDir(), "archive")
-	for _, line := range []string{"log export -o " + archive, "log cat", "log search 4711", "replay --flat-out"} {
+	for _, line := range []string{"log export -o " + archive, "log cat", "log search 4711", "replay --flat-out --yes"} {
 		if got := brokertest.Run(t, append(strings.Fields(line), "--url", cutting.URL)...); got.Code != 1 || !strings.Contains(got.Stderr, "incomplete") {
 			t.Errorf("%s: %+v", line, got)
 		}
@@ -173,7 +173,7 @@ func TestReplayNeedsOnlyAMappedHTTPSPort(t *testing.T) {
 	if out, err := search.CombinedOutput(); err != nil || !bytes.Contains(out, []byte("Found 1 message")) {
 		t.Errorf("search: %v\n%s", err, out)
 	}
-	run(t, "replay", "--url", mapped, "--tls-ca", ca)
+	run(t, "replay", "--yes", "--url", mapped, "--tls-ca", ca)
 	c.WantBodies("q", body, body)
 }
 

@@ -30,7 +30,7 @@ func startWithJobs(t *testing.T) (b *brokertest.Broker, staging, root *brokertes
 }
 
 func replayTo(b *brokertest.Broker, url string, flags ...string) []string {
-	return append([]string{"replay", "--flat-out", "--data", b.Dir, "--to-url", url}, flags...)
+	return append([]string{"replay", "--yes", "--flat-out", "--data", b.Dir, "--to-url", url}, flags...)
 }
 
 func TestRefusedReplaySendsNothing(t *testing.T) {
@@ -181,7 +181,7 @@ func TestReplayReportsNoFaultsOfItsOwnMaking(t *testing.T) {
 			t.Errorf("%s: attention says %q, and the log has:\n%s", when, found, log)
 		}
 	}
-	b.Operate(t, "replay", "--vhost", "/", "--flat-out", "--to-queue", "again", "--declare")
+	b.Operate(t, "replay", "--yes", "--vhost", "/", "--flat-out", "--to-queue", "again", "--declare")
 	root.WantReady("again", 1)
 	quiet("after a replay to a new queue")
 

@@ -38,7 +38,7 @@ func TestMQTTMessageSurvivesReplaysArchivesAndMoves(t *testing.T) {
 			t.Errorf("%q: got QoS %d, topic %s and properties %q", command, m.QoS, m.Topic, m.Properties)
 		}
 	}
-	arrives("replay", "--data", from.Dir, "--queue", "q", "--flat-out", "--to-url", to.URL)
+	arrives("replay", "--data", from.Dir, "--queue", "q", "--as-published", "--flat-out", "--to-url", to.URL)
 
 	archive := filepath.Join(t.TempDir(), "archive")
 	run(t, "log", "export", "--data", from.Dir, "--queue", "q", "-o", archive)

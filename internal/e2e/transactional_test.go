@@ -222,7 +222,7 @@ func TestCommittedMessagesAndCheckBacksAreNeverHeldAgain(t *testing.T) {
 	to.WantBodies("orders", "tea")
 	to.WantBodies("checks", "")
 
-	run(t, "replay", "--data", b.Dir, "--to-url", other.URL, "--flat-out")
+	run(t, "replay", "--data", b.Dir, "--to-url", other.URL, "--flat-out", "--yes")
 	to.WantBodies("first", "tea")
 	to.WantReady("first", 0)
 	to.WantBodies("checks", "")

@@ -188,7 +188,7 @@ func (d *delivery) run(ctx context.Context, what string) error {
 		}
 	}
 	if !d.isComplete(&result) {
-		faults = cmp.Or(faults, command.ErrFaults)
+		faults = cmp.Or(faults, failForGap(d.command, d.source), command.ErrFaults)
 	}
 	return cmp.Or(d.explainRefusal(err), faults)
 }

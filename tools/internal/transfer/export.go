@@ -67,10 +67,10 @@ If the selection begins before the history does, the archive has what is left, a
 		if err != nil {
 			return err
 		}
-		if err = export(c, from, s.head(from.String()), *out, *force, *asJSON); err == nil && gapOf(from) != nil {
-			return command.ErrFaults // the source has warned
+		if err := export(c, from, s.head(from.String()), *out, *force, *asJSON); err != nil {
+			return err
 		}
-		return err
+		return failForGap(c, from)
 	}
 	return c
 }

@@ -1,7 +1,11 @@
 package transfer
 
 import (
+	"github.com/spf13/cobra"
+
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/tools/command"
+	"github.com/millrace-mq/millrace/tools/internal/display"
 	"github.com/millrace-mq/millrace/tools/internal/logscan"
 )
 
@@ -23,6 +27,18 @@ func (s *logSource) noteGap() {
 		logscan.WarnGap(s.command, gap)
 	}
 	s.gap = s.gap.Later(gap)
+}
+
+// failForGap returns the error of a command whose result lacks what its source's history lacks, or nil. The source has warned of it.
+func failForGap(c *cobra.Command, s source) error {
+	gap := gapOf(s)
+	if gap == nil {
+		return nil
+	}
+	if !gap.ColdLeftOut {
+		display.Warn(c, "to select only what the history has, use --from %d", gap.From)
+	}
+	return command.ErrFaults
 }
 
 // undecodedOf counts the bodies that a source's filter could not decode in its last pass.
