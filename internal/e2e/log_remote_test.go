@@ -81,7 +81,7 @@ func TestRemoteLogShowsOnlyWhatTheUserMayRead(t *testing.T) {
 		"log cat --where true":                    "use --selector",
 		"log export -o - --held --queue payrol":   "no queue",
 		"log export -o " + archive:                "1 message",
-		"replay --to-queue billing --yes":               "ACCESS_REFUSED",
+		"replay --to-queue billing --yes":         "ACCESS_REFUSED",
 		"audit":                                   "Not administrator",
 	} {
 		got := brokertest.Run(t, append(strings.Fields(line), "--url", clerk)...)

@@ -80,7 +80,7 @@ func TestReplayAtATerminalNamesTheQueuesAndAsks(t *testing.T) {
 	c.Bind(c.Declare("billing", brokertest.QueueSpec{Durable: true}), "", "amq.fanout", nil)
 	for sent, answer := range []string{"n\n", "y\n"} {
 		shown := brokertest.OnTerminal(t, answer, func(terminal *os.File) {
-			replay := exec.Command(brokertest.Binary(t), replayTo(b, b.URL, "--vhost", "/", "--queue", "jobs")...)
+			replay := exec.Command(brokertest.Binary(t), replayTo(b, b.URL, "--yes=false", "--vhost", "/", "--queue", "jobs", "--as-published")...)
 			replay.Stdin, replay.Stdout, replay.Stderr = terminal, terminal, terminal
 			if err := replay.Run(); (err == nil) != (sent == 1) {
 				t.Errorf("after %q: %v", answer, err)
