@@ -16,10 +16,10 @@ import (
 	"github.com/millrace-mq/millrace/benchmarks/internal/recording"
 	"github.com/millrace-mq/millrace/benchmarks/load"
 	"github.com/millrace-mq/millrace/internal/client"
+	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/tools"
 	"github.com/millrace-mq/millrace/tools/command"
-	"github.com/millrace-mq/millrace/tools/selection"
 )
 
 const (
@@ -39,7 +39,7 @@ var notForRecordings = []string{
 type recordingOptions struct {
 	path, speed, vhost, api string
 	flatOut                 bool
-	selected                selection.Selection
+	selected                logquery.Selection
 }
 
 func (r *recordingOptions) declare(flags *pflag.FlagSet) {

@@ -92,7 +92,8 @@ func TestMalformedLinksAreDamage(t *testing.T) {
 func TestImpossibleLinksAreNotWritten(t *testing.T) {
 	for _, link := range []Link{{Kind: LinkReplay}, {Kind: linkKinds, Original: 1}, {Kind: LinkTrace, Distance: 1, InBundle: true}} {
 		var b Batch
-		if b.BeginPublish(PublishHead{Link: link}); b.Count() != 0 || b.err == nil {
+		b.BeginPublish(PublishHead{Link: link})
+		if b.Count() != 0 || b.err == nil {
 			t.Errorf("%+v was accepted", link)
 		}
 	}

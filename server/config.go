@@ -2,16 +2,15 @@ package server
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"math"
 	"net"
 	"slices"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/internal/policy"
 	"github.com/millrace-mq/millrace/internal/transport/proxy"
 	"github.com/millrace-mq/millrace/server/internal/access"
@@ -154,8 +153,8 @@ type Config struct {
 	// Heartbeat is the timeout offered to AMQP clients. With NoHeartbeat the offer is 0, so only clients that ask get heartbeats.
 	Heartbeat   time.Duration
 	NoHeartbeat bool
-	// LogTool runs a 'millrace log' command on Data for the web console and writes its JSON lines to out. It may be nil.
-	LogTool func(ctx context.Context, out io.Writer, args ...string) error
+	// LogTool answers the API's queries from the log in Data. It may be nil.
+	LogTool logquery.Runner
 	// Schemas are files and folders with Protobuf descriptor sets and Avro schemas. The API and the console decode bodies with them.
 	Schemas []string
 	// Version is shown to clients.

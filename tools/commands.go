@@ -5,12 +5,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/internal/inspect"
 	"github.com/millrace-mq/millrace/tools/internal/logscan"
 	"github.com/millrace-mq/millrace/tools/internal/maintain"
-	"github.com/millrace-mq/millrace/tools/internal/remote"
 	"github.com/millrace-mq/millrace/tools/internal/transfer"
 )
 
@@ -33,30 +32,19 @@ remote broker instead. These commands are read-only and work while the broker is
 rebuild-index and verify --repair, which need a stopped broker.`,
 		GroupID: command.GroupHistory,
 	}
-	audit := inspect.AuditCommand() // the broker runs only subcommands of log
-	audit.GroupID, audit.Hidden = "", true
-	c.AddCommand(inspect.SearchCommand(), audit)
-	for _, readOnly := range []*cobra.Command{
-		inspect.LsCommand(), inspect.StatCommand(), inspect.CatCommand(),
-		inspect.TailCommand(), inspect.ExplainCommand(), inspect.QueueCommand(), inspect.BindingsCommand(),
-	} {
-		command.OnlyLooks(readOnly)
-		c.AddCommand(acrossGroups(readOnly))
+	c.AddCommand(inspect.SearchCommand(), inspect.LsCommand(), inspect.StatCommand(), inspect.CatCommand(),
+		inspect.TailCommand(), inspect.ExplainCommand(), inspect.QueueCommand(), inspect.BindingsCommand())
+	for _, child := range []*cobra.Command{maintain.VerifyCommand(offline), maintain.CompactCommand(offline), maintain.RebuildCommand(offline)} {
+		run := child.RunE
+		c.AddCommand(logscan.InGroups(child, nil, func(c *cobra.Command, _ *logscan.Logs) error { return run(c, nil) }))
 	}
-	c.AddCommand(acrossGroups(maintain.VerifyCommand(offline)), acrossGroups(maintain.CompactCommand(offline)), acrossGroups(maintain.RebuildCommand(offline)))
-	c.AddCommand(acrossGroups(transfer.ExportCommand()), transfer.ImportCommand(), acrossGroups(transfer.PlanCommand()), acrossGroups(inspect.ErasableCommand()))
+	c.AddCommand(transfer.ExportCommand(), transfer.ImportCommand())
 	for _, child := range c.Commands() {
 		if slices.Contains([]string{"search", "explain", "cat", "stat", "export"}, child.Name()) {
 			logscan.AcceptBackup(child, offline.OpenContinuous)
 		}
-		switch child.Name() {
-		case "search", "cat", "export":
+		if logquery.View(child.Name()).ReadsCold() {
 			logscan.AcceptCold(child, offline.OpenContinuous)
-		case "erasable", "plan":
-			logscan.AllowCold(child, offline.OpenContinuous)
-		}
-		if api.LogCommands[child.Name()] != nil {
-			remote.Answer(child)
 		}
 	}
 	return c
@@ -76,7 +64,7 @@ func TargetCommand(offline Offline) *cobra.Command { return maintain.TargetComma
 
 // ReplayCommand is 'millrace replay'. offline reads continuous backups.
 func ReplayCommand(offline Offline) *cobra.Command {
-	c := acrossGroups(transfer.ReplayCommand())
+	c := transfer.ReplayCommand()
 	logscan.AcceptBackup(c, offline.OpenContinuous)
 	logscan.AcceptCold(c, offline.OpenContinuous)
 	return c

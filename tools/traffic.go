@@ -3,8 +3,8 @@ package tools
 import (
 	"github.com/spf13/cobra"
 
+	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/tools/internal/transfer"
-	"github.com/millrace-mq/millrace/tools/selection"
 )
 
 // TrafficSink receives the messages and the topology that [ReadTraffic] finds.
@@ -12,6 +12,6 @@ type TrafficSink = transfer.TrafficSink
 
 // ReadTraffic reads the selected messages of a data folder or an archive, as 'millrace replay' does. Any damage is an error. The command
 // supplies the context, and takes progress and warnings.
-func ReadTraffic(c *cobra.Command, path string, selected selection.Selection, sink TrafficSink) error {
+func ReadTraffic(c *cobra.Command, path string, selected logquery.Selection, sink TrafficSink) error {
 	return transfer.ReadTraffic(c, path, selected, sink)
 }

@@ -94,11 +94,11 @@ var commandUses = map[use][]string{
 		"replay: --from-url $AMQP --from-queue q --to-queue sink", "move: sink --from-url $AMQPold --declare",
 	},
 	readsLog: {
-		"audit", "log audit", "log cat: --queue q", "log explain: --selector JMSPriority>=0", "log export: --queue q -o -", "log search: body --queue q", "log stat: --queue q", "log tail",
+		"audit", "log cat: --queue q", "log explain: --selector JMSPriority>=0", "log export: --queue q -o -", "log search: body --queue q", "log stat: --queue q", "log tail",
 	},
 	replays:       {"replay: --queue q --to-queue sink --flat-out"},
 	backsUp:       {"backup: -"},
-	readsFolder:   {"log bindings", "log erasable: body", "log ls: --quick", "log plan: --queue q", "log queue: q", "log verify"},
+	readsFolder:   {"log bindings", "log ls: --quick", "log queue: q", "log verify"},
 	changesFolder: {"cluster recover", "log compact", "log rebuild-index", "log verify: --repair", "restore: -"},
 	noBroker: {
 		"bench list", "cluster secret", "completion: bash", "context add: x nonsense", "context delete: x", "context ls", "context use: x",

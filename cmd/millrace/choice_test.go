@@ -158,7 +158,7 @@ var pretended = map[string]string{
 
 func newWorld(t *testing.T) *world {
 	w := &world{home: t.TempDir(), asked: map[int]bool{}, answers: map[string]*httptest.ResponseRecorder{}}
-	w.real = startWithLogTool(t, func([]string, string) {})
+	w.real = startWithLogTool(t, nil)
 	target, err := url.Parse(w.real.HTTPURL)
 	check(t, err)
 	w.toReal = &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {

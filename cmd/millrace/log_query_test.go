@@ -3,13 +3,9 @@ package main_test
 import (
 	"bytes"
 	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
-	"reflect"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -18,12 +14,13 @@ import (
 	"github.com/spf13/cobra"
 
 	main "github.com/millrace-mq/millrace/cmd/millrace"
-	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/dev/streamtest"
+	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/internal/wire/streamwire"
 	"github.com/millrace-mq/millrace/server"
 	"github.com/millrace-mq/millrace/server/millracetest"
+	"github.com/millrace-mq/millrace/tools"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/operate"
 )
@@ -46,19 +43,19 @@ func runBelow(ctx context.Context, root func() *cobra.Command, args []string) br
 	return brokertest.Result{Code: code, Stdout: out.String(), Stderr: told.String()}
 }
 
-// startWithLogTool starts a broker whose log commands run in this process. seen gets the arguments and the output of each.
-func startWithLogTool(t *testing.T, seen func(args []string, output string), options ...millracetest.Option) *millracetest.Broker {
+// startWithLogTool starts a broker that reads its log in this process. seen gets each frame, unless it is nil.
+func startWithLogTool(t *testing.T, seen func(logquery.Frame), options ...millracetest.Option) *millracetest.Broker {
 	return millracetest.Start(t, func(cfg *server.Config) {
 		for _, set := range options {
 			set(cfg)
 		}
-		cfg.LogTool = func(ctx context.Context, out io.Writer, args ...string) error {
-			got := runInProcess(ctx, slices.Concat([]string{"log", args[0], "--data=" + cfg.Data, "--json"}, args[1:])...)
-			seen(args, got.Stdout)
-			if _, err := io.WriteString(out, got.Stdout); err != nil || got.Code == 0 {
-				return err
-			}
-			return errors.New(got.Stderr)
+		cfg.LogTool = func(ctx context.Context, q *logquery.Query, emit logquery.Emit) error {
+			return tools.Reader(cfg.Data, "test", tools.Offline{})(ctx, q, func(f logquery.Frame) error {
+				if seen != nil {
+					seen(f)
+				}
+				return emit(f)
+			})
 		}
 	})
 }
@@ -73,41 +70,19 @@ func runAll(t *testing.T, lines ...string) {
 	}
 }
 
-func TestLogCommandsHaveTheFlagsThatTheAPIPassesOn(t *testing.T) {
-	t.Parallel()
-	want := func(name string, flags ...string) {
-		c, _, err := main.RootCommand().Find([]string{"log", name})
-		check(t, err)
-		for _, flag := range append(flags, "data", "json", "group") {
-			if c.Flag(flag) == nil {
-				t.Errorf("log %s has no --%s", name, flag)
-			}
-		}
-	}
-	for name, flags := range api.LogCommands {
-		want(name, slices.Concat(flags, []string{"caller", api.LogScopeFlag})...)
-	}
-	for name, view := range api.LogViews {
-		want(name, slices.Clone(view.Flags)...)
-	}
-}
-
 func TestLogCommandsAnswerTheQueriesOfTheAPI(t *testing.T) {
 	t.Parallel()
 	var mu sync.Mutex
-	var lines []api.LogLine
-	printed := map[string]any{} // the fields of all lines
+	var newest uint64 // of the hits
+	var hasGap bool
 	streams := brokertest.FreeAddress(t, "127.0.0.1")
-	b := startWithLogTool(t, func(args []string, output string) {
+	b := startWithLogTool(t, func(f logquery.Frame) {
 		mu.Lock()
 		defer mu.Unlock()
-		for text := range strings.Lines(output) {
-			var line api.LogLine
-			if err := errors.Join(json.Unmarshal([]byte(text), &line), json.Unmarshal([]byte(text), &printed)); err != nil {
-				t.Errorf("%q printed %s: %v", args, text, err)
-			}
-			lines = append(lines, line)
+		if f.Hit != nil {
+			newest = max(newest, f.Hit.LSN)
 		}
+		hasGap = hasGap || f.Searched != nil && f.Searched.Gap != nil
 	}, func(cfg *server.Config) {
 		cfg.Stream.Listen, cfg.SegmentSize, cfg.RetainBytes, cfg.CheckpointEvery = streams, 256<<10, 256<<10, 10*time.Millisecond
 	})
@@ -135,7 +110,6 @@ func TestLogCommandsAnswerTheQueriesOfTheAPI(t *testing.T) {
 		}
 	}
 	ask("guest", "/api/search?text=order-&limit=1", "", `"order-3"`)
-	newest := lines[slices.IndexFunc(lines, func(l api.LogLine) bool { return l.Kind == "publish" })].LSN
 	ask("ann", "/api/search?text=order-", "", `"found":2`)
 	ask("guest", "/api/log/queue?name=orders", "", `"messages":2`)
 	ask("guest", "/api/replay/%2F", `{"queue":"orders","to_queue":"secret","missing":true,"dry_run":true}`, `"messages":2`)
@@ -154,18 +128,23 @@ func TestLogCommandsAnswerTheQueriesOfTheAPI(t *testing.T) {
 		runAll(t, "queue publish flood "+strings.Repeat("x", 100_000)+at)
 		ask("guest", "/api/queues/%2F/flood/get", `{"count":1,"ackmode":"ack_requeue_false","encoding":"auto"}`, "xxx")
 		ask("ann", "/api/search?text=nothing", "", `"found":0`)
-		return lines[len(lines)-1].Gap != nil
+		return hasGap
 	})
 	ask("ann", "/api/search?text=nothing", "", `"history_gap"`)
 
-	for field := range reflect.TypeFor[api.LogLine]().Fields() {
-		if _, ok := printed[field.Tag.Get("json")]; !ok {
-			t.Errorf("no command has filled LogLine.%s", field.Name)
+	for _, view := range []logquery.View{
+		logquery.Search, logquery.Cat, logquery.Tail, logquery.Stat, logquery.Explain, logquery.Queue, logquery.Bindings, logquery.Files,
+		logquery.Export, logquery.Audit, logquery.Plan, logquery.Erasable,
+	} {
+		forgetful := logquery.New(view)
+		forgetful.Selector = "TRUE"
+		var sent []byte
+		err := tools.Reader(b.Data, "test", tools.Offline{})(t.Context(), forgetful, func(f logquery.Frame) error {
+			sent = append(sent, f.Out...)
+			return nil
+		})
+		if bytes.Contains(sent, []byte("flood")) || err == nil && !view.TakesScope() {
+			t.Errorf("%s without a scope has read %q: %v", view, sent, err)
 		}
-	}
-
-	forgetful := api.LogQuery{Command: "cat", Flags: map[string][]string{"data": {b.Data}, "kind": {"publish"}}}
-	if got := runInProcess(t.Context(), append([]string{"log"}, forgetful.Argv()...)...); got.Code != 0 || got.Stdout != "" {
-		t.Errorf("a query without a scope has read %+v", got)
 	}
 }

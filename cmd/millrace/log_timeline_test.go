@@ -24,7 +24,7 @@ func TestTimelineShowsRelatedMessagesOnEveryPath(t *testing.T) {
 	t.Parallel()
 	const parent = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"
 	streams := brokertest.FreeAddress(t, "127.0.0.1")
-	b := startWithLogTool(t, func([]string, string) {}, func(cfg *server.Config) { cfg.Stream.Listen, cfg.RetainBytes = streams, 1<<30 })
+	b := startWithLogTool(t, nil, func(cfg *server.Config) { cfg.Stream.Listen, cfg.RetainBytes = streams, 1<<30 })
 	at := " --data " + b.Data
 	runAll(t, "queue declare secret"+at, "user add ann --tags management"+at, "permission set ann ^$ ^$ ^orders$"+at)
 	conn, err := amqp.Dial(b.URL)

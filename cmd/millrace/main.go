@@ -29,6 +29,9 @@ import (
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop) // a second signal ends the process at once
+	if len(os.Args) == 2 && os.Args[1] == workerArgument {
+		os.Exit(work(ctx, os.Stdin, os.Stdout))
+	}
 	if image.Active() {
 		image.Root.SelectDataFolder()
 	}
@@ -38,7 +41,7 @@ func main() {
 			os.Exit(operate.RabbitMQ(ctx, name, streams, os.Args[i+1:]))
 		}
 	}
-	os.Exit(command.Run(ctx, rootCommand(), streams, arguments(os.Args[1:], os.Stdin)))
+	os.Exit(command.Run(ctx, rootCommand(), streams, os.Args[1:]))
 }
 
 // rootCommand holds all commands.

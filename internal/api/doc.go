@@ -5,6 +5,4 @@
 //
 // A client may be older or newer than its server, so fields may be added but not renamed. An optional field is a pointer if zero is
 // one of its values. Times are in RFC 3339 unless they are numbers. Add methods merge the answers of a cluster's raft groups.
-//
-// [LogQuery] and [LogLine] are the border between the API and the log commands that it runs in a child process.
 package api

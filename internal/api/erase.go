@@ -21,9 +21,6 @@ const (
 	ErasedShown = 20
 )
 
-// EraseFilters are the flags that select messages to erase.
-var EraseFilters = slices.Concat([]string{"message-id", "partial", "publisher"}, slices.DeleteFunc(slices.Clone(LogFilters), func(f string) bool { return f == "kind" }))
-
 // Erasable describes the messages that a selection erases.
 type Erasable struct {
 	Messages int `json:"messages"` // includes the next three
@@ -87,7 +84,7 @@ type ErasedPlace struct {
 	Messages int    `json:"messages"`
 }
 
-// EraseSearch is the output of the command erasable.
+// EraseSearch is what one node has found to erase.
 type EraseSearch struct {
 	Erasable
 	Listed []byte `json:"listed"` // the payload of an erasure record
@@ -95,9 +92,6 @@ type EraseSearch struct {
 	// ColdHosts has the id of the virtual host for each record from a cold part, because the log cannot tell.
 	ColdHosts map[uint64]uint32 `json:"cold_hosts,omitempty"`
 }
-
-// EraseColdFlag has the command erasable search the cold parts of streams too. Only the leader sets it, because all members have the same.
-const EraseColdFlag = "cold"
 
 // Erase is the answer of [ErasePath].
 type Erase struct {

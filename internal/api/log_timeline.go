@@ -43,23 +43,6 @@ type TimelineEntry struct {
 	Holds      bool    `json:"holds,omitempty"` // it is the last event in a queue, and the log shows no removal
 }
 
-// TimelineLine is a JSON line of the command: an entry, or the summary.
-type TimelineLine struct {
-	TimelineEntry
-	TimelineSummary
-}
-
-// AddLine takes a line of the command, and reports whether it is the last.
-func (t *Timeline) AddLine(line *TimelineLine) (last bool) {
-	switch line.Kind {
-	case "entry":
-		t.Entries = append(t.Entries, line.TimelineEntry)
-	case "end":
-		t.TimelineSummary = line.TimelineSummary
-	}
-	return line.Kind == "end"
-}
-
 // AddGroup merges the timeline of a raft group by time.
 func (t *Timeline) AddGroup(group int, other *Timeline) {
 	for _, e := range other.Entries {

@@ -13,18 +13,18 @@ import (
 	"github.com/millrace-mq/millrace/internal/api"
 )
 
-// LibraryFlag passes the paths of a broker's [Library] to the command that it runs.
-const LibraryFlag = "broker-schema"
-
-// Options are the flags that turn on decoding. Once they are parsed, they are safe for concurrent use. Nil options leave it off.
+// Options turn on decoding. Once they are set, they are safe for concurrent use. Nil options leave it off.
 type Options struct {
-	as      string
-	paths   []string
-	packed  string
-	library Library
+	As      string   // --decode-as
+	Packed  string   // the schemas of a remote caller
+	Library []string // the paths of a broker's [Library]
 
-	own     func() (ownSchemas, error) // reads the paths once, since they may be pipes
-	formats func() (*Formats, error)
+	paths []string // --schema
+
+	loading sync.Once // the paths are read once, since they may be pipes
+	own     ownSchemas
+	formats *Formats
+	err     error
 }
 
 type ownSchemas struct {
@@ -45,19 +45,25 @@ func (own ownSchemas) impliedFormat() string {
 // Flags registers --decode-as and --schema.
 func Flags(flags *pflag.FlagSet) *Options {
 	o := new(Options)
-	o.own, o.formats = sync.OnceValues(o.readOwn), sync.OnceValues(o.load)
-	flags.Var(asFlag{o}, api.DecodeAsFlag, "read binary bodies as JSON; auto goes by content type, and a `format` (protobuf, avro, msgpack, cbor) or a schema's type also covers messages without one")
-	flags.StringArrayVar(&o.paths, "schema", nil, "decode bodies with the Protobuf descriptor set or Avro schema in this `file` or folder (repeatable)")
+	o.asFlag(flags)
+	o.SchemaFlag(flags)
 	return o
 }
 
-// LogFlags is Flags for a command that a broker may run.
-func LogFlags(flags *pflag.FlagSet) *Options {
-	o := Flags(flags)
-	flags.StringVar(&o.packed, api.SchemaDataFlag, "", "the schemas of a remote caller")
-	flags.StringArrayVar(&o.library.Paths, LibraryFlag, nil, "the broker's --schema")
-	flags.Lookup(api.SchemaDataFlag).Hidden, flags.Lookup(LibraryFlag).Hidden = true, true
-	return o
+// RemoteFlags registers the flags that a remote caller may set. They name no file.
+func (o *Options) RemoteFlags(flags *pflag.FlagSet) {
+	o.asFlag(flags)
+	flags.StringVar(&o.Packed, api.SchemaDataFlag, o.Packed, "the schemas of a remote caller")
+	flags.Lookup(api.SchemaDataFlag).Hidden = true
+}
+
+func (o *Options) asFlag(flags *pflag.FlagSet) {
+	flags.Var(asFlag{o}, api.DecodeAsFlag, "read binary bodies as JSON; auto goes by content type, and a `format` (protobuf, avro, msgpack, cbor) or a schema's type also covers messages without one")
+}
+
+// SchemaFlag registers --schema.
+func (o *Options) SchemaFlag(flags *pflag.FlagSet) {
+	flags.StringArrayVar(&o.paths, "schema", nil, "decode bodies with the Protobuf descriptor set or Avro schema in this `file` or folder (repeatable)")
 }
 
 // OptionsOf returns the options that were registered with flags, or nil.
@@ -72,41 +78,44 @@ func OptionsOf(flags *pflag.FlagSet) *Options {
 // asFlag is the [pflag.Value] of --decode-as.
 type asFlag struct{ options *Options }
 
-func (f asFlag) String() string { return f.options.as }
+func (f asFlag) String() string { return f.options.As }
 func (f asFlag) Type() string   { return "string" }
 
 func (f asFlag) Set(text string) error {
 	if text == "" { // as from an unset variable
 		return errors.New("choose from " + strings.Join(Choices(), ", ") + ", or a type of the schemas")
 	}
-	f.options.as = text
+	f.options.As = text
 	return nil
 }
 
-func (o *Options) isOn() bool { return o != nil && (o.as != "" || len(o.paths) > 0 || o.packed != "") }
+// HasSchemas reports whether the user has given schemas.
+func (o *Options) HasSchemas() bool { return o != nil && (len(o.paths) > 0 || o.Packed != "") }
+
+func (o *Options) isOn() bool { return o != nil && (o.As != "" || o.HasSchemas()) }
 
 // Load reads the schemas on its first call. It returns nil if decoding is off. An error names the flag.
 func (o *Options) Load() (*Formats, error) {
 	if !o.isOn() {
 		return nil, nil
 	}
-	return o.formats()
+	o.loading.Do(func() { o.formats, o.err = o.load() })
+	return o.formats, o.err
 }
 
 func (o *Options) load() (f *Formats, err error) {
-	var own ownSchemas
 	switch {
 	case len(o.paths) > 0:
-		own, err = o.own()
-	case o.packed != "":
-		own.parsed, err = UnpackSchemas(o.packed)
+		o.own, err = o.readOwn()
+	case o.Packed != "":
+		o.own.parsed, err = UnpackSchemas(o.Packed)
 	default:
-		own.parsed, _ = o.library.Schemas() // the notes mention a fault
+		o.own.parsed, _ = (&Library{Paths: o.Library}).Schemas() // the notes mention a fault
 	}
 	if err != nil {
 		return nil, err
 	}
-	if f, err = NewFormats(cmp.Or(o.as, own.impliedFormat()), own.parsed); err != nil {
+	if f, err = NewFormats(cmp.Or(o.As, o.own.impliedFormat()), o.own.parsed); err != nil {
 		return nil, fmt.Errorf("--%s %w", api.DecodeAsFlag, err)
 	}
 	return f, nil
@@ -132,12 +141,11 @@ func (o *Options) Remote() (as, schemas string, err error) {
 		return "", "", nil
 	}
 	if len(o.paths) == 0 {
-		return o.as, o.packed, nil
+		return o.As, o.Packed, nil
 	}
 	if _, err := o.Load(); err != nil {
 		return "", "", err
 	}
-	own, _ := o.own() // Load has checked it
-	schemas, err = pack(own.files)
-	return cmp.Or(o.as, own.impliedFormat()), schemas, err
+	schemas, err = pack(o.own.files)
+	return cmp.Or(o.As, o.own.impliedFormat()), schemas, err
 }

@@ -11,7 +11,11 @@ import (
 
 func optionsFor(args ...string) *Options {
 	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
-	return must(LogFlags(flags), flags.Parse(args))
+	o := new(Options)
+	o.RemoteFlags(flags)
+	o.SchemaFlag(flags)
+	flags.StringArrayVar(&o.Library, "broker-schema", nil, "")
+	return must(o, flags.Parse(args))
 }
 
 func writeFile(folder, name, content string) string {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/logquery"
 )
 
 // answerOf returns the body of a successful request.
@@ -102,7 +103,7 @@ func TestRangeBeforeTheHistoryIsReported(t *testing.T) {
 		}
 	}
 
-	var newest api.LogLine
+	var newest logquery.Hit
 	check(t, json.Unmarshal([]byte(answerOf(t, "GET", url+"/api/log/tail?lines=1&queue=billing&kind=publish", "")), &newest))
 	everywhere("--queue billing --from "+newest.Time, false)
 

@@ -17,9 +17,9 @@ import (
 	"github.com/rabbitmq/rabbitmq-stream-go-client/pkg/message"
 	"github.com/rabbitmq/rabbitmq-stream-go-client/pkg/stream"
 
-	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/dev/streamtest"
+	"github.com/millrace-mq/millrace/internal/logquery"
 	wire "github.com/millrace-mq/millrace/internal/wire/streamwire"
 )
 
@@ -160,7 +160,7 @@ func TestToolsShowMessagesAndNotBundles(t *testing.T) {
 	b, c := startWithBundles(t)
 	c.Check(c.Send(wire.StoreOffset, "billing", "events", uint64(59)))
 	c.Must(wire.QueryOffset, "billing", "events")
-	var hit api.LogLine
+	var hit logquery.Hit
 	c.Check(json.NewDecoder(strings.NewReader(b.Operate(t, "log", "search", "m73", "--json"))).Decode(&hit))
 	for _, one := range []struct {
 		command, text string

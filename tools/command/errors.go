@@ -26,9 +26,6 @@ type usageError struct{ error }
 
 func (e usageError) Unwrap() error { return e.error }
 
-// BadUsage lets the management API recognize the error of a log command without importing this package.
-func (usageError) BadUsage() {}
-
 // Usage marks an error as a usage error; nil stays nil.
 func Usage(err error) error {
 	if err == nil {

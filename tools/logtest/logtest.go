@@ -1,13 +1,16 @@
 package logtest
 
 import (
+	"context"
 	"encoding/binary"
 	"fmt"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
 
+	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/tools"
@@ -21,6 +24,16 @@ func Run(t *testing.T, args ...string) (code int, out, errOut string) {
 	root := command.Root("test", tools.LogCommand(tools.Offline{}))
 	code = command.Run(t.Context(), root, command.Streams{Out: &o, Err: &e}, append([]string{"log"}, args...))
 	return code, o.String(), e.String()
+}
+
+// Ask answers a query as a broker's reader does. It returns the frames, with their bytes copied.
+func Ask(ctx context.Context, data string, q *logquery.Query) (frames []logquery.Frame, err error) {
+	err = tools.Reader(data, "test", tools.Offline{})(ctx, q, func(f logquery.Frame) error {
+		f.Out = slices.Clone(f.Out)
+		frames = append(frames, f)
+		return nil
+	})
+	return frames, err
 }
 
 // Writer appends records to a log. Its virtual host has the id 1.

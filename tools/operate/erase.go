@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -14,6 +15,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/internal/display"
@@ -30,6 +32,7 @@ const outOfReach = "Out of reach: one-off backups, archives, bridged brokers, fo
 // eraser holds the flags of 'millrace erase'.
 type eraser struct {
 	command      *cobra.Command
+	query        *logquery.Query
 	yes, asJSON  *bool
 	status       bool
 	count, group int
@@ -52,22 +55,11 @@ exits with 1 too if its search was not complete.`,
   millrace erase --status`,
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
-	e, flags := &eraser{command: c, yes: applyFlag(c), asJSON: jsonFlag(c)}, c.Flags()
+	e, flags := &eraser{command: c, query: logquery.New(logquery.Erasable), yes: applyFlag(c), asJSON: jsonFlag(c)}, c.Flags()
 	flags.IntVar(&e.count, "count", 0, fmt.Sprintf("erase only if the selection has this `number` of messages; required above %d", api.EraseWithoutCount))
 	flags.DurationVar(&e.wait, "wait", 2*time.Minute, "stop waiting if nothing changes for this long; the erasure goes on")
 	flags.BoolVar(&e.status, "status", false, "show what still has the bytes of earlier erasures")
-	flags.String("message-id", "", "select messages with this `id`; this is the fastest selection")
-	flags.String("publisher", "", "select messages published by the user, connection or address with this `name`")
-	flags.Bool("partial", false, "also match TEXT inside longer numbers")
-	filters := pflag.NewFlagSet("", pflag.ContinueOnError)
-	filters.SortFlags = false
-	selection.Flags(filters)
-	filters.Lookup("vhost").Shorthand = "p"
-	filters.VisitAll(func(f *pflag.Flag) {
-		if f.Name != "kind" && f.Name != "limit" {
-			flags.AddFlag(f)
-		}
-	})
+	selection.AddFlags(flags, e.query.Flags(), &e.query.Selection)
 	flags.IntVar(&e.group, "group", 0, "use only the raft group with this `number` (default: those of --vhost, or all)")
 	return run(c, e.run)
 }
@@ -109,17 +101,16 @@ func (e *eraser) run(ctx context.Context, c *cobra.Command, a *client, words []s
 
 // request returns nil if the command line selects nothing.
 func (e *eraser) request(words []string) (object, error) {
-	call := remote.NewCall(e.command, "", nil)
-	clear(call.Flags)
-	for _, name := range api.EraseFilters {
-		if values := remote.FlagValues(e.command, name); values != nil {
-			call.Flags[name] = values
+	filters := url.Values{} // with the empty ones, which the broker refuses: they must not widen the selection
+	e.query.Flags().VisitAll(func(f *pflag.Flag) {
+		if values := remote.FlagValues(e.command, f.Name); values != nil {
+			filters[f.Name] = values
 		}
-	}
-	if len(call.Flags)+len(words) == 0 {
+	})
+	if len(filters)+len(words) == 0 {
 		return nil, nil
 	}
-	filters, err := call.Parameters()
+	err := remote.Portable(filters, e.query.Decoding, time.Now())
 	ask := object{"select": filters, "dry_run": !*e.yes}
 	if e.command.Flag("count").Changed {
 		ask["count"] = e.count

@@ -22,7 +22,7 @@ func (f *Filter) ContentTest() *ContentTest {
 	if content.AckedBy, content.RejectedBy = nil, nil; f.outcomes.selector != nil {
 		content.Selector = ""
 	}
-	own, err := content.Compile(time.Time{}, nil)
+	own, err := Compile(&content, time.Time{}, nil)
 	if err != nil {
 		return nil
 	}

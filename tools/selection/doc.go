@@ -4,7 +4,7 @@
 //
 //	s := selection.Flags(command.Flags())
 //	…
-//	filter, err := s.Compile(time.Now(), topology)
+//	filter, err := selection.Compile(s, time.Now(), topology)
 //	cursor := reader.Cursor(filter.Start(reader.Find))
 //	for !filter.Done() && cursor.Next() {
 //		if filter.Past(cursor.LSN(), cursor.Time()) {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/bodies"
+	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/router/selector"
 	"github.com/millrace-mq/millrace/segment"
@@ -20,10 +21,10 @@ type Names interface {
 	VHostName(uint32) (name string, ok bool)
 }
 
-// Filter is a Selection ready for use.
+// Filter is a [logquery.Selection] ready for use.
 type Filter struct {
 	bounds
-	source Selection
+	source logquery.Selection
 	names  Names
 	log    logNames    // nil unless names come from a log
 	reader readerNames // nil unless names follow the record that is being matched
@@ -56,7 +57,7 @@ type Filter struct {
 
 // Compile makes a Filter of what the flags say. now is when --since counts from. The names are asked while records
 // are matched, and may become more meanwhile. An error names the flag and says what is wrong with it.
-func (s *Selection) Compile(now time.Time, names Names) (*Filter, error) {
+func Compile(s *logquery.Selection, now time.Time, names Names) (*Filter, error) {
 	f := &Filter{names: names, vhosts: s.VHosts, exchange: s.Exchange, unroutable: s.Unroutable, limit: s.Limit, patience: patience}
 	f.source = *s
 	f.log, _ = names.(logNames)
@@ -66,10 +67,10 @@ func (s *Selection) Compile(now time.Time, names Names) (*Filter, error) {
 		return nil, err
 	}
 	f.text.Formats, f.text.IncludeUnread = formats, s.IncludeUndecoded
-	if f.bounds, err = s.bounds(now); err != nil {
+	if f.bounds, err = boundsOf(s, now); err != nil {
 		return nil, err
 	}
-	if f.kinds, err = s.kinds(); err != nil {
+	if f.kinds, err = kindsOf(s); err != nil {
 		return nil, err
 	}
 	if len(s.Queues) > 0 {

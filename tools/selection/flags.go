@@ -10,60 +10,35 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/millrace-mq/millrace/internal/api"
-	"github.com/millrace-mq/millrace/internal/bodies"
+	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/tools/history"
 	"github.com/millrace-mq/millrace/tools/selection/timeflag"
 )
 
-// Selection is what the flags say. The zero value asks for everything.
-type Selection struct {
-	Since    string   // a time, an age as a rule
-	From, To string   // numbers or times
-	Kinds    []string // names of kinds; none is all
-	VHosts   []string // names: any of them suffices, as with all lists but Headers
-	Exchange []string
-	Queues   []string
-	Keys     []string // patterns of a topic exchange
-	Headers  []string // name=value or name: all must hold
-	Body     string   // text that it contains
-	BodyLike string   // a regular expression
-	Where    string   // an expression
-	Limit    uint64   // 0 is none
-
-	Unroutable bool   // only messages that no binding matched
-	Selector   string // in the language of x-selector
-
-	AckedBy, RejectedBy []string // connection names, consumer tags or users: any of both lists suffices
-
-	Decoding *bodies.Options // turns on the binary formats; it may be nil
-	// IncludeUndecoded lets a test for missing content select a body that could not be decoded.
-	IncludeUndecoded bool
+// Flags gives a command the flags of a selection, and returns where their values will be.
+func Flags(flags *pflag.FlagSet) *logquery.Selection {
+	s := new(logquery.Selection)
+	AddFlags(flags, s.Flags(), s)
+	return s
 }
 
-// Flags registers the flags of a selection and returns where their values will be.
-func Flags(flags *pflag.FlagSet) *Selection {
-	s := new(Selection)
-	flags.StringVar(&s.Since, "since", "", "select records since this `time`: 10m or 2d (ago), 15:04 (today), or any form that --from takes")
-	flags.StringVar(&s.From, "from", "", "start at this record number or `time`: 15:04, 10m (ago), 2026-01-02, '2026-01-02 15:04', 2026-01-02T15:04:05.123Z; times without a zone are local")
-	flags.StringVar(&s.To, "to", "", "end at this record number or `time`; that moment or day is included")
-	flags.StringSliceVar(&s.Kinds, "kind", nil, "select records of these `kinds`: "+strings.Join(Kinds(), ", "))
-	flags.StringArrayVar(&s.VHosts, "vhost", nil, "select records of the virtual host with this `name` (repeatable)")
-	flags.StringArrayVar(&s.Exchange, "exchange", nil, "select messages published to the exchange with this `name`; '' is the default exchange (repeatable)")
-	flags.StringArrayVar(&s.Queues, "queue", nil, "select records of the queue with this `name`: its messages, acks, consumers and so on (repeatable)")
-	flags.StringArrayVar(&s.Keys, "key", nil, "select messages whose routing key matches this topic `pattern`: * is one word, # any number of words (repeatable)")
-	flags.StringArrayVar(&s.Headers, "header", nil, "select messages with this header: `name=value`, or name for any value (repeatable; all must match)")
-	flags.StringVar(&s.Body, "body", "", "select messages whose body contains this `text`")
-	flags.StringVar(&s.BodyLike, "body-regexp", "", "select messages whose body matches this regular `expression` (Go syntax)")
-	flags.StringVar(&s.Selector, "selector", "", "select messages for which this SQL `condition` on headers, properties and JSON body is true, such as \"tenant = 'acme' AND body.total > 100\"")
-	flags.StringVar(&s.Where, "where", "", "select records for which this `expression` is true, such as size > 1000 && headers[\"tenant\"] == \"acme\"")
-	flags.StringArrayVar(&s.AckedBy, "acked-by", nil, "select messages acked by this connection `name`, consumer tag or user (repeatable)")
-	flags.StringArrayVar(&s.RejectedBy, "rejected-by", nil, "select messages rejected by this connection `name`, consumer tag or user (repeatable)")
-	flags.BoolVar(&s.Unroutable, "unroutable", false, "select unroutable messages")
-	flags.Uint64Var(&s.Limit, "limit", 0, "stop after this `number` of records")
-	s.Decoding = bodies.LogFlags(flags)
-	flags.BoolVar(&s.IncludeUndecoded, api.IncludeUndecodedFlag, false, api.IncludeUndecodedUsage)
-	return s
+// AddFlags gives a command the flags of a query with this selection. It adds what a remote caller lacks: --schema and the shorthands.
+func AddFlags(to, from *pflag.FlagSet, s *logquery.Selection) {
+	from.VisitAll(func(f *pflag.Flag) {
+		switch {
+		case f.Name == "kind":
+			f.Usage += ": " + strings.Join(Kinds(), ", ")
+		case f.Name == "vhost":
+			f.Shorthand = "p"
+		case f.Name == "limit" && to.ShorthandLookup("n") == nil:
+			f.Shorthand = "n"
+		}
+		to.AddFlag(f)
+		if f.Name == api.DecodeAsFlag {
+			s.Decoding.SchemaFlag(to)
+		}
+	})
 }
 
 // bounds is where a selection begins and ends: by number or by time.
@@ -72,7 +47,7 @@ type bounds struct {
 	fromTime, toTime time.Time   // zero: not by time
 }
 
-func (s *Selection) bounds(now time.Time) (b bounds, err error) {
+func boundsOf(s *logquery.Selection, now time.Time) (b bounds, err error) {
 	if s.Since != "" {
 		if s.From != "" {
 			return b, fmt.Errorf("use only one of --since and --from")
@@ -166,8 +141,8 @@ var formerKinds = []history.Kind{
 	{Name: segment.KindRouteSet.String(), Record: segment.KindRouteSet},
 }
 
-// kinds reads what --kind says.
-func (s *Selection) kinds() (asked []history.Kind, err error) {
+// kindsOf reads what --kind says.
+func kindsOf(s *logquery.Selection) (asked []history.Kind, err error) {
 	known := slices.Concat(history.Kinds, formerKinds, hiddenKinds)
 	for _, name := range s.Kinds {
 		i := slices.IndexFunc(known, func(k history.Kind) bool { return k.Name == name })

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/segment"
 )
 
@@ -37,7 +38,7 @@ func TestAnExpressionThatDoesNotEndIsLeft(t *testing.T) {
 		if end == nil {
 			where = "all(1..100, # > 0)"
 		}
-		f, err := (&Selection{Where: where}).Compile(time.Now(), noNames{})
+		f, err := Compile(&logquery.Selection{Where: where}, time.Now(), noNames{})
 		if err != nil {
 			t.Fatal(err)
 		}

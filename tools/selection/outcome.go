@@ -6,6 +6,7 @@ import (
 	"iter"
 	"slices"
 
+	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/internal/spelling"
 	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/router/selector"
@@ -63,7 +64,7 @@ func (u Untold) Warning() string {
 func (f *Filter) Untold() Untold { return f.outcomes.untold }
 
 // NeedsOutcomes reports whether a selection depends on later records than the message's own.
-func NeedsOutcomes(s *Selection) bool {
+func NeedsOutcomes(s *logquery.Selection) bool {
 	f := Filter{source: *s}
 	return f.compileSelector() == nil && f.TestsOutcomes()
 }

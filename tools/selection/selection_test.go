@@ -27,7 +27,7 @@ func filter(args ...string) (*selection.Filter, error) {
 	if err := flags.Parse(args); err != nil {
 		return nil, err
 	}
-	return s.Compile(now, names{})
+	return selection.Compile(s, now, names{})
 }
 
 // record builds a record of number 10.

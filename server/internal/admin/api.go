@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"net"
 	"net/http"
@@ -18,6 +17,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/bodies"
 	"github.com/millrace-mq/millrace/internal/chans"
+	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/admin/monitor"
@@ -63,7 +63,7 @@ type Config struct {
 	// PathPrefix is the path below which clients see the API, without a final slash. Requests arrive without it.
 	PathPrefix string
 	// LogTool reads the log; nil disables the routes that need it.
-	LogTool LogTool
+	LogTool logquery.Runner
 	Schemas *bodies.Library // for decoding bodies; may be nil
 	Backup  Backup          // nil disables its route
 	// CheckBackup briefly compares the continuous backup with its target. It is nil if there is none.
@@ -72,8 +72,8 @@ type Config struct {
 	ErasedExpires func(time.Time) time.Time
 	// MaxHistoryTime is that of broker.Config, for warnings.
 	MaxHistoryTime time.Duration
-	// LogToolAt is LogTool on another node of the cluster, for the command erasable. It is nil on a single node.
-	LogToolAt func(ctx context.Context, node string, out io.Writer, args ...string) error
+	// LogToolAt is LogTool on another node of the cluster, for the view Erasable. It is nil on a single node.
+	LogToolAt func(node string) logquery.Runner
 	Version   string
 	Logger    *slog.Logger
 }

@@ -3,7 +3,6 @@ package admin
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"math"
@@ -13,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/server/internal/access"
 )
@@ -25,7 +25,7 @@ const (
 // auditPage is a response with the newest changes of 'millrace audit' that match a filter. Users who are not administrators get only
 // their own changes, in the virtual hosts and queues that they may still read.
 type auditPage struct {
-	query           api.LogQuery
+	query           *logquery.Query
 	by, vhost, name string // empty is any
 	before          uint64
 
@@ -41,17 +41,19 @@ func showAudit(r *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	for name, values := range query {
-		switch {
-		case hasNUL(values):
-			return nil, errNUL(name)
-		case !slices.Contains([]string{"since", "before", "by", "vhost", "name"}, name):
+	for name := range query {
+		if !slices.Contains([]string{"since", "before", "by", "vhost", "name"}, name) {
 			return nil, badRequest(fmt.Sprintf("unknown parameter %.100q", name))
 		}
 	}
+	q, err := parseQuery(logquery.Audit, url.Values{"since": query["since"]})
+	if err != nil {
+		return nil, err
+	}
+	q.Scope, q.Output.Rows = logquery.WholeLog, true
 	before, err := wholeNumber(query, "before", math.MaxInt64)
 	return &auditPage{
-		query: api.LogQuery{Command: "audit", Flags: url.Values{"since": query["since"], "for-api": {"true"}}, Scope: wholeLog},
+		query: q,
 		by:    query.Get("by"), vhost: query.Get("vhost"), name: query.Get("name"), before: uint64(before), r: r,
 	}, cmp.Or(err, r.memory.reserve(streamCost))
 }
@@ -68,16 +70,14 @@ func (p *auditPage) write(w http.ResponseWriter, r *request) (err error) {
 		defer release()
 	}
 	answer := api.Audit{Changes: []api.AuditChange{}}
-	err = r.api.runLogTool(ctx, &lineReader{each: func(text []byte) error {
-		var line struct {
-			api.AuditChange
-			Gap *api.HistoryGap `json:"history_gap"`
+	err = r.api.runLogTool(ctx, p.query, func(f logquery.Frame) error {
+		if f.Warning != nil {
+			answer.Gap = answer.Gap.Later(f.Warning.Gap)
+		} else if f.Change != nil {
+			p.add(f.Change)
 		}
-		err := json.Unmarshal(text, &line)
-		answer.Gap = answer.Gap.Later(line.Gap)
-		p.add(&line.AuditChange)
-		return err
-	}}, p.query)
+		return nil
+	})
 	if err != nil {
 		return p.failure(cmp.Or(context.Cause(ctx), err))
 	}
@@ -90,9 +90,9 @@ func (p *auditPage) write(w http.ResponseWriter, r *request) (err error) {
 	return out.send(answer)
 }
 
-// failure hides the command's error from ordinary users, because it may name files and other users' objects.
+// failure hides the query's error from ordinary users, because it may name files and other users' objects.
 func (p *auditPage) failure(err error) error {
-	if p.r.user.MayAdminister() || err == errSearchTurnOver || err == context.Canceled || errors.As(err, new(usageError)) {
+	if p.r.user.MayAdminister() || err == errSearchTurnOver || err == context.Canceled || errors.Is(err, logquery.Usage) {
 		return badRequest(err.Error())
 	}
 	p.r.api.Logger.Warn("audit trail incomplete", "user", p.r.user.Name, "error", err)

@@ -1,12 +1,10 @@
 package admin
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
-	"maps"
 	"math"
 	"net/http"
 	"net/url"
@@ -16,7 +14,9 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/bodies"
 	"github.com/millrace-mq/millrace/internal/erasure"
+	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/segment"
 )
@@ -28,6 +28,7 @@ type eraseRequest struct {
 	Count  *int64     `json:"count,omitzero"`
 	DryRun bool       `json:"dry_run"`
 
+	query  *logquery.Query
 	groups []int // to ask; nil is this one
 }
 
@@ -50,13 +51,14 @@ func (r *request) readErase() (*eraseRequest, error) {
 	e := &eraseRequest{Text: b.text("text"), Select: url.Values{}, DryRun: b.flag("dry_run", true)}
 	if unknown := b.unknown("text", "select", "count", "dry_run"); len(unknown) > 0 {
 		return nil, badRequest(fmt.Sprintf("unknown field %.100q", unknown[0]))
-	} else if _, given := b.fields["text"]; given && (strings.TrimSpace(e.Text) == "" || hasNUL([]string{e.Text})) {
+	} else if _, given := b.fields["text"]; given && (strings.TrimSpace(e.Text) == "" || strings.ContainsRune(e.Text, 0)) {
 		return nil, badRequest("the text is empty, or contains a NUL character")
 	}
 	if b.has("count") {
 		e.Count = new(b.number("count", 0))
 	}
 	filters, selects := b.nested("select"), e.Text != ""
+	known := logquery.New(logquery.Erasable).Flags()
 	for name, value := range filters.fields {
 		var values []string
 		if text, ok := value.(string); ok {
@@ -65,10 +67,8 @@ func (r *request) readErase() (*eraseRequest, error) {
 			values = filters.list(name)
 		}
 		switch {
-		case !slices.Contains(api.EraseFilters, name):
+		case known.Lookup(name) == nil:
 			return nil, badRequest(fmt.Sprintf("select has no field %.100q", name))
-		case hasNUL(values):
-			return nil, errNUL(name)
 		case len(values) == 0, slices.Contains(values, "") && name != "exchange" && name != api.SchemaDataFlag:
 			return nil, badRequest("the filter " + name + " needs one or more texts, and none may be empty")
 		}
@@ -80,6 +80,10 @@ func (r *request) readErase() (*eraseRequest, error) {
 	} else if !selects {
 		return nil, badRequest("the selection is empty; give a text, a message id or a filter")
 	}
+	if e.query, err = parseQuery(logquery.Erasable, e.Select); err != nil {
+		return nil, err
+	}
+	e.query.Scope, e.query.Text = logquery.WholeLog, e.Text
 	return e, nil
 }
 
@@ -228,35 +232,37 @@ func (e *eraseRequest) here(ctx context.Context, r *request, answer *api.Erase) 
 
 // search asks every member of the group, because each compacts its own files: one may have a message that the leader no longer has.
 func (e *eraseRequest) search(ctx context.Context, r *request) (found api.EraseSearch, listed *erasure.Set, err error) {
-	a, q := r.api, api.LogQuery{Command: "erasable", Flags: e.Select, Scope: wholeLog}
-	if e.Text != "" {
-		q.Args = []string{e.Text}
+	a, others := r.api, r.api.Broker.Eraser.Others()
+	answers := make([]*api.EraseSearch, 1+len(others)) // nil for a node that has not answered
+	into := func(i int) logquery.Emit {
+		return func(f logquery.Frame) error {
+			answers[i] = cmp.Or(f.Erasable, answers[i])
+			return nil
+		}
 	}
-	others := a.Broker.Eraser.Others()
-	outputs := make([]bytes.Buffer, 1+len(others))
 	var searching sync.WaitGroup
 	defer searching.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	args := a.logToolArgs(q)
+	a.prepareQuery(e.query)
+	withCold := *e.query
+	withCold.Cold, withCold.Decoding = true, &bodies.Options{As: e.query.Decoding.As, Packed: e.query.Decoding.Packed}
 	for i, m := range others {
 		if m.Up {
-			searching.Go(func() { _ = a.LogToolAt(ctx, m.Node, &outputs[1+i], args...) }) // its output is then incomplete
+			searching.Go(func() { _ = a.LogToolAt(m.Node)(ctx, e.query, into(1+i)) }) // its answer is then missing
 		}
 	}
-	q.Flags = url.Values{api.EraseColdFlag: {"true"}}
-	maps.Copy(q.Flags, e.Select)
-	if err := a.runLogTool(ctx, &outputs[0], q); err != nil {
-		return found, nil, cmp.Or(ctx.Err(), badRequest(strings.ReplaceAll(err.Error(), "log erasable", "erase")))
+	if err := a.runLogTool(ctx, &withCold, into(0)); err != nil {
+		return found, nil, queryFailure(ctx, err)
 	}
 	searching.Wait()
-	found, own, err := readEraseSearch(outputs[0].Bytes())
+	found, own, err := readEraseSearch(answers[0])
 	if err != nil {
 		return found, nil, err
 	}
 	listed = listed.With(own)
 	for i, m := range others {
-		theirs, more, err := readEraseSearch(outputs[1+i].Bytes())
+		theirs, more, err := readEraseSearch(answers[1+i])
 		if err != nil {
 			found.Doubts = append(found.Doubts, fmt.Sprintf("node %s could not be searched, and may have older messages than the others; repeat the command when it is back", m.Node))
 		} else if len(found.Doubts) == 0 {
@@ -272,11 +278,12 @@ func (e *eraseRequest) search(ctx context.Context, r *request) (found api.EraseS
 	return found, listed, nil
 }
 
-func readEraseSearch(output []byte) (found api.EraseSearch, listed []segment.Erased, err error) {
-	if err = json.Unmarshal(output, &found); err == nil {
-		listed, err = segment.DecodeErased(found.Listed, math.MaxInt64)
+func readEraseSearch(answer *api.EraseSearch) (found api.EraseSearch, listed []segment.Erased, err error) {
+	if answer == nil {
+		return found, nil, logquery.CutOff
 	}
-	return found, listed, err
+	listed, err = segment.DecodeErased(answer.Listed, math.MaxInt64)
+	return *answer, listed, err
 }
 
 func listErasures(r *request) (any, error) {

@@ -2,13 +2,12 @@ package admin_test
 
 import (
 	"context"
-	"encoding/json"
-	"io"
 	"net/http"
 	"strings"
 	"testing"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/segment"
 )
 
@@ -26,9 +25,9 @@ func findsMessages(f *fixture, n int) (searches *int) {
 	}
 	found := api.EraseSearch{Erasable: api.Erasable{Messages: n}, Listed: segment.AppendErased(nil, []segment.Erased{listed}), Last: uint64(r.LSN())}
 	searches = new(int)
-	f.api.LogTool = func(_ context.Context, out io.Writer, _ ...string) error {
+	f.api.LogTool = func(_ context.Context, _ *logquery.Query, emit logquery.Emit) error {
 		*searches++
-		return json.NewEncoder(out).Encode(found)
+		return emit(logquery.Frame{Erasable: new(found)})
 	}
 	return searches
 }

@@ -3,12 +3,11 @@ package admin_test
 import (
 	"context"
 	"errors"
-	"io"
 	"net/http"
 	"strings"
 	"testing"
 
-	"github.com/millrace-mq/millrace/tools/command"
+	"github.com/millrace-mq/millrace/internal/logquery"
 )
 
 func TestTrailingDataIsToldFromOtherMalformedJSON(t *testing.T) {
@@ -25,8 +24,8 @@ func TestAuditShowsAnOrdinaryUserOnlyUsageErrors(t *testing.T) {
 	f := newFixture(t)
 	f.addUser("ann", []string{"management"}, "/")
 	f.user = "ann"
-	for err, shown := range map[error]bool{command.Usagef("not a time"): true, errors.New("--since: open /data/log"): false} {
-		f.api.LogTool = func(context.Context, io.Writer, ...string) error { return err }
+	for err, shown := range map[error]bool{logquery.Usagef("not a time"): true, errors.New("--since: open /data/log"): false} {
+		f.api.LogTool = func(context.Context, *logquery.Query, logquery.Emit) error { return err }
 		if answer := f.want(http.StatusBadRequest, "GET", "/api/audit", ""); strings.Contains(answer, err.Error()) != shown {
 			t.Errorf("%v: got %s", err, answer)
 		}

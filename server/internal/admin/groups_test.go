@@ -16,6 +16,7 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/admin"
@@ -105,9 +106,8 @@ func (g *fakeGroups) link(t *testing.T) {
 	for group, f := range g.of {
 		cfg := f.api.Config
 		cfg.Groups, cfg.Group = g, group
-		cfg.LogTool = func(_ context.Context, out io.Writer, args ...string) error {
-			_, err := fmt.Fprintf(out, "{\"kind\":\"publish\",\"lsn\":9,\"args\":%q}\n{\"kind\":\"end\"}\n", args[1])
-			return err
+		cfg.LogTool = func(_ context.Context, q *logquery.Query, emit logquery.Emit) error {
+			return emit(logquery.Frame{Out: fmt.Appendf(nil, "{\"kind\":\"publish\",\"lsn\":9,\"args\":\"--group=%d\"}\n{\"kind\":\"end\"}\n", q.Group.Value)})
 		}
 		f.api = admin.New(cfg)
 		f.handler = f.api

@@ -2,10 +2,10 @@ package admin_test
 
 import (
 	"context"
-	"io"
 	"strings"
 	"testing"
 
+	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/server/internal/access"
 )
 
@@ -57,7 +57,7 @@ func TestUndoIntoAnotherUsersQueueNeedsForce(t *testing.T) {
 func TestReplayRefusesAnUnreadableQueue(t *testing.T) {
 	f := newFixture(t)
 	f.declareAs("guest", "q", "")
-	f.api.LogTool = func(context.Context, io.Writer, ...string) error { return nil }
+	f.api.LogTool = func(context.Context, *logquery.Query, logquery.Emit) error { return nil }
 	if err := f.broker.ChangeAccess(access.SetPermission{Permission: access.Permission{User: "guest", VHost: "/", Write: ".*", Read: "^q$"}}); err != nil {
 		t.Fatal(err)
 	}

@@ -1,111 +1,149 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
-	"io"
 	"net/http"
 	"net/url"
-	"slices"
-	"strconv"
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/api"
-	"github.com/millrace-mq/millrace/internal/bodies"
+	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 )
 
-// LogTool runs a 'millrace log' command on the broker's data folder and writes its JSON lines to out. Its errors can be shown to the user.
-type LogTool func(ctx context.Context, out io.Writer, args ...string) error
-
-// usageError is an error of a [LogTool] that concerns only its arguments, and so reveals nothing of the log.
-type usageError interface {
-	error
-	BadUsage()
-}
-
-// wholeLog is the scope of a query whose route has checked the user's rights itself.
-var wholeLog = api.LogScope{All: true}
-
-// mostLogTools is how many commands may run at a time; others wait. Each reads the log as fast as the disk allows.
+// mostLogTools is how many queries may run at a time; others wait. Each reads the log as fast as the disk allows.
 const mostLogTools = 2
 
-// toolOutput is a response that streams a command's output.
-type toolOutput struct{ query api.LogQuery }
+// logViews are the views below /api/log, with the parameter for the argument of those that have one. They show the messages of all
+// virtual hosts, so they need the administrator tag.
+var logViews = map[logquery.View]string{
+	logquery.Cat: "", logquery.Tail: "", logquery.Stat: "", logquery.Files: "", logquery.Bindings: "",
+	logquery.Explain: "record", logquery.Queue: "name",
+}
+
+// toolOutput is a response that streams the JSON lines of a query.
+type toolOutput struct{ query *logquery.Query }
 
 func readLog(r *request) (any, error) {
-	name := r.names["command"]
-	c, known := api.LogViews[name]
+	view := logquery.View(r.names["command"])
+	argument, known := logViews[view]
 	if !known || r.api.LogTool == nil {
 		return nil, notFound
 	}
-	query, err := r.groupOfLog()
+	parameters, err := r.groupOfLog()
 	if err != nil {
 		return nil, err
 	}
-	q := api.LogQuery{Command: name, Flags: url.Values{}, Scope: wholeLog}
-	for flag, values := range query {
-		switch {
-		case flag == c.Argument && flag != "" && len(values) == 1:
-			q.Args = values
-		case slices.Contains(c.Flags, flag):
-			q.Flags[flag] = values
-		case flag == "vhost" && r.api.hasGroups(): // it has selected the group
-		default:
-			return nil, badRequest(fmt.Sprintf("%s does not accept the parameter %.100q", name, flag))
-		}
+	if argument != "" && parameters.Has(argument) {
+		parameters[logquery.Argument] = parameters[argument]
+		parameters.Del(argument)
 	}
+	if r.api.hasGroups() && logquery.New(view).Flags().Lookup("vhost") == nil { // it has selected the group
+		parameters.Del("vhost")
+	}
+	q, err := parseQuery(view, parameters)
+	if err != nil {
+		return nil, err
+	} else if view == logquery.Tail && q.Follow {
+		return nil, badRequest(`tail does not accept the parameter "follow"`)
+	}
+	q.Scope, q.Output.JSON, q.Output.Rows = logquery.WholeLog, true, false
 	return toolOutput{q}, nil
 }
 
-// runLogTool runs a command as soon as fewer than mostLogTools are running.
-func (a *API) runLogTool(ctx context.Context, out io.Writer, q api.LogQuery) error {
-	select {
-	case a.logTools <- struct{}{}:
-	case <-ctx.Done():
-		return ctx.Err()
+func parseQuery(view logquery.View, parameters url.Values) (*logquery.Query, error) {
+	q, err := logquery.Parse(view, parameters)
+	if err != nil {
+		return nil, badRequest(err.Error())
 	}
-	defer func() { <-a.logTools }()
-	return a.runLogToolNow(ctx, out, q)
+	return q, nil
 }
 
-func (a *API) runLogToolNow(ctx context.Context, out io.Writer, q api.LogQuery) error {
-	return a.LogTool(ctx, out, a.logToolArgs(q)...)
+// runLogTool answers a query as soon as fewer than mostLogTools are running. A tail that follows the log does not count.
+func (a *API) runLogTool(ctx context.Context, q *logquery.Query, emit logquery.Emit) error {
+	if q.View != logquery.Tail || !q.Follow {
+		select {
+		case a.logTools <- struct{}{}:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+		defer func() { <-a.logTools }()
+	}
+	a.prepareQuery(q)
+	var damage string
+	err := a.LogTool(ctx, q, func(f logquery.Frame) error {
+		if w := f.Warning; w != nil && w.Kind != logquery.HistoryGap {
+			damage = cmp.Or(damage, w.Text)
+		}
+		return emit(f)
+	})
+	if errors.Is(err, logquery.Faults) {
+		return logquery.Faults.Errorf("%s", damage)
+	}
+	return err
 }
 
-// logToolArgs prepares the log for a command, and returns its arguments.
-func (a *API) logToolArgs(q api.LogQuery) []string {
-	if q.Command == "explain" || q.Flags.Has("publisher") {
+// prepareQuery adds what only the broker knows to a query, and logs what the query needs.
+func (a *API) prepareQuery(q *logquery.Query) {
+	if q.View == logquery.Explain || q.Publisher != "" {
 		a.Broker.LogPublishers()
 	}
-	args := q.Argv()
-	if a.Schemas != nil && q.Flags.Has(api.DecodeAsFlag) {
-		for _, path := range slices.Backward(a.Schemas.Paths) {
-			args = slices.Insert(args, 1, "--"+bodies.LibraryFlag+"="+path)
-		}
+	if a.Schemas != nil && q.Decoding.As != "" {
+		q.Decoding.Library = a.Schemas.Paths
 	}
-	if a.hasGroups() {
-		args = slices.Insert(args, 1, "--group="+strconv.Itoa(a.Group))
+	q.Group = logquery.Optional[int]{Value: a.Group, Given: a.hasGroups()}
+}
+
+// queryFailure returns the answer for a query's error, which only a user who may read the whole log may see, unless it is about usage.
+func queryFailure(ctx context.Context, err error) error {
+	switch _, own := errors.AsType[*failure](err); {
+	case err == nil, own:
+		return err
+	case context.Cause(ctx) == errSearchTurnOver:
+		return &failure{http.StatusServiceUnavailable, "busy", errSearchTurnOver.Error()}
+	case ctx.Err() != nil:
+		return context.Cause(ctx)
+	case errors.Is(err, logquery.BeforeHistory):
+		return &failure{http.StatusBadRequest, "before_history", err.Error()}
 	}
-	return args
+	return badRequest(err.Error())
 }
 
 // write implements list. An error after the first line is reported in a final line.
 func (o toolOutput) write(w http.ResponseWriter, r *request) error {
 	ctx, out, end := r.streamLines(w)
 	defer end()
-	err := r.api.runLogTool(ctx, out, o.query)
+	err := r.api.runLogTool(ctx, o.query, func(f logquery.Frame) (err error) {
+		if len(f.Out) > 0 {
+			_, err = out.Write(f.Out)
+		} else if f.Warning != nil {
+			out.warn(f.Warning)
+		}
+		return err
+	})
 	if err == nil || ctx.Err() != nil {
 		out.begin()
 		return nil
 	}
 	if !out.begun {
-		return badRequest(err.Error())
+		return queryFailure(ctx, err)
 	}
 	out.tell(object{"kind": "error", "reason": err.Error()})
 	return nil
+}
+
+// warn passes on a warning for which the lines have no field: in a header, or after the first line in a trailer.
+func (l *lines) warn(w *logquery.Warning) {
+	name := api.WarningHeader
+	if l.begun {
+		name = http.TrailerPrefix + name
+	}
+	if w.Kind != logquery.HistoryGap && w.Kind != logquery.Undecoded && len(l.w.Header()[name]) < maxWarnings {
+		l.w.Header()[name] = append(l.w.Header()[name], headerText(w.Text))
+	}
 }
 
 // lines streams JSON lines, and flushes after each write.

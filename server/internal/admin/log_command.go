@@ -1,17 +1,17 @@
 package admin
 
 import (
+	"cmp"
 	"context"
-	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
-	"net/url"
 	"slices"
-	"strconv"
 	"sync"
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/server/internal/access"
 )
 
@@ -56,51 +56,37 @@ func showAMQPPorts(r *request) (any, error) {
 	return ports, nil
 }
 
-// logCommand is a response that runs a command for 'millrace log … --url'.
+// logCommand is a response with the frames of a query.
 type logCommand struct {
-	query   api.LogQuery
-	caller  api.LogCaller
+	query   *logquery.Query
 	follows bool
 }
 
 func callLogCommand(r *request) (any, error) {
-	name, admin := r.names["command"], r.user.MayAdminister()
-	flags, known := api.LogCommands[name]
-	if !known || r.api.LogTool == nil {
+	view, admin := logquery.View(r.names["command"]), r.user.MayAdminister()
+	if !view.TakesScope() && view != logquery.Audit || r.api.LogTool == nil {
 		return nil, notFound
 	}
-	if name == "audit" && !admin {
+	if view == logquery.Audit && !admin {
 		return nil, r.check(administrator)
 	}
-	query, err := r.groupOfLog()
+	parameters, err := r.groupOfLog()
 	if err != nil {
 		return nil, err
 	}
-	c := &logCommand{query: api.LogQuery{Command: name, Flags: url.Values{"json": {"false"}}, Args: query["argument"]}}
-	for flag, values := range query {
-		switch {
-		case hasNUL(values):
-			return nil, errNUL(flag)
-		case flag == "argument":
-		case flag == "caller":
-			if json.Unmarshal([]byte(values[0]), &c.caller) != nil {
-				return nil, badRequest("the parameter caller is malformed")
-			}
-		case !slices.Contains(flags, flag):
-			return nil, badRequest(fmt.Sprintf("%s does not accept the parameter %.100q", name, flag))
-		case !admin && (flag == "where" || flag == "body-regexp"): // their cost has no bound
+	for _, flag := range []string{"where", "body-regexp"} { // their cost has no bound
+		if !admin && parameters.Has(flag) {
 			return nil, badRequest(fmt.Sprintf("--%s needs the administrator tag; use --selector", flag))
-		default:
-			c.query.Flags[flag] = values
-			if name == "tail" && flag == "follow" {
-				c.follows, _ = strconv.ParseBool(values[len(values)-1]) // the command refuses other values
-			}
 		}
 	}
-	return c, nil
+	q, err := parseQuery(view, parameters)
+	if err != nil {
+		return nil, err
+	}
+	return &logCommand{query: q, follows: view == logquery.Tail && q.Follow}, nil
 }
 
-// write implements list. A command that is killed sends no last frame, which tells the caller that the output is incomplete.
+// write implements list. A reader that is killed sends no last frame, which tells the caller that the output is incomplete.
 func (c *logCommand) write(w http.ResponseWriter, r *request) error {
 	ctx, out, end := r.streamLines(w)
 	defer end()
@@ -112,58 +98,47 @@ func (c *logCommand) write(w http.ResponseWriter, r *request) error {
 	defer release()
 	var readable readableQueues
 	if r.user.MayAdminister() {
-		c.query.Scope = wholeLog
+		c.query.Scope = logquery.WholeLog
 	} else {
-		c.caller.Listed = uint64(r.api.Broker.Log().Last())
 		if err := readable.find(ctx, r, r.URL.Query()["vhost"], nil); err != nil {
 			return err
 		}
-		if c.query.Scope = readable.scope(); c.showsPresentContents() {
-			c.query.Scope.Since = nil
-		}
+		c.query.Scope = readable.scope(c.showsPresentContents())
 	}
-	ctx, stop := context.WithCancelCause(ctx)
-	defer stop(nil)
-	frames := &lineReader{each: func(frame []byte) error {
-		err := readable.recheck()
-		if err == nil && c.follows && r.api.Cluster != nil {
-			err = r.api.Broker.AwaitAllSafe() // the tail may resume at the next leader, which gives the numbers of unsafe records to others
+	var stopped error
+	err = r.api.runLogTool(ctx, c.query, func(f logquery.Frame) error {
+		if stopped = readable.recheck(); stopped == nil && c.follows && r.api.Cluster != nil {
+			stopped = r.api.Broker.AwaitAllSafe() // the tail may resume at the next leader, which gives the numbers of unsafe records to others
 		}
-		if err == nil {
-			_, err = out.Write(append(frame, '\n'))
+		if stopped == nil {
+			stopped = out.send(f)
 		}
-		if err != nil {
-			stop(err)
-		}
-		return err
-	}}
-	run := r.api.runLogTool
-	if c.follows {
-		run = r.api.runLogToolNow
-	}
-	caller, _ := json.Marshal(c.caller) // strings and numbers always encode
-	c.query.Flags.Set("caller", string(caller))
-	err = run(ctx, frames, c.query)
-	switch cause := context.Cause(ctx); {
+		return stopped
+	})
+	switch cause := cmp.Or(stopped, context.Cause(ctx)); {
 	case cause == errRevoked:
 		if checked, ok := w.(*response); ok { // it may refuse all writes now, and the caller would take that for a change of leader
 			out.w, out.control = checked.ResponseWriter, http.NewResponseController(checked.ResponseWriter)
 			checked.begun = true
 		}
-		out.tell(api.LogFrame{End: api.LogFailed, Reason: fmt.Sprint(errRevoked.reason)})
+		out.tell(logquery.Frame{End: logquery.Failed, Reason: fmt.Sprint(errRevoked.reason)})
 	case cause == errSearchTurnOver:
-		out.tell(api.LogFrame{End: api.LogFailed, Reason: cause.Error()})
-	case err != nil && cause == nil && !out.begun:
+		out.tell(logquery.EndOf(cause))
+	case cause != nil, errors.Is(err, logquery.CutOff) && out.begun:
+	case errors.Is(err, logquery.CutOff):
 		return badRequest(err.Error())
+	case errors.Is(err, logquery.Faults): // the warnings have said why
+		out.tell(logquery.Frame{End: logquery.Faults})
+	default:
+		out.tell(logquery.EndOf(err))
 	}
 	return nil
 }
 
-// showsPresentContents reports whether the command shows only messages that are still in a queue. Any reader of the queue may have those,
+// showsPresentContents reports whether the query shows only messages that are still in a queue. Any reader of the queue may have those,
 // however old they are.
 func (c *logCommand) showsPresentContents() bool {
-	flags := c.query.Flags
-	return !flags.Has("at") && !flags.Has("to") && (c.query.Command == "queue" || slices.Equal(flags["held"], []string{"true"}))
+	return c.query.Held && c.query.At == "" && c.query.To == ""
 }
 
 // admit applies the limits for tails, and for users who are not administrators.

@@ -1,11 +1,11 @@
 package admin_test
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"reflect"
 	"slices"
@@ -13,29 +13,33 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/segment"
 )
 
 func TestTheLogIsReadWithKnownFlagsOnly(t *testing.T) {
 	f := newFixture(t)
-	var ran []string
-	f.api.LogTool = func(_ context.Context, out io.Writer, args ...string) error {
-		ran = args
-		if args[0] == "stat" {
+	var ran *logquery.Query
+	f.api.LogTool = func(_ context.Context, q *logquery.Query, emit logquery.Emit) error {
+		switch ran = q; q.View {
+		case logquery.Stat:
 			return errors.New("the log has no queue \"x\"")
+		case logquery.Bindings:
+			return logquery.BeforeHistory.Errorf("too early")
 		}
-		fmt.Fprintln(out, `{"lsn":1}`)
-		if args[0] == "ls" {
-			return errors.New("file 1: cut short")
+		err := emit(logquery.Frame{Out: []byte(`{"lsn":1}` + "\n")})
+		if q.View == logquery.Files {
+			return cmp.Or[error](emit(logquery.Frame{Warning: &logquery.Warning{Kind: logquery.Damaged, Text: "file 1: cut short"}}), logquery.Faults)
 		}
-		return nil
+		return err
 	}
 	if text := f.want(http.StatusOK, "GET", "/api/log/queue?name=--data&at=5", ""); text != "{\"lsn\":1}\n" {
 		t.Errorf("the answer is %q", text)
 	}
-	if want := []string{"queue", "--at=5", "--", "--data"}; !slices.Equal(ran, want) {
-		t.Errorf("ran %q, want %q", ran, want)
+	if ran.View != logquery.Queue || ran.At != "5" || !slices.Equal(ran.Queues, []string{"--data"}) || !ran.Scope.All {
+		t.Errorf("ran %+v", ran)
 	}
+	f.wantText(http.StatusBadRequest, "/api/log/bindings?at=5", `"error":"before_history"`, "too early")
 	if text := f.want(http.StatusBadRequest, "GET", "/api/log/stat?queue=x", ""); !strings.Contains(text, "no queue") {
 		t.Errorf("the refusal is %s", text)
 	}
@@ -50,7 +54,7 @@ func TestTheLogIsReadWithKnownFlagsOnly(t *testing.T) {
 	f.user = "ann"
 	f.want(http.StatusUnauthorized, "GET", "/api/log/cat", "")
 	if ran != nil {
-		t.Errorf("ran %q", ran)
+		t.Errorf("ran %+v", ran)
 	}
 }
 
@@ -77,21 +81,20 @@ func TestMessagesAreReplayed(t *testing.T) {
 	f.want(http.StatusNoContent, "DELETE", "/api/queues/%2F/orders/contents", "")
 	publish("orders", 3)
 	all := f.published()
-	var ran [][]string
-	f.api.LogTool = func(_ context.Context, out io.Writer, args ...string) error {
-		ran = append(ran, args)
+	var last *logquery.Query
+	f.api.LogTool = func(_ context.Context, q *logquery.Query, emit logquery.Emit) error {
+		last = q
 		planned := all
-		if slices.Contains(args, "--missing=true") {
+		if q.Replay.Missing {
 			planned = then
 		}
 		for _, lsn := range planned {
-			if slices.Contains(args, "--show=5") {
-				fmt.Fprintf(out, "{\"lsn\":%d,\"kind\":\"publish\",\"size\":1}\n", lsn)
+			if q.Top == 5 {
+				_ = emit(logquery.Frame{Out: fmt.Appendf(nil, "{\"lsn\":%d,\"kind\":\"publish\",\"size\":1}\n", lsn)})
 			}
-			fmt.Fprintf(out, "{\"lsn\":%d,\"kind\":\"send\",\"size\":1}\n", lsn)
+			_ = emit(logquery.Frame{Send: []logquery.PlannedMessage{{LSN: uint64(lsn), Size: 1}}})
 		}
-		fmt.Fprintln(out, `{"kind":"end","time":"then"}`)
-		return nil
+		return emit(logquery.Frame{Planned: &logquery.Planned{Time: "then"}})
 	}
 	found := func(of []segment.LSN) string {
 		return fmt.Sprintf(`{"kind":"found","messages":%d,"bytes":%[1]d,"first":%d,"last":%d,"time":"then"}`+"\n", len(of), of[0], of[len(of)-1])
@@ -124,8 +127,8 @@ func TestMessagesAreReplayed(t *testing.T) {
 	if got := got("copy"); got != "0123" {
 		t.Errorf("the copy has %q", got)
 	}
-	if last := ran[len(ran)-1]; last[0] != "plan" || !slices.Contains(last, "--key=orders") || !slices.Contains(last, "--vhost=/") {
-		t.Errorf("ran %q", last)
+	if last.View != logquery.Plan || !slices.Equal(last.Keys, []string{"orders"}) || !slices.Equal(last.VHosts, []string{"/"}) {
+		t.Errorf("ran %+v", last)
 	}
 
 	// To an exchange that leads nowhere.

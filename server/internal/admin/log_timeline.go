@@ -2,7 +2,7 @@ package admin
 
 import (
 	"context"
-	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/logquery"
 )
 
 // timelineParameters are flags of 'millrace log explain', with underscores.
@@ -17,26 +18,24 @@ var timelineParameters = []string{"correlation_id", "trace_id", "since", "from",
 
 // timelineQuery is a response with the [api.Timeline] of one group. A user who is not an administrator gets the messages that a
 // [restrictedSearch] would find.
-type timelineQuery struct{ api.LogQuery }
+type timelineQuery struct{ *logquery.Query }
 
 func showTimeline(r *request) (any, error) {
 	if r.api.LogTool == nil {
 		return nil, notFound
 	}
-	query, q := r.URL.Query(), api.LogQuery{Command: "explain", Flags: url.Values{}}
+	query, parameters := r.URL.Query(), url.Values{"rows": {"true"}}
 	if len(query["correlation_id"])+len(query["trace_id"]) != 1 {
 		return nil, badRequest("give either correlation_id or trace_id")
 	}
 	for name, values := range query {
-		switch {
-		case hasNUL(values):
-			return nil, errNUL(name)
-		case !slices.Contains(timelineParameters, name):
+		if !slices.Contains(timelineParameters, name) {
 			return nil, badRequest(fmt.Sprintf("unknown parameter %.100q", name))
 		}
-		q.Flags[strings.ReplaceAll(name, "_", "-")] = values
+		parameters[strings.ReplaceAll(name, "_", "-")] = values
 	}
-	return timelineQuery{q}, nil
+	q, err := parseQuery(logquery.Explain, parameters)
+	return timelineQuery{q}, err
 }
 
 // write implements list.
@@ -45,7 +44,7 @@ func (q timelineQuery) write(w http.ResponseWriter, r *request) error {
 	defer end()
 	var readable readableQueues
 	if r.user.MayAdminister() {
-		q.Scope = wholeLog
+		q.Scope = logquery.WholeLog
 	} else {
 		turn, release, err := r.api.takeSearchTurn(ctx)
 		if err != nil {
@@ -55,7 +54,7 @@ func (q timelineQuery) write(w http.ResponseWriter, r *request) error {
 		if err := readable.find(turn, r, nil, nil); err != nil {
 			return err
 		}
-		ctx, q.Scope = turn, readable.scope()
+		ctx, q.Scope = turn, readable.scope(false)
 	}
 	t, err := q.run(ctx, r)
 	if err == nil {
@@ -69,30 +68,22 @@ func (q timelineQuery) write(w http.ResponseWriter, r *request) error {
 	return out.send(t)
 }
 
-func (q timelineQuery) run(ctx context.Context, r *request) (*api.Timeline, error) {
-	t, complete := &api.Timeline{Entries: []api.TimelineEntry{}}, false
-	var refused error
-	err := r.api.runLogTool(ctx, &lineReader{each: func(text []byte) error {
-		if refused = r.memory.reserve(2 * int64(len(text))); refused != nil {
-			return refused
+func (q timelineQuery) run(ctx context.Context, r *request) (t *api.Timeline, err error) {
+	err = r.api.runLogTool(ctx, q.Query, func(f logquery.Frame) error {
+		if f.Timeline == nil {
+			return nil
 		}
-		var line api.TimelineLine
-		err := json.Unmarshal(text, &line)
-		complete = t.AddLine(&line)
-		return err
-	}}, q.LogQuery)
-	switch {
-	case refused != nil:
-		return nil, refused
-	case complete || err == nil: // the command also fails if it finds no message, or damage
-		return t, nil
-	case context.Cause(ctx) == errSearchTurnOver:
-		return nil, &failure{http.StatusServiceUnavailable, "busy", errSearchTurnOver.Error()}
-	case ctx.Err() != nil:
-		return nil, context.Cause(ctx)
+		t = f.Timeline
+		return r.memory.reserve(int64(len(t.Entries)) * timelineEntryCost)
+	})
+	if t != nil && errors.Is(err, logquery.Faults) { // the timeline says so
+		err = nil
 	}
-	return nil, badRequest(err.Error())
+	return t, queryFailure(ctx, err)
 }
+
+// timelineEntryCost is about the memory of an entry and its JSON.
+const timelineEntryCost = 1 << 10
 
 // mergeTimelines names the groups that have not answered.
 func mergeTimelines(r *request, all []answerFrom[api.Timeline]) (any, error) {

@@ -51,8 +51,13 @@ type searchLine struct {
 	size   int
 	time   time.Time // known.Time, or zero
 	known  struct {
-		api.LogLine
-		Reason any // of the API's own errors
+		Kind, Time              string
+		LSN                     uint64
+		More                    bool
+		Percent, Searched, Next int64
+		Gap                     *api.HistoryGap `json:"history_gap"`
+		Undecoded               api.Undecoded
+		Reason                  any // of the API's own errors
 	}
 }
 

@@ -4,10 +4,10 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"io"
 	"strings"
 	"testing"
 
+	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/server/internal/access"
 )
 
@@ -127,9 +127,8 @@ func TestMovesAndReplaysDoNotFollowCopies(t *testing.T) {
 		f.want(200, "POST", "/api/exchanges/%2F/amq.default/publish",
 			`{"properties":{"headers":{"CC":["audit"],"BCC":["blind"]}},"routing_key":"source","payload":"m","payload_encoding":"string"}`)
 		lsn := f.published()[0]
-		f.api.LogTool = func(_ context.Context, out io.Writer, _ ...string) error {
-			_, err := fmt.Fprintf(out, "{\"lsn\":%d,\"kind\":\"send\"}\n", lsn)
-			return err
+		f.api.LogTool = func(_ context.Context, _ *logquery.Query, emit logquery.Emit) error {
+			return emit(logquery.Frame{Send: []logquery.PlannedMessage{{LSN: uint64(lsn)}}})
 		}
 		f.want(200, "POST", "/api/replay/%2F", `{"queue":"source",`+way+`}`)
 		f.wantMove("source", "{"+way+"}", 200, `{"left":0,"moved":1}`)

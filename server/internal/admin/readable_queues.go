@@ -4,17 +4,18 @@ import (
 	"context"
 	"slices"
 
-	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
-// readableQueues are the queues to which a log command is restricted, for a user who is not an administrator.
+// readableQueues are the queues to which a query is restricted, for a user who is not an administrator.
 type readableQueues struct {
 	queues  map[segment.QueueID]readableQueue
 	checked map[*access.Cache]uint64 // the generation of each virtual host's permissions at the last check
 	viewer  uint64
+	listed  uint64 // the last record before the queues were listed
 }
 
 type readableQueue struct {
@@ -31,8 +32,9 @@ func (q readableQueue) stillReadable() bool {
 // names narrow the list unless they are empty.
 func (s *readableQueues) find(ctx context.Context, r *request, vhosts, names []string) error {
 	s.queues, s.checked = make(map[segment.QueueID]readableQueue), make(map[*access.Cache]uint64)
+	s.listed = uint64(r.api.Broker.Log().Last())
 	if s.viewer = r.user.Identity().Hash(); r.user.MayMonitor() {
-		s.viewer = api.AnyLogin
+		s.viewer = logquery.AnyLogin
 	}
 	for _, h := range r.api.Broker.Hosts() {
 		if len(vhosts) > 0 && !slices.Contains(vhosts, h.Name) || !r.mayEnter(h.Name) {
@@ -64,11 +66,13 @@ func (s *readableQueues) find(ctx context.Context, r *request, vhosts, names []s
 	return nil
 }
 
-// scope limits a command to the queues.
-func (s *readableQueues) scope() (scope api.LogScope) {
-	scope.Viewer, scope.Since = s.viewer, make(map[uint64]int64)
+// scope limits a query to the queues. Unless anyAge is set, it hides the messages from before the user's permission.
+func (s *readableQueues) scope(anyAge bool) logquery.Scope {
+	scope := logquery.Scope{Queues: make(map[uint64]int64), Listed: s.listed, Viewer: s.viewer}
 	for id, q := range s.queues {
-		scope.Queues, scope.Since[uint64(id)] = append(scope.Queues, uint64(id)), q.since
+		if scope.Queues[uint64(id)] = q.since; anyAge {
+			scope.Queues[uint64(id)] = 0
+		}
 	}
 	return scope
 }

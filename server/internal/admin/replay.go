@@ -1,20 +1,17 @@
 package admin
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"fmt"
 	"maps"
 	"net/http"
 	"net/url"
-	"slices"
-	"strconv"
 	"time"
 
-	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/chans"
 	"github.com/millrace-mq/millrace/internal/cold"
+	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/router/selector"
@@ -27,9 +24,9 @@ import (
 // replay publishes messages again: those that match a filter, or those that a queue held at some time. It runs as long as
 // its request, and reports its progress.
 type replay struct {
-	plan   api.LogQuery // chooses the messages and their order
-	queue  string       // whose messages are replayed; empty for a search
-	source string       // names the queue in the audit trail
+	plan   *logquery.Query // chooses the messages and their order
+	queue  string          // whose messages are replayed; empty for a search
+	source string          // names the queue in the audit trail
 	to     destination
 	after  replayPlace // an earlier request has dealt with the messages up to this one; zero for none
 	rate   int64       // messages per second; 0 is unlimited
@@ -74,10 +71,7 @@ func replayMessages(r *request) (any, error) {
 		return nil, err
 	}
 	missing := b.flag("missing", false)
-	flags := url.Values{
-		"vhost": {r.names["vhost"]}, "created": {fmt.Sprintf("%d", created)}, "to-queue": {p.to.Queue},
-		"to-origin": {strconv.FormatBool(p.to.origin)}, "missing": {strconv.FormatBool(missing)},
-	}
+	flags := url.Values{"vhost": {r.names["vhost"]}}
 	if b.has("queue") {
 		p.queue = b.text("queue")
 		maps.Copy(flags, url.Values{"queue": {p.queue}, "held": {"true"}})
@@ -88,10 +82,14 @@ func replayMessages(r *request) (any, error) {
 		maps.Copy(flags, selected)
 		r.warnings = selector.Doubts(flags.Get("selector"))
 	}
-	if p.dryRun {
-		flags.Set("show", strconv.Itoa(shownFirst))
+	if p.plan, err = parseQuery(logquery.Plan, flags); err != nil {
+		return nil, err
 	}
-	p.plan = api.LogQuery{Command: "plan", Flags: flags, Scope: wholeLog}
+	p.plan.Scope = logquery.WholeLog
+	p.plan.Replay = logquery.Replay{ToQueue: p.to.Queue, ToOrigin: p.to.origin, Missing: missing, Created: uint64(created)}
+	if p.dryRun {
+		p.plan.Top = shownFirst
+	}
 	switch {
 	case b.fault != nil:
 		return nil, b.fault
@@ -115,7 +113,7 @@ func (p *replay) mayRead(permits *access.Cache) error {
 	return permits.Check(access.Read, access.Queue(p.queue))
 }
 
-// selection converts an object of filters to command-line flags.
+// selection converts an object of filters to the parameters of a query.
 func (b *body) selection(name string) url.Values {
 	if !b.has(name) {
 		return nil
@@ -126,7 +124,7 @@ func (b *body) selection(name string) url.Values {
 	}
 	of, flags := &body{fields: fields}, url.Values{}
 	for flag := range fields {
-		if flag == "vhost" || flag == "kind" || !slices.Contains(api.LogFilters, flag) {
+		if flag == "vhost" || flag == "kind" || !logquery.IsFilter(flag) {
 			of.fault = badRequest(fmt.Sprintf("%s has no field %.100q", name, flag))
 		}
 		if value := of.text(flag); value != "" {
@@ -143,15 +141,13 @@ func (p replay) write(w http.ResponseWriter, r *request) error {
 	ctx, out, end := r.streamLines(w)
 	defer end()
 	plan := replayPlan{found: replayFound{Kind: "found"}, skipTo: p.after}
-	if err := r.api.readLogLines(ctx, p.plan, plan.read); err != nil {
-		return err
+	if err := r.api.runLogTool(ctx, p.plan, plan.read); err != nil {
+		return queryFailure(ctx, err)
 	}
 	if plan.skipTo != (replayPlace{}) {
 		return badRequest(fmt.Sprintf("after: the selection has no message %s", p.after))
 	}
-	for _, line := range plan.shown {
-		_, _ = out.Write(line)
-	}
+	_, _ = out.Write(plan.shown)
 	out.tell(plan.found)
 	if p.dryRun {
 		return nil
@@ -162,40 +158,6 @@ func (p replay) write(w http.ResponseWriter, r *request) error {
 		out.tell(object{"kind": "error", "reason": reason})
 	}
 	return nil
-}
-
-// readLogLines runs a command, and passes each line of its output to a function.
-func (a *API) readLogLines(ctx context.Context, q api.LogQuery, each func(line []byte) error) error {
-	out := lineReader{each: each}
-	err := a.runLogTool(ctx, &out, q)
-	if out.fault != nil {
-		return out.fault
-	}
-	if err != nil && ctx.Err() == nil {
-		return badRequest(err.Error())
-	}
-	return ctx.Err()
-}
-
-// lineReader calls a function with each line that is written to it.
-type lineReader struct {
-	each  func(line []byte) error
-	begun []byte // an incomplete line
-	fault error
-}
-
-func (l *lineReader) Write(p []byte) (int, error) {
-	for rest := p; ; {
-		line, next, ended := bytes.Cut(rest, []byte{'\n'})
-		l.begun = append(l.begun, line...)
-		if !ended {
-			return len(p), nil
-		}
-		if l.fault = l.each(l.begun); l.fault != nil {
-			return 0, l.fault
-		}
-		l.begun, rest = l.begun[:0], next
-	}
 }
 
 // replayed is a progress line.

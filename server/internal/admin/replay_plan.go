@@ -1,24 +1,22 @@
 package admin
 
 import (
-	"bytes"
 	"cmp"
 	"encoding/binary"
-	"encoding/json"
 	"fmt"
 
-	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/cold"
+	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/segment"
 )
 
-// replayPlan is the output of 'millrace log plan': the messages of a replay, in order.
+// replayPlan has the messages of a replay, in order.
 type replayPlan struct {
 	fragments []plannedFragment // those that have yet to be read, in order
 	passed    int               // bytes of steps that were taken
 	skipTo    replayPlace       // messages are skipped up to and including this one; zero from then on
 	found     replayFound
-	shown     [][]byte // whole lines, for a dry run
+	shown     []byte // JSON lines, for a dry run
 
 	// steps has three varints for each message: its record, offset and due time, less those of the message before. That is about three
 	// bytes, and the broker holds the whole plan.
@@ -48,48 +46,40 @@ func (p *replayPlace) parse(text string) bool {
 
 // replayFound is the line with a replay's totals.
 type replayFound struct {
-	Kind     string          `json:"kind"` // found
-	Messages uint64          `json:"messages"`
-	Bytes    int64           `json:"bytes"` // of their bodies
-	First    uint64          `json:"first,omitzero"`
-	Last     uint64          `json:"last,omitzero"`
-	Time     string          `json:"time,omitzero"` // as of which a queue held them
-	Letters  uint64          `json:"dead_letters_left_out,omitzero"`
-	Moved    uint64          `json:"moved_copies_left_out,omitzero"`
-	Gap      *api.HistoryGap `json:"history_gap,omitzero"`
-
-	Undecoded api.Undecoded `json:"undecoded,omitzero"`
+	Kind     string `json:"kind"` // found
+	Messages uint64 `json:"messages"`
+	Bytes    int64  `json:"bytes"` // of their bodies
+	First    uint64 `json:"first,omitzero"`
+	Last     uint64 `json:"last,omitzero"`
+	logquery.Planned
 }
 
-// read takes the command's next line.
-func (p *replayPlan) read(text []byte) error {
-	var line api.PlanLine
-	if err := json.Unmarshal(text, &line); err != nil {
-		return err
-	}
-	switch f := &p.found; line.Kind {
-	case "publish":
-		p.shown = append(p.shown, append(bytes.Clone(text), '\n'))
-	case "fragment":
-		o, ok := cold.ParseName(line.Fragment)
+// read takes the plan's next frame.
+func (p *replayPlan) read(frame logquery.Frame) error {
+	p.shown = append(p.shown, frame.Out...)
+	if frame.Fragment != "" {
+		o, ok := cold.ParseName(frame.Fragment)
 		if !ok {
-			return fmt.Errorf("the plan of a replay names the invalid fragment %q", line.Fragment)
+			return fmt.Errorf("the plan of a replay names the invalid fragment %q", frame.Fragment)
 		}
 		p.fragments = append(p.fragments, plannedFragment{o, len(p.steps)})
-	case "send":
+	}
+	f := &p.found
+	for _, m := range frame.Send {
 		if p.skipTo != (replayPlace{}) {
-			if p.skipTo == (replayPlace{segment.LSN(line.LSN), line.Offset}) {
+			if p.skipTo == (replayPlace{segment.LSN(m.LSN), m.Offset}) {
 				p.skipTo = replayPlace{}
 			}
-			return nil
+			continue
 		}
-		f.Messages, f.Bytes = f.Messages+1, f.Bytes+line.Size
-		f.First, f.Last = min(cmp.Or(f.First, line.LSN), line.LSN), max(f.Last, line.LSN)
-		for i, n := range [...]int64{int64(line.LSN), int64(line.Offset), line.Due} {
+		f.Messages, f.Bytes = f.Messages+1, f.Bytes+m.Size
+		f.First, f.Last = min(cmp.Or(f.First, m.LSN), m.LSN), max(f.Last, m.LSN)
+		for i, n := range [...]int64{int64(m.LSN), int64(m.Offset), m.Due} {
 			p.steps, p.added[i] = binary.AppendVarint(p.steps, n-p.added[i]), n
 		}
-	case "end":
-		f.Time, f.Letters, f.Moved, f.Gap, f.Undecoded = line.Time, line.Letters, line.Moved, line.Gap, line.Undecoded
+	}
+	if frame.Planned != nil {
+		f.Planned = *frame.Planned
 	}
 	return nil
 }

@@ -3,13 +3,11 @@ package admin
 import (
 	"bytes"
 	"cmp"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"net/url"
 	"slices"
 
-	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/segment"
@@ -116,16 +114,20 @@ func (r *request) queuesOfMessage(lsn segment.LSN) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	record := []string{fmt.Sprintf("%d", lsn)}
-	flags := url.Values{"vhost": {h.Name}, "kind": {"publish"}, "from": record, "to": record, "limit": {"1"}}
-	var line api.LogLine
-	err = r.api.readLogLines(r.Context(), api.LogQuery{Command: "cat", Flags: flags, Scope: wholeLog}, func(text []byte) error {
-		return json.Unmarshal(text, &line)
+	q := logquery.New(logquery.Search)
+	q.Scope, q.Output.Rows = logquery.WholeLog, true
+	q.VHosts, q.From, q.To, q.Selector = []string{h.Name}, fmt.Sprintf("%d", lsn), fmt.Sprintf("%d", lsn), "TRUE"
+	var found *logquery.Hit
+	err = r.api.runLogTool(r.Context(), q, func(f logquery.Frame) error {
+		found = cmp.Or(found, f.Hit)
+		return nil
 	})
-	if err == nil && (line.Kind != "publish" || segment.LSN(line.LSN) < created) {
-		err = noMessage(lsn)
+	if err != nil {
+		return nil, queryFailure(r.Context(), err)
+	} else if found == nil || lsn < created {
+		return nil, noMessage(lsn)
 	}
-	return line.Queues, err
+	return found.Queues, nil
 }
 
 func noMessage(lsn segment.LSN) error {

@@ -3,7 +3,6 @@ package admin
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -15,6 +14,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
 )
@@ -44,44 +44,38 @@ func searchMessages(r *request) (any, error) {
 	if err != nil || limit < 1 || limit > maxSearchLimit {
 		return nil, badRequest(fmt.Sprintf("limit must be a number from 1 to %d", maxSearchLimit))
 	}
-	q := api.LogQuery{Command: "search", Flags: url.Values{"progress": {"true"}, "limit": {strconv.Itoa(limit)}}, Args: []string{text}}
+	parameters := url.Values{logquery.Argument: {text}}
 	for name, values := range query {
 		switch {
-		case hasNUL(values):
-			return nil, errNUL(name)
 		case name == "text", name == "limit", !admin && (name == "vhost" || name == "queue"):
-		case slices.Contains(searchFlags, name), admin && slices.Contains(api.LogFilters, name):
-			q.Flags[name] = values
-		case slices.Contains(api.LogFilters, name):
+		case slices.Contains(searchFlags, name), admin && logquery.IsFilter(name):
+			parameters[name] = values
+		case logquery.IsFilter(name):
 			return nil, badRequest(fmt.Sprintf("the parameter %q needs the administrator tag", name))
 		default:
 			return nil, badRequest(fmt.Sprintf("unknown parameter %.100q", name))
 		}
 	}
-	if admin {
-		q.Scope = wholeLog
+	q, err := parseQuery(logquery.Search, parameters)
+	if err != nil {
+		return nil, err
+	}
+	if q.Limit = uint64(limit); admin {
+		q.Scope, q.Output.JSON, q.Output.Progress = logquery.WholeLog, true, true
 		return toolOutput{q}, nil
 	}
+	q.Output.Rows = true
 	return &restrictedSearch{query: q, vhosts: query["vhost"], names: query["queue"]}, nil
-}
-
-// hasNUL reports whether a parameter cannot be passed on a command line.
-func hasNUL(values []string) bool {
-	return slices.ContainsFunc(values, func(v string) bool { return strings.ContainsRune(v, 0) })
-}
-
-func errNUL(parameter string) error {
-	return badRequest(fmt.Sprintf("%.100q must not contain a NUL character", parameter))
 }
 
 // restrictedSearch is the search of a user who is not an administrator. It covers the messages that the user could get with
 // x-replay-from: those that were routed to an existing queue that the user may read. Its answer has no other queue's name, and no
 // count or time that comes from other messages, except for the start of the history.
 //
-// It shares the turns and [readableQueues] with [logCommand], but not the output. A search has JSON lines, so it can leave out a queue
+// It shares the turns and [readableQueues] with [logCommand], but not the output. A search has rows, so it can leave out a queue
 // whose permission is withdrawn and go on. A command's output is already formatted, so the command must stop.
 type restrictedSearch struct {
-	query         api.LogQuery
+	query         *logquery.Query
 	vhosts, names []string // the filters; empty is all
 
 	readable readableQueues
@@ -102,14 +96,14 @@ func (s *restrictedSearch) write(w http.ResponseWriter, r *request) error {
 	if err := s.readable.find(ctx, r, s.vhosts, s.names); err != nil {
 		return err
 	}
-	s.query.Scope = s.readable.scope()
-	err = r.api.runLogTool(ctx, &lineReader{each: s.forward}, s.query)
+	s.query.Scope = s.readable.scope(false)
+	err = r.api.runLogTool(ctx, s.query, s.forward)
 	switch {
 	case err != nil && context.Cause(ctx) == errSearchTurnOver:
 		s.out.tell(object{"kind": "error", "reason": errSearchTurnOver.Error()})
 	case err == nil || ctx.Err() != nil:
 		s.out.begin()
-	case !s.out.begun: // the command prints its first progress line as soon as it has accepted its flags
+	case !s.out.begun: // the reader sends its first progress as soon as it has accepted the query
 		return badRequest(err.Error())
 	default:
 		r.api.Logger.Warn("message search incomplete", "user", r.user.Name, "error", err)
@@ -153,45 +147,36 @@ func (a *API) takeSearchTurn(ctx context.Context) (_ context.Context, release fu
 	}, nil
 }
 
-// forward sends the part of a line of the command that the user may see.
-func (s *restrictedSearch) forward(text []byte) error {
-	var line api.LogLine
-	if err := json.Unmarshal(text, &line); err != nil {
-		return err
-	}
-	switch line.Kind {
-	case "progress":
-		return s.out.send(object{"kind": line.Kind, "percent": line.Percent})
-	case "end":
-		end := object{"kind": line.Kind, "found": s.found}
-		if line.Next != 0 { // the record before the last result
-			end["next"] = line.Next
+// forward sends the part of a frame that the user may see.
+func (s *restrictedSearch) forward(f logquery.Frame) error {
+	switch {
+	case f.Progress != nil:
+		return s.out.send(object{"kind": f.Progress.Kind, "percent": f.Progress.Percent})
+	case f.Searched != nil:
+		end := object{"kind": f.Searched.Kind, "found": s.found}
+		if f.Searched.Next != 0 { // the record before the last result
+			end["next"] = f.Searched.Next
 		}
-		if line.Gap != nil {
-			end["history_gap"] = line.Gap
+		if f.Searched.Gap != nil {
+			end["history_gap"] = f.Searched.Gap
 		}
-		if line.Undecoded.Bodies > 0 && s.readable.recheck() == nil { // the reason may quote a message
-			end["undecoded"] = line.Undecoded
+		if f.Searched.Undecoded.Bodies > 0 && s.readable.recheck() == nil { // the reason may quote a message
+			end["undecoded"] = f.Searched.Undecoded
 		}
 		return s.out.send(end)
-	}
-	var vhost string
-	var names []string
-	for _, id := range line.QueueIDs { // a permission may have been withdrawn since the search began
-		if q, ok := s.readable.queues[segment.QueueID(id)]; ok && q.stillReadable() {
-			vhost, names = q.vhost, append(names, q.name)
-		}
-	}
-	if len(names) == 0 {
+	case f.Hit == nil:
 		return nil
 	}
-	var fields map[string]json.RawMessage
-	if err := json.Unmarshal(text, &fields); err != nil {
-		return err
+	hit := *f.Hit
+	hit.Queues, hit.QueueIDs = nil, nil
+	for _, id := range f.Hit.QueueIDs { // a permission may have been withdrawn since the search began
+		if q, ok := s.readable.queues[segment.QueueID(id)]; ok && q.stillReadable() {
+			hit.VHost, hit.Queues = q.vhost, append(hit.Queues, q.name)
+		}
 	}
-	delete(fields, "queue_ids")
-	fields["vhost"], _ = json.Marshal(vhost) // strings always encode
-	fields["queues"], _ = json.Marshal(names)
+	if len(hit.Queues) == 0 {
+		return nil
+	}
 	s.found++
-	return s.out.send(fields)
+	return s.out.send(hit)
 }

@@ -31,12 +31,16 @@ func (b *body) ignored(known ...string) (warnings []string) {
 // warnOfInput names the input of a successful request that is ignored, or probably misread.
 func warnOfInput(h http.Header, r *request) {
 	warnings := r.warnings
-	if r.URL.RawQuery != "" && !strings.HasPrefix(r.path, api.LogCommandsPath) { // a command gives its own warnings
+	if r.URL.RawQuery != "" && !strings.HasPrefix(r.path, api.LogCommandsPath) { // the calling command warns
 		warnings = append(warnings, selector.Doubts(r.URL.Query().Get("selector"))...)
 	}
 	for _, text := range warnings[:min(len(warnings), maxWarnings)] {
-		h.Add(api.WarningHeader, fmt.Sprintf("%.400s", strings.Join(strings.FieldsFunc(text, unicode.IsControl), " ")))
+		h.Add(api.WarningHeader, headerText(text))
 	}
+}
+
+func headerText(text string) string {
+	return fmt.Sprintf("%.400s", strings.Join(strings.FieldsFunc(text, unicode.IsControl), " "))
 }
 
 // isDryRun reports whether a request asks for a dry run, by its route or by a field.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/bodies"
+	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/admin"
 	"github.com/millrace-mq/millrace/server/internal/admin/monitor"
@@ -37,7 +38,7 @@ type Settings struct {
 
 	PathPrefix       string
 	MetricsPerObject bool
-	LogTool          admin.LogTool
+	LogTool          logquery.Runner
 	Schemas          *bodies.Library
 	// Shared returns the settings that should be equal on all nodes of a cluster, by flag name.
 	Shared func() map[string]string

@@ -9,11 +9,11 @@ import (
 	"iter"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
@@ -22,9 +22,6 @@ import (
 	"github.com/millrace-mq/millrace/tools/history"
 	"github.com/millrace-mq/millrace/tools/internal/display"
 	"github.com/millrace-mq/millrace/tools/internal/logscan"
-	"github.com/millrace-mq/millrace/tools/internal/remote"
-	"github.com/millrace-mq/millrace/tools/render"
-	"github.com/millrace-mq/millrace/tools/selection"
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
 
@@ -42,103 +39,94 @@ needs the administrator tag.`,
 		GroupID: command.GroupHistory,
 	}
 	logscan.SourceFlags(c)
-	logscan.GroupFlag(c)
-	asJSON := logscan.JSONFlag(c)
-	since := c.Flags().String("since", "", "list changes since this `time`: 10m or 2d (ago), 15:04 (today), 2026-01-02")
-	limit := c.Flags().UintP("limit", "n", 0, "stop after this `number` of changes; 0 lists all")
-	c.Flags().Bool("for-api", false, "begin with an empty entry for history_gap, and list the deletions of users and hosts in every group")
-	c.Flag("for-api").Hidden = true
-	command.OnlyLooks(c)
-	c.RunE = func(c *cobra.Command, _ []string) error { return audit(c, *since, *limit, *asJSON) }
+	asks(c, logquery.Audit)
 	return c
 }
 
-// auditEntry is a line of 'millrace audit --json'.
+// auditEntry is a change that later records may add to.
 type auditEntry struct {
-	Group     *int        `json:"group,omitempty"` // the record's raft group, if there are several
-	LSN       uint64      `json:"lsn"`
-	Time      render.Time `json:"time"`
-	By        string      `json:"by"`
-	From      string      `json:"from,omitempty"` // an address; without one it was on the broker's machine
-	Operation string      `json:"did"`            // the operation, as the log names it
-	Object    string      `json:"what"`
-	VHost     string      `json:"vhost,omitempty"`
-	Detail    string      `json:"detail,omitempty"`
-	Undoes    [2]int64    `json:"undoes,omitzero"` // see [api.AuditChange]
-
-	Gap *api.HistoryGap `json:"history_gap,omitempty"` // in the first entry of a group
-
+	api.AuditChange
 	removal removalNote // of a [schema.NoteRemoval]
 }
 
-// audit prints the entries of all groups by time, including those that a group has listed before a failure.
-func audit(c *cobra.Command, since string, limit uint, asJSON bool) (failure error) {
-	logs, err := locate(c)
-	if err != nil {
-		return err
-	}
+// auditLine is a line of 'millrace audit --json'.
+type auditLine struct {
+	Group *int `json:"group,omitempty"` // the record's raft group, if there are several
+	api.AuditChange
+	Gap *api.HistoryGap `json:"history_gap,omitempty"` // in the first line of a group
+}
+
+// mergeAudits prints the changes of all groups by time, including those that a group has listed before a failure.
+func mergeAudits(logs *logscan.Logs) (failure error) {
 	type cursor struct {
-		next func() (auditEntry, bool)
-		head auditEntry // Operation is empty at the end
+		next func() (auditLine, bool)
+		head auditLine // Operation is empty at the end
 	}
 	var cursors []*cursor
 	for _, group := range logs.Groups {
-		next, stop := iter.Pull(func(yield func(auditEntry) bool) {
-			err := auditGroup(c, logs, group, since, func(e auditEntry) bool {
-				if logs.Labelled {
-					e.Group = &group
+		next, stop := iter.Pull(func(yield func(auditLine) bool) {
+			var line auditLine
+			if logs.Labelled {
+				line.Group = &group
+			}
+			err := logs.Rows(readAudit, group, func(f logquery.Frame) error {
+				if f.Warning != nil {
+					line.Gap = cmp.Or(f.Warning.Gap, line.Gap)
+				} else if f.Change != nil && f.Change.By != "" {
+					if line.AuditChange = *f.Change; !yield(line) {
+						return errEnough
+					}
+					line.Gap = nil
 				}
-				return yield(e)
+				return nil
 			})
-			failure = cmp.Or(failure, err)
+			if err != errEnough {
+				failure = cmp.Or(failure, err)
+			}
 		})
 		defer stop()
 		head, _ := next()
 		cursors = append(cursors, &cursor{next, head})
 	}
-	out := c.OutOrStdout()
-	encoder := json.NewEncoder(out)
+	var err error
+	encoder := json.NewEncoder(logs.Out)
 	encoder.SetEscapeHTML(false)
 	for n := uint(1); ; n++ {
 		if cursors = slices.DeleteFunc(cursors, func(at *cursor) bool { return at.head.Operation == "" }); len(cursors) == 0 {
 			return failure
 		}
-		oldest := slices.MinFunc(cursors, func(a, b *cursor) int { return a.head.Time.Compare(b.head.Time.Time) })
-		if asJSON {
+		oldest := slices.MinFunc(cursors, func(a, b *cursor) int { return cmp.Compare(a.head.Time, b.head.Time) })
+		if logs.Output.JSON {
 			err = encoder.Encode(oldest.head)
 		} else {
-			_, err = fmt.Fprintln(out, oldest.head.line())
+			_, err = fmt.Fprintln(logs.Out, oldest.head.text())
 		}
-		if err != nil || n == limit {
-			return display.IgnoreClosedPipe(err)
+		if err != nil || n == logs.Changes {
+			return err
 		}
 		oldest.head, _ = oldest.next()
 	}
 }
 
-// auditGroup yields the entries of one group. The copies of access changes in groups above 0 have no author, so each change is listed once.
-func auditGroup(c *cobra.Command, logs *logscan.Logs, group int, since string, yield func(auditEntry) bool) (err error) {
-	if logs.Broker != nil {
-		return auditAtBroker(c, logs.Broker, group, yield)
-	}
+// readAudit sends the changes of one log. The copies of access changes in groups above 0 have no author, so each change has one once.
+func readAudit(j *logscan.Job) (err error) {
 	var l auditLog
-	if l.Reader, err = logscan.Open(c, logs.Folder(group)); err != nil {
+	if l.Reader, err = logscan.Open(j); err != nil {
 		return err
 	}
 	defer l.Close()
-	filter, err := l.Filter(&selection.Selection{Since: since, Kinds: []string{segment.KindTopology.String(), "drop", history.TransactionKind}}, time.Now())
+	filter, err := l.Filter(&logquery.Selection{Since: j.Since, Kinds: []string{segment.KindTopology.String(), "drop", history.TransactionKind}})
 	if err != nil {
 		return err
 	}
-	gap := l.AuditGap(filter)
-	logscan.WarnGap(c, gap)
-	forAPI := c.Flags().Changed("for-api")
-	if forAPI {
-		if err := display.JSON(c.OutOrStdout(), auditEntry{Gap: gap}); err != nil {
-			return err
-		}
-	}
+	j.WarnGap(l.AuditGap(filter))
 	var pending auditEntry // the next record may add to it
+	flush := func() error {
+		if pending.Operation == "" {
+			return nil
+		}
+		return j.Emit(logquery.Frame{Change: new(pending.AuditChange)})
+	}
 	scan := logscan.Scan{Reader: l.Reader, Filter: filter}
 	l.Begin(filter.Start(l.Log.Find))
 	l.Reader.SkimMessages(true)
@@ -150,38 +138,20 @@ func auditGroup(c *cobra.Command, logs *logscan.Logs, group int, since string, y
 			continue
 		}
 		e := l.entry()
-		endsName := forAPI && (e.Operation == schema.DeleteUser || e.Operation == schema.DeleteVHost)
+		endsName := e.Operation == schema.DeleteUser || e.Operation == schema.DeleteVHost
 		if e.By == "" && !endsName || pending.absorb(&e) {
 			continue
 		}
-		if pending.Operation != "" && !yield(pending) {
-			return nil
+		if err := flush(); err != nil {
+			return err
 		}
 		pending = e
-		pending.Gap, gap = gap, nil
-		pending.LSN, pending.Time.Time = uint64(l.LSN()), l.Time
+		pending.LSN, pending.Time = uint64(l.LSN()), display.Time(l.Time)
 	}
-	if pending.Operation != "" && !yield(pending) {
-		return nil
-	}
-	return l.End()
-}
-
-func auditAtBroker(c *cobra.Command, broker *remote.Broker, group int, yield func(auditEntry) bool) error {
-	call := remote.NewCall(c, "audit", nil)
-	call.Flags.Set("json", "true")
-	stream, err := broker.Open(c, group, call)
-	if err != nil {
+	if err := flush(); err != nil {
 		return err
 	}
-	defer stream.Close()
-	for lines := json.NewDecoder(stream); lines.More(); {
-		var e auditEntry
-		if err = lines.Decode(&e); err != nil || !yield(e) {
-			break
-		}
-	}
-	return cmp.Or(stream.Err(), err)
+	return l.End()
 }
 
 // auditLog is the log of one group.
@@ -239,7 +209,7 @@ func (l *auditLog) decision() auditEntry {
 	if err != nil || !b.IsOutcome() || l.Topology.Queue(l.Queues[0]) == nil {
 		return auditEntry{}
 	}
-	d := auditEntry{By: b.Operator, From: b.Peer, Operation: "transaction." + b.Kind.String(), Object: b.ID.Text()}
+	d := auditEntry{AuditChange: api.AuditChange{By: b.Operator, From: b.Peer, Operation: "transaction." + b.Kind.String(), Object: b.ID.Text()}}
 	d.VHost, _ = l.VHostName(l.Record().VHost())
 	d.Detail = fmt.Sprintf("prepared by %s in record %d, %s", b.User.Name, b.First, units.Count(b.Messages, "message"))
 	if b.Acks > 0 {
@@ -251,7 +221,7 @@ func (l *auditLog) decision() auditEntry {
 // entryOf describes a change of the topology.
 func entryOf(t amqp.Table) auditEntry {
 	text := func(name string) string { s, _ := t[name].(string); return s }
-	d := auditEntry{By: text("by"), Operation: text("op"), Object: text("name"), From: text("from"), VHost: text("vhost_name")}
+	d := auditEntry{AuditChange: api.AuditChange{By: text("by"), Operation: text("op"), Object: text("name"), From: text("from"), VHost: text("vhost_name")}}
 	if user := text("user"); user != "" {
 		d.Object = user
 	}
@@ -284,8 +254,9 @@ func entryOf(t amqp.Table) auditEntry {
 		n, _ := amqp.Int(t["messages"])
 		d.Detail = text("cause") + ", " + units.Count(n, "message")
 		if t["incomplete"] != true {
-			d.Undoes[0], _ = amqp.Int(t["undoes"])
-			d.Undoes[1], _ = amqp.Int(t["undoes_to"])
+			first, _ := amqp.Int(t["undoes"])
+			last, _ := amqp.Int(t["undoes_to"])
+			d.Undoes = [2]uint64{uint64(first), uint64(last)}
 		}
 		if removed, ok := amqp.Int(t["messages_removed"]); ok {
 			d.Detail = fmt.Sprintf("%s, %s restored, %d removed", seekText(text("cause") == "undo", text("seek_to")), units.Count(n, "message"), removed)
@@ -308,13 +279,13 @@ var undoneByRecord = []string{
 	string(schema.Retried), string(schema.Discarded), schema.Unbind, schema.DeleteVHost, string(schema.DeletedSessions), string(schema.DeletedRetained),
 }
 
-// line formats the entry as text.
-func (d *auditEntry) line() string {
+// text formats the line for people.
+func (d *auditLine) text() string {
 	where := ""
 	if d.From != "" {
 		where = " from " + d.From
 	}
-	text := fmt.Sprintf("%s  %s%s: %s", display.Time(d.Time.Time), d.By, where, d.Operation)
+	text := fmt.Sprintf("%s  %s%s: %s", d.Time, d.By, where, d.Operation)
 	if d.Object != "" {
 		text += " " + d.Object
 	}

@@ -7,11 +7,11 @@ import (
 	"io"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/router"
@@ -21,7 +21,6 @@ import (
 	"github.com/millrace-mq/millrace/tools/internal/display"
 	"github.com/millrace-mq/millrace/tools/internal/logscan"
 	"github.com/millrace-mq/millrace/tools/render"
-	"github.com/millrace-mq/millrace/tools/selection"
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
 
@@ -30,7 +29,6 @@ type bindingsQuery struct {
 	host, exchange, queue string
 	key                   string
 	hasKey                bool // an empty one is a key, too
-	limit                 int
 }
 
 // BindingsCommand is 'millrace log bindings'.
@@ -47,27 +45,8 @@ bindings. --retain-bytes and --retain-time of millrace serve decide how far back
   millrace log bindings --data /var/lib/millrace --at 4711 --queue billing
   millrace log bindings --data /var/lib/millrace --at 'yesterday 15:04' --exchange orders --key order.created.eu`,
 	}
-	data, asJSON, a := logscan.DataFlag(c), logscan.JSONFlag(c), bindingsQuery{}
-	f := c.Flags()
-	at := f.String("at", "", "list the bindings as of this `time` (15:04, 10m, 2026-01-02T15:04:05.123Z) or record number (default: now)")
-	f.StringVarP(&a.host, "vhost", "p", "", "only bindings in this virtual host")
-	f.StringVar(&a.exchange, "exchange", "", "only bindings from this exchange")
-	f.StringVar(&a.queue, "queue", "", "only bindings to this queue")
-	f.StringVar(&a.key, "key", "", "only bindings that match this routing `key`; needs --exchange")
-	f.IntVarP(&a.limit, "limit", "n", 0, "show at most this many bindings; 0 shows all")
-	command.Values(c, "vhost", func() []string { return logscan.VHostNames(c) })
-	command.Values(c, "exchange", func() []string { return logscan.ExchangeNames(c) })
-	command.Values(c, "queue", func() []string { return logscan.QueueNames(c, a.host) })
-	c.RunE = func(c *cobra.Command, _ []string) error {
-		m, err := logscan.ParsePosition(*at, time.Now())
-		if err != nil {
-			return err
-		}
-		if a.hasKey = f.Changed("key"); a.hasKey && !f.Changed("exchange") {
-			return command.Usagef("--key needs --exchange")
-		}
-		return showBindings(c, *data, a, m, *asJSON)
-	}
+	logscan.DataFlag(c)
+	asks(c, logquery.Bindings)
 	return c
 }
 
@@ -94,8 +73,19 @@ type bindingLine struct {
 	Arguments       json.RawMessage `json:"arguments"`
 }
 
-func showBindings(c *cobra.Command, data string, a bindingsQuery, at logscan.Position, asJSON bool) error {
-	reader, err := logscan.Open(c, data)
+func showBindings(j *logscan.Job) error {
+	a := bindingsQuery{
+		host: logquery.First(j.VHosts), exchange: logquery.First(j.Exchange), queue: logquery.First(j.Queues),
+		key: logquery.First(j.Keys), hasKey: len(j.Keys) > 0,
+	}
+	if a.hasKey && len(j.Exchange) == 0 {
+		return command.Usagef("--key needs --exchange")
+	}
+	at, err := logscan.ParsePosition(j.At, j.Now)
+	if err != nil {
+		return err
+	}
+	reader, err := logscan.Open(j)
 	if err != nil {
 		return err
 	}
@@ -110,15 +100,15 @@ func showBindings(c *cobra.Command, data string, a bindingsQuery, at logscan.Pos
 	}
 	state := bindingsState{Kind: "bindings", LSN: last.LSN, Time: render.Time{Time: last.Time.UTC()}, Bindings: len(found), LaterSnapshot: reader.LaterSnapshot}
 	if state.LaterSnapshot != 0 {
-		state.Gap = reader.Gap(nil, new(selection.Selection))
+		state.Gap = reader.Gap(nil, new(logquery.Selection))
 	}
-	if a.limit > 0 && len(found) > a.limit {
-		found = found[:a.limit]
+	if j.Top > 0 && len(found) > j.Top {
+		found = found[:j.Top]
 	}
-	if asJSON {
-		err = cmp.Or(display.JSON(c.OutOrStdout(), state), display.JSON(c.OutOrStdout(), found...))
+	if j.Output.JSON {
+		err = cmp.Or(display.JSON(j.Out, state), display.JSON(j.Out, found...))
 	} else {
-		err = state.print(c.OutOrStdout(), found)
+		err = state.print(j.Out, found)
 	}
 	if err != nil {
 		return display.IgnoreClosedPipe(err)

@@ -9,10 +9,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/tools/internal/display"
 	"github.com/millrace-mq/millrace/tools/internal/logscan"
-	"github.com/millrace-mq/millrace/tools/internal/remote"
 	"github.com/millrace-mq/millrace/tools/render"
 	"github.com/millrace-mq/millrace/tools/selection"
 	"github.com/millrace-mq/millrace/tools/terminal"
@@ -36,38 +36,42 @@ messages, with an expression over these fields: ` + strings.Join(selection.Field
   millrace log cat --url http://ann:secret@broker:15672 --selector "tenant = 'acme' AND body.total > 100"
   millrace log cat --data /var/lib/millrace --body-regexp '"total":\s*-' --output raw`,
 	}
-	data, selected, o := logscan.SourceFlags(c), logscan.SelectionFlags(c), outputFlags(c)
-	c.RunE = func(c *cobra.Command, _ []string) error { return cat(c, *data, selected, o) }
+	logscan.SourceFlags(c)
+	asks(c, logquery.Cat)
 	return c
 }
 
 // cat prints the selected records.
-func cat(c *cobra.Command, data string, selected *selection.Selection, o *output) error {
-	reader, err := logscan.Open(c, data)
+func cat(j *logscan.Job) error {
+	reader, err := logscan.Open(j)
 	if err != nil {
 		return err
 	}
 	defer reader.Close()
-	s, err := newRecordPrinter(c, reader, selected, o, true)
+	s, err := newRecordPrinter(j, reader)
 	if err != nil {
 		return err
 	}
-	s.warnGap(c)
-	from := s.filter.Start(reader.Log.Find)
-	reader.IncludeRestored(from, selected.Queues)
-	scan := &logscan.Scan{Reader: reader, Filter: s.filter, Known: reader.Topology}
+	scan, err := reader.Select(&j.Selection)
+	if err != nil {
+		return err
+	}
+	s.setFilter(scan.Filter)
+	s.warnGap()
+	from := scan.Start()
 	scan.Begin(from)
-	if !terminal.Of(c.OutOrStdout()).IsTerminal() { // on a terminal, the records themselves show the progress
+	if !terminal.Of(j.Out).IsTerminal() { // on a terminal, the records themselves show the progress
 		reader.ShowProgress("read", from)
 	}
-	if err := s.printAll(scan, logscan.Workers(c.Context())); err != nil {
+	if err := s.printAll(scan, logscan.Workers(j.Ctx)); err != nil {
 		return display.IgnoreClosedPipe(err)
 	}
-	return s.end(c, reader.End)
+	return s.end(reader.End)
 }
 
 // recordPrinter prints the records that match a filter.
 type recordPrinter struct {
+	job      *logscan.Job
 	log      *logscan.Reader
 	filter   *selection.Filter
 	out      *bufio.Writer
@@ -77,40 +81,29 @@ type recordPrinter struct {
 	gap      *api.HistoryGap
 	lineage  *logscan.Lineage // nil unless asJSON
 
-	caller  *remote.Caller // nil for a local command
-	reached segment.LSN    // the last record that a remote tail has confirmed to its caller
+	reached segment.LSN // the last record that a remote tail has confirmed to its caller
 }
 
-func newRecordPrinter(c *cobra.Command, reader *logscan.Reader, selected *selection.Selection, o *output, withCold bool) (*recordPrinter, error) {
-	s := &recordPrinter{log: reader, first: display.FirstLine{Out: c.OutOrStdout()}, caller: remote.CallerOf(c)}
+// newRecordPrinter returns a printer that has yet to get its filter.
+func newRecordPrinter(j *logscan.Job, reader *logscan.Reader) (_ *recordPrinter, err error) {
+	s := &recordPrinter{job: j, log: reader, first: display.FirstLine{Out: j.Out}}
 	s.out = bufio.NewWriterSize(&s.first, 64<<10)
-	var err error
-	if s.filter, err = reader.Filter(selected, time.Now()); err != nil {
-		return nil, err
-	}
-	if s.renderer, err = o.renderer(s.out, reader); err != nil {
-		return nil, err
-	}
-	if withCold {
-		if err := reader.IncludeCold(logscan.ColdChoice{Selected: selected, Filter: s.filter}); err != nil {
-			return nil, err
-		}
-	}
-	format, _ := o.parse() // the renderer has checked it
-	s.asJSON, s.gap = format == render.JSON, reader.Gap(s.filter, selected)
+	s.renderer, err = newRenderer(j, s.out, reader)
+	format, _ := formatOf(&j.Output) // err covers it
+	s.asJSON = format == render.JSON
+	return s, err
+}
+
+func (s *recordPrinter) setFilter(filter *selection.Filter) {
+	s.filter, s.gap = filter, s.log.Gap(filter, &s.job.Selection)
 	if s.asJSON {
-		s.lineage = logscan.NewLineage(reader, s.filter.Start(reader.Log.Find))
+		s.lineage = logscan.NewLineage(s.log, filter.Start(s.log.Log.Find))
 	}
-	if s.caller != nil && s.caller.After != 0 { // a queue may have been deleted since the tail began
-		s.reached = segment.LSN(s.caller.After)
-		return s, nil
-	}
-	return s, reader.CheckNames(selected)
 }
 
 // warnGap says so if the range begins before the history. It must precede the first record.
-func (s *recordPrinter) warnGap(c *cobra.Command) {
-	logscan.WarnGap(c, s.gap)
+func (s *recordPrinter) warnGap() {
+	s.job.WarnGap(s.gap)
 	if s.gap != nil && s.asJSON {
 		s.first.Add("history_gap", s.gap)
 	}
@@ -168,14 +161,14 @@ func (s *recordPrinter) entry(r segment.Record, when time.Time, queues []segment
 }
 
 // end flushes the output and reports the filter's failures. Unless that fails, it returns the result of finish.
-func (s *recordPrinter) end(c *cobra.Command, finish func() error) error {
+func (s *recordPrinter) end(finish func() error) error {
 	if u := s.filter.Undecoded(); u.Bodies > 0 && s.asJSON {
 		_ = display.JSON(s.out, map[string]any{"kind": "end", "undecoded": u}) // Flush returns the error
 	}
 	if err := s.out.Flush(); err != nil {
 		return display.IgnoreClosedPipe(err)
 	}
-	if err := logscan.ReportFilter(c, s.filter); err != nil {
+	if err := s.job.ReportFilter(s.filter); err != nil {
 		return err
 	}
 	return finish()

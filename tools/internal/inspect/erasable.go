@@ -6,19 +6,15 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
-	"time"
-
-	"github.com/spf13/cobra"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/history"
-	"github.com/millrace-mq/millrace/tools/internal/display"
 	"github.com/millrace-mq/millrace/tools/internal/logscan"
 	"github.com/millrace-mq/millrace/tools/internal/search"
 	"github.com/millrace-mq/millrace/tools/selection"
@@ -41,52 +37,37 @@ type erasable struct {
 	unsearched int // messages that have it only where a search does not look
 }
 
-// ErasableCommand is the hidden command 'millrace log erasable', from which the API learns what to erase. It prints an [api.EraseSearch].
-func ErasableCommand() *cobra.Command {
-	c := &cobra.Command{
-		Use:     "erasable [TEXT…]",
-		Short:   "list the records that an erasure removes",
-		Example: "\n  millrace log erasable --message-id order-4711",
-		Args:    command.Args("[TEXT…]"),
-		Hidden:  true,
+// findErasable sends the records that an erasure removes.
+func findErasable(j *logscan.Job) (err error) {
+	e, selected := &erasable{by: j.Publisher}, &j.Selection
+	if e.log, err = logscan.Open(j); err != nil {
+		return err
 	}
-	data, selected, e := logscan.DataFlag(c), logscan.SelectionFlags(c), new(erasable)
-	logscan.JSONFlag(c) // there is no other format
-	id, partial := c.Flags().String("message-id", "", "select messages with this `id`"), c.Flags().Bool("partial", false, "also match inside longer numbers")
-	c.Flags().StringVar(&e.by, "publisher", "", "select messages of the user, connection or address with this `name`")
-	withCold := c.Flags().Bool(api.EraseColdFlag, false, "also search the cold parts of streams")
-	command.OnlyLooks(c)
-	c.RunE = func(c *cobra.Command, words []string) (err error) {
-		if e.log, err = logscan.Open(c, *data); err != nil {
-			return err
-		}
-		defer e.log.Close()
-		if err := e.compile(selected, words, *id, *partial); err != nil {
-			return err
-		}
-		if *withCold {
-			if err := e.log.IncludeCold(logscan.ColdChoice{Selected: selected, Filter: e.filter, All: true, Failed: e.noteColdFault}); err != nil {
-				return err
-			}
-		}
-		var unknown logscan.UnknownNames
-		if err := e.log.CheckNames(selected); err != nil && !errors.As(err, &unknown) {
-			return err
-		}
-		result, err := e.search()
-		if err != nil {
-			return err
-		}
-		result.Unknown = unknown
-		return display.JSON(c.OutOrStdout(), result)
+	defer e.log.Close()
+	if err := e.compile(j.Query); err != nil {
+		return err
 	}
-	return c
+	if j.Cold {
+		if err := e.log.IncludeCold(logscan.ColdChoice{Selected: selected, Filter: e.filter, All: true, Failed: e.noteColdFault}); err != nil {
+			return err
+		}
+	}
+	var unknown logscan.UnknownNames
+	if err := e.log.CheckNames(selected); err != nil && !errors.As(err, &unknown) {
+		return err
+	}
+	result, err := e.search()
+	if err != nil {
+		return err
+	}
+	result.Unknown = unknown
+	return j.Emit(logquery.Frame{Erasable: &result})
 }
 
-func (e *erasable) compile(selected *selection.Selection, words []string, id string, partial bool) (err error) {
-	options := search.Options{Partial: partial}
-	if options.Formats, err = selected.Decoding.Load(); err == nil && len(words) > 0 {
-		e.term, err = search.Compile(strings.Join(words, " "), options)
+func (e *erasable) compile(q *logquery.Query) (err error) {
+	options, selected, id := search.Options{Partial: q.Partial}, &q.Selection, q.MessageID
+	if options.Formats, err = selected.Decoding.Load(); err == nil && q.Text != "" {
+		e.term, err = search.Compile(q.Text, options)
 	}
 	if err == nil && id != "" {
 		e.id = new(lookup.ID)
@@ -96,7 +77,7 @@ func (e *erasable) compile(selected *selection.Selection, words []string, id str
 		return command.Usage(err)
 	}
 	e.filters = logscan.NewFilters(e.log)
-	e.filter, err = e.log.Filter(selected, time.Now())
+	e.filter, err = e.log.Filter(selected)
 	e.log.IncludeRestored(1, selected.Queues)
 	return err
 }

@@ -13,12 +13,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/history"
-	"github.com/millrace-mq/millrace/tools/internal/display"
 	"github.com/millrace-mq/millrace/tools/internal/logscan"
 	"github.com/millrace-mq/millrace/tools/selection"
 	"github.com/millrace-mq/millrace/wal/lookup"
@@ -45,33 +45,8 @@ Give the message's record number, which log search and log cat print, its --mess
 		Args:              command.Args("[LSN]"),
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
-	data, asJSON := logscan.SourceFlags(c), logscan.JSONFlag(c)
-	id := c.Flags().String("message-id", "", "explain the first ten messages with this `id`")
-	selector := c.Flags().String("selector", "", "explain the ten newest messages for which this SQL `condition` is true, as in log search")
-	offset := c.Flags().Uint64("offset", 0, "explain the message with this stream `offset`, if the record has several")
-	follow := c.Flags().Bool("follow", false, "also explain its dead letters")
-	c.Flags().String("correlation-id", "", fmt.Sprintf("show a timeline of the first %d messages with this correlation `id`", api.MaxTimelineMessages))
-	c.Flags().String("trace-id", "", "show a timeline of the messages with this trace `id` in their traceparent; a whole traceparent works too")
-	within := selection.Selection{Decoding: logscan.DecodingFlags(c)}
-	c.Flags().StringVar(&within.Since, "since", "", "look for messages since this `time`: 10m or 2d (ago), 15:04 (today), or any form that --from takes")
-	c.Flags().StringVar(&within.From, "from", "", "look for messages from this record number or `time` on, as in log search")
-	c.Flags().StringVar(&within.To, "to", "", "look for messages up to this record number or `time`")
-	c.RunE = func(c *cobra.Command, args []string) error {
-		if related, given, err := relatedID(c, args); err != nil {
-			return err
-		} else if given {
-			return showTimeline(c, related, within, *asJSON)
-		}
-		var chosen *uint64
-		if c.Flags().Changed("offset") {
-			chosen = offset
-		}
-		find, err := newFinder(c, args, *id, *selector, chosen)
-		if err != nil {
-			return err
-		}
-		return explain(c, *data, within, find, *follow, *asJSON)
-	}
+	logscan.SourceFlags(c)
+	asks(c, logquery.Explain)
 	return c
 }
 
@@ -84,21 +59,23 @@ const (
 
 // explainer finds and explains the messages of one log.
 type explainer struct {
+	job         *logscan.Job
 	log         *logscan.Reader
 	filters     *logscan.Filters
-	within      selection.Selection // has only a range, and the decoding
-	bounds      *selection.Filter   // compiled from it
-	lastRestore func() segment.LSN  // its first call moves the reader
+	within      logquery.Selection // has only a range, and the decoding
+	bounds      *selection.Filter  // compiled from it
+	lastRestore func() segment.LSN // its first call moves the reader
 }
 
 // openExplainer opens a log, which the caller must close.
-func openExplainer(c *cobra.Command, data string, within selection.Selection) (*explainer, error) {
-	reader, err := logscan.Open(c, data)
+func openExplainer(j *logscan.Job) (*explainer, error) {
+	reader, err := logscan.Open(j)
 	if err != nil {
 		return nil, err
 	}
-	x := &explainer{log: reader, filters: logscan.NewFilters(reader), within: within}
-	if x.bounds, err = reader.Filter(&within, time.Now()); err != nil {
+	x := &explainer{job: j, log: reader, filters: logscan.NewFilters(reader), within: j.Selection}
+	x.within.Selector = ""
+	if x.bounds, err = reader.Filter(&x.within); err != nil {
 		reader.Close()
 		return nil, err
 	}
@@ -123,8 +100,13 @@ func (x *explainer) explain(ref messageRef, of int) (*explanation, error) {
 }
 
 // explain explains messages one after the other.
-func explain(c *cobra.Command, data string, within selection.Selection, find finder, follow, asJSON bool) error {
-	x, err := openExplainer(c, data, within)
+func explain(j *logscan.Job) error {
+	find, err := newFinder(j.Query)
+	if err != nil {
+		return err
+	}
+	asJSON, options := j.Output.JSON, j.GroupOption()+j.Place
+	x, err := openExplainer(j)
 	if err != nil {
 		return err
 	}
@@ -143,22 +125,22 @@ func explain(c *cobra.Command, data string, within selection.Selection, find fin
 		e, err := x.explain(todo[i], len(todo))
 		switch {
 		case i > 0 && errors.Is(err, errHidden): // a dead letter
-			display.Warn(c, "%v", err)
+			j.Warn(logquery.Advice, "%v", err)
 			continue
 		case errors.Is(err, errOtherKind):
-			return fmt.Errorf("%w; see 'millrace log cat --from %d --to %[2]d%s'", err, todo[i].lsn, sourceOptions(c))
+			return fmt.Errorf("%w; see 'millrace log cat --from %d --to %[2]d%s'", err, todo[i].lsn, options)
 		case err != nil:
 			return err
 		}
 		if asJSON || e.duplicates.note != nil || e.onlyTransaction || routes.isNew(e) {
 			if i > 0 && !asJSON {
-				_, _ = io.WriteString(c.OutOrStdout(), "\n") // the next write reports a failure
+				_, _ = io.WriteString(j.Out, "\n") // the next write reports a failure
 			}
-			if err := e.print(c, asJSON); err != nil {
+			if err := e.print(j.Out, asJSON); err != nil {
 				return err
 			}
 		}
-		if !follow {
+		if !j.Follow {
 			continue
 		}
 		for _, step := range e.transactionSteps() {
@@ -169,10 +151,10 @@ func explain(c *cobra.Command, data string, within selection.Selection, find fin
 		}
 	}
 	if !asJSON {
-		routes.printOmitted(c.OutOrStdout())
+		routes.printOmitted(j.Out)
 	}
 	if len(todo) > maxExplained {
-		display.Warn(c, "only %d messages are shown; continue with 'millrace log explain %d --follow%s'", maxExplained, todo[maxExplained].lsn, sourceOptions(c))
+		j.Warn(logquery.Skipped, "only %d messages are shown; continue with 'millrace log explain %d --follow%s'", maxExplained, todo[maxExplained].lsn, options)
 	}
 	return x.log.End()
 }

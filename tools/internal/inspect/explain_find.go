@@ -4,21 +4,16 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strconv"
-	"time"
-
-	"github.com/spf13/cobra"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/history"
 	"github.com/millrace-mq/millrace/tools/internal/logscan"
-	"github.com/millrace-mq/millrace/tools/internal/remote"
 	"github.com/millrace-mq/millrace/tools/internal/search"
 	"github.com/millrace-mq/millrace/tools/render"
-	"github.com/millrace-mq/millrace/tools/selection"
 	"github.com/millrace-mq/millrace/wal/lookup"
 )
 
@@ -31,44 +26,42 @@ type messageRef struct {
 // finder returns the messages to explain.
 type finder func(*explainer) ([]messageRef, error)
 
-func newFinder(c *cobra.Command, args []string, id, selector string, offset *uint64) (finder, error) {
+func newFinder(q *logquery.Query) (finder, error) {
 	switch {
-	case len(args) == 0 && id != "" && selector == "":
-		return func(x *explainer) ([]messageRef, error) { return x.findMessageID(id) }, nil
-	case len(args) == 0 && id == "" && selector != "":
-		return func(x *explainer) ([]messageRef, error) { return x.findSelected(c, selector) }, nil
-	case len(args) == 0 || id != "" || selector != "":
+	case q.Record == 0 && q.MessageID != "" && q.Selector == "":
+		return func(x *explainer) ([]messageRef, error) { return x.findMessageID(q.MessageID) }, nil
+	case q.Record == 0 && q.MessageID == "" && q.Selector != "":
+		return (*explainer).findSelected, nil
+	case q.Record == 0 || q.MessageID != "" || q.Selector != "":
 		return nil, command.Usagef("give either a record number or --message-id or --selector")
 	}
-	n, err := strconv.ParseUint(args[0], 10, 64)
-	if err != nil || n == 0 {
-		return nil, command.Usagef("%q is not a record number; for an id, use --message-id, --correlation-id or --trace-id", args[0])
+	ref := messageRef{lsn: segment.LSN(q.Record)}
+	if q.Offset.Given {
+		ref.offset = &q.Offset.Value
 	}
-	return func(*explainer) ([]messageRef, error) { return []messageRef{{segment.LSN(n), offset}}, nil }, nil
+	return func(*explainer) ([]messageRef, error) { return []messageRef{ref}, nil }, nil
 }
 
-// findSelected finds the newest messages that match a selector.
-func (x *explainer) findSelected(c *cobra.Command, selector string) (found []messageRef, err error) {
-	reader, selected := x.log, x.within
-	selected.Selector = selector
-	s := &searcher{log: reader, limit: maxFound, term: new(search.Term), emit: func(e searchEvent) error {
-		if e.message != nil && len(found) < maxFound {
-			found = append(found, messageRef{e.message.LSN, e.message.Offset})
+// findSelected finds the newest messages that match the selector.
+func (x *explainer) findSelected() (found []messageRef, err error) {
+	s := &searcher{log: x.log, limit: maxFound, term: new(search.Term), emit: func(f logquery.Frame) error {
+		if f.Hit != nil && len(found) < maxFound {
+			found = append(found, messageRef{segment.LSN(f.Hit.LSN), f.Hit.Offset})
 		}
 		return nil
 	}}
-	if s.filter, err = reader.Filter(&selected, time.Now()); err != nil {
+	if s.filter, err = x.log.Filter(&x.job.Selection); err != nil {
 		return nil, err
 	}
-	if err = cmp.Or(s.run(), logscan.ReportFilter(c, s.filter)); err == nil && len(found) == 0 {
-		err = fmt.Errorf("a matching message was %w%s", remote.ErrNoSuchMessage, reachOf(reader))
+	if err = cmp.Or(s.run(), x.job.ReportFilter(s.filter)); err == nil && len(found) == 0 {
+		err = logquery.NotFound.Errorf("a matching message was not found in the log%s", reachOf(x.log))
 	}
 	return found, err
 }
 
 // reachOf returns a remark for a message that was not found, or "" if the log is complete.
 func reachOf(reader *logscan.Reader) string {
-	return gapRemark(reader.Gap(nil, new(selection.Selection)))
+	return gapRemark(reader.Gap(nil, new(logquery.Selection)))
 }
 
 func gapRemark(gap *api.HistoryGap) string {
@@ -81,24 +74,21 @@ func gapRemark(gap *api.HistoryGap) string {
 	return fmt.Sprintf(" (the history reaches back only to %s)", gap.Since)
 }
 
-// relatedID returns the id for a timeline, if the command line asks for one.
-func relatedID(c *cobra.Command, args []string) (id lookup.ID, given bool, err error) {
-	field, other := lookup.CorrelationID, lookup.TraceID
-	if !c.Flags().Changed(field.String()) {
-		field, other = other, field
+// relatedID returns the id of a timeline.
+func relatedID(q *logquery.Query) (id lookup.ID, err error) {
+	field, other, text := lookup.CorrelationID, lookup.TraceID, q.CorrelationID.Value
+	if !q.CorrelationID.Given {
+		field, other, text = other, field, q.TraceID.Value
 	}
-	if !c.Flags().Changed(field.String()) {
-		return id, false, nil
+	if q.CorrelationID.Given && q.TraceID.Given || q.Record != 0 || q.MessageID+q.Selector != "" || q.Offset.Given {
+		return id, command.Usagef("--%s cannot be combined with a record number, --%s, --message-id, --selector or --offset", field, other)
 	}
-	if len(args) > 0 || slices.ContainsFunc([]string{other.String(), "message-id", "selector", "offset"}, c.Flags().Changed) {
-		return id, true, command.Usagef("--%s cannot be combined with a record number, --%s, --message-id, --selector or --offset", field, other)
-	}
-	id, err = lookup.ParseID(field, c.Flag(field.String()).Value.String())
-	return id, true, command.Usage(err)
+	id, err = lookup.ParseID(field, text)
+	return id, command.Usage(err)
 }
 
 func errNoID(id lookup.ID, gap *api.HistoryGap) error {
-	return fmt.Errorf("%s %w%s; unroutable messages may not be stored. 'millrace log search' also looks at other fields", id, remote.ErrNoSuchMessage, gapRemark(gap))
+	return logquery.NotFound.Errorf("%s not found in the log%s; unroutable messages may not be stored. 'millrace log search' also looks at other fields", id, gapRemark(gap))
 }
 
 // findMessageID finds the first messages that have a message id, and at least one.

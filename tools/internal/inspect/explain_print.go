@@ -7,9 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/spf13/cobra"
-
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/router"
@@ -18,7 +17,6 @@ import (
 	"github.com/millrace-mq/millrace/tools/internal/display"
 	"github.com/millrace-mq/millrace/tools/internal/logscan"
 	"github.com/millrace-mq/millrace/tools/render"
-	"github.com/millrace-mq/millrace/tools/selection"
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
 
@@ -113,14 +111,14 @@ type (
 	}
 )
 
-func (e *explanation) print(c *cobra.Command, asJSON bool) error {
+func (e *explanation) print(w io.Writer, asJSON bool) error {
 	if e.duplicates.note != nil {
-		return e.printDuplicate(c.OutOrStdout(), asJSON)
+		return e.printDuplicate(w, asJSON)
 	}
 	if asJSON {
-		return e.printJSON(c.OutOrStdout())
+		return e.printJSON(w)
 	}
-	out := terminal.Of(c.OutOrStdout())
+	out := terminal.Of(w)
 	var b strings.Builder
 	if !e.onlyTransaction {
 		e.describeMessage(&b, out)
@@ -423,7 +421,7 @@ func (e *explanation) findGap() *api.HistoryGap {
 	if !e.compacted {
 		return nil
 	}
-	of := selection.Selection{VHosts: []string{e.host}}
+	of := logquery.Selection{VHosts: []string{e.host}}
 	for _, id := range e.queues {
 		name, _ := e.names.QueueName(id)
 		of.Queues = append(of.Queues, name)

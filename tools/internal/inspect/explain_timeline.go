@@ -2,15 +2,13 @@ package inspect
 
 import (
 	"cmp"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
 
-	"github.com/spf13/cobra"
-
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/segment"
@@ -18,32 +16,28 @@ import (
 	"github.com/millrace-mq/millrace/tools/history"
 	"github.com/millrace-mq/millrace/tools/internal/display"
 	"github.com/millrace-mq/millrace/tools/internal/logscan"
-	"github.com/millrace-mq/millrace/tools/internal/remote"
 	"github.com/millrace-mq/millrace/tools/render"
-	"github.com/millrace-mq/millrace/tools/selection"
 	"github.com/millrace-mq/millrace/tools/terminal"
-	"github.com/millrace-mq/millrace/wal/lookup"
 )
 
-// showTimeline prints the events of the messages that have an id, from all groups. A failure in one group does not hide the others.
-func showTimeline(c *cobra.Command, id lookup.ID, within selection.Selection, asJSON bool) error {
-	logs, err := locate(c)
+// mergeTimelines prints the events of the messages that have an id, from all groups. A failure in one group does not hide the others.
+func mergeTimelines(logs *logscan.Logs) error {
+	id, err := relatedID(logs.Query)
 	if err != nil {
 		return err
 	}
 	var all api.Timeline
 	for _, group := range logs.Groups {
 		var one api.Timeline
-		if logs.Broker != nil {
-			err = timelineAtBroker(c, logs.Broker, group, &one)
-		} else {
-			err = timelineInFolder(c, logs.Folder(group), id, within, &one)
-		}
+		err := logs.Rows(readTimeline, group, func(f logquery.Frame) error {
+			if f.Timeline != nil {
+				one = *f.Timeline
+			}
+			return nil
+		})
 		switch {
-		case err == nil, errors.Is(err, remote.ErrNoSuchMessage):
-		case err == command.ErrFaults:
-			one.Incomplete = "part of the log could not be read"
-		case !logs.Labelled, command.IsUsage(err), c.Context().Err() != nil:
+		case err == nil, err == command.ErrFaults: // the timeline says so
+		case !logs.Labelled, command.IsUsage(err), logs.Ctx.Err() != nil:
 			return err
 		default:
 			one.Incomplete = command.Line(err)
@@ -54,13 +48,11 @@ func showTimeline(c *cobra.Command, id lookup.ID, within selection.Selection, as
 			all = one
 		}
 	}
-	switch err := printTimeline(c, logs, &all, asJSON); {
+	switch err := printTimeline(logs, &all); {
 	case err != nil:
-		return display.IgnoreClosedPipe(err)
+		return err
 	case all.Incomplete != "":
-		if remote.CallerOf(c) == nil { // otherwise the caller warns
-			display.Warn(c, "the timeline is incomplete: %s", all.Incomplete)
-		}
+		logs.Warn(logquery.Skipped, "the timeline is incomplete: %s", all.Incomplete)
 		return command.ErrFaults
 	case all.Messages == 0:
 		return errNoID(id, all.Gap)
@@ -68,24 +60,14 @@ func showTimeline(c *cobra.Command, id lookup.ID, within selection.Selection, as
 	return nil
 }
 
-func timelineAtBroker(c *cobra.Command, broker *remote.Broker, group int, t *api.Timeline) error {
-	call := remote.NewCall(c, "explain", nil)
-	call.Flags.Set("json", "true")
-	stream, err := broker.Open(c, group, call)
+// readTimeline sends the timeline of one log.
+func readTimeline(j *logscan.Job) error {
+	id, err := relatedID(j.Query)
 	if err != nil {
 		return err
 	}
-	defer stream.Close()
-	for lines := json.NewDecoder(stream); err == nil && lines.More(); {
-		var line api.TimelineLine
-		err = lines.Decode(&line)
-		t.AddLine(&line)
-	}
-	return cmp.Or(stream.Err(), err)
-}
-
-func timelineInFolder(c *cobra.Command, data string, id lookup.ID, within selection.Selection, t *api.Timeline) error {
-	x, err := openExplainer(c, data, within)
+	t := &api.Timeline{Entries: []api.TimelineEntry{}}
+	x, err := openExplainer(j)
 	if err != nil {
 		return err
 	}
@@ -94,7 +76,7 @@ func timelineInFolder(c *cobra.Command, data string, id lookup.ID, within select
 	if err != nil {
 		return err
 	}
-	t.More, t.Gap = len(found) > api.MaxTimelineMessages, x.log.Gap(x.bounds, &within)
+	t.More, t.Gap = len(found) > api.MaxTimelineMessages, x.log.Gap(x.bounds, &x.within)
 	for _, ref := range found[:min(len(found), api.MaxTimelineMessages)] {
 		e, err := x.explain(ref, len(found))
 		if errors.Is(err, errRemoved) || errors.Is(err, errHidden) { // by a compaction since it was found
@@ -113,7 +95,12 @@ func timelineInFolder(c *cobra.Command, data string, id lookup.ID, within select
 		return e.At
 	}
 	slices.SortStableFunc(t.Entries, func(a, b api.TimelineEntry) int { return cmp.Compare(place(a), place(b)) })
-	return x.log.End()
+	if err = x.log.End(); err == command.ErrFaults {
+		t.Incomplete = "part of the log could not be read"
+	} else if err != nil {
+		return err
+	}
+	return cmp.Or(j.Emit(logquery.Frame{Timeline: t}), err)
 }
 
 // timelineEntries returns the message's events. Repeated ones and those of many queues are summarized, as in its explanation.
@@ -174,9 +161,9 @@ func (e *explanation) endEntries(last *api.TimelineEntry, id segment.QueueID, ot
 	}
 }
 
-func printTimeline(c *cobra.Command, logs *logscan.Logs, t *api.Timeline, asJSON bool) error {
-	out := c.OutOrStdout()
-	if asJSON {
+func printTimeline(logs *logscan.Logs, t *api.Timeline) error {
+	out := logs.Out
+	if logs.Output.JSON {
 		end := struct {
 			Kind string `json:"kind"`
 			api.TimelineSummary
@@ -201,7 +188,7 @@ func printTimeline(c *cobra.Command, logs *logscan.Logs, t *api.Timeline, asJSON
 		}
 		fmt.Fprintf(&rows, "%s\t%s\t%s\t%s\t%s\n", terminal.Safe(e.Time), message, display.Name(e.VHost), queue, terminal.Safe(e.Text))
 	}
-	first, options := t.Entries[0], groupOption(c)
+	first, options := t.Entries[0], logs.GroupOption()
 	if first.Group != nil {
 		options = fmt.Sprint(" --group ", *first.Group)
 	}
@@ -209,10 +196,10 @@ func printTimeline(c *cobra.Command, logs *logscan.Logs, t *api.Timeline, asJSON
 		options += fmt.Sprint(" --offset ", *first.Offset)
 	}
 	err := cmp.Or(display.Table(out, rows.String()),
-		display.Printf(out, "\n%s. For details, run 'millrace log explain %d%s'\n", units.Count(t.Messages, "message"), first.LSN, options+placeOption(c, logs)))
+		display.Printf(out, "\n%s. For details, run 'millrace log explain %d%s'\n", units.Count(t.Messages, "message"), first.LSN, options+logs.Place))
 	if t.More {
-		display.Warn(c, "only the first %d messages of a log are shown; use --from to see later ones", api.MaxTimelineMessages)
+		logs.Warn(logquery.Skipped, "only the first %d messages of a log are shown; use --from to see later ones", api.MaxTimelineMessages)
 	}
-	logscan.WarnGap(c, t.Gap)
+	logs.WarnGap(t.Gap)
 	return err
 }

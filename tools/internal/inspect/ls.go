@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace-mq/millrace/internal/claims"
+	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/tools/history"
@@ -90,21 +91,20 @@ once; --quick skips it. If the broker is running, the list also has the other cl
   millrace log ls --data /var/lib/millrace --quick
   millrace log ls --data /var/lib/millrace --json | jq 'select(.live_bytes > 0) | .pins[0].queue'`,
 	}
-	data, asJSON := logscan.DataFlag(c), logscan.JSONFlag(c)
-	quick := c.Flags().Bool("quick", false, "skip reading the log; omit the messages per queue")
-	c.RunE = func(c *cobra.Command, _ []string) error { return list(c, *data, *asJSON, *quick) }
+	logscan.DataFlag(c)
+	asks(c, logquery.Files)
 	return c
 }
 
 // list prints a line for each file of the log, oldest first.
-func list(c *cobra.Command, data string, asJSON, quick bool) error {
-	reader, err := logscan.Open(c, data)
+func list(j *logscan.Job) error {
+	reader, err := logscan.Open(j)
 	if err != nil {
 		return err
 	}
 	defer reader.Close()
 	var contents *history.Contents
-	if !quick && len(reader.Log.Files()) > 0 {
+	if !j.Quick && len(reader.Log.Files()) > 0 {
 		every := func(t *history.Topology, _ history.Moment) (queues []*history.Queue, _ error) {
 			for q := range t.Queues() {
 				if q.Exists() {
@@ -124,12 +124,12 @@ func list(c *cobra.Command, data string, asJSON, quick bool) error {
 	if contents != nil {
 		addUse(files, contents, reader.Topology)
 	}
-	disk := askForClaims(c.Context(), data)
+	disk := askForClaims(j.Ctx, j.Data)
 	if disk != nil {
 		addClaims(files, disk)
 	}
-	out := c.OutOrStdout()
-	if asJSON {
+	out := j.Out
+	if j.Output.JSON {
 		err = display.JSON(out, files...)
 	} else {
 		err = display.Print(out, fileTable(files, contents != nil, terminal.Of(out))+ownerList(disk))

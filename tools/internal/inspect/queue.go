@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"io"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/segment"
@@ -19,7 +19,6 @@ import (
 	"github.com/millrace-mq/millrace/tools/internal/display"
 	"github.com/millrace-mq/millrace/tools/internal/logscan"
 	"github.com/millrace-mq/millrace/tools/render"
-	"github.com/millrace-mq/millrace/tools/selection"
 	"github.com/millrace-mq/millrace/tools/terminal"
 	"github.com/millrace-mq/millrace/wal"
 )
@@ -47,21 +46,8 @@ and --retain-time of millrace serve decide how far back --at can go.`,
 		}
 		return logscan.QueueNames(c, c.Flag("vhost").Value.String()), cobra.ShellCompDirectiveNoFileComp
 	}
-	data, o := logscan.DataFlag(c), outputFlags(c)
-	logscan.DecodingFlags(c)
-	host := c.Flags().StringP("vhost", "p", "", "virtual host of the queue; needed only if the name exists in several")
-	command.Values(c, "vhost", func() []string { return logscan.VHostNames(c) })
-	at := c.Flags().String("at", "", "show the queue as of this `time` (15:04, 10m, 2026-01-02T15:04:05.123Z) or record number (default: now)")
-	counts := c.Flags().Bool("counts", false, "also count the messages that entered and left the queue; reads the whole log")
-	limit := c.Flags().IntP("limit", "n", 10, "show at most this many messages, oldest first; 0 shows all")
-	over := c.Flags().Duration("depth", 0, "also chart the queue's depth over this `time`, such as 1h; reads the whole log")
-	c.RunE = func(c *cobra.Command, args []string) error {
-		m, err := logscan.ParsePosition(*at, time.Now())
-		if err != nil {
-			return err
-		}
-		return showQueue(c, *data, args[0], *host, m, o, *limit, *counts, over.Abs())
-	}
+	logscan.DataFlag(c)
+	asks(c, logquery.Queue)
 	return c
 }
 
@@ -92,18 +78,23 @@ type queueState struct {
 }
 
 // showQueue prints a queue's state and messages at a position.
-func showQueue(c *cobra.Command, data, name, host string, at logscan.Position, o *output, limit int, counts bool, over time.Duration) error {
-	format, err := o.parse()
+func showQueue(j *logscan.Job) error {
+	name, host, counts, over := logquery.First(j.Queues), logquery.First(j.VHosts), j.Counts, j.Depth.Abs()
+	at, err := logscan.ParsePosition(j.At, j.Now)
 	if err != nil {
 		return err
 	}
-	reader, err := logscan.Open(c, data)
+	format, err := formatOf(&j.Output)
+	if err != nil {
+		return err
+	}
+	reader, err := logscan.Open(j)
 	if err != nil {
 		return err
 	}
 	defer reader.Close()
-	out := bufio.NewWriter(c.OutOrStdout())
-	renderer, err := o.renderer(out, reader)
+	out := bufio.NewWriter(j.Out)
+	renderer, err := newRenderer(j, out, reader)
 	if err != nil {
 		return err
 	}
@@ -137,7 +128,7 @@ func showQueue(c *cobra.Command, data, name, host string, at logscan.Position, o
 		state.Published, state.Left = nil, nil
 	}
 	if at != (logscan.Position{}) {
-		state.Complete, state.Gap = 1, reader.Gap(nil, new(selection.Selection))
+		state.Complete, state.Gap = 1, reader.Gap(nil, new(logquery.Selection))
 		if state.Gap != nil {
 			state.Complete = segment.LSN(state.Gap.From)
 		}
@@ -147,14 +138,14 @@ func showQueue(c *cobra.Command, data, name, host string, at logscan.Position, o
 		err = display.JSON(out, state)
 	case render.Raw:
 	default:
-		err = state.print(out, terminal.Of(c.OutOrStdout()), q, reader.Unsure(q, held))
+		err = state.print(out, terminal.Of(j.Out), q, reader.Unsure(q, held))
 	}
 	if chart != nil && err == nil {
 		chart.sample(chart.end.Add(1), 0, contents, reader.Topology)
-		err = chart.print(out, terminal.Of(c.OutOrStdout()), format)
+		err = chart.print(out, terminal.Of(j.Out), format)
 	}
 	if err == nil {
-		err = showHeld(c, reader, renderer, out, q.Name, held, limit, format)
+		err = showHeld(j, reader, renderer, out, q.Name, held, j.Top, format)
 	}
 	if err == nil {
 		err = out.Flush()
@@ -240,7 +231,7 @@ func (s *queueState) delivered() string {
 }
 
 // showHeld shows messages, the oldest first.
-func showHeld(c *cobra.Command, reader *logscan.Reader, renderer *render.Renderer, out io.Writer, queue string, held *history.Held, limit int, format render.Format) error {
+func showHeld(j *logscan.Job, reader *logscan.Reader, renderer *render.Renderer, out io.Writer, queue string, held *history.Held, limit int, format render.Format) error {
 	n, gone := 0, 0
 	var bundles message.Unbundler
 	show := func(cursor *wal.Cursor) error {
@@ -269,7 +260,7 @@ func showHeld(c *cobra.Command, reader *logscan.Reader, renderer *render.Rendere
 		_ = display.Printf(out, "… %s more; --limit 0 shows all\n", units.Count(left, "message"))
 	}
 	if gone > 0 {
-		display.Warn(c, "%s could not be shown: removed in the meantime, or damaged", units.Count(gone, "message"))
+		j.Warn(logquery.Skipped, "%s could not be shown: removed in the meantime, or damaged", units.Count(gone, "message"))
 	}
 	return nil
 }

@@ -2,6 +2,7 @@ package inspect_test
 
 import (
 	"bytes"
+	"cmp"
 	"compress/gzip"
 	"encoding/binary"
 	"fmt"
@@ -17,6 +18,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/bundle"
 	"github.com/millrace-mq/millrace/internal/dev/streamtest"
 	"github.com/millrace-mq/millrace/internal/dev/testsize"
+	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/segment"
@@ -38,6 +40,8 @@ type randomLog struct {
 	messages []segment.LSN
 	data     string
 	files    []wal.SegmentInfo
+
+	noRestores bool
 }
 
 var (
@@ -126,6 +130,9 @@ func (l *randomLog) publish(b *segment.Batch) {
 
 // restore logs what an undo or a seek does.
 func (l *randomLog) restore(queue string, lsn segment.LSN) {
+	if l.noRestores {
+		return
+	}
 	var list segment.RestoreList
 	list.Add(segment.Restored{LSN: lsn})
 	l.Add(func(b *segment.Batch) {
@@ -164,9 +171,11 @@ func (l *randomLog) fill(w *logtest.Writer) {
 	l.restore("late", oneOf(l.Rand, l.messages...))
 }
 
-// writeRandomLog writes a log, and compacts its first files if the seed is odd.
-func writeRandomLog(t *testing.T, seed int) *randomLog {
-	l := &randomLog{Rand: rand.New(rand.NewPCG(uint64(seed), 0)), queues: map[string]segment.QueueID{}}
+func writeRandomLog(t *testing.T, seed int) *randomLog { return new(randomLog).write(t, seed) }
+
+// write writes a log, and compacts its first files if the seed is odd.
+func (l *randomLog) write(t *testing.T, seed int) *randomLog {
+	l.Rand, l.queues = rand.New(rand.NewPCG(uint64(seed), 0)), map[string]segment.QueueID{}
 	size := []int64{256 << 10, 2 << 20, 2 << 20, 512 << 10}[seed%4]
 	l.data = logtest.WriteWith(t, wal.Config{SegmentSize: size, Catalogue: l.snapshot}, func(w *logtest.Writer) {
 		l.fill(w)
@@ -204,7 +213,7 @@ func (l *randomLog) command(skipping bool) []string {
 	}
 	if skipping {
 		choices = append(choices, []string{
-			"--queue=a", "--queue=b", "--queue=again", "--queue=late", "--queue=stream", "--kind=ack,transaction", fmt.Sprint("--queue-ids=", uint64(l.queues["b"])),
+			"--queue=a", "--queue=b", "--queue=again", "--queue=late", "--queue=stream", "--kind=ack,transaction", fmt.Sprint(scopeFlag, uint64(l.queues["b"])),
 		})
 	}
 	for _, flags := range choices {
@@ -230,11 +239,42 @@ func flipByte(t *testing.T, path string, at int64) {
 	}
 }
 
+// scopeFlag stands for the scope of a user who may read one queue. No command has it.
+const scopeFlag = "--scope="
+
+func scopedQuery(t *testing.T, args []string) *logquery.Query {
+	q := logquery.New(logquery.View(args[0]))
+	flags := q.Flags()
+	id := flags.Uint64("scope", 0, "")
+	if q.View == logquery.Export {
+		flags.StringP("output", "o", "", "")
+	}
+	if err := cmp.Or(flags.Parse(args[1:]), q.SetArguments(flags.Args())); err != nil {
+		t.Fatal(args, err)
+	}
+	q.Scope.Queues = map[uint64]int64{*id: 0}
+	return q
+}
+
 // scanWith returns all that a command prints. Of an archive it returns the messages, since its head has the time of the export.
 func scanWith(t *testing.T, workers int, data string, args ...string) (code int, printed string) {
 	var out, errOut strings.Builder
-	root := command.Root("test", tools.LogCommand(tools.Offline{}))
-	code = command.Run(logscan.WithWorkers(t.Context(), workers), root, command.Streams{Out: &out, Err: &errOut}, slices.Concat([]string{"log"}, args, []string{"--data", data}))
+	ctx, root := logscan.WithWorkers(t.Context(), workers), command.Root("test", tools.LogCommand(tools.Offline{}))
+	if slices.ContainsFunc(args, func(arg string) bool { return strings.HasPrefix(arg, scopeFlag) }) {
+		frames, err := logtest.Ask(ctx, data, scopedQuery(t, args))
+		for _, f := range frames {
+			out.Write(f.Out)
+			if f.Warning != nil {
+				fmt.Fprintln(&errOut, f.Warning.Text)
+			}
+		}
+		if err != nil {
+			code = command.ExitFailed
+			fmt.Fprintln(&errOut, err)
+		}
+	} else {
+		code = command.Run(ctx, root, command.Streams{Out: &out, Err: &errOut}, slices.Concat([]string{"log"}, args, []string{"--data", data}))
+	}
 	if args[0] != "export" {
 		return code, out.String() + strings.Join(slices.Sorted(strings.Lines(errOut.String())), "") // faults are listed as they are met
 	}
@@ -309,7 +349,7 @@ func TestSearchWithoutAMatchSuggestsDecoding(t *testing.T) {
 
 // Damage shows what is read.
 func TestScanSkipsTheFilesBeforeAQueueExisted(t *testing.T) {
-	l := writeRandomLog(t, 0)
+	l := (&randomLog{noRestores: true}).write(t, 0) // a restored message is older than its queue
 	flipByte(t, l.files[2].Path, l.files[2].End/2)
 	for queue, want := range map[string]int{"late": 0, "a": 1} {
 		if code, printed := scanWith(t, 2, l.data, "stat", "--queue", queue); code != want {

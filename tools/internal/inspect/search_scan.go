@@ -7,11 +7,12 @@ import (
 
 	"github.com/RoaringBitmap/roaring/v2/roaring64"
 
+	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/tools/internal/display"
 	"github.com/millrace-mq/millrace/tools/internal/logscan"
 	"github.com/millrace-mq/millrace/tools/internal/search"
-	"github.com/millrace-mq/millrace/tools/render"
 	"github.com/millrace-mq/millrace/tools/selection"
 	"github.com/millrace-mq/millrace/wal"
 )
@@ -29,7 +30,7 @@ type searcher struct {
 	limit     uint64 // 0 is none. A search resumes at a record, so it shows all matches in its last one.
 	bundles   message.Unbundler
 	published *roaring64.Bitmap // the records of the wanted publisher; nil is any
-	emit      func(searchEvent) error
+	emit      logquery.Emit
 
 	sieves    []wal.Sieve
 	termSieve wal.Sieve
@@ -116,7 +117,10 @@ func (s *searcher) report() error {
 
 func (s *searcher) emitProgress() error {
 	defer func() { s.reported = time.Now() }() // emit waits while other groups are searched
-	return s.emit(searchEvent{progress: &searchProgress{"progress", 100 * s.done / max(s.total, 1), s.searched, s.next, render.Time{Time: s.reached}, s.done, s.total}})
+	return s.emit(logquery.Frame{Progress: &logquery.Progress{
+		Kind: "progress", Percent: 100 * s.done / max(s.total, 1), Searched: s.searched, Next: uint64(s.next), Time: display.Time(s.reached),
+		Done: s.done, Total: s.total,
+	}})
 }
 
 // candidates are the records of a file that may match, in ascending order.
@@ -254,7 +258,7 @@ func (s *searcher) describe(hit *searchHit, offsets []uint64) {
 		if !known {
 			name = "#" + name
 		}
-		hit.queues, hit.queueIDs = append(hit.queues, name), append(hit.queueIDs, id)
+		hit.queues, hit.queueIDs = append(hit.queues, name), append(hit.queueIDs, uint64(id))
 	}
 }
 
@@ -270,10 +274,10 @@ func (s *searcher) show(hit searchHit) error {
 		stored = cursor.Record()
 	}
 	for i, offset := range slices.Backward(hit.offsets) {
-		var line *searchLine
+		var line *logquery.Hit
 		record, err := s.log.MessageAt(stored, &offset)
 		if err == nil {
-			line, err = newSearchLine(hit, record, s.term, s.log.Restricted())
+			line, err = newHit(hit, record, s.term, s.log.Restricted())
 		}
 		if err != nil {
 			s.log.Fault(err)
@@ -281,7 +285,7 @@ func (s *searcher) show(hit searchHit) error {
 		}
 		line.VHostDeleted, line.More = s.log.Former.Count(record, hit.vhost), i > 0
 		s.found, s.next = s.found+1, hit.lsn-1
-		if err := cmp.Or(s.log.Interrupted(), s.emit(searchEvent{message: line})); err != nil {
+		if err := cmp.Or(s.log.Interrupted(), s.emit(logquery.Frame{Hit: line})); err != nil {
 			return err
 		}
 	}

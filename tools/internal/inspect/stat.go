@@ -11,25 +11,13 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/history"
 	"github.com/millrace-mq/millrace/tools/internal/logscan"
-	"github.com/millrace-mq/millrace/tools/selection"
 )
-
-// groupings are the values of --by.
-var groupings = []string{"kind", "queue", "exchange", "key", "time"}
-
-// statFlags are the flags of 'millrace log stat'.
-type statFlags struct {
-	by     []string
-	words  int
-	top    int
-	bucket time.Duration
-	asJSON bool
-}
 
 // StatCommand is 'millrace log stat'.
 func StatCommand() *cobra.Command {
@@ -44,56 +32,46 @@ those of log cat.`,
   millrace log stat --url http://ann:secret@broker:15672 --since 1h --by key,time --words 2 --bucket 1m
   millrace log stat --data /var/lib/millrace --json | jq 'select(.kind == "queue") | [.name, .messages]'`,
 	}
-	var f statFlags
-	c.Flags().IntVarP(&f.top, "top", "n", 10, "show at most this many rows per table, largest first; 0 shows all, as --json does")
-	data, selected := logscan.SourceFlags(c), logscan.SelectionFlags(c)
-	c.Flags().StringSliceVar(&f.by, "by", groupings, "count by these `groups`")
-	command.List(c, "by", groupings...)
-	c.Flags().IntVar(&f.words, "words", 1, "group routing keys by this many words")
-	c.Flags().DurationVar(&f.bucket, "bucket", 0, "`time` covered by one line of the chart (default: about twenty lines in total)")
-	c.Flags().BoolVar(&f.asJSON, "json", false, "print JSON, one object per line")
-	c.RunE = func(c *cobra.Command, _ []string) error { return stat(c, *data, selected, f) }
+	logscan.SourceFlags(c)
+	asks(c, logquery.Stat)
+	command.List(c, "by", logquery.Groupings()...)
 	return c
 }
 
-func (f *statFlags) check() error {
-	for _, by := range f.by {
-		if !slices.Contains(groupings, by) {
-			return command.Usagef("unknown --by %q; choose from %s", by, strings.Join(groupings, ", "))
+func checkStat(q *logquery.Query) error {
+	for _, by := range q.By {
+		if !slices.Contains(logquery.Groupings(), by) {
+			return command.Usagef("unknown --by %q; choose from %s", by, strings.Join(logquery.Groupings(), ", "))
 		}
 	}
-	if f.words < 1 {
-		return command.Usagef("--words %d must be at least 1", f.words)
+	if q.Words < 1 {
+		return command.Usagef("--words %d must be at least 1", q.Words)
 	}
-	if f.bucket > 0 && f.bucket < time.Millisecond {
-		return command.Usagef("--bucket %s must be at least 1ms", f.bucket)
+	if q.Bucket > 0 && q.Bucket < time.Millisecond {
+		return command.Usagef("--bucket %s must be at least 1ms", q.Bucket)
 	}
 	return nil
 }
 
 // stat counts and prints the totals.
-func stat(c *cobra.Command, data string, selected *selection.Selection, f statFlags) error {
-	f.bucket = f.bucket.Abs() // as in --since, a minus sign means nothing
-	if err := f.check(); err != nil {
+func stat(j *logscan.Job) error {
+	j.Bucket = j.Bucket.Abs() // as in --since, a minus sign means nothing
+	if err := checkStat(j.Query); err != nil {
 		return err
 	}
-	reader, err := logscan.Open(c, data)
+	reader, err := logscan.Open(j)
 	if err != nil {
 		return err
 	}
 	defer reader.Close()
-	filter, err := reader.Filter(selected, time.Now())
+	scan, err := reader.Select(&j.Selection)
 	if err != nil {
 		return err
 	}
-	if err := reader.CheckNames(selected); err != nil {
-		return err
-	}
-	from := filter.Start(reader.Log.Find)
-	scan := logscan.Scan{Reader: reader, Filter: filter, Known: reader.Topology}
+	filter, from := scan.Filter, scan.Start()
 	scan.Begin(from)
 	reader.ShowProgress("count", from)
-	t := newTotals(f)
+	t := newTotals(j.Query)
 	for scan.Next() {
 		if scan.Match() {
 			host, _ := reader.VHostName(reader.Record().VHost()) // now, because older versions reused ids
@@ -102,16 +80,16 @@ func stat(c *cobra.Command, data string, selected *selection.Selection, f statFl
 		}
 	}
 	reader.HideProgress()
-	if err := c.Context().Err(); err != nil {
+	if err := j.Ctx.Err(); err != nil {
 		return err
 	}
-	if err := logscan.ReportFilter(c, filter); err != nil {
+	if err := j.ReportFilter(filter); err != nil {
 		return err
 	}
 	t.buildRows(reader.Topology)
-	t.gap, t.undecoded = reader.Gap(filter, selected), filter.Undecoded()
-	logscan.WarnGap(c, t.gap)
-	if err := t.print(c, f); err != nil {
+	t.gap, t.undecoded = reader.Gap(filter, &j.Selection), filter.Undecoded()
+	j.WarnGap(t.gap)
+	if err := t.print(j.Out, j.Query); err != nil {
 		return err
 	}
 	return reader.End()
@@ -141,7 +119,7 @@ func counter[K comparable](counts map[K]*count, key K) *count {
 // totals counts records. To count over a million per second, it caches the previous record's counters: most records have the same
 // queue, exchange and key as the one before.
 type totals struct {
-	flags     statFlags
+	query     *logquery.Query
 	gap       *api.HistoryGap
 	undecoded api.Undecoded
 	all       count
@@ -197,11 +175,11 @@ func (g *nameCounts) find(host string, name []byte) *count {
 	return counter(names, string(name))
 }
 
-func newTotals(f statFlags) *totals {
+func newTotals(q *logquery.Query) *totals {
 	return &totals{
-		flags: f, kinds: make(map[string]*count), queues: make(map[segment.QueueID]*count),
+		query: q, kinds: make(map[string]*count), queues: make(map[segment.QueueID]*count),
 		exchanges: nameCounts{hosts: make(map[string]map[string]*count)}, keys: nameCounts{hosts: make(map[string]map[string]*count)},
-		times: newBuckets(f.bucket),
+		times: newBuckets(q.Bucket),
 	}
 }
 
@@ -232,7 +210,7 @@ func (t *totals) add(log *logscan.Reader, host string) {
 	}
 	exchange, key := amqp.Keys(p.Keys).Split()
 	t.exchanges.add(host, exchange, size)
-	t.keys.add(host, prefixOf(key, t.flags.words), size)
+	t.keys.add(host, prefixOf(key, t.query.Words), size)
 }
 
 func (t *totals) ofKind(log *logscan.Reader) *count {
@@ -243,7 +221,7 @@ func (t *totals) ofKind(log *logscan.Reader) *count {
 		name = history.TransactionKind
 	case log.Bookkeeping(r, log.Queues) != "":
 		name = history.InternalKind
-	case !t.flags.asJSON:
+	case !t.query.Output.JSON:
 		name = history.KindOf(r)
 	}
 	return counter(t.kinds, name)

@@ -7,9 +7,8 @@ import (
 	"strings"
 	"text/tabwriter"
 
-	"github.com/spf13/cobra"
-
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/tools/internal/display"
@@ -59,11 +58,11 @@ type statPeriod struct {
 	count
 }
 
-func (t *totals) print(c *cobra.Command, f statFlags) error {
-	if f.asJSON {
-		return t.printJSON(c.OutOrStdout(), f)
+func (t *totals) print(w io.Writer, q *logquery.Query) error {
+	if q.Output.JSON {
+		return t.printJSON(w, q)
 	}
-	out := terminal.Of(c.OutOrStdout())
+	out := terminal.Of(w)
 	var b strings.Builder
 	if t.records.Messages == 0 {
 		b.WriteString("no records\n")
@@ -71,31 +70,31 @@ func (t *totals) print(c *cobra.Command, f statFlags) error {
 		fmt.Fprintf(&b, "records %d to %d, %s to %s\n", t.first, t.last, display.Time(t.from), display.Time(t.to))
 		fmt.Fprintf(&b, "%s, %d bytes; %s, %d bytes\n", units.Count(t.records.Messages, "record"), t.records.Bytes, units.Count(t.all.Messages, "message"), t.all.Bytes)
 	}
-	for _, by := range f.by {
+	for _, by := range q.By {
 		if by == "time" {
 			t.printChart(&b, out)
 		} else if len(t.rows[by]) > 0 {
-			t.printTable(&b, out, by, f)
+			t.printTable(&b, out, by, q)
 		}
 	}
 	return display.Print(out, b.String())
 }
 
-func (t *totals) printTable(b *strings.Builder, out terminal.Terminal, by string, f statFlags) {
+func (t *totals) printTable(b *strings.Builder, out terminal.Terminal, by string, q *logquery.Query) {
 	lines := t.rows[by]
 	head, counted := by, "messages"
 	switch {
 	case by == "kind":
 		counted = "records"
-	case by == "key" && f.words == 1:
+	case by == "key" && q.Words == 1:
 		head = "first word of the routing key"
 	case by == "key":
-		head = fmt.Sprintf("first %d words of the routing key", f.words)
+		head = fmt.Sprintf("first %d words of the routing key", q.Words)
 	}
 	severalHosts := slices.ContainsFunc(lines, func(l tableRow) bool { return l.host != lines[0].host })
 	left := 0
-	if f.top > 0 && len(lines) > f.top {
-		left, lines = len(lines)-f.top, lines[:f.top]
+	if q.Top > 0 && len(lines) > q.Top {
+		left, lines = len(lines)-q.Top, lines[:q.Top]
 	}
 	var table strings.Builder
 	w := tabwriter.NewWriter(&table, 0, 0, 2, ' ', tabwriter.AlignRight)
@@ -178,12 +177,12 @@ func writeTable(b *strings.Builder, out terminal.Terminal, table string) {
 	fmt.Fprintf(b, "%s\n%s", out.Paint(terminal.Dim, head), rest)
 }
 
-func (t *totals) printJSON(out io.Writer, f statFlags) error {
+func (t *totals) printJSON(out io.Writer, q *logquery.Query) error {
 	lines := []any{statTotal{
 		Kind: "total", By: "total", Records: t.records.Messages, RecordBytes: t.records.Bytes, Messages: t.all.Messages, Bytes: t.all.Bytes,
 		First: t.first, Last: t.last, From: render.Time{Time: t.from}, To: render.Time{Time: t.to}, Gap: t.gap, Undecoded: t.undecoded,
 	}}
-	for _, by := range f.by {
+	for _, by := range q.By {
 		for _, l := range t.rows[by] {
 			if by == "kind" {
 				lines = append(lines, statKind{by, by, l.name, l.Messages, l.Bytes})

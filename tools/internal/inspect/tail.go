@@ -9,12 +9,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/internal/display"
 	"github.com/millrace-mq/millrace/tools/internal/logscan"
-	"github.com/millrace-mq/millrace/tools/internal/remote"
-	"github.com/millrace-mq/millrace/tools/selection"
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
 
@@ -30,16 +29,8 @@ filters are those of log cat. With --url, --follow continues after a restart or 
   millrace log tail --url http://ann:secret@broker:15672 -f --queue orders --kind publish
   millrace log tail --data /var/lib/millrace -n 0 -f --json | jq -c 'select(.size > 100000) | .lsn'`,
 	}
-	n := c.Flags().Uint64P("lines", "n", 10, "number of `records` to print first")
-	data, selected, o := logscan.SourceFlags(c), logscan.SelectionFlags(c), outputFlags(c)
-	follow := c.Flags().BoolP("follow", "f", false, "keep printing new records")
-	c.Flag("limit").Hidden = true
-	c.RunE = func(c *cobra.Command, _ []string) error {
-		if selected.Limit > 0 {
-			return command.Usagef("--limit cannot be used here; use --lines")
-		}
-		return tail(c, *data, selected, o, *n, *follow)
-	}
+	logscan.SourceFlags(c)
+	asks(c, logquery.Tail)
 	return c
 }
 
@@ -50,36 +41,48 @@ type tailRecord struct {
 	queues []segment.QueueID
 }
 
-// tail prints the last n records, and with follow all new ones.
-func tail(c *cobra.Command, data string, selected *selection.Selection, o *output, n uint64, follow bool) error {
-	reader, err := logscan.Open(c, data)
+// tail prints the last records, and all new ones if the query follows the log.
+func tail(j *logscan.Job) error {
+	if j.Limit > 0 {
+		return command.Usagef("--limit cannot be used here; use --lines")
+	}
+	reader, err := logscan.Open(j)
 	if err != nil {
 		return err
 	}
 	defer reader.Close()
-	s, err := newRecordPrinter(c, reader, selected, o, false)
+	s, err := newRecordPrinter(j, reader)
 	if err != nil {
 		return err
 	}
-	if follow && s.reached != 0 {
-		return s.resume(c)
+	filter, err := reader.Filter(&j.Selection)
+	if err == nil && j.After == 0 { // a queue may have been deleted since a resumed tail began
+		err = reader.CheckNames(&j.Selection)
 	}
-	ended, err := s.printLast(c, n)
+	if err != nil {
+		return err
+	}
+	s.setFilter(filter)
+	s.reached = segment.LSN(j.After)
+	if j.Follow && s.reached != 0 {
+		return s.resume()
+	}
+	ended, err := s.printLast(j.Lines)
 	if err == nil {
 		err = s.flush(reader.LastRead())
 	}
 	if err != nil {
 		return display.IgnoreClosedPipe(err)
 	}
-	if follow && !ended && !s.filter.Done() && c.Context().Err() == nil {
-		return s.follow(c)
+	if j.Follow && !ended && !s.filter.Done() && s.job.Ctx.Err() == nil {
+		return s.follow()
 	}
-	return s.end(c, reader.End)
+	return s.end(reader.End)
 }
 
 // printLast prints the last n selected records. It searches the last file, then twice as many files until it has enough. ended reports
 // whether the selection ends before the log does.
-func (s *recordPrinter) printLast(c *cobra.Command, n uint64) (ended bool, err error) {
+func (s *recordPrinter) printLast(n uint64) (ended bool, err error) {
 	reader := s.log
 	first, files := s.filter.Start(reader.Log.Find), reader.Log.Files()
 	var last []tailRecord
@@ -96,7 +99,7 @@ func (s *recordPrinter) printLast(c *cobra.Command, n uint64) (ended bool, err e
 		}
 	}
 	if s.gap != nil && n > 0 && (uint64(len(last)) < n || uint64(last[0].record.LSN()) < s.gap.From) {
-		s.warnGap(c)
+		s.warnGap()
 	}
 	for _, k := range last {
 		if err := s.print(k.record, k.when, k.queues); err != nil {
@@ -140,32 +143,32 @@ func (s *recordPrinter) gather(from segment.LSN, n uint64) (last []tailRecord, e
 
 // flush writes the output, which is complete up to a record, and tells a remote caller where it can resume.
 func (s *recordPrinter) flush(upTo segment.LSN) error {
-	if err := s.out.Flush(); err != nil || s.caller == nil || upTo <= s.reached {
+	if err := s.out.Flush(); err != nil || !s.job.AtLeader || upTo <= s.reached {
 		return err
 	}
 	s.reached = upTo
-	return s.caller.Reached(uint64(upTo))
+	return s.job.Emit(logquery.Frame{After: uint64(upTo)})
 }
 
 // resume follows the log after the last record that a remote caller has.
-func (s *recordPrinter) resume(c *cobra.Command) error {
+func (s *recordPrinter) resume() error {
 	if from := s.log.CompleteFrom(); from > s.reached+1 {
-		display.Warn(c, "some of the records %d to %d were removed from the log in the meantime", s.reached+1, from-1)
+		s.job.Warn(logquery.Skipped, "some of the records %d to %d were removed from the log in the meantime", s.reached+1, from-1)
 	}
 	s.log.Begin(s.reached)
-	return s.follow(c)
+	return s.follow()
 }
 
 // printNew prints the current record of a tail, if it is selected.
 func (s *recordPrinter) printNew() error {
 	reader := s.log
 	switch {
-	case s.caller == nil:
+	case !s.job.AtLeader:
 		return s.printIfSelected()
 	case reader.LSN() <= s.reached:
 		return nil
-	case reader.ToQueueAfter(segment.LSN(s.caller.Listed)): // only the broker knows whether the user may read it
-		return cmp.Or(s.flush(reader.LSN()-1), remote.ErrAgain)
+	case reader.ToQueueAfter(segment.LSN(s.job.Scope.Listed)): // only the broker knows whether the user may read it
+		return cmp.Or[error](s.flush(reader.LSN()-1), logquery.Again)
 	}
 	if err := s.printIfSelected(); err != nil || !reader.CheckDue() {
 		return err
@@ -177,20 +180,20 @@ func (s *recordPrinter) printNew() error {
 const pollInterval = 50 * time.Millisecond
 
 // follow prints new records until Ctrl-C, which is its normal end.
-func (s *recordPrinter) follow(c *cobra.Command) error {
+func (s *recordPrinter) follow() error {
 	reader := s.log
 	again := time.NewTicker(pollInterval)
 	defer again.Stop()
 	for {
 		for reader.NextMessage() {
 			if s.filter.Past(reader.LSN(), reader.Time) {
-				return s.end(c, reader.Finish)
+				return s.end(reader.Finish)
 			}
 			if err := s.printNew(); err != nil {
 				return display.IgnoreClosedPipe(err)
 			}
 			if s.filter.Done() {
-				return s.end(c, reader.Finish)
+				return s.end(reader.Finish)
 			}
 		}
 		if err := s.flush(reader.LastRead()); err != nil {
@@ -200,11 +203,11 @@ func (s *recordPrinter) follow(c *cobra.Command) error {
 			return reader.End()
 		}
 		select {
-		case <-c.Context().Done():
-			return s.end(c, reader.Finish)
+		case <-s.job.Ctx.Done():
+			return s.end(reader.Finish)
 		case <-again.C:
 		}
-		if terminal.Of(c.OutOrStdout()).Broken() {
+		if terminal.Of(s.job.Out).Broken() {
 			return nil
 		}
 		if err := reader.Log.Refresh(); err != nil {

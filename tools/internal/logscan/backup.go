@@ -40,7 +40,7 @@ type Backup struct {
 	location string
 	history  restoring.History
 	wanted   restoring.Extent
-	group    int         // see [Logs.Select]
+	group    int         // see selectGroup
 	barShown atomic.Bool // a Reader shows its progress, so the downloads must not
 
 	mu      sync.Mutex
@@ -209,19 +209,23 @@ func (b *Backup) groups() (g Groups) {
 		g.Present = append(g.Present, n)
 	}
 	if g.Several() && b.command.Flags().Changed("vhost") {
-		if t := LastTopology(b.command, b.folder(0)); t != nil {
+		if t := JobOf(b.command, nil, b.folder(0)).LastTopology(); t != nil {
 			g.OfHost = groupsOfHosts(t.HostGroups(), t.HostShards())
 		}
 	}
 	return g
 }
 
-// open opens the log in a result of [Logs.Folder]. Any other folder stands for the selected group.
-func (b *Backup) open(folder string) (_ *wal.Reader, err error) {
-	group := b.group
+// groupOf returns the group of a result of [Logs.Folder]. Any other folder stands for the selected group.
+func (b *Backup) groupOf(folder string) int {
 	if n, err := strconv.Atoi(filepath.Base(folder)); err == nil && folder == b.folder(n) {
-		group = n
+		return n
 	}
+	return b.group
+}
+
+func (b *Backup) open(folder string) (_ *wal.Reader, err error) {
+	group := b.groupOf(folder)
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.logs[group] == nil {
@@ -236,30 +240,23 @@ func (b *Backup) open(folder string) (_ *wal.Reader, err error) {
 	return reader, err
 }
 
-// Newest returns a closed reader with the newest topology of the selected group, or nil if the command's own readers reach that far.
-func (b *Backup) Newest() (*Reader, error) {
+// NewestInBackup returns a closed reader with the newest topology of the job's group, or nil if the job's own readers reach that far.
+func (j *Job) NewestInBackup() (*Reader, error) {
+	b := j.Backup
 	if b == nil || b.wanted.Last == 0 && b.wanted.Until.IsZero() {
 		return nil, nil
 	}
-	source, err := b.history.Log(b.command.Context(), b.group, restoring.Extent{OnlyHeld: true})
+	source, err := b.history.Log(j.Ctx, b.groupOf(j.Data), restoring.Extent{OnlyHeld: true})
 	if err != nil {
 		return nil, err
 	}
-	r := &Reader{command: b.command, progress: new(terminal.Progress), backup: b}
+	r := &Reader{job: j, progress: new(terminal.Progress)}
 	if r.Log, err = wal.OpenSource(source, 0); err != nil {
 		return nil, err
 	}
 	defer r.Close()
 	r.GoToEnd()
 	return r, cmp.Or(r.Interrupted(), r.Err())
-}
-
-// openLog opens the log of a data folder, or of the command's backup.
-func openLog(c *cobra.Command, data string) (*wal.Reader, error) {
-	if b := BackupOf(c); b != nil {
-		return b.open(data)
-	}
-	return wal.OpenReader(LogDir(data))
 }
 
 // noteBar says whether a Reader's progress bar is on the screen. b may be nil.

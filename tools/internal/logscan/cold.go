@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/cold"
+	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/tools/history"
 	"github.com/millrace-mq/millrace/tools/internal/display"
@@ -21,7 +22,7 @@ const lastRecord = segment.LSN(math.MaxInt64)
 // ColdChoice says of which streams a reader reads the cold parts.
 type ColdChoice struct {
 	// Selected names the streams, and Filter has their range.
-	Selected *selection.Selection
+	Selected *logquery.Selection
 	Filter   *selection.Filter
 	// All chooses every stream if Selected names no queue. It includes the messages that the undo of a policy can bring back.
 	All bool
@@ -59,8 +60,8 @@ func (r *Reader) IncludeCold(choice ColdChoice) error {
 func (r *Reader) WidenCold() (err error) {
 	if p := r.cold; p != nil {
 		r.endMerge()
-		p.Selected = &selection.Selection{VHosts: p.Selected.VHosts}
-		if p.Filter, err = r.Filter(p.Selected, time.Now()); err == nil {
+		p.Selected = &logquery.Selection{VHosts: p.Selected.VHosts}
+		if p.Filter, err = r.Filter(p.Selected); err == nil {
 			p.choose(r)
 		}
 	}
@@ -75,8 +76,8 @@ func (p *coldParts) choose(r *Reader) {
 		return
 	}
 	p.names = r.newestTopology()
-	if r.backup != nil && p.mayHaveStream() { // its log may end with the range, before the messages have left the disks
-		if newest, err := r.backup.Newest(); newest != nil && err == nil {
+	if r.job.Backup != nil && p.mayHaveStream() { // its log may end with the range, before the messages have left the disks
+		if newest, err := r.job.NewestInBackup(); newest != nil && err == nil {
 			p.names = newest.Topology
 		}
 	}
@@ -113,7 +114,7 @@ func (p *coldParts) open(r *Reader) {
 	p.opened = true
 	switch p.store, err = r.openCold(); {
 	case errors.Is(err, errNoTarget) && p.Failed == nil: // the gap says that they are left out
-		display.Warn(r.command, "warning: %s", err)
+		r.job.Warn(logquery.Skipped, "warning: %s", err)
 	case err != nil:
 		p.fail(r, p.streams[0], err)
 	}
@@ -149,9 +150,9 @@ func (p *coldParts) chosen(r *Reader) (streams []*history.Queue) {
 
 // coldStreamsOf returns the streams with a cold part that a selection names, or all if it names none. It includes the deleted ones that an
 // undo can bring back.
-func (r *Reader) coldStreamsOf(t *history.Topology, selected *selection.Selection) (streams []*history.Queue) {
+func (r *Reader) coldStreamsOf(t *history.Topology, selected *logquery.Selection) (streams []*history.Queue) {
 	isSelected := r.isAmong(selected)
-	if r.backup == nil || len(selected.Queues) > 0 { // a backup would fetch a file for each deletion
+	if r.job.Backup == nil || len(selected.Queues) > 0 { // a backup would fetch a file for each deletion
 		t.AddDeletedColdParts(isSelected, r.payloadOf)
 	}
 	owners := make(map[string]bool) // of the runs; an undo passes them on to a new queue
@@ -168,7 +169,7 @@ func (r *Reader) coldStreamsOf(t *history.Topology, selected *selection.Selectio
 }
 
 // isAmong returns a function that reports whether a selection includes a queue, and the user may read it.
-func (r *Reader) isAmong(selected *selection.Selection) func(*history.Queue) bool {
+func (r *Reader) isAmong(selected *logquery.Selection) func(*history.Queue) bool {
 	return func(q *history.Queue) bool {
 		return r.MayRead(q.ID) && (len(selected.Queues) == 0 || slices.Contains(selected.Queues, q.Name)) &&
 			(len(selected.VHosts) == 0 || slices.Contains(selected.VHosts, q.Host))
@@ -224,7 +225,7 @@ func (r *Reader) ColdBytes() (total int64) {
 func (r *Reader) ColdWindow(last segment.LSN) (window segment.Range, ok bool) {
 	p := r.cold
 	for _, s := range p.streams {
-		first, err := s.windowStart(r.command.Context(), p, last)
+		first, err := s.windowStart(r.job.Ctx, p, last)
 		if err != nil {
 			p.fail(r, s, err)
 			return window, false
@@ -236,5 +237,5 @@ func (r *Reader) ColdWindow(last segment.LSN) (window segment.Range, ok bool) {
 
 // ColdStreamsAround returns the streams whose cold parts may have a record now.
 func (r *Reader) ColdStreamsAround(lsn segment.LSN) []*history.Queue {
-	return slices.DeleteFunc(r.coldStreamsOf(r.newestTopology(), new(selection.Selection)), func(q *history.Queue) bool { return !q.SpansCold(lsn) })
+	return slices.DeleteFunc(r.coldStreamsOf(r.newestTopology(), new(logquery.Selection)), func(q *history.Queue) bool { return !q.SpansCold(lsn) })
 }

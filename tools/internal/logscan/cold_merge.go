@@ -54,7 +54,7 @@ func (r *Reader) MergeCold(records segment.Range) {
 func (r *Reader) MergeAllCold() { r.MergeCold(segment.Range{From: 1, To: lastRecord}) }
 
 func (m *coldMerge) start(r *Reader) {
-	m.ctx, m.cancel = context.WithCancel(r.command.Context())
+	m.ctx, m.cancel = context.WithCancel(r.job.Ctx)
 	m.cursors = nil
 	for _, s := range r.cold.streams {
 		c := &coldCursor{stream: s, next: max(m.left.From, s.Cold.Start().Record+1), last: min(m.left.To, s.last)}
@@ -111,7 +111,7 @@ func (m *coldMerge) next(r *Reader) bool {
 	if !m.pending && !m.ended {
 		m.pending = r.cursor.Next()
 		m.ended = !m.pending
-		if r.Log.Last() != p.asOf && r.backup == nil { // the cursor has missed a file, whose messages may be cold by now
+		if r.Log.Last() != p.asOf && r.job.Backup == nil { // the cursor has missed a file, whose messages may be cold by now
 			m.stop()
 			p.choose(r)
 			m.start(r)

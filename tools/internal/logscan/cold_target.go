@@ -9,8 +9,8 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/cold"
 	"github.com/millrace-mq/millrace/internal/groupdir"
+	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/tools/command"
-	"github.com/millrace-mq/millrace/tools/internal/display"
 	"github.com/millrace-mq/millrace/tools/restoring"
 )
 
@@ -19,23 +19,12 @@ type Opener = func(restoring.Config) (restoring.Source, error)
 
 type openerKey struct{}
 
-// AllowCold lets a command's readers reach the cold parts of streams: see [Reader.IncludeCold]. open may be nil.
-func AllowCold(c *cobra.Command, open Opener) {
-	run := c.RunE
-	c.RunE = func(c *cobra.Command, args []string) error {
-		ctx := c.Context()
-		c.SetContext(context.WithValue(ctx, openerKey{}, open))
-		defer c.SetContext(ctx)
-		return run(c, args)
-	}
-}
-
-// AcceptCold is AllowCold with the flag --cold-from, for a command that [AcceptBackup] has given --key-file.
+// AcceptCold lets a command's readers reach the cold parts of streams, and gives it --cold-from. [AcceptBackup] must have given it
+// --key-file. open may be nil.
 func AcceptCold(c *cobra.Command, open Opener) {
 	c.Flags().String("cold-from", "", "read the cold parts of streams from this `target` (default: the broker's own)")
 	command.Folder(c, "cold-from")
 	c.Flag("key-file").Usage = "decrypt --backup and the cold parts of streams with the keys in this `file`, as given to --backup-key-file"
-	AllowCold(c, open)
 	run, remote := c.RunE, "url"
 	if c.Name() == "replay" { // --url names its destination
 		remote = "from-url"
@@ -44,6 +33,9 @@ func AcceptCold(c *cobra.Command, open Opener) {
 		if given := c.Flags().Changed; given("cold-from") && given(remote) {
 			return command.Usagef("use only one of --cold-from and --%s; a broker reads its own target", remote)
 		}
+		ctx := c.Context()
+		c.SetContext(context.WithValue(ctx, openerKey{}, open))
+		defer c.SetContext(ctx)
 		return run(c, args)
 	}
 }
@@ -51,22 +43,21 @@ func AcceptCold(c *cobra.Command, open Opener) {
 // errNoTarget says that neither the flags nor the data folder name a target.
 var errNoTarget = errors.New("no target is known for the cold parts of streams; give it with --cold-from")
 
-// openCold returns where the cold parts of the reader's streams are, or nil if the command does not read them. It sends no request.
+// openCold returns where the cold parts of the reader's streams are, or nil if the job does not read them. It sends no request.
 func (r *Reader) openCold() (_ cold.Store, err error) {
-	c := r.command
-	open, _ := c.Context().Value(openerKey{}).(Opener)
+	open := r.job.OpenCold
 	if open == nil {
 		return nil, nil
 	}
 	var target groupdir.ColdTarget
-	if r.backup != nil {
-		target.Locations = []string{r.backup.location}
+	if r.job.Backup != nil {
+		target.Locations = []string{r.job.Backup.location}
 	} else {
-		data, _ := groupdir.Split(r.data)
+		data, _ := groupdir.Split(r.job.Data)
 		target, err = groupdir.ReadColdTarget(data)
 	}
-	switch given := flagText(c, "cold-from"); {
-	case given != "" && r.backup != nil:
+	switch given := r.job.ColdFrom; {
+	case given != "" && r.job.Backup != nil:
 		target.Locations = append(target.Locations, given)
 	case given != "":
 		target.Locations = []string{given}
@@ -76,10 +67,10 @@ func (r *Reader) openCold() (_ cold.Store, err error) {
 		return nil, errNoTarget
 	}
 	source, err := open(restoring.Config{
-		Location: target.Locations[0], KeyFile: cmp.Or(flagText(c, "key-file"), target.KeyFile),
+		Location: target.Locations[0], KeyFile: cmp.Or(r.job.KeyFile, target.KeyFile),
 		Warn: func(format string, args ...any) {
 			if !r.Restricted() {
-				display.Warn(c, "warning: "+format, args...)
+				r.job.Warn(logquery.Advice, "warning: "+format, args...)
 			}
 		},
 	})

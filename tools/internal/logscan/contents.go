@@ -10,7 +10,6 @@ import (
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/history"
 	"github.com/millrace-mq/millrace/tools/internal/display"
-	"github.com/millrace-mq/millrace/tools/internal/remote"
 	"github.com/millrace-mq/millrace/wal"
 )
 
@@ -27,7 +26,7 @@ func (r *Reader) Contents(at Position, chosen QueueChooser) (contents *history.C
 	for _, info := range r.Log.Files() {
 		size += info.Size
 	}
-	if at == (Position{}) && size > smallLogBytes && r.backup == nil {
+	if at == (Position{}) && size > smallLogBytes && r.job.Backup == nil {
 		contents, last, err = r.contentsFromIndex(chosen)
 		if err == nil || r.Interrupted() != nil {
 			return contents, last, false, err
@@ -42,8 +41,8 @@ func (r *Reader) Contents(at Position, chosen QueueChooser) (contents *history.C
 
 // dropUnlogged removes the messages that have left the chosen queues without a record, if the index can tell.
 func (r *Reader) dropUnlogged(contents *history.Contents, last history.Moment, chosen QueueChooser) {
-	if r.Topology.Replicated() && remote.CallerOf(r.command) == nil {
-		return // the folder may be a follower's, whose index has none of these messages; only a leader runs remote commands
+	if r.Topology.Replicated() && !r.job.AtLeader {
+		return // the folder may be a follower's, whose index has none of these messages
 	}
 	queues, err := chosen(r.Topology, last)
 	if err != nil {

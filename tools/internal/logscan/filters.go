@@ -55,8 +55,8 @@ func (fs *Filters) open(file wal.SegmentInfo) *lookup.Filter {
 	} else if previous != nil {
 		fs.storedBytes += previous.Memory()
 	}
-	if !known && fs.reader.backup == nil {
-		f = lookup.FolderOf(fs.reader.data).Open(file)
+	if !known && fs.reader.job.Backup == nil {
+		f = lookup.FolderOf(fs.reader.job.Data).Open(file)
 	} else if f != nil {
 		fs.storedBytes -= f.Memory()
 	}
@@ -66,7 +66,7 @@ func (fs *Filters) open(file wal.SegmentInfo) *lookup.Filter {
 
 // make returns nil unless it can read all of the file's records.
 func (fs *Filters) make(file wal.SegmentInfo) *lookup.Filter {
-	if file.Old && fs.reader.backup != nil { // its number of records is not known
+	if file.Old && fs.reader.job.Backup != nil { // its number of records is not known
 		return nil
 	}
 	span := segment.Range{From: file.Base, To: file.Last}

@@ -2,20 +2,16 @@ package logscan
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/bodies"
 	"github.com/millrace-mq/millrace/internal/groupdir"
-	"github.com/millrace-mq/millrace/internal/units"
+	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/history"
-	"github.com/millrace-mq/millrace/tools/internal/display"
 	"github.com/millrace-mq/millrace/tools/selection"
-	"github.com/millrace-mq/millrace/tools/terminal"
 )
 
 // DataFlag gives a command --data and returns where its value will be.
@@ -33,50 +29,25 @@ func ForceFlag(c *cobra.Command, what string) *bool {
 	return c.Flags().BoolP("force", "f", false, what)
 }
 
-// FilterFlags gives a command the flags that select records. -n is short for --limit, unless the command has already taken it.
-func FilterFlags(c *cobra.Command) *selection.Selection {
-	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
-	flags.SortFlags = false
-	s := selection.Flags(flags)
-	flags.Lookup("vhost").Shorthand = "p"
-	if c.Flags().ShorthandLookup("n") == nil {
-		flags.Lookup("limit").Shorthand = "n"
+// QueryFlags gives a command the flags of a view, and returns the query that they set. It completes names from the log in --data.
+func QueryFlags(c *cobra.Command, view logquery.View) *logquery.Query {
+	q := logquery.New(view)
+	q.Scope = logquery.WholeLog
+	selection.AddFlags(c.Flags(), q.Flags(), &q.Selection)
+	for flag, values := range map[string]func() []string{
+		api.DecodeAsFlag: bodies.Choices,
+		"queue":          func() []string { return QueueNames(c, logquery.First(q.VHosts)) },
+		"exchange":       func() []string { return ExchangeNames(c) },
+		"vhost":          func() []string { return VHostNames(c) },
+	} {
+		if c.Flag(flag) != nil {
+			command.Values(c, flag, values)
+		}
 	}
-	c.Flags().AddFlagSet(flags)
-	command.Values(c, api.DecodeAsFlag, bodies.Choices)
-	return s
-}
-
-// DecodingFlags gives --decode-as and --schema to a command without [FilterFlags].
-func DecodingFlags(c *cobra.Command) *bodies.Options {
-	options := bodies.LogFlags(c.Flags())
-	command.Values(c, api.DecodeAsFlag, bodies.Choices)
-	return options
-}
-
-// SelectionFlags is [FilterFlags] with shell completion of the names in the log in --data.
-func SelectionFlags(c *cobra.Command) *selection.Selection {
-	s := FilterFlags(c)
-	command.List(c, "kind", selection.Kinds()...)
-	command.Values(c, "queue", func() []string { return QueueNames(c, "") })
-	command.Values(c, "exchange", func() []string { return ExchangeNames(c) })
-	command.Values(c, "vhost", func() []string { return VHostNames(c) })
-	return s
-}
-
-// ReportFilter warns of records for which --where or decoding failed, and returns the error that ended the selection early, if any.
-func ReportFilter(c *cobra.Command, filter *selection.Filter) error {
-	if n, err := filter.Failed(); n > 0 {
-		first, _, _ := strings.Cut(err.Error(), "\n") // the other lines repeat the expression
-		display.Warn(c, "--where failed for %s (skipped); first error: %s", units.Count(n, "record"), first)
+	if c.Flag("kind") != nil {
+		command.List(c, "kind", selection.Kinds()...)
 	}
-	if u := filter.Undecoded(); u.Bodies > 0 {
-		display.Warn(c, "warning: %s", terminal.Safe(u.Warning()))
-	}
-	if u := filter.Untold(); u.Messages > 0 {
-		display.Warn(c, "warning: %s", u.Warning())
-	}
-	return filter.Err()
+	return q
 }
 
 // lastTopologies returns the current topology of each group in --data. It skips logs that cannot be read.
@@ -88,7 +59,7 @@ func lastTopologies(c *cobra.Command) (all []*history.Topology) {
 	data := chosen.Address
 	groups, _ := groupdir.List(data) // completion reports no errors
 	for _, n := range groups {
-		if t := LastTopology(c, groupdir.Path(data, n)); t != nil {
+		if t := JobOf(c, nil, groupdir.Path(data, n)).LastTopology(); t != nil {
 			all = append(all, t)
 		}
 	}

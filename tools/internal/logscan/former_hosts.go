@@ -7,8 +7,7 @@ import (
 	"net/url"
 	"slices"
 
-	"github.com/spf13/cobra"
-
+	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/tools/history"
@@ -73,10 +72,10 @@ func (f *FormerHosts) CurrentID(name string) (id uint32, ok bool) {
 }
 
 // Warn warns of the records that were counted.
-func (f *FormerHosts) Warn(c *cobra.Command) {
+func (f *FormerHosts) Warn(j *Job) {
 	for _, host := range slices.Sorted(maps.Keys(f.found)) {
 		records := f.found[host]
-		display.Warn(c, "this includes %s of a deleted virtual host that was also named %s; use --from %d to exclude them",
+		j.Warn(logquery.Advice, "this includes %s of a deleted virtual host that was also named %s; use --from %d to exclude them",
 			units.Count(records.count, "record"), display.Name(host), records.last+1)
 	}
 }

@@ -5,21 +5,19 @@ import (
 	"slices"
 	"time"
 
-	"github.com/spf13/cobra"
-
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/cold"
+	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/internal/pins"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/tools/history"
-	"github.com/millrace-mq/millrace/tools/internal/display"
 	"github.com/millrace-mq/millrace/tools/selection"
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
 
 // Gap says where the history begins if a filter's range begins earlier, and otherwise returns nil. A nil filter stands for the whole
 // log. The selected queues may have a longer history than others. The reader stays where it is.
-func (r *Reader) Gap(filter *selection.Filter, selected *selection.Selection) *api.HistoryGap {
+func (r *Reader) Gap(filter *selection.Filter, selected *logquery.Selection) *api.HistoryGap {
 	complete := r.completeEdge()
 	if gapBefore(filter, complete) == nil {
 		return nil
@@ -65,7 +63,7 @@ func (r *Reader) readsCold(q *history.Queue) bool {
 }
 
 // gapOfQueues is Gap for a range that begins before the complete history.
-func (r *Reader) gapOfQueues(t *history.Topology, filter *selection.Filter, selected *selection.Selection, complete pins.Edge) (gap *api.HistoryGap) {
+func (r *Reader) gapOfQueues(t *history.Topology, filter *selection.Filter, selected *logquery.Selection, complete pins.Edge) (gap *api.HistoryGap) {
 	if len(selected.Queues) == 0 {
 		return gapBefore(filter, complete)
 	}
@@ -138,7 +136,7 @@ func (r *Reader) completeEdge() pins.Edge {
 
 // newestTopology is GoToEnd without moving the reader. The result has the deleted queues whose messages are kept.
 func (r *Reader) newestTopology() *history.Topology {
-	other := &Reader{Log: r.Log, command: r.command, progress: new(terminal.Progress)}
+	other := &Reader{Log: r.Log, job: r.job, progress: new(terminal.Progress)}
 	other.GoToEnd()
 	other.cursor.Close()
 	other.addPinnedQueues()
@@ -175,11 +173,4 @@ func gapBefore(filter *selection.Filter, edge pins.Edge) *api.HistoryGap {
 		return nil
 	}
 	return api.NewHistoryGap(from, since)
-}
-
-// WarnGap prints a gap on stderr, unless it is nil.
-func WarnGap(c *cobra.Command, gap *api.HistoryGap) {
-	if gap != nil {
-		display.Warn(c, "%s", gap)
-	}
 }

@@ -13,7 +13,6 @@ import (
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/history"
 	"github.com/millrace-mq/millrace/tools/internal/display"
-	"github.com/millrace-mq/millrace/tools/internal/remote"
 )
 
 // Groups describes the raft groups of a data folder.
@@ -32,7 +31,7 @@ func ReadGroups(c *cobra.Command, data string) (g Groups, err error) {
 		return g, err
 	}
 	g.Present = slices.DeleteFunc(g.Present, func(n int) bool { return n > 0 && !hasSegments(groupdir.Path(data, n)) })
-	if t := LastTopology(c, data); t != nil { // otherwise the command reports what is wrong with group 0
+	if t := JobOf(c, nil, data).LastTopology(); t != nil { // otherwise the command reports what is wrong with group 0
 		g.OfHost = groupsOfHosts(t.HostGroups(), t.HostShards())
 	}
 	for _, n := range slices.Concat(slices.Collect(maps.Values(g.OfHost))...) {
@@ -78,9 +77,9 @@ func exists(path string) bool {
 	return err == nil
 }
 
-// LastTopology returns the topology at the end of a log, or nil if the log cannot be opened.
-func LastTopology(c *cobra.Command, data string) *history.Topology {
-	reader, err := Open(c, data)
+// LastTopology returns the topology at the end of the job's log, or nil if the log cannot be opened.
+func (j *Job) LastTopology() *history.Topology {
+	reader, err := Open(j)
 	if err != nil {
 		return nil
 	}
@@ -91,8 +90,5 @@ func LastTopology(c *cobra.Command, data string) *history.Topology {
 
 // clusterStatus suggests the command that shows where the groups are.
 func clusterStatus(c *cobra.Command) string {
-	if remote.CallerOf(c) != nil { // --data is the broker's, not the user's
-		return "millrace cluster status"
-	}
 	return command.Suggest(c, "cluster", "status")
 }

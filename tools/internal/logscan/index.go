@@ -1,6 +1,7 @@
 package logscan
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -9,8 +10,6 @@ import (
 	"path/filepath"
 	"slices"
 	"time"
-
-	"github.com/spf13/cobra"
 
 	"github.com/millrace-mq/millrace/index"
 	"github.com/millrace-mq/millrace/internal/bundle"
@@ -58,11 +57,11 @@ func (r *Reader) contentsFromIndex(chosen QueueChooser) (*history.Contents, hist
 
 // loadIndex adds the queues' indexed messages to contents, and returns the last record that the index covers.
 func (r *Reader) loadIndex(queues []*history.Queue, contents *history.Contents) (mark segment.LSN, err error) {
-	if r.backup != nil {
+	if r.job.Backup != nil {
 		return 0, errors.ErrUnsupported
 	}
 	last := r.Log.Last()
-	store, release, err := openIndex(r.command, r.data)
+	store, release, err := openIndex(r.job.Ctx, r.job.Data)
 	if err != nil {
 		return 0, err
 	}
@@ -116,10 +115,10 @@ func isTransient(r segment.Record) bool {
 }
 
 // openIndex opens a data folder's index, or a copy of it that the running broker makes.
-func openIndex(c *cobra.Command, data string) (store *index.Store, release func(), err error) {
+func openIndex(ctx context.Context, data string) (store *index.Store, release func(), err error) {
 	unlock, err := LockShared(data)
 	if errors.Is(err, ErrInUse) {
-		return copiedIndex(c, data)
+		return copiedIndex(ctx, data)
 	}
 	if err != nil {
 		return nil, nil, err
@@ -137,7 +136,7 @@ func openIndex(c *cobra.Command, data string) (store *index.Store, release func(
 	return store, func() { _ = store.Close(); unlock() }, nil // nothing was written
 }
 
-func copiedIndex(c *cobra.Command, data string) (store *index.Store, release func(), err error) {
+func copiedIndex(ctx context.Context, data string) (store *index.Store, release func(), err error) {
 	root := data // has the socket
 	if above := filepath.Join(data, "..", ".."); filepath.Dir(data) == GroupsDir(above) && HasLog(above) {
 		root = above
@@ -158,7 +157,7 @@ func copiedIndex(c *cobra.Command, data string) (store *index.Store, release fun
 	if name, err = filepath.Rel(root, dir); err != nil {
 		return nil, nil, err
 	}
-	if err := client.CopyIndex(c.Context(), name); err != nil {
+	if err := client.CopyIndex(ctx, name); err != nil {
 		if !errors.Is(err, control.ErrRefused) { // a refusal creates no folder
 			remove()
 		}

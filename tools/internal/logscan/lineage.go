@@ -32,7 +32,7 @@ type Lineage struct {
 // NewLineage returns a Lineage that reads no record before from.
 func NewLineage(r *Reader, from segment.LSN) *Lineage {
 	l := &Lineage{log: r.Log, from: from, runs: make(map[segment.LSN]*[runLength]segment.LSN)}
-	if r.backup != nil {
+	if r.job.Backup != nil {
 		l.files = roaring64.New()
 	}
 	return l

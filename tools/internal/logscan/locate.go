@@ -4,19 +4,18 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"net/url"
+	"io"
 	"slices"
 	"strconv"
 
 	"github.com/spf13/cobra"
 
-	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/groupdir"
+	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/internal/choice"
 	"github.com/millrace-mq/millrace/tools/internal/display"
 	"github.com/millrace-mq/millrace/tools/internal/remote"
-	"github.com/millrace-mq/millrace/tools/selection"
 )
 
 // GroupFlag gives a command --group.
@@ -28,9 +27,6 @@ func GroupFlag(c *cobra.Command) {
 func SourceFlags(c *cobra.Command) *string {
 	data := DataFlag(c)
 	c.Flags().String("url", "", "`URL` of a remote broker, as in http://user:password@host:15672; can also be set with MILLRACE_URL or a context")
-	c.Flags().StringArray(api.LogScopeFlag, nil, "read only the records of these queues")
-	c.Flags().Uint64(api.LogViewerFlag, 0, "name only the publishers with this login")
-	c.Flag(api.LogScopeFlag).Hidden, c.Flag(api.LogViewerFlag).Hidden = true, true
 	return data
 }
 
@@ -57,12 +53,12 @@ func Broker(c *cobra.Command) (*remote.Broker, error) {
 func readsShards(c *cobra.Command, data string) bool {
 	hosts := remote.FlagValues(c, "vhost")
 	group, _ := c.Flags().GetInt("group") // 0 if there is no such flag
-	if len(hosts) != 1 && group == 0 && c.Name() != "explain" || remote.CallerOf(c) != nil || c.Name() == "replay" {
+	if len(hosts) != 1 && group == 0 && c.Name() != "explain" || c.Name() == "replay" {
 		return false
 	}
 	g, _ := ReadGroups(c, data) // the command reports what is wrong with the folder
 	if c.Flags().Changed("group") && slices.Contains(g.Present, group) {
-		return false // a broker runs such a command in one of its turns, and a call back to it could wait forever for another
+		return false
 	}
 	needed := func(n int) bool { return slices.Contains(g.Missing, n) && (n == group || !c.Flags().Changed("group")) }
 	for name, groups := range g.OfHost {
@@ -73,34 +69,27 @@ func readsShards(c *cobra.Command, data string) bool {
 	return false
 }
 
-// Logs are the logs that a command's flags select.
-type Logs struct {
-	Broker   *remote.Broker // nil for a data folder
-	Groups   []int          // at least one
-	Labelled bool           // there are several groups, and --group has not chosen one
-
-	command *cobra.Command
-	data    string
-	backup  *Backup // read instead of data, unless it is nil
-}
-
-// Locate finds the logs for a command, at the result of [Broker].
-func Locate(c *cobra.Command, broker *remote.Broker, args []string) (_ *Logs, err error) {
-	l := &Logs{Broker: broker, Groups: []int{0}, command: c, backup: BackupOf(c)}
-	if broker == nil && l.backup == nil {
+// Locate finds the logs that a command's flags select for a query, at the result of [Broker].
+func Locate(c *cobra.Command, q *logquery.Query, broker *remote.Broker) (_ *Logs, err error) {
+	l := &Logs{Job: JobOf(c, q, ""), Broker: broker, Groups: []int{0}, command: c}
+	if broker != nil && remote.IsURL(broker.String()) {
+		l.Place = URLOption(broker.String()) + command.Given(c, "tls-ca", "tls-insecure")
+	}
+	if broker == nil && l.Backup == nil {
 		folder, err := FindFolder(c)
 		if err != nil {
 			return nil, err
 		}
-		l.data = folder.Address
+		l.Data = folder.Address
 	}
 	if c.Flags().Changed("group") {
 		chosen, err := c.Flags().GetInt("group")
-		if l.backup != nil && (chosen < 0 || chosen >= l.backup.history.Groups()) {
+		l.Group = logquery.Some(chosen)
+		if l.Backup != nil && (chosen < 0 || chosen >= l.Backup.history.Groups()) {
 			return nil, fmt.Errorf("the backup has no group %d", chosen)
 		}
-		if l.Groups[0] = chosen; broker == nil && l.backup == nil && chosen != 0 && !HasLog(l.Folder(chosen)) {
-			return nil, fmt.Errorf("group %d is not in %s; see '%s'", chosen, l.data, clusterStatus(l.command))
+		if l.Groups[0] = chosen; broker == nil && l.Backup == nil && chosen != 0 && !HasLog(l.Folder(chosen)) {
+			return nil, fmt.Errorf("group %d is not in %s; see '%s'", chosen, l.Data, clusterStatus(l.command))
 		}
 		return l, err
 	}
@@ -108,32 +97,24 @@ func Locate(c *cobra.Command, broker *remote.Broker, args []string) (_ *Logs, er
 	if err != nil || !l.Labelled {
 		return l, err
 	}
-	if l.Groups, err = l.selectGroups(&all, args); err != nil {
+	if l.Groups, err = l.selectGroups(&all); err != nil {
 		return nil, err
 	}
-	if why := l.whyOneGroup(args); why != "" {
+	if why := l.whyOneGroup(); why != "" {
 		// A record number must not be taken for one of the only group that happens to be here.
-		if len(l.Groups) > 1 || len(all.Missing) > 0 && c.Name() == "explain" {
+		if len(l.Groups) > 1 || len(all.Missing) > 0 && l.View == logquery.Explain {
 			return nil, command.Usagef("%s; choose one with --group (this %s has %s)", why, l.place(), display.Groups(l.Groups))
 		}
-		l.Labelled = false
+		l.Labelled, l.Group = false, logquery.Some(l.Groups[0])
 		return l, c.Flags().Set("group", strconv.Itoa(l.Groups[0]))
 	}
 	return l, nil
 }
 
-// Folder returns the data folder of a group, for [Open].
-func (l *Logs) Folder(group int) string {
-	if l.backup != nil {
-		return l.backup.folder(group)
-	}
-	return groupdir.Path(l.data, group)
-}
-
-// Select makes [Open] read a group when it is given the value of --data.
-func (l *Logs) Select(group int) {
-	if l.backup != nil { // --data may name the destination of a replay
-		l.backup.group = group
+// selectGroup makes a command that reads --data by itself read a group.
+func (l *Logs) selectGroup(group int) {
+	if l.Backup != nil { // --data may name the destination of a replay
+		l.Backup.group = group
 		return
 	}
 	_ = l.command.Flag("data").Value.Set(l.Folder(group)) // it takes any text
@@ -143,7 +124,7 @@ func (l *Logs) place() string {
 	if l.Broker != nil {
 		return "cluster"
 	}
-	if l.backup != nil {
+	if l.Backup != nil {
 		return "backup"
 	}
 	return "folder"
@@ -151,13 +132,13 @@ func (l *Logs) place() string {
 
 // readGroups also sets Labelled.
 func (l *Logs) readGroups() (Groups, error) {
-	if l.backup != nil {
-		g := l.backup.groups()
+	if l.Backup != nil {
+		g := l.Backup.groups()
 		l.Labelled = g.Several()
 		return g, nil
 	}
 	if l.Broker == nil {
-		g, err := ReadGroups(l.command, l.data)
+		g, err := ReadGroups(l.command, l.Data)
 		l.Labelled = g.Several()
 		return g, err
 	}
@@ -167,38 +148,32 @@ func (l *Logs) readGroups() (Groups, error) {
 }
 
 // whyOneGroup says why the command cannot run for several groups, or returns "".
-func (l *Logs) whyOneGroup(args []string) string {
-	c, given := l.command, l.command.Flags().Changed
-	places := slices.Concat(remote.FlagValues(c, "from"), remote.FlagValues(c, "to"), remote.FlagValues(c, "at"))
+func (l *Logs) whyOneGroup() string {
 	isNumber := func(s string) bool { _, err := strconv.ParseUint(s, 10, 64); return err == nil }
-	switch name := c.Name(); {
-	case name == "explain" && len(args) > 0, slices.ContainsFunc(places, isNumber):
+	switch {
+	case l.Record != 0, isNumber(l.From), isNumber(l.To), isNumber(l.At):
 		return "each group has its own record numbers"
-	case l.Broker != nil && (given("held") || given("at")):
+	case l.Broker != nil && (l.Held || l.At != ""):
 		return "--held and --at read one group at a time"
 	case l.Broker != nil:
-	case name == "export", name == "replay", name == "queue":
-		return name + " reads one group at a time"
-	case name == "tail" && given("follow"):
+	case l.View == logquery.Export, l.View == logquery.Queue:
+		return l.command.Name() + " reads one group at a time"
+	case l.View == logquery.Tail && l.Follow:
 		return "--follow reads one group at a time"
 	}
 	return ""
 }
 
 // selectGroups returns the groups that have the names which the command asks for. There is at least one.
-func (l *Logs) selectGroups(g *Groups, args []string) (groups []int, _ error) {
-	c := l.command
-	names := selection.Selection{VHosts: remote.FlagValues(c, "vhost"), Queues: remote.FlagValues(c, "queue"), Exchange: remote.FlagValues(c, "exchange")}
-	if c.Name() == "queue" {
-		names.Queues = args
-	}
+func (l *Logs) selectGroups(g *Groups) (groups []int, _ error) {
+	names := logquery.Selection{VHosts: l.VHosts, Queues: l.Queues, Exchange: l.Exchange}
 	if ofHosts, err := l.groupsOf(g, names.VHosts); err != nil || len(ofHosts) == 1 {
 		return ofHosts, err
 	} else if ofHosts != nil { // the other names choose among the shards
 		other := func(n int) bool { return !slices.Contains(ofHosts, n) }
 		g.Present, g.Missing, names.VHosts = slices.DeleteFunc(g.Present, other), slices.DeleteFunc(g.Missing, other), nil
 	}
-	g.WarnMissing(c)
+	g.WarnMissing(l.command)
 	if len(names.VHosts)+len(names.Queues)+len(names.Exchange) == 0 {
 		return g.Present, nil
 	}
@@ -215,7 +190,7 @@ func (l *Logs) selectGroups(g *Groups, args []string) (groups []int, _ error) {
 	if len(groups) == 0 {
 		return nil, fmt.Errorf("no group in this %s has all these names; in group %d, %w", l.place(), g.Present[0], first)
 	}
-	return groups, c.Context().Err()
+	return groups, l.Ctx.Err()
 }
 
 // groupsOf returns the groups of some virtual hosts, which must all have the same ones, or nil if none is known. At least one is present.
@@ -227,7 +202,7 @@ func (l *Logs) groupsOf(g *Groups, hosts []string) (groups []int, _ error) {
 			continue
 		}
 		if !slices.ContainsFunc(of, func(n int) bool { return !slices.Contains(g.Missing, n) }) {
-			return nil, fmt.Errorf("virtual host %s is in %s, which is not in %s; see '%s'", display.Name(host), display.Groups(of), l.data, clusterStatus(l.command))
+			return nil, fmt.Errorf("virtual host %s is in %s, which is not in %s; see '%s'", display.Name(host), display.Groups(of), l.Data, clusterStatus(l.command))
 		}
 		for _, n := range of {
 			if !slices.Contains(groups, n) {
@@ -243,23 +218,23 @@ func (l *Logs) groupsOf(g *Groups, hosts []string) (groups []int, _ error) {
 }
 
 // checkNames returns an error if a group lacks one of the names. A group that cannot be read passes, so that the command reports it.
-func (l *Logs) checkNames(group int, names *selection.Selection) error {
-	if l.Broker != nil {
-		flags := url.Values{"lines": {"0"}, "vhost": names.VHosts, "queue": names.Queues, "exchange": names.Exchange}
-		if err := l.Broker.Run(l.command, group, remote.Call{Command: "tail", Flags: flags}); err != command.ErrFaults && !errors.Is(err, remote.ErrUnavailable) {
+func (l *Logs) checkNames(group int, names *logquery.Selection) error {
+	q := logquery.New(logquery.Tail) // of no records, it only checks the names
+	q.Scope, q.Lines, q.VHosts, q.Queues, q.Exchange = l.Scope, 0, names.VHosts, names.Queues, names.Exchange
+	err := l.Run(func(j *Job) error {
+		reader, err := Open(j)
+		if err != nil {
+			return nil
+		}
+		defer reader.Close()
+		j.Since, j.From = l.Since, l.From // a backup is searched for names only from there on
+		if err := reader.CheckNames(&j.Selection); reader.Log.Err() == nil {
 			return err
 		}
 		return nil
-	}
-	reader, err := Open(l.command, l.Folder(group))
-	if err != nil {
+	}, *q, group, io.Discard, nil)
+	if err == command.ErrFaults || errors.Is(err, remote.ErrUnavailable) {
 		return nil
 	}
-	defer reader.Close()
-	inRange := *names // a backup is searched for names only from there on
-	inRange.Since, inRange.From = flagText(l.command, "since"), flagText(l.command, "from")
-	if err := reader.CheckNames(&inRange); reader.Log.Err() == nil {
-		return err
-	}
-	return nil
+	return err
 }

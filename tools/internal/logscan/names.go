@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"time"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/segment"
@@ -76,7 +76,7 @@ type UnknownNames []api.UnknownName
 func (u UnknownNames) Error() string { return u[0].Text }
 
 // Check returns [UnknownNames] unless all names of a selection are known.
-func (k *Names) Check(s *selection.Selection) error {
+func (k *Names) Check(s *logquery.Selection) error {
 	var unknown UnknownNames
 	note := func(filter, name string, err error) {
 		if err != nil {
@@ -125,7 +125,7 @@ func errUnknownName(text, name string, names []string) error {
 
 // CheckNames returns an error if the log has never had a name in the selection. It tries the newest topology, then each file's snapshot,
 // and only then reads all records.
-func (r *Reader) CheckNames(s *selection.Selection) error {
+func (r *Reader) CheckNames(s *logquery.Selection) error {
 	if len(s.VHosts)+len(s.Queues)+len(s.Exchange) == 0 {
 		return nil
 	}
@@ -135,7 +135,7 @@ func (r *Reader) CheckNames(s *selection.Selection) error {
 }
 
 // CheckNamesFromEnd is CheckNames after GoToEnd.
-func (r *Reader) CheckNamesFromEnd(s *selection.Selection) error {
+func (r *Reader) CheckNamesFromEnd(s *logquery.Selection) error {
 	if r.Restricted() {
 		return r.checkReadableNames(s)
 	}
@@ -150,9 +150,9 @@ func (r *Reader) CheckNamesFromEnd(s *selection.Selection) error {
 		return nil
 	}
 	files, first, place := r.Log.Files(), r.Log.First(), "the log"
-	if r.backup != nil { // a mistyped name must not fetch the whole bucket
+	if r.job.Backup != nil { // a mistyped name must not fetch the whole bucket
 		files, place = nil, "this range of the backup"
-		if filter, err := s.Compile(time.Now(), r); err == nil {
+		if filter, err := selection.Compile(s, r.job.Now, r); err == nil {
 			first = filter.Start(r.Log.Find)
 		}
 	}
@@ -173,7 +173,7 @@ func (r *Reader) CheckNamesFromEnd(s *selection.Selection) error {
 	defer r.HideProgress()
 	for checked := first; r.Next(); {
 		k.addRecord(r)
-		if r.LSN()-checked >= CheckEvery*CheckEvery || r.backup != nil && r.Record().Kind() == segment.KindTopologySnapshot {
+		if r.LSN()-checked >= CheckEvery*CheckEvery || r.job.Backup != nil && r.Record().Kind() == segment.KindTopologySnapshot {
 			checked = r.LSN()
 			k.addTopology(r.Topology)
 			if k.Check(s) == nil {

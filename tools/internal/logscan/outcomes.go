@@ -22,7 +22,7 @@ type outcomeLog struct {
 
 // sibling returns another reader of the same log, without a restriction. The caller closes only its cursor.
 func (r *Reader) sibling() *Reader {
-	return &Reader{Log: r.Log, Topology: history.NewTopology(), command: r.command, progress: new(terminal.Progress), backup: r.backup}
+	return &Reader{Log: r.Log, Topology: history.NewTopology(), job: r.job, progress: new(terminal.Progress)}
 }
 
 // nearby is how many records Record reads past, rather than begin again.
@@ -34,7 +34,7 @@ func (l *outcomeLog) Read(from segment.LSN, visit func(segment.Record, time.Time
 	c := outcome.Coverage{Last: r.Log.Last(), CompleteFrom: r.CompleteFrom()}
 	r.Begin(max(from, r.Log.First()))
 	defer r.cursor.Close()
-	if Workers(r.command.Context()) > 0 && len(r.Log.Faults()) == 0 {
+	if Workers(r.job.Ctx) > 0 && len(r.Log.Faults()) == 0 {
 		r.cursor.SkimAround(segment.Range{To: c.Last}, nil)
 	}
 	for lost := r.lost; r.Next(); lost = r.lost {
@@ -110,10 +110,10 @@ func (r *Reader) Outcomes(publishers bool) []outcome.Outcome {
 	if !r.Restricted() {
 		return all
 	}
-	all = slices.DeleteFunc(all, func(o outcome.Outcome) bool { return !r.MayRead(o.QueueID) || r.only.tooOld(record, o.QueueID) })
+	all = slices.DeleteFunc(all, func(o outcome.Outcome) bool { return !r.MayRead(o.QueueID) || r.tooOld(record, o.QueueID) })
 	for i := 0; i < len(all) && !r.SeesAllPublishers(); i++ {
 		o := &all[i]
-		if o.Publisher != nil && o.Publisher.Login != r.only.viewer {
+		if o.Publisher != nil && o.Publisher.Login != r.job.Scope.Viewer {
 			o.Publisher = nil
 		}
 		r.hideConsumer(&o.Ending)
@@ -126,7 +126,7 @@ func (r *Reader) Outcomes(publishers bool) []outcome.Outcome {
 
 // hideConsumer removes the consumer of another user.
 func (r *Reader) hideConsumer(e *outcome.Ending) {
-	if e.Consumer != nil && (r.only.user == "" || e.Consumer.User != r.only.user) {
+	if e.Consumer != nil && (r.job.Scope.User == "" || e.Consumer.User != r.job.Scope.User) {
 		e.Consumer = nil
 	}
 }

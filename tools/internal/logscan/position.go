@@ -1,10 +1,9 @@
 package logscan
 
 import (
-	"fmt"
 	"time"
 
-	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/history"
@@ -55,9 +54,9 @@ func (r *Reader) checkReached(last history.Moment) error {
 	case r.Log.Last() == 0:
 		return ErrEmpty
 	case last.LSN == 0 && r.CompleteFrom() == 1:
-		return fmt.Errorf("that time is %s, of %s", api.LogBeginsLater, display.Time(r.Time))
+		return logquery.BeforeHistory.Errorf("that time is before the log's first record, of %s", display.Time(r.Time))
 	case last.LSN == 0:
-		return fmt.Errorf("the log %s to that time: its first record is %d", api.LogWasTrimmed, r.Log.First())
+		return logquery.BeforeHistory.Errorf("the log no longer goes back to that time: its first record is %d", r.Log.First())
 	}
 	return nil
 }

@@ -6,7 +6,7 @@ import (
 
 	"github.com/RoaringBitmap/roaring/v2/roaring64"
 
-	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/internal/message/copies"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/wal"
@@ -18,11 +18,13 @@ const maxCopies = 1000
 
 // maySee reports whether the user may see a publisher's connection.
 func (r *Reader) maySee(p *segment.Publisher) bool {
-	return r.SeesAllPublishers() || r.only.viewer == p.Login
+	return r.SeesAllPublishers() || r.job.Scope.Viewer == p.Login
 }
 
 // SeesAllPublishers reports whether the user may see the connections of other users.
-func (r *Reader) SeesAllPublishers() bool { return !r.Restricted() || r.only.viewer == api.AnyLogin }
+func (r *Reader) SeesAllPublishers() bool {
+	return !r.Restricted() || r.job.Scope.Viewer == logquery.AnyLogin
+}
 
 // PublisherOf returns who published a message or, if the broker has copied it, its original. in is the record that was published. The
 // publisher is nil if the log does not say, or the user may not see it. If that record is an edit, its publisher is the editor.

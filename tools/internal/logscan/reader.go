@@ -10,13 +10,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/spf13/cobra"
-
+	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/history"
-	"github.com/millrace-mq/millrace/tools/internal/display"
 	"github.com/millrace-mq/millrace/tools/selection"
 	"github.com/millrace-mq/millrace/tools/terminal"
 	"github.com/millrace-mq/millrace/wal"
@@ -38,9 +36,7 @@ type Reader struct {
 	InCold        []segment.QueueID // the streams from whose cold parts it was read: see [Reader.MergeCold]
 	LaterSnapshot segment.LSN       // the snapshot that supplies the topology if compaction has removed the record's own, or 0
 
-	command  *cobra.Command // supplies the context, and takes progress and warnings
-	data     string
-	backup   *Backup // nil for a data folder
+	job      *Job
 	cursor   *wal.Cursor
 	cold     *coldParts // nil unless the caller wants them
 	progress *terminal.Progress
@@ -69,17 +65,18 @@ var ErrEmpty = errors.New("the log is empty")
 // maxFaults limits how many faults are reported.
 const maxFaults = 100
 
-// Open opens a data folder's log for a command. Call Begin, then Next.
-func Open(c *cobra.Command, data string) (*Reader, error) {
-	only, err := restrictionOf(c)
+// Open opens a job's log. Call Begin, then Next; or [Reader.Select].
+func Open(j *Job) (_ *Reader, err error) {
+	r := &Reader{Topology: history.NewTopology(), job: j, progress: new(terminal.Progress), only: restrictionOf(j.Scope)}
+	if j.Backup != nil {
+		r.Log, err = j.Backup.open(j.Data)
+	} else {
+		r.Log, err = wal.OpenReader(LogDir(j.Data))
+	}
 	if err != nil {
 		return nil, err
 	}
-	reader, err := openLog(c, data)
-	if err != nil {
-		return nil, err
-	}
-	return &Reader{Log: reader, Topology: history.NewTopology(), command: c, data: data, progress: new(terminal.Progress), only: only, backup: BackupOf(c)}, nil
+	return r, nil
 }
 
 // Close releases the log and erases the progress bar.
@@ -115,7 +112,7 @@ func (r *Reader) SnapshotBefore(at segment.LSN) segment.LSN {
 			found = first.Next() && first.Record().Kind() == segment.KindTopologySnapshot
 			first.Close()
 		}
-		if found || file.Base <= r.Log.First() || r.backup != nil && file.MessagesOnly { // such a file uses a later snapshot
+		if found || file.Base <= r.Log.First() || r.job.Backup != nil && file.MessagesOnly { // such a file uses a later snapshot
 			return file.Base
 		}
 	}
@@ -255,7 +252,7 @@ func (r *Reader) CheckDue() bool { return r.records%CheckEvery == 0 && r.bundle.
 
 // Interrupted returns the error of the command's context, or that of a backup or a cold part that could not be read. Each ends the command.
 func (r *Reader) Interrupted() error {
-	err := cmp.Or(r.command.Context().Err(), r.Log.Err())
+	err := cmp.Or(r.job.Ctx.Err(), r.Log.Err())
 	if err == nil && r.cold != nil {
 		return r.cold.err
 	}
@@ -313,12 +310,12 @@ func (r *Reader) Lookup(lsns iter.Seq[segment.LSN]) iter.Seq2[*wal.Cursor, bool]
 }
 
 // Filter compiles a selection with the log's names. The filter stops at Ctrl-C.
-func (r *Reader) Filter(s *selection.Selection, now time.Time) (*selection.Filter, error) {
-	filter, err := s.Compile(now, r)
+func (r *Reader) Filter(s *logquery.Selection) (*selection.Filter, error) {
+	filter, err := selection.Compile(s, r.job.Now, r)
 	if err != nil {
 		return nil, command.Usage(err)
 	}
-	filter.StopOn(r.command.Context().Done())
+	filter.StopOn(r.job.Ctx.Done())
 	return filter, nil
 }
 
@@ -377,14 +374,14 @@ func (r *Reader) ShowProgress(what string, from segment.LSN) {
 			total += RecordBytes(info)
 		}
 	}
-	r.progress = terminal.NewProgress(r.command.ErrOrStderr(), what, total, terminal.Bytes)
-	r.backup.noteBar(true)
+	r.progress = terminal.NewProgress(r.job.Bars, what, total, terminal.Bytes)
+	r.job.Backup.noteBar(true)
 }
 
 // HideProgress erases the progress bar, if there is one.
 func (r *Reader) HideProgress() {
 	r.progress.Close()
-	r.backup.noteBar(false)
+	r.job.Backup.noteBar(false)
 }
 
 // RecordBytes is about the size of a file's records, before compression.
@@ -407,22 +404,22 @@ func (r *Reader) End() error {
 // Finish is End for a command that normally ends with Ctrl-C.
 func (r *Reader) Finish() error {
 	if r.Restricted() && (r.Err() != nil || len(r.Log.Faults())+len(r.faults) > 0) { // the details name files and other users' objects
-		display.Warn(r.command, "part of the log could not be read; an administrator can see the details")
+		r.job.Warn(logquery.Damaged, "part of the log could not be read; an administrator can see the details")
 		return command.ErrFaults
 	}
 	if err := r.Err(); err != nil {
 		return err
 	}
 	if unknown := r.Topology.Unknown(); len(unknown) > 0 {
-		display.Warn(r.command, "the log contains records from a newer version of millrace: %s", strings.Join(slices.Sorted(maps.Keys(unknown)), ", "))
+		r.job.Warn(logquery.Skipped, "the log contains records from a newer version of millrace: %s", strings.Join(slices.Sorted(maps.Keys(unknown)), ", "))
 	}
-	r.Former.Warn(r.command)
+	r.Former.Warn(r.job)
 	faults := r.Log.Faults()
 	for _, fault := range faults {
-		display.Warn(r.command, "%s", fault)
+		r.job.Warn(logquery.Damaged, "%s", fault)
 	}
 	for _, fault := range r.faults {
-		display.Warn(r.command, "%s", fault)
+		r.job.Warn(logquery.Damaged, "%s", fault)
 	}
 	if len(faults)+len(r.faults) > 0 {
 		return command.ErrFaults

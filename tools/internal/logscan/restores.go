@@ -107,7 +107,7 @@ func (r *Reader) FindRestores(from, to segment.LSN) {
 	names := make(map[segment.QueueID]string) // the topology may have forgotten a deleted queue
 	cursor := r.Log.Cursor(from)
 	defer cursor.Close()
-	if Workers(r.command.Context()) > 0 {
+	if Workers(r.job.Ctx) > 0 {
 		cursor.Skim(segment.Range{To: max(to, r.File(to).Last)}, nil)
 	}
 	for n := 0; cursor.Next() && (n%CheckEvery != 0 || r.Interrupted() == nil); n++ {

@@ -4,14 +4,9 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/spf13/cobra"
-
-	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/tools/command"
-	"github.com/millrace-mq/millrace/tools/internal/remote"
-	"github.com/millrace-mq/millrace/tools/selection"
 )
 
 // privateFlags mark the messages that have headers which consumers do not get.
@@ -21,9 +16,6 @@ const privateFlags = segment.FlagBlindCopies | segment.FlagNative
 // contents of queues, but filters match none of the hidden ones.
 type restriction struct {
 	queues map[segment.QueueID]bool // nil is no restriction
-	since  map[uint64]int64         // see [api.LogScope.Since]
-	viewer uint64                   // see [api.LogScope.Viewer]
-	user   string                   // the name under which the viewer consumes; empty if others may have it too
 
 	// Of the current record:
 	hidden  bool
@@ -55,7 +47,7 @@ func (r *Reader) restrict(record segment.Record) {
 		for _, id := range r.Queues {
 			only.newest = max(only.newest, id.Plain())
 		}
-		tooOld := func(id segment.QueueID) bool { return only.tooOld(record, id) }
+		tooOld := func(id segment.QueueID) bool { return r.tooOld(record, id) }
 		r.Queues = slices.DeleteFunc(r.Queues, func(id segment.QueueID) bool { return !r.MayRead(id) || tooOld(id) })
 		r.Restored = slices.DeleteFunc(r.Restored, func(q *Restored) bool { return tooOld(q.ID) })
 		only.hidden = len(r.Queues)+len(r.Restored) == 0 || only.clean(record, r.Queues) != nil
@@ -72,8 +64,8 @@ func (r *Reader) restrict(record segment.Record) {
 }
 
 // tooOld reports whether a message is older than the user's permission to read a queue.
-func (x *restriction) tooOld(r segment.Record, id segment.QueueID) bool {
-	return r.Time() < x.since[uint64(id.Plain())]
+func (r *Reader) tooOld(record segment.Record, id segment.QueueID) bool {
+	return record.Time() < r.job.Scope.Queues[uint64(id.Plain())]
 }
 
 // fresh returns the same restriction for another reader.
@@ -106,7 +98,7 @@ func (x *restriction) clean(r segment.Record, queues []segment.QueueID) error {
 }
 
 // checkReadableNames is CheckNamesFromEnd for a restricted reader. A forbidden name gets the same error as one that does not exist.
-func (r *Reader) checkReadableNames(s *selection.Selection) error {
+func (r *Reader) checkReadableNames(s *logquery.Selection) error {
 	k := NewNames()
 	for q := range r.Topology.Queues() {
 		if r.MayRead(q.ID) {
@@ -114,22 +106,19 @@ func (r *Reader) checkReadableNames(s *selection.Selection) error {
 			k.hosts[q.Host] = true
 		}
 	}
-	if err := k.Check(&selection.Selection{VHosts: s.VHosts, Queues: s.Queues}); err != nil {
+	if err := k.Check(&logquery.Selection{VHosts: s.VHosts, Queues: s.Queues}); err != nil {
 		return fmt.Errorf("among the queues that you may read, there is %w", err)
 	}
 	return nil
 }
 
-// restrictionOf returns the restriction that the broker has passed to a command.
-func restrictionOf(c *cobra.Command) (restriction, error) {
-	scope, err := api.ParseLogScope(remote.FlagValues(c, api.LogScopeFlag))
-	if err != nil || scope.All {
-		return restriction{}, command.Usage(err)
+func restrictionOf(scope logquery.Scope) restriction {
+	if scope.All {
+		return restriction{}
 	}
 	queues := make(map[segment.QueueID]bool)
-	for _, id := range scope.Queues {
+	for id := range scope.Queues {
 		queues[segment.QueueID(id)] = true
 	}
-	viewer, err := c.Flags().GetUint64(api.LogViewerFlag)
-	return restriction{queues: queues, since: scope.Since, viewer: viewer}, err
+	return restriction{queues: queues}
 }

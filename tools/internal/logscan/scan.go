@@ -10,6 +10,7 @@ import (
 
 	"github.com/RoaringBitmap/roaring/v2/roaring64"
 
+	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/tools/history"
 	"github.com/millrace-mq/millrace/tools/selection"
@@ -61,6 +62,27 @@ type Scan struct {
 	Only *roaring64.Bitmap
 }
 
+// Select prepares the scan of a selection, the same for every view: it compiles the filter, checks the names, and includes the cold
+// and restored messages of the named queues. The scan has yet to begin.
+func (r *Reader) Select(s *logquery.Selection) (*Scan, error) {
+	filter, err := r.Filter(s)
+	if err == nil {
+		err = r.IncludeCold(ColdChoice{Selected: s, Filter: filter})
+	}
+	if err == nil {
+		err = r.CheckNames(s)
+	}
+	if err != nil {
+		return nil, err
+	}
+	scan := &Scan{Reader: r, Filter: filter, Known: r.Topology}
+	r.IncludeRestored(scan.Start(), s.Queues)
+	return scan, nil
+}
+
+// Start returns the first record of the filter's range.
+func (s *Scan) Start() segment.LSN { return s.Filter.Start(s.Reader.Log.Find) }
+
 // Begin is [Reader.Begin] with [MergeAllCold]. The Reader's Restores must not change from then on.
 func (s *Scan) Begin(from segment.LSN) {
 	r, sieves := s.Reader, s.Sieves(from)
@@ -106,7 +128,7 @@ func (s *Scan) TermSieve() wal.Sieve { return s.newSieve() }
 
 func (s *Scan) newSieve() *sieve {
 	r := s.Reader
-	v := &sieve{ctx: r.command.Context(), readable: r.only.queues, restores: r.Restores, copies: s.Copies, only: s.Only}
+	v := &sieve{ctx: r.job.Ctx, readable: r.only.queues, restores: r.Restores, copies: s.Copies, only: s.Only}
 	if s.NewTerm != nil {
 		v.term = s.NewTerm()
 	}
@@ -114,7 +136,7 @@ func (s *Scan) newSieve() *sieve {
 }
 
 func newSieves(r *Reader, newSieve func() wal.Sieve) []wal.Sieve {
-	sieves := make([]wal.Sieve, Workers(r.command.Context()))
+	sieves := make([]wal.Sieve, Workers(r.job.Ctx))
 	for i := range sieves {
 		sieves[i] = newSieve()
 	}
@@ -132,7 +154,7 @@ func (s *Scan) filesBeforeQueues(start, to segment.LSN) (none segment.Range) {
 		}
 		names = append(names, append(binary.BigEndian.AppendUint32(nil, uint32(len(name))), name...))
 	}
-	if len(names) == 0 || r.backup != nil { // looking into a backup's files would fetch them
+	if len(names) == 0 || r.job.Backup != nil { // looking into a backup's files would fetch them
 		return none
 	}
 	if r.Restores != nil && !r.Restores.all.IsEmpty() {
@@ -173,7 +195,7 @@ func (r *Reader) firstMention(names [][]byte, from, to segment.LSN) segment.LSN 
 // SkimTo lets a reader that has just begun pass the messages of a file unread, except for some, which are ascending. In a log with known
 // damage it does nothing, so that all consequences are reported.
 func (r *Reader) SkimTo(file wal.SegmentInfo, messages []segment.LSN) {
-	if Workers(r.command.Context()) > 0 && len(r.Log.Faults()) == 0 {
+	if Workers(r.job.Ctx) > 0 && len(r.Log.Faults()) == 0 {
 		r.cursor.Skim(segment.Range{From: file.Base, To: file.Last}, messages)
 	}
 }

@@ -108,7 +108,7 @@ func (b *backup) loggedColdBytes(groups []int) (total int64) {
 		groups = []int{0}
 	}
 	for _, n := range groups {
-		t := logscan.LastTopology(b.command, groupdir.Path(b.data, n))
+		t := logscan.JobOf(b.command, nil, groupdir.Path(b.data, n)).LastTopology()
 		if t == nil {
 			continue
 		}
@@ -158,7 +158,7 @@ func (b *backup) checkDirectory(m *manifest, dir string) error {
 		if n == 0 {
 			continue
 		}
-		if t := logscan.LastTopology(b.command, groupdir.Path(dir, n)); t != nil && uint64(t.Directory()) > m.Last {
+		if t := logscan.JobOf(b.command, nil, groupdir.Path(dir, n)).LastTopology(); t != nil && uint64(t.Directory()) > m.Last {
 			if err := b.outdated(fmt.Sprint("that of group ", n)); err != nil {
 				return err
 			}

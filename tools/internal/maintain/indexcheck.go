@@ -223,7 +223,7 @@ func (v *indexView) restart(at segment.LSN, transient iter.Seq2[segment.QueueID,
 
 // compare reads the log, and adds a fault for each difference from the view.
 func (report *indexReport) compare(c *cobra.Command, data, dir string, v *indexView) error {
-	reader, err := logscan.Open(c, data)
+	reader, err := logscan.Open(logscan.JobOf(c, nil, data))
 	if err != nil {
 		return err
 	}

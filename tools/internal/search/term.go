@@ -11,6 +11,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/millrace-mq/millrace/internal/bodies"
+	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/segment"
 )
@@ -52,20 +53,8 @@ type Term struct {
 	seen    uint64 // a bit for each word
 	inValue bool   // a word was seen outside of names
 	report  bool   // matches is wanted
-	matches []Match
+	matches []logquery.Match
 	failure string // why its body could not be decoded
-}
-
-// Match is a place where a message contains a word of the term.
-type Match struct {
-	// Field is "body", "routing_key", "header", or a property such as "message_id".
-	Field string `json:"field"`
-	// Name is that of a header, with the path to a nested value: "order.items[2].id".
-	Name string `json:"name,omitempty"`
-	// Text is the word as the message has it, if need be without JSON's escapes. Before and After surround it, and have an ellipsis where they are cut.
-	Before string `json:"before"`
-	Text   string `json:"text"`
-	After  string `json:"after"`
 }
 
 // Any returns a term that matches every message.
@@ -115,7 +104,7 @@ func (t *Term) InRawHeader(p *segment.Publish) bool {
 }
 
 // Matches returns the first places where a message matches, or nil if it does not.
-func (t *Term) Matches(p *segment.Publish, flags segment.Flags) []Match {
+func (t *Term) Matches(p *segment.Publish, flags segment.Flags) []logquery.Match {
 	if len(t.words) == 0 {
 		return t.summary(p)
 	}
@@ -126,13 +115,13 @@ func (t *Term) Matches(p *segment.Publish, flags segment.Flags) []Match {
 }
 
 // summary stands in for the matches of the zero Term: a message's id and the start of its body.
-func (t *Term) summary(p *segment.Publish) []Match {
+func (t *Term) summary(p *segment.Publish) []logquery.Match {
 	var id []byte
 	if header, err := amqp.ParseHeader(p.Header); err == nil {
 		id = header.Shortstr(amqp.PropertyMessageID)
 	}
 	start := newMatch("body", nil, t.Body(p).Data, 0, 0, 2*margin)
-	return slices.DeleteFunc([]Match{{Field: "message_id", After: oneLine(id)}, start}, func(m Match) bool { return m.After == "" })
+	return slices.DeleteFunc([]logquery.Match{{Field: "message_id", After: oneLine(id)}, start}, func(m logquery.Match) bool { return m.After == "" })
 }
 
 // Body returns a message's body as it is searched: see [bodies.Decoder.Decode]. It is valid until the next call of any method.
@@ -241,7 +230,7 @@ func (t *Term) reading(words []word, found uint64, field string, name, value []b
 	return found
 }
 
-func newMatch(field string, name, value []byte, start, end, margin int) Match {
+func newMatch(field string, name, value []byte, start, end, margin int) logquery.Match {
 	from, to := max(0, start-margin), min(end+margin, len(value))
 	for from > 0 && from < start && !utf8.RuneStart(value[from]) {
 		from++
@@ -249,7 +238,7 @@ func newMatch(field string, name, value []byte, start, end, margin int) Match {
 	for to < len(value) && to > end && !utf8.RuneStart(value[to]) {
 		to--
 	}
-	m := Match{Field: field, Name: oneLine(name), Before: oneLine(value[from:start]), Text: oneLine(value[start:end]), After: oneLine(value[end:to])}
+	m := logquery.Match{Field: field, Name: oneLine(name), Before: oneLine(value[from:start]), Text: oneLine(value[start:end]), After: oneLine(value[end:to])}
 	if from > 0 {
 		m.Before = "…" + m.Before
 	}

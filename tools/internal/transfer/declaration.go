@@ -77,7 +77,7 @@ func (s *logSource) unbound() (missing []republish.Unbound) {
 	if s.position == (logscan.Position{}) || len(s.declared) == 0 {
 		return nil
 	}
-	t := logscan.LastTopology(s.command, s.data)
+	t := s.job.LastTopology()
 	if t == nil {
 		return nil // the first read of the log has reported why
 	}

@@ -7,5 +7,5 @@
 // A stream copy (move_stream.go) speaks the stream protocol, and keeps its position on the target.
 //
 // One planner (planner.go) chooses the messages of imports, replays and their dry runs, and planner_order.go puts scheduled messages in
-// the order of delivery. The API gets the same plan from the hidden command 'log plan'.
+// the order of delivery. The API gets the same plan from [Plan].
 package transfer

@@ -7,17 +7,16 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/tools/archive"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/internal/display"
 	"github.com/millrace-mq/millrace/tools/internal/logscan"
-	"github.com/millrace-mq/millrace/tools/internal/remote"
 	"github.com/millrace-mq/millrace/tools/render"
 	"github.com/millrace-mq/millrace/tools/terminal"
 	"github.com/millrace-mq/millrace/tools/wholefile"
@@ -44,35 +43,28 @@ If the selection begins before the history does, the archive has what is left, a
   millrace log export --queue shipping --held -o shipping.archive --force
   millrace log export --queue shipping --at 2026-01-02T15:04:05Z -o - | ssh host millrace log import - --declare`,
 	}
-	s := &logSource{command: c, progressLabel: "export"}
-	data := logscan.SourceFlags(c)
-	selected := logscan.SelectionFlags(c)
-	heldFlags(c, s)
+	data, q := logscan.SourceFlags(c), logscan.QueryFlags(c, logquery.Export)
 	out := c.Flags().StringP("output", "o", "", "write the archive to this `file`; - is standard output")
 	force := logscan.ForceFlag(c, "overwrite an existing file")
 	asJSON := logscan.JSONFlag(c)
-	c.RunE = func(c *cobra.Command, _ []string) error {
-		s.data, s.selected, s.now = *data, *selected, time.Now()
-		caller := remote.CallerOf(c)
-		if *out == "" && caller == nil {
+	return logscan.InGroups(c, q, func(c *cobra.Command, remote *logscan.Logs) error {
+		s := newLogSource(logscan.JobOf(c, q, *data))
+		if s.progressLabel = "export"; *out == "" {
 			return command.Usagef("-o is missing; use -o FILE, or -o - for standard output")
 		}
 		if err := s.check(); err != nil {
 			return err
 		}
-		if caller != nil {
-			return answerExport(c, caller, s)
+		var from exportable = s
+		if remote != nil {
+			from = &remoteSource{flags: s, logs: remote}
 		}
-		from, err := exportSource(s)
-		if err != nil {
-			return err
-		}
-		if err := export(c, from, s.head(from.String()), *out, *force, *asJSON); err != nil {
+		head := s.head(c.Root().Version, from.String(), selectionText(c.Flags(), "held", "at"))
+		if err := export(c, from, head, *out, *force, *asJSON); err != nil {
 			return err
 		}
 		return failForGap(c, from)
-	}
-	return c
+	})
 }
 
 // exportable is a log: that of a data folder, or a remote one.
@@ -82,19 +74,9 @@ type exportable interface {
 	heldQueues() ([]archive.Declaration, error)
 }
 
-// exportSource returns s, or the same selection at a remote broker.
-func exportSource(s *logSource) (exportable, error) {
-	broker, err := logscan.Broker(s.command)
-	if err != nil || broker == nil {
-		return s, err
-	}
-	return newRemoteSource(s, broker)
-}
-
 // head describes an archive of the selected messages.
-func (s *logSource) head(source string) archive.Head {
-	c := s.command
-	head := archive.Head{Writer: product + " " + c.Root().Version, Source: source, Selection: selectionText(c.Flags(), "held", "at"), Created: s.now}
+func (s *logSource) head(version, source, selection string) archive.Head {
+	head := archive.Head{Writer: product + " " + version, Source: source, Selection: selection, Created: s.now}
 	if s.held {
 		head.Content, head.Queues, head.At = archive.Held, s.selected.Queues, s.position.Time
 	}

@@ -20,8 +20,7 @@ func TestClientStateIsNeitherExportedNorReplayed(t *testing.T) {
 	if code != 0 || !strings.Contains(out+errOut, "1 message") {
 		t.Errorf("exit code %d: %s%s", code, out, errOut)
 	}
-	code, out, errOut = logtest.Run(t, "plan", "--data", data)
-	if code != 0 || strings.Count(out, `"send"`) != 1 {
-		t.Errorf("exit code %d: %s%s", code, out, errOut)
+	if planned := planOf(t, data); len(planned) != 1 {
+		t.Errorf("the plan has %v", planned)
 	}
 }

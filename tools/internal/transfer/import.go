@@ -6,9 +6,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/bodies"
 	"github.com/millrace-mq/millrace/tools/archive"
 	"github.com/millrace-mq/millrace/tools/command"
-	"github.com/millrace-mq/millrace/tools/internal/logscan"
+	"github.com/millrace-mq/millrace/tools/selection"
 )
 
 // ImportCommand is 'millrace log import'.
@@ -44,7 +46,8 @@ The exit code is 1 if any message was unroutable.`,
 	s := &archiveSource{command: c}
 	d := deliveryFlags(c, "url")
 	command.DataFlag(c, "send messages to the broker that runs in this data `folder`")
-	selected := logscan.FilterFlags(c)
+	selected := selection.Flags(c.Flags())
+	command.Values(c, api.DecodeAsFlag, bodies.Choices)
 	c.Flags().BoolVar(&s.skipDamaged, "skip-damaged", false, "skip damaged parts of the archive")
 	c.Flags().BoolVar(&s.plain, "lines", false, "publish each line of a text as the body of a persistent message")
 	dryRun := c.Flags().Bool("dry-run", false, "send nothing; show which queues would get how many messages")
@@ -81,7 +84,7 @@ The exit code is 1 if any message was unroutable.`,
 
 // fromArchive checks the selection, opens the archive and makes it the source.
 func (d *delivery) fromArchive(s *archiveSource) error {
-	if _, err := s.selected.Compile(s.now, &s.names); err != nil {
+	if _, err := selection.Compile(&s.selected, s.now, &s.names); err != nil {
 		return command.Usage(err)
 	}
 	s.delivery = d

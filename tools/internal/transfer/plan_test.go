@@ -1,12 +1,10 @@
 package transfer_test
 
 import (
-	"encoding/json"
 	"slices"
-	"strings"
 	"testing"
 
-	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/tools/logtest"
@@ -30,15 +28,26 @@ func TestPlanOrdersByArrivalHoweverLateTheLogWasWritten(t *testing.T) {
 			turns[uint64(lsn)] = m.turn
 		}
 	})
-	_, out, errOut := logtest.Run(t, "plan", "--data", data)
 	var got []int
-	for text := range strings.Lines(out) {
-		var line api.PlanLine
-		if json.Unmarshal([]byte(text), &line) == nil && line.Kind == "send" {
-			got = append(got, turns[line.LSN])
-		}
+	for _, m := range planOf(t, data) {
+		got = append(got, turns[m.LSN])
 	}
 	if len(got) != len(turns) || !slices.IsSorted(got) {
-		t.Errorf("the plan has the turns %v: %s%s", got, out, errOut)
+		t.Errorf("the plan has the turns %v", got)
 	}
+}
+
+// planOf returns the messages that the API would replay from a whole log.
+func planOf(t *testing.T, data string) (planned []logquery.PlannedMessage) {
+	t.Helper()
+	q := logquery.New(logquery.Plan)
+	q.Scope = logquery.WholeLog
+	frames, err := logtest.Ask(t.Context(), data, q)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, f := range frames {
+		planned = append(planned, f.Send...)
+	}
+	return planned
 }

@@ -14,13 +14,13 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace-mq/millrace/internal/client"
+	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/tools/archive"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/internal/choice"
 	"github.com/millrace-mq/millrace/tools/internal/display"
 	"github.com/millrace-mq/millrace/tools/internal/logscan"
 	"github.com/millrace-mq/millrace/tools/republish"
-	"github.com/millrace-mq/millrace/tools/selection"
 )
 
 // replay holds the flags of 'millrace replay'.
@@ -31,7 +31,7 @@ type replay struct {
 	archive   archiveSource
 	broker    brokerSource
 	remote    *remoteSource // nil unless it is the source
-	selected  *selection.Selection
+	selected  *logquery.Selection
 	chosen    choice.Choice // has the log; the folder in log may be that of a group
 	fromURL   string
 	speed     string
@@ -100,17 +100,19 @@ towards a quorum queue's delivery limit. That needs --force, even with --dry-run
 	f.BoolVarP(&r.yes, "yes", "y", false, "do not ask for confirmation; needed without a terminal if there is no filter")
 	f.StringVar(&r.delivery.config.Progress, "progress-file", "", "save the progress in this `file`, so that the same command can resume")
 	f.BoolVar(&r.archive.skipDamaged, "skip-damaged", false, "skip damaged parts of the archive")
-	r.selected = logscan.SelectionFlags(c)
-	heldFlags(c, &r.log)
-	r.log.command, r.archive.command, r.delivery.command = c, c, c
+	q := logscan.QueryFlags(c, logquery.Export)
+	r.selected, r.archive.command, r.delivery.command = &q.Selection, c, c
 	c.PreRunE = func(*cobra.Command, []string) (err error) { // before --data is set to a group's folder
 		r.chosen, err = choice.Broker(f)
 		return err
 	}
-	c.RunE = func(c *cobra.Command, _ []string) error {
-		now := time.Now()
-		r.log.data, r.log.selected, r.log.now = *data, *r.selected, now
-		r.archive.selected, r.archive.now, r.archive.filtered = *r.selected, now, selectionText(f) != ""
+	return logscan.InGroups(c, q, func(c *cobra.Command, remote *logscan.Logs) error {
+		r.log = *newLogSource(logscan.JobOf(c, q, *data))
+		r.log.replays, r.log.namesHost = true, namesHost(c.Flag("to-url").Value.String())
+		r.archive.selected, r.archive.now, r.archive.filtered = *r.selected, r.log.now, selectionText(f) != ""
+		if remote != nil {
+			r.remote = &remoteSource{flags: &r.log, logs: remote}
+		}
 		if err := r.check(c); err != nil {
 			return err
 		}
@@ -118,8 +120,7 @@ towards a quorum queue's delivery limit. That needs --force, even with --dry-run
 			return errors.Join(err, r.delivery.source.finish())
 		}
 		return r.run(c)
-	}
-	return c
+	})
 }
 
 // check validates the flags and chooses the source.
@@ -146,7 +147,7 @@ func (r *replay) check(c *cobra.Command) error {
 	case flags.Changed("from-url") || flags.Changed("from-queue"):
 		return r.fromBroker(c)
 	}
-	return r.fromLog(c)
+	return r.fromLog()
 }
 
 // replayConnectionName names the operator in the log, also if the command logs in as guest.
@@ -184,7 +185,7 @@ func (r *replay) findDestination(c *cobra.Command, trust client.TLS) error {
 }
 
 // fromLog makes a log the source: that of a remote broker, or of a data folder.
-func (r *replay) fromLog(c *cobra.Command) error {
+func (r *replay) fromLog() error {
 	d := r.delivery
 	if err := r.log.check(); err != nil {
 		return err
@@ -192,13 +193,10 @@ func (r *replay) fromLog(c *cobra.Command) error {
 	if r.log.held {
 		d.setDefaultRoute(&archive.Head{Content: archive.Held})
 	}
-	broker, err := logscan.Broker(c)
-	if d.source = &r.log; err != nil || broker == nil {
-		return err
+	if d.source = &r.log; r.remote != nil {
+		d.source = r.remote
 	}
-	r.remote, err = newRemoteSource(&r.log, broker)
-	d.source = r.remote
-	return err
+	return nil
 }
 
 func (r *replay) fromBroker(c *cobra.Command) (err error) {
@@ -393,6 +391,6 @@ func (r *replay) checkFormerHost(c *cobra.Command) error {
 	if !namesHost(r.delivery.url) {
 		return former.Refuse(r.delivery.config.Address.VHost)
 	}
-	former.Warn(c)
+	former.Warn(r.log.job)
 	return nil
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/tools/archive"
@@ -29,7 +30,7 @@ type archiveSource struct {
 	command     *cobra.Command
 	delivery    *delivery
 	path        string // "-" is standard input
-	selected    selection.Selection
+	selected    logquery.Selection
 	filtered    bool // a selection flag was given
 	skipDamaged bool // --skip-damaged
 	plain       bool // --lines
@@ -115,7 +116,7 @@ func (s *archiveSource) each(ctx context.Context, fn func(*archive.Message) erro
 
 func (s *archiveSource) eachSelected(ctx context.Context, fn func(*archive.Message) error) error {
 	var err error
-	if s.filter, err = s.selected.Compile(s.now, &s.names); err != nil {
+	if s.filter, err = selection.Compile(&s.selected, s.now, &s.names); err != nil {
 		return command.Usage(err)
 	}
 	s.filter.StopOn(ctx.Done())
@@ -211,7 +212,7 @@ func (s *archiveSource) finish() error {
 		s.input.close()
 	}
 	if s.filter != nil {
-		_ = logscan.ReportFilter(s.command, s.filter) // each has returned it
+		_ = logscan.JobOf(s.command, nil, "").ReportFilter(s.filter) // each has returned it
 	}
 	for _, fault := range s.faults {
 		display.Warn(s.command, "%s: %s", s.path, fault)

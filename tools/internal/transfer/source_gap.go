@@ -6,7 +6,6 @@ import (
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/internal/display"
-	"github.com/millrace-mq/millrace/tools/internal/logscan"
 )
 
 // noteGap warns, once, if the selection begins before the history. The history may move on between two passes.
@@ -16,7 +15,7 @@ func (s *logSource) noteGap() {
 	if s.held { // past contents need the complete history
 		gap, selected.Queues = s.reader.HeldGap(s.found.streams), nil
 	}
-	if !s.held || s.command.Flags().Changed("at") { // the log has all that queues hold now
+	if !s.held || s.job.At != "" { // the log has all that queues hold now
 		past := s.reader.Gap(s.filter, &selected)
 		if past != nil && s.held {
 			past.ColdLeftOut = false // of other streams
@@ -24,7 +23,7 @@ func (s *logSource) noteGap() {
 		gap = gap.Later(past)
 	}
 	if s.gap == nil {
-		logscan.WarnGap(s.command, gap)
+		s.job.WarnGap(gap)
 	}
 	s.gap = s.gap.Later(gap)
 }

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/RoaringBitmap/roaring/v2/roaring64"
-	"github.com/spf13/cobra"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/tools/archive"
@@ -25,13 +25,14 @@ import (
 
 // logSource reads messages from a data folder's log: all that were published, or the contents of queues.
 type logSource struct {
-	command  *cobra.Command
-	data     string
-	selected selection.Selection
+	job      *logscan.Job
+	selected logquery.Selection
 	held     bool             // select the contents of queues
 	at       string           // --at; empty for now
 	position logscan.Position // at, parsed
 	now      time.Time
+	// A replay needs the newest names of a backup, unless it names the virtual host to which it sends.
+	replays, namesHost bool
 
 	// The first call of open sets these three, so that each yields the same messages every time.
 	restores *logscan.Restores
@@ -51,10 +52,9 @@ type logSource struct {
 	progressLabel string // empty for no progress bar
 }
 
-// heldFlags gives a command the flags that select the contents of queues.
-func heldFlags(c *cobra.Command, s *logSource) {
-	c.Flags().BoolVar(&s.held, "held", false, "select only the messages that are in --queue now, or were at the time of --at")
-	c.Flags().StringVar(&s.at, "at", "", "select the messages that were in --queue at this `time` or record number; implies --held")
+// newLogSource returns the source of a job's selection.
+func newLogSource(j *logscan.Job) *logSource {
+	return &logSource{job: j, selected: j.Selection, held: j.Held, at: j.At, now: j.Now}
 }
 
 // check validates the flags.
@@ -63,7 +63,7 @@ func (s *logSource) check() error {
 	if s.held && len(s.selected.Queues) == 0 {
 		return command.Usagef("--held and --at need --queue")
 	}
-	if _, err := s.selected.Compile(s.now, (*logscan.Reader)(nil)); err != nil {
+	if _, err := selection.Compile(&s.selected, s.now, (*logscan.Reader)(nil)); err != nil {
 		return command.Usage(err)
 	}
 	return s.asOf(s.now)
@@ -71,19 +71,19 @@ func (s *logSource) check() error {
 
 // asOf sets the time from which relative times count.
 func (s *logSource) asOf(now time.Time) (err error) {
-	s.now = now
+	s.now, s.job.Now = now, now
 	s.position, err = logscan.ParsePosition(s.at, now)
 	return err
 }
 
 // String returns the data folder's path, or the backup's.
 func (s *logSource) String() string {
-	if backup := logscan.BackupOf(s.command); backup != nil {
+	if backup := s.job.Backup; backup != nil {
 		return backup.String()
 	}
-	path, err := filepath.Abs(s.data)
+	path, err := filepath.Abs(s.job.Data)
 	if err != nil {
-		return s.data
+		return s.job.Data
 	}
 	return path
 }
@@ -114,10 +114,10 @@ func (s *logSource) open() (err error) {
 	if s.reader != nil {
 		s.reader.Close()
 	}
-	if s.reader, err = logscan.Open(s.command, s.data); err != nil {
+	if s.reader, err = logscan.Open(s.job); err != nil {
 		return err
 	}
-	if s.filter, err = s.reader.Filter(&s.selected, s.now); err != nil {
+	if s.filter, err = s.reader.Filter(&s.selected); err != nil {
 		return err
 	}
 	choice := logscan.ColdChoice{Selected: &s.selected, Filter: s.filter}
@@ -166,12 +166,12 @@ func (s *logSource) survey() (err error) {
 // lookPastRange gives a replay the newest bindings and virtual hosts of a backup, whose reader ends with the range. A virtual host's name
 // may belong to another tenant by now.
 func (s *logSource) lookPastRange() error {
-	if s.command.Name() != "replay" {
+	if !s.replays {
 		return nil
 	}
-	newest, err := logscan.BackupOf(s.command).Newest()
+	newest, err := s.job.NewestInBackup()
 	switch {
-	case err != nil && !namesHost(s.command.Flag("to-url").Value.String()):
+	case err != nil && !s.namesHost:
 		return fmt.Errorf("%w; a replay needs the end of the backup, unless --to-url names the virtual host", err)
 	case err == nil && newest != nil:
 		s.current, s.former = newest.Topology, logscan.AllFormerHosts(newest.Topology, newest.LastRead())
@@ -278,7 +278,7 @@ func (s *logSource) contents() (*heldMessages, error) {
 		}
 		if n := s.reader.Unsure(q, held); n > 0 {
 			s.reader.HideProgress()
-			display.Warn(s.command, "queue %s: %s may have been consumed already; the log does not record that for transient messages and queues",
+			s.job.Warn(logquery.AcksUnlogged, "queue %s: %s may have been consumed already; the log does not record that for transient messages and queues",
 				display.Name(q.Name), units.Count(n, "message"))
 		}
 	}
@@ -373,9 +373,9 @@ func (s *logSource) finish() error {
 	if s.filter == nil {
 		return nil
 	}
-	_ = logscan.ReportFilter(s.command, s.filter) // each has returned it
+	_ = s.job.ReportFilter(s.filter) // each has returned it
 	if missed := s.reader.Missed(); missed > 0 {
-		display.Warn(s.command, "%s skipped: removed by the broker in the meantime", units.Count(missed, "record"))
+		s.job.Warn(logquery.Skipped, "%s skipped: removed by the broker in the meantime", units.Count(missed, "record"))
 		return cmp.Or(s.reader.Finish(), command.ErrFaults)
 	}
 	return s.reader.Finish()

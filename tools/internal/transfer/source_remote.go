@@ -5,16 +5,14 @@ import (
 	"context"
 	"encoding/json"
 	"io"
-	"strconv"
-
-	"github.com/spf13/cobra"
+	"sync"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/tools/archive"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/internal/logscan"
-	"github.com/millrace-mq/millrace/tools/internal/remote"
 	"github.com/millrace-mq/millrace/tools/republish"
 )
 
@@ -28,10 +26,14 @@ type exportFacts struct {
 	Undecoded  api.Undecoded `json:",omitzero"`
 }
 
-// answerExport is the export that a broker runs for a remote caller.
-func answerExport(c *cobra.Command, caller *remote.Caller, s *logSource) error {
+// Export answers a remote caller with an archive, which a program of this version writes.
+func Export(j *logscan.Job, version string) error {
+	s := newLogSource(j)
+	if err := s.check(); err != nil {
+		return err
+	}
 	s.queues = make(map[string]bool)
-	if _, err := writeArchive(c.Context(), c.OutOrStdout(), s.head(caller.URL), s); err != nil {
+	if _, err := writeArchive(j.Ctx, j.Out, s.head(version, j.Output.URL, ""), s); err != nil {
 		_ = s.finish() // err says more
 		return err
 	}
@@ -44,7 +46,8 @@ func answerExport(c *cobra.Command, caller *remote.Caller, s *logSource) error {
 	if err := s.reader.Former.Refuse(s.host); err != nil {
 		facts.FormerHost = err.Error()
 	}
-	return cmp.Or(caller.Return(facts), s.finish())
+	encoded, err := json.Marshal(facts)
+	return cmp.Or(err, j.Emit(logquery.Frame{Exported: encoded}), s.finish())
 }
 
 // remoteSource reads messages from the logs of a remote broker, one group after the other. Each leader exports an archive.
@@ -52,7 +55,7 @@ type remoteSource struct {
 	flags *logSource // has the selection, and is never opened
 	logs  *logscan.Logs
 
-	stream *remote.Stream // nil between two groups
+	stream *remoteExport // nil between two groups
 	reader *archive.Reader
 	facts  exportFacts
 	gap    *api.HistoryGap // of all groups
@@ -61,9 +64,43 @@ type remoteSource struct {
 	faults    error
 }
 
-func newRemoteSource(flags *logSource, broker *remote.Broker) (*remoteSource, error) {
-	logs, err := logscan.Locate(flags.command, broker, nil)
-	return &remoteSource{flags: flags, logs: logs}, err
+// remoteExport is the archive of one group, as it arrives.
+type remoteExport struct {
+	*io.PipeReader
+	stop    context.CancelFunc
+	running sync.WaitGroup
+	facts   json.RawMessage
+	err     error
+}
+
+func startExport(logs logscan.Logs, q logquery.Query, group int) *remoteExport {
+	in, out := io.Pipe()
+	e, job := &remoteExport{PipeReader: in}, *logs.Job
+	job.Ctx, e.stop = context.WithCancel(job.Ctx)
+	logs.Job = &job
+	e.running.Go(func() {
+		e.err = logs.Run(nil, q, group, out, func(f logquery.Frame) error {
+			if f.Exported != nil {
+				e.facts = f.Exported
+			}
+			return nil
+		})
+		_ = out.Close() // it cannot fail
+	})
+	return e
+}
+
+// end reads the rest of the answer, and returns the query's error. It is for a reader that has reached the archive's end, or a fault.
+func (e *remoteExport) end() error {
+	_, _ = io.Copy(io.Discard, e) // a pipe's only error is the query's
+	e.running.Wait()
+	return e.err
+}
+
+func (e *remoteExport) close() {
+	e.stop()
+	_ = e.Close() // it cannot fail
+	e.running.Wait()
 }
 
 // String returns the broker's URL.
@@ -74,19 +111,11 @@ func (s *remoteSource) open(group int, limit uint64) (err error) {
 	if s.stream != nil {
 		return nil
 	}
-	call := remote.NewCall(s.flags.command, "export", nil)
-	call.Now = s.flags.now
-	for flag, value := range map[string]string{"to": s.flags.selected.To, "at": s.flags.at} { // resume may have set these
-		if value != "" {
-			call.Flags.Set(flag, value)
-		}
-	}
-	call.Flags.Set("limit", strconv.FormatUint(limit, 10))
-	if s.stream, err = s.logs.Broker.Open(s.flags.command, group, call); err != nil {
-		return err
-	}
+	q := *s.logs.Query
+	q.To, q.At, q.Limit, s.logs.Now = s.flags.selected.To, s.flags.at, limit, s.flags.now // resume may have changed these
+	s.stream = startExport(*s.logs, q, group)
 	if s.reader, err = archive.NewReader(s.stream); err != nil {
-		return cmp.Or(s.stream.Err(), err)
+		return cmp.Or(s.stream.end(), err)
 	}
 	return nil
 }
@@ -112,7 +141,7 @@ func (s *remoteSource) each(_ context.Context, fn func(*archive.Message) error) 
 		if err != nil {
 			return err
 		}
-		if found && messages > 0 && s.flags.command.Name() == "replay" { // its pace and progress follow one log
+		if found && messages > 0 && s.flags.replays { // its pace and progress follow one log
 			return command.Usagef("the messages are in several shards; replay one at a time, with --queue or --group")
 		}
 		left, found = left-min(left, messages), found || messages > 0
@@ -125,21 +154,21 @@ func (s *remoteSource) read(fn func(*archive.Message) error) (messages uint64, _
 	defer s.close()
 	for m, err := s.reader.Next(); err != io.EOF; m, err = s.reader.Next() {
 		if err != nil {
-			return 0, cmp.Or(s.stream.Err(), err)
+			return 0, cmp.Or(s.stream.end(), err)
 		}
 		if err := fn(m); err != nil {
 			return 0, err
 		}
 		messages++
 	}
-	switch err := s.stream.Err(); {
+	switch err := s.stream.end(); {
 	case err == command.ErrFaults:
 		s.faults = err
 	case err != nil:
 		return 0, err
 	}
 	var facts exportFacts
-	err := json.Unmarshal(s.stream.Result, &facts)
+	err := json.Unmarshal(s.stream.facts, &facts)
 	s.gap = s.gap.Later(facts.Gap)
 	s.undecoded.Add(facts.Undecoded)
 	if messages > 0 { // a replay takes its messages, and so its facts, from one virtual host
@@ -150,7 +179,7 @@ func (s *remoteSource) read(fn func(*archive.Message) error) (messages uint64, _
 
 func (s *remoteSource) close() {
 	if s.stream != nil {
-		s.stream.Close()
+		s.stream.close()
 		s.stream = nil
 	}
 }

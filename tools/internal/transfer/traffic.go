@@ -13,11 +13,11 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/groupdir"
+	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/tools/archive"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/history"
 	"github.com/millrace-mq/millrace/tools/internal/logscan"
-	"github.com/millrace-mq/millrace/tools/selection"
 )
 
 // TrafficSink receives the contents of a data folder or an archive.
@@ -31,7 +31,7 @@ type TrafficSink interface {
 }
 
 // ReadTraffic reads the selected messages of a data folder or an archive, once. Any damage is an error.
-func ReadTraffic(c *cobra.Command, path string, selected selection.Selection, sink TrafficSink) error {
+func ReadTraffic(c *cobra.Command, path string, selected logquery.Selection, sink TrafficSink) error {
 	if info, err := os.Stat(path); err != nil || !info.IsDir() { // opening it reports the error
 		return readArchiveTraffic(c, path, selected, sink)
 	}
@@ -47,7 +47,7 @@ func ReadTraffic(c *cobra.Command, path string, selected selection.Selection, si
 		return err
 	}
 	for _, group := range groups {
-		s := &logSource{command: c, data: groupdir.Path(path, group), selected: selected, now: now, progressLabel: "read"}
+		s := &logSource{job: logscan.JobOf(c, nil, groupdir.Path(path, group)), selected: selected, now: now, progressLabel: "read"}
 		if err := s.check(); err != nil {
 			return err
 		}
@@ -65,14 +65,14 @@ func ReadTraffic(c *cobra.Command, path string, selected selection.Selection, si
 
 // skipPartialHistory starts a selection where the complete history of all groups begins, unless the user has chosen a start. Before that,
 // a log has only the messages that still wait in queues, which say nothing about the traffic's rate.
-func skipPartialHistory(c *cobra.Command, path string, groups []int, selected *selection.Selection, sink TrafficSink) error {
+func skipPartialHistory(c *cobra.Command, path string, groups []int, selected *logquery.Selection, sink TrafficSink) error {
 	var gap *api.HistoryGap
 	for _, group := range groups {
-		reader, err := logscan.Open(c, groupdir.Path(path, group))
+		reader, err := logscan.Open(logscan.JobOf(c, nil, groupdir.Path(path, group)))
 		if err != nil {
 			return err
 		}
-		filter, err := reader.Filter(selected, time.Now())
+		filter, err := reader.Filter(selected)
 		if err == nil {
 			gap = gap.Later(reader.Gap(filter, selected))
 		}
@@ -111,7 +111,7 @@ func trafficGroups(c *cobra.Command, data string, hosts []string) ([]int, error)
 	return groups.Present, nil
 }
 
-func readArchiveTraffic(c *cobra.Command, path string, selected selection.Selection, sink TrafficSink) (err error) {
+func readArchiveTraffic(c *cobra.Command, path string, selected logquery.Selection, sink TrafficSink) (err error) {
 	s := &archiveSource{command: c, path: path, selected: selected, now: time.Now(), filtered: true}
 	if s.input, err = openInput(c, path); err != nil {
 		return err

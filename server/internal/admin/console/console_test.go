@@ -5,12 +5,10 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
-	"os"
 	"regexp"
 	"strings"
 	"testing"
 
-	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/server/internal/admin/console"
 )
 
@@ -75,12 +73,5 @@ func TestOnlyFilesOfThePageAreServed(t *testing.T) {
 	}
 	if w := ask("POST", "/"); w.Code != http.StatusMethodNotAllowed {
 		t.Errorf("POST /: status %d", w.Code)
-	}
-}
-
-func TestConsoleRecognizesATimeBeforeTheLog(t *testing.T) {
-	page, err := os.ReadFile("ui/src/pages/queue_then.tsx")
-	if want := "/" + api.LogWasTrimmed + "|" + api.LogBeginsLater + "/"; err != nil || !strings.Contains(string(page), want) {
-		t.Errorf("the page of a queue's past does not match errors with %s: %v", want, err)
 	}
 }

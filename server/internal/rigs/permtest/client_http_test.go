@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/tools/archive"
 )
 
@@ -45,10 +46,12 @@ func (c *cell) fetch(listener, line, body string, authorize func(*http.Request))
 func (c *cell) unframe(answer []byte) (text []byte) {
 	var out []byte
 	for line := range bytes.Lines(answer) {
-		var frame api.LogFrame
+		var frame logquery.Frame
 		check(c.t, json.Unmarshal(line, &frame))
-		out, text = append(out, frame.Out...), fmt.Appendf(text, "%s%s%s", frame.Err, frame.Result, frame.Reason)
-		if frame.End == api.LogFailed {
+		if out = append(out, frame.Out...); frame.Out == nil {
+			text = append(text, line...)
+		}
+		if frame.End == logquery.Failed {
 			c.refuse(frame.Reason)
 		}
 	}

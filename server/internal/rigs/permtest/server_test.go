@@ -22,6 +22,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/dev/stomptest"
+	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/server"
 	"github.com/millrace-mq/millrace/tools"
 	"github.com/millrace-mq/millrace/wal"
@@ -160,15 +161,8 @@ func listenEverywhere(settings reflect.Value) {
 }
 
 // logTool runs 'millrace log' in this process.
-func logTool(data string) func(context.Context, io.Writer, ...string) error {
-	return func(ctx context.Context, out io.Writer, args ...string) error {
-		c := tools.LogCommand(tools.Offline{OpenContinuous: server.OpenContinuousBackup})
-		c.SetArgs(append([]string{args[0], "--data=" + data, "--json"}, args[1:]...))
-		c.SetOut(out)
-		c.SetErr(io.Discard)
-		c.SilenceUsage = true
-		return c.ExecuteContext(ctx)
-	}
+func logTool(data string) logquery.Runner {
+	return tools.Reader(data, "test", tools.Offline{OpenContinuous: server.OpenContinuousBackup})
 }
 
 // request makes a request from a line such as "GET /api/overview".

@@ -6,6 +6,7 @@ export class Failure extends Error {
   constructor(
     readonly status: number,
     reason: string,
+    readonly kind = '', // the answer's field error
   ) {
     super(reason);
   }
@@ -22,7 +23,7 @@ async function refusal(response: Response): Promise<Failure> {
   const text = await response.text();
   try {
     const { reason, error } = JSON.parse(text) as { reason?: unknown; error?: string };
-    return new Failure(response.status, typeof reason === 'string' ? reason : JSON.stringify(reason ?? error));
+    return new Failure(response.status, typeof reason === 'string' ? reason : JSON.stringify(reason ?? error), error);
   } catch {
     return new Failure(response.status, text || `${response.status} ${response.statusText}`);
   }

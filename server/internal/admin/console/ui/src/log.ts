@@ -1,7 +1,7 @@
 // Runs the `millrace log` commands through the API.
 
 import { useEffect, useState } from 'preact/hooks';
-import { pieces, reason, request } from './api';
+import { Failure, pieces, reason, request } from './api';
 import { decodeFlag, withDecoding } from './decoding';
 import { parseAnswer, withBodyAsText } from './exact';
 import { refreshEvent } from './live';
@@ -64,6 +64,7 @@ export async function readLog<T extends object>(
 interface Answer<T> {
   body: T | undefined; // undefined while loading
   fault: string;
+  faultKind?: string; // see Failure.kind
 }
 
 /** useAnswer calls ask whenever the question changes, unless it is empty, and drops the previous answer. A refresh retries a failure. */
@@ -77,7 +78,7 @@ export function useAnswer<T>(question: string, ask: (signal: AbortSignal) => Pro
         (body) => mine.signal.aborted || setAnswer({ to: question, body, fault: '' }),
         (failed) => {
           if (mine.signal.aborted) return;
-          setAnswer({ to: question, body: undefined, fault: reason(failed) });
+          setAnswer({ to: question, body: undefined, fault: reason(failed), faultKind: failed instanceof Failure ? failed.kind : '' });
           addEventListener(refreshEvent, run, { once: true, signal: mine.signal });
         },
       );

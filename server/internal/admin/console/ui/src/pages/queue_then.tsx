@@ -41,7 +41,7 @@ interface Props {
 /** QueueThen shows a queue as of a moment, read from the log. The queue may have been deleted since. */
 export function QueueThen({ vhost, name, at, history }: Props) {
   const [span, setSpan] = useState('1h');
-  const { body, fault } = useLog<QueueState | Depth | LogRecord>('queue', { name, vhost, at, limit: `${atOnce}`, depth: span });
+  const { body, fault, faultKind } = useLog<QueueState | Depth | LogRecord>('queue', { name, vhost, at, limit: `${atOnce}`, depth: span });
   const [state, ...lines] = (body ?? []) as [QueueState?, ...(Depth | LogRecord)[]];
   const isDepth = (line: Depth | LogRecord): line is Depth => line.kind === 'depth';
   const messages = lines.filter((line): line is LogRecord => !isDepth(line));
@@ -49,7 +49,7 @@ export function QueueThen({ vhost, name, at, history }: Props) {
   const moment = timeOfMoment(at) ?? (state && Date.parse(state.time));
   const isDeleted = history.failure?.status === 404;
   const isCharted = !isDeleted && sampledDepth(history.body, moment) !== undefined;
-  const isTooOld = /no longer goes back|before the log's first record/.test(fault);
+  const isTooOld = faultKind === 'before_history';
   const isPartial = !!state && state.lsn < (state.complete_from ?? 0);
   return (
     <>
