@@ -45,9 +45,22 @@ func (t *Target) TakeOver(ctx context.Context, line, original string, force bool
 	return taken, nil
 }
 
-// checkLost fails if a line's broker refutes another line's claim.
-func (t *Target) checkLost(ctx context.Context, original, by string) error {
-	if err := t.ensure(ctx, factName(original, claimedFact, by)); err != nil {
+// checkLost fails if a line's broker refutes another line's claim. If it fails, it withdraws a claim that it has made, because a restore
+// believes a claim that stands.
+func (t *Target) checkLost(ctx context.Context, original, by string) (err error) {
+	claim := factName(original, claimedFact, by)
+	before, err := t.readFacts(ctx, original)
+	if err != nil {
+		return err
+	}
+	defer func() {
+		if err != nil && !slices.Contains(before.values[claimedFact], by) {
+			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), ClaimTime)
+			defer cancel()
+			_ = t.bucket.Delete(ctx, claim) // otherwise the original's broker refutes it, if it runs
+		}
+	}()
+	if err := t.ensure(ctx, claim); err != nil {
 		return err
 	}
 	for range ClaimTime / time.Second {

@@ -47,7 +47,7 @@ func (s *source) choose(lines []*line, at time.Time) (*line, error) {
 	l := live[0]
 	if first, _ := l.extent(); len(shown) > 1 && (first.IsZero() || first.After(at)) {
 		why := cmp.Or(l.fault(), fmt.Errorf("line %s was written later, but has no usable base backup for that time", l.ID))
-		return nil, fmt.Errorf("%w; --line %s restores the older data: %s", why, l.Parent, join(shown))
+		return nil, fmt.Errorf("%w; --line %s restores the older data: %s", why, cmp.Or(l.Parent, "with an earlier line"), join(shown))
 	}
 	if err := l.fault(); err != nil && s.Line == "" {
 		return nil, fmt.Errorf("%w; --line %s restores what is left: %s", err, l.ID, join(shown))

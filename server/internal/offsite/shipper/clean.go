@@ -39,7 +39,7 @@ func (w *lineWriter) keepClean(ctx context.Context) {
 func (w *lineWriter) clean(ctx context.Context) {
 	w.cleaning.last = time.Now()
 	if err := w.deleteExpired(ctx, w.cleaning.last.Add(-w.target.keep)); err != nil && ctx.Err() == nil {
-		w.progress.logger.Warn("old backup objects were not deleted; this is retried after the next base or start", "error", err)
+		w.progress.logger.Warn("old backup objects were not deleted; this is retried within a day", "error", err)
 	}
 }
 

@@ -2,6 +2,7 @@ package shipper_test
 
 import (
 	"context"
+	"errors"
 	"iter"
 	"maps"
 	"os"
@@ -320,6 +321,24 @@ func TestATakeOverFencesTheOriginal(t *testing.T) {
 		heir.wantStream("s", sent[1:])
 		heir.giveUp("s")
 		n.wantFragments(0)
+	})
+}
+
+func TestAnInterruptedTakeOverLeavesNoClaim(t *testing.T) {
+	inFakeTime(t, func(t *testing.T, n *node) {
+		n.startShop()
+		n.stop()
+		heir := n.restored("", time.Time{})
+		heir.start()
+		line := heir.Status().Line
+		heir.stop()
+		before := listing(t, n.bucket, "")
+		ctx, cancel := context.WithTimeout(t.Context(), ownership.ClaimTime/2)
+		defer cancel()
+		if _, err := n.source(line).TakeOver(ctx, "", false); !errors.Is(err, context.DeadlineExceeded) {
+			t.Fatalf("the take-over returns %v", err)
+		}
+		coretest.Want(t, "objects", listing(t, n.bucket, ""), before)
 	})
 }
 
