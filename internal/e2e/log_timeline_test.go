@@ -34,9 +34,14 @@ func TestTimelineMergesTheGroupsThroughAnyNode(t *testing.T) {
 	defer response.Body.Close()
 	check(t, json.NewDecoder(response.Body).Decode(&fromAPI))
 	for text := range strings.Lines(brokertest.Run(t, "log", "explain", "--correlation-id", "order", "--json", "--url", node.API).Stdout) {
-		var line api.TimelineLine
+		var line struct {
+			api.TimelineEntry
+			api.TimelineSummary
+		}
 		check(t, json.Unmarshal([]byte(text), &line))
-		fromCommand.AddLine(&line)
+		if fromCommand.TimelineSummary = line.TimelineSummary; line.Kind == "entry" {
+			fromCommand.Entries = append(fromCommand.Entries, line.TimelineEntry)
+		}
 	}
 	for _, timeline := range []api.Timeline{fromAPI, fromCommand} {
 		got := timeline.Incomplete
