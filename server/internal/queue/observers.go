@@ -6,7 +6,12 @@ import (
 )
 
 // An observer reads a queue that is not a stream without changing it: it replays the queue's history, or browses its messages. Observers do
-// not count as consumers for any rule. The broker finds their messages in the log: see [Agenda.TakeChoosing].
+// not count as consumers for any rule, or in the queue's rates. The broker finds their messages in the log: see [Agenda.TakeChoosing].
+
+// observes reports whether a consumer only gets copies from a queue that is not a stream. c may be nil.
+func (c *Consumer) observes() bool {
+	return c != nil && c.Reading != nil && c.Reading.Finder != nil && c.acquiring == nil
+}
 
 // observers is the part of a queue that serves its observers.
 type observers []*Consumer

@@ -93,7 +93,11 @@ func (c *Consumer) wakeReader() {
 // copyOf returns a delivery of a message that stays in its queue.
 func (c *Consumer) copyOf(m *Message, offset uint64, now int64) Delivery {
 	tag := c.Session.NextTag()
-	c.queue.stats.countDelivery(c.Session, false, c.NoAck, false)
+	if c.observes() {
+		c.queue.stats.countShown(c.Session, c.NoAck)
+	} else {
+		c.queue.stats.countDelivery(c.Session, false, c.NoAck, false)
+	}
 	if !c.NoAck {
 		// The delivery is marked as returned, so settling it only restores credit (STR-05).
 		e := entry{position: index.Position(offset), lsn: m.LSN}

@@ -288,6 +288,10 @@ func (s *Session) settle(u *unsettled, o Outcome, logged *Settlement) {
 		u.settleLate(o)
 	}
 	switch {
+	case u.returned && c.observes():
+		if o == Acked {
+			q.stats.countShownAcked(s)
+		}
 	case o == Acked || o == Filtered:
 		q.stats.countAcked(s)
 	case o != Rejected && o != Undeliverable:

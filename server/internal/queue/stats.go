@@ -36,6 +36,9 @@ type Counts struct {
 	Acked            uint64
 }
 
+// Finished returns the messages that were acked, or needed no ack.
+func (n *Counts) Finished() uint64 { return n.Acked + n.DeliveredSettled + n.GotSettled }
+
 // Add adds the counts of o.
 func (n *Counts) Add(o *Counts) {
 	n.Published += o.Published

@@ -141,6 +141,23 @@ func (st *Stats) countDelivery(s *Session, got, noAck, redelivered bool) {
 	}
 }
 
+// countShown counts an observer's delivery, which is traffic of its channel and of the broker, but not of the queue.
+func (st *Stats) countShown(s *Session, noAck bool) {
+	if total := &st.totals.ByProtocol[s.Protocol]; noAck {
+		s.counts.DeliveredSettled++
+		total.DeliveredSettled++
+	} else {
+		s.counts.Delivered++
+		total.Delivered++
+	}
+}
+
+// countShownAcked counts the ack of such a delivery.
+func (st *Stats) countShownAcked(s *Session) {
+	s.counts.Acked++
+	st.totals.ByProtocol[s.Protocol].Acked++
+}
+
 func (st *Stats) countEmptyGet(s *Session) {
 	st.changing()
 	st.counts.GotNothing++

@@ -141,7 +141,7 @@ func Capacity(consumers int, backlog bool, activity func() queue.Activity) float
 	if n.Published == 0 {
 		return 0
 	}
-	return min(1, float64(n.Acked+n.DeliveredSettled+n.GotSettled)/float64(n.Published))
+	return min(1, float64(n.Finished())/float64(n.Published))
 }
 
 // snapshots reads a few queues at a time under the state lock, and yields them without it. The caller may read only a queue's immutable fields,

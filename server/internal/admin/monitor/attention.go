@@ -206,8 +206,7 @@ func parked(all []Queue) []Finding {
 // Rates returns the messages per second that enter the queue and that consumers finish. ok is false if no rate is known yet.
 func (q *Queue) Rates() (in, out float64, ok bool) {
 	a := &q.Activity
-	left := a.Lately.Acked + a.Lately.DeliveredSettled + a.Lately.GotSettled
-	return Rate(a.Lately.Published, 0, a.Span), Rate(left, 0, a.Span), a.Span > 0
+	return Rate(a.Lately.Published, 0, a.Span), Rate(a.Lately.Finished(), 0, a.Span), a.Span > 0
 }
 
 func (q *Queue) finding() (Finding, bool) {
@@ -216,7 +215,7 @@ func (q *Queue) finding() (Finding, bool) {
 	switch {
 	case q.Waiting.BackingOff:
 		return Finding{
-			Kind: PoisonMessage, Urgent: q.Activity.Lately.Acked == 0,
+			Kind: PoisonMessage, Urgent: q.Activity.Lately.Finished() == 0,
 			Text:   units.Count(q.Waiting.Retrying, "message") + " requeued again and again; the queue keeps them, and slows their redelivery",
 			Advice: "inspect them with 'millrace queue waiting' and fix the consumer, or remove them with 'millrace queue cancel'",
 		}, true
@@ -270,11 +269,11 @@ func (q *Queue) finding() (Finding, bool) {
 	return Finding{}, false
 }
 
-// poisoned reports whether a message keeps being redelivered while nothing is acked. The messages of a consumer that has left
+// poisoned reports whether a message keeps being redelivered while consumers finish none. The messages of a consumer that has left
 // are redelivered too, but only once. Each retrying or parked message explains some redeliveries as well.
 func (q *Queue) poisoned() bool {
-	l := &q.Activity.Lately
-	return l.Acked == 0 && l.Redelivered >= poisonReturns*uint64(q.Unsettled+q.Waiting.Retrying+q.Waiting.Parked+1)
+	l, held := &q.Activity.Lately, q.Unsettled+q.Waiting.Retrying+q.Waiting.Parked
+	return q.Ready+held > 0 && l.Finished() == 0 && l.Redelivered >= poisonReturns*uint64(held+1)
 }
 
 func (m *Monitor) unroutable(pass func(string) bool) []Finding {

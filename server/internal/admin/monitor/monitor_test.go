@@ -23,6 +23,8 @@ func TestQueuesThatNeedAttention(t *testing.T) {
 		"nothing is acknowledged":  {look(500, 100, 2, queue.Counts{Published: 10}), NothingAcked},
 		"one message comes back":   {look(3, 1, 1, queue.Counts{Delivered: 180, Redelivered: 180}), PoisonMessage},
 		"a consumer came again":    {look(0, 100, 1, queue.Counts{Delivered: 100, Redelivered: 100}), ""},
+		"auto-ack took them again": {look(3, 0, 1, queue.Counts{Delivered: 200, DeliveredSettled: 200, Redelivered: 200}), ""},
+		"returned, and purged":     {look(0, 0, 0, queue.Counts{Delivered: 400, Redelivered: 200}), ""},
 		"a parking lot":            {look(5000, 0, 0, queue.Counts{}), ""},
 		"it keeps up":              {look(200, 10, 2, queue.Counts{Published: 5000, Delivered: 5000, Acked: 5000}), ""},
 		"few messages":             {look(50, 0, 0, queue.Counts{Published: 50}), ""},
