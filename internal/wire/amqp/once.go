@@ -21,10 +21,24 @@ type Token [16]byte
 type Origin struct {
 	// Message is the same each time that a queue delivers a message, until the queue has an undo or a seek. No other message has it.
 	Message Token
-	// Channel names the channel that holds the delivery, for [StampSettles]. It is a secret.
+	// Channel names the channel that holds the delivery, for [StampSettles]. It is a secret. In a replay it is a [PositionToken].
 	Channel Token
 	// Moved says that a move or dead-lettering brought the message to its queue, not a publisher. See [MovedArgument].
 	Moved bool
+}
+
+// PositionToken returns the [Origin.Channel] of a delivery that replays a queue. The position is that of the header x-record.
+func PositionToken(position uint64) (t Token) {
+	binary.BigEndian.PutUint64(t[8:], position)
+	return t
+}
+
+// Position returns the position in a [PositionToken], or 0 for any other origin.
+func (o *Origin) Position() uint64 {
+	if binary.BigEndian.Uint64(o.Channel[:8]) != 0 {
+		return 0
+	}
+	return binary.BigEndian.Uint64(o.Channel[8:])
 }
 
 const originSize = 2 * len(Token{})

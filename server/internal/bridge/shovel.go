@@ -27,7 +27,11 @@ func PlanShovels(b *broker.Broker, vh *broker.VHost) (plans []Plan, follows bool
 		} else {
 			plan.Source, plan.Destination = describeEnd(&settings.Source.End), describeEnd(&settings.Destination.End)
 			plan.ReconnectDelay = settings.ReconnectDelay
-			plan.Link = &shovel{Shovel: settings, broker: b, host: vh, parameter: p}
+			link := &shovel{Shovel: settings, broker: b, host: vh, parameter: p}
+			if link.replays() && link.AckMode == spec.NoAck { // its acks remove nothing, and tell it how far it has come
+				link.AckMode = spec.OnPublish
+			}
+			plan.Link = link
 		}
 		plans = append(plans, plan)
 	}
@@ -113,6 +117,9 @@ func (s *shovel) forward(ctx context.Context, a *Attempt, progress *progress) er
 	} else {
 		options.Rewrite = r.rewrite
 		source, destination = a.ExactlyOnce(source, destination, &options)
+	}
+	if s.replays() {
+		source = progress.trackReplay(source)
 	}
 	return forward.Run(ctx, progress.track(source), destination, options)
 }

@@ -25,6 +25,10 @@ func (s *shovel) source091(a *Attempt, progress *progress) forward.OpenSource {
 		if !s.namesOffset() {
 			ofQueue := config
 			ofQueue.Transfer, ofQueue.Backlog = true, a.SetBacklog
+			if s.replays() {
+				ofQueue.Backlog = nil // the queue's length says nothing about the replay
+				return s.consumeReplay(ctx, a, progress, ofQueue)
+			}
 			source, err := s.consume(ctx, a, progress, ofQueue)
 			if !client.ClosedWith(err, amqp.PreconditionFailed) { // which is how a stream refuses a transfer
 				return source, err
@@ -52,7 +56,7 @@ func (s *shovel) consume(ctx context.Context, a *Attempt, progress *progress, co
 	if err == nil && !isStream && from.Queue != "" && !conn.Transfers() && hasRabbitMQStreams(conn.Server()["product"], conn.Server()["version"]) {
 		isStream, err = peeker.isStream(ctx)
 	}
-	if err == nil && !isStream && config.Transfer && !config.NoAck && (!from.URIs[0].IsLocal() || a.remoteHost(from.URIs[0]) != nil) {
+	if err == nil && !isStream && config.Transfer && !config.NoAck && !s.replays() && (!from.URIs[0].IsLocal() || a.remoteHost(from.URIs[0]) != nil) {
 		err = a.Meter().AwaitOldConsumer(ctx, conn, queue.Queue)
 	}
 	if err != nil {

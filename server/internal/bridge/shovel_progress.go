@@ -17,7 +17,7 @@ import (
 )
 
 // progress is the position of a shovel. It is stored for the shovels that would otherwise start over after a restart: those that delete
-// themselves, and those that read a stream. A crash may lose the last step, whose messages are then moved or counted again.
+// themselves, and those that read a stream or replay a queue. A crash may lose the last step, whose messages are then moved or counted again.
 type progress struct {
 	// Immutable.
 	host      *broker.VHost
@@ -32,7 +32,7 @@ type progress struct {
 		sync.Mutex
 		stored []byte
 		place  streamPlace
-		// began is when the shovel first read its stream, in seconds since 1970; 0 if the source is not known as a stream.
+		// began is when the shovel first read its stream, in seconds since 1970; 0 unless the source is known as a stream or a replay.
 		began       int64
 		beganStored bool
 	}
@@ -89,7 +89,7 @@ func (s *shovel) course() []byte {
 
 // beginsAtEnd reports whether the shovel skips the messages that a stream has at first.
 func (s *shovel) beginsAtEnd() bool {
-	return !s.namesOffset() || s.Source.ConsumerArgs[streamOffset] == "next"
+	return !s.namesOffset() && !s.replays() || s.Source.ConsumerArgs[streamOffset] == "next"
 }
 
 // resumeAt returns the x-stream-offset at which the shovel goes on, or nil if its settings decide.
@@ -109,10 +109,15 @@ func (s *shovel) resumeAt(p *progress) any {
 
 // follow returns a source that keeps the place in a stream. The consumer was asked for at the given time.
 func (p *progress) follow(ctx context.Context, source forward.Source, of stream, asked time.Time) *streamSource {
+	return &streamSource{Source: source, ctx: ctx, progress: p, stream: of, expected: p.begin(asked), places: unackedPlaces{progress: p}}
+}
+
+// begin notes that the shovel has a place to keep, and returns it. Its consumer was asked for at the given time.
+func (p *progress) begin(asked time.Time) streamPlace {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.mu.began = cmp.Or(p.mu.began, asked.Unix())
-	return &streamSource{Source: source, ctx: ctx, progress: p, stream: of, expected: p.mu.place}
+	return p.mu.place
 }
 
 // limit has the shovel move that many messages, or what was left of them at its last stop. Only a link's first call counts.

@@ -16,7 +16,7 @@ import (
 const streamOffset = "x-stream-offset"
 
 // streamPlace is the message of a stream that a shovel has forwarded last. The offset alone would not do: a new stream of the same name
-// gives it to another message.
+// gives it to another message. In a replay, the offset is a position in the log, and there is no sum.
 type streamPlace struct {
 	offset int64
 	sum    uint32
@@ -78,10 +78,36 @@ type streamSource struct {
 	harmless int64       // the longest jump that was no gap
 	checked  time.Time   // when a jump was last checked
 
-	mu struct { // comes before the lock of the progress
-		sync.Mutex
-		unacked []streamDelivery // at most the prefetch count
+	places unackedPlaces
+}
+
+// unackedPlaces advances a shovel's place as its deliveries are acknowledged.
+type unackedPlaces struct {
+	progress *progress
+	mu       sync.Mutex       // comes before the lock of the progress
+	unacked  []streamDelivery // at most the prefetch count
+}
+
+func (u *unackedPlaces) add(tag uint64, place streamPlace) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.unacked = append(u.unacked, streamDelivery{tag, place})
+}
+
+func (u *unackedPlaces) ack(tag uint64) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	for ; len(u.unacked) > 0 && u.unacked[0].tag <= tag; u.unacked = u.unacked[1:] {
+		u.progress.setPlace(u.unacked[0].place)
 	}
+}
+
+// rewind forgets the deliveries, and has the shovel read its stream from the start.
+func (u *unackedPlaces) rewind() {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.unacked = nil
+	u.progress.setPlace(streamStart)
 }
 
 type streamDelivery struct {
@@ -92,18 +118,14 @@ type streamDelivery struct {
 // Receive implements [forward.Source].
 func (s *streamSource) Receive(m *forward.Message) error {
 	place, err := s.receive(m)
-	s.mu.Lock()
-	defer s.mu.Unlock()
 	if err == errPlaceLost || errors.Is(err, forward.ErrCancelled) {
-		// The stream is a new one, so none of its messages has been forwarded.
-		s.mu.unacked = nil
-		s.progress.setPlace(streamStart)
+		s.places.rewind() // the stream is a new one, so none of its messages has been forwarded
 	}
 	if err != nil {
 		return err
 	}
 	if place != noPlace {
-		s.mu.unacked = append(s.mu.unacked, streamDelivery{m.Tag, place})
+		s.places.add(m.Tag, place)
 	}
 	return nil
 }
@@ -180,10 +202,6 @@ func (s *streamSource) checkJump(next, got int64) {
 
 // Ack implements [forward.Source]. The destination has taken the messages, so they need not be read again.
 func (s *streamSource) Ack(tag uint64) error {
-	s.mu.Lock()
-	for ; len(s.mu.unacked) > 0 && s.mu.unacked[0].tag <= tag; s.mu.unacked = s.mu.unacked[1:] {
-		s.progress.setPlace(s.mu.unacked[0].place)
-	}
-	s.mu.Unlock()
+	s.places.ack(tag)
 	return s.Source.Ack(tag)
 }

@@ -28,7 +28,7 @@ func TestAStreamThatEndsBeforeThePlaceGetsAWarning(t *testing.T) {
 				close(source.deliver)
 			}
 		}}
-		s := &streamSource{Source: source, progress: p, expected: streamPlace{offset: 5}}
+		s := &streamSource{Source: source, progress: p, places: unackedPlaces{progress: p}, expected: streamPlace{offset: 5}}
 		if err := s.Receive(new(forward.Message)); err != errPlaceLost || p.mu.place != streamStart {
 			t.Errorf("Receive returns %v, and the place is %v", err, p.mu.place)
 		}

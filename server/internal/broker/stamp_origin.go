@@ -12,6 +12,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
 // lenders are the channels whose deliveries a publish may name: see [amqp.StampSettles].
@@ -66,22 +67,31 @@ func (b *Broker) Holds(o *amqp.Origin) bool {
 type Origins struct {
 	queue   *queue.Queue
 	channel amqp.Token
-	moves   bool // the consumer understands [amqp.Origin.Moved]
+	moves   bool        // the consumer understands [amqp.Origin.Moved]
+	replays *state.Host // set if the consumer replays its queue; an origin then has a position, and no channel
 }
 
 // OriginsIn returns the origins of a queue's messages for a consumer whose deliveries no publish can name.
 func OriginsIn(q *queue.Queue) *Origins { return &Origins{queue: q, moves: true} }
 
-// giveOriginsLocked sets the Link of a consumer that asks for origins, if acknowledgements remove its messages. The state lock is held.
+// giveOriginsLocked sets the Link of a consumer that asks for origins, if it replays or its acknowledgements remove its messages.
+// The state lock is held.
 func (c *Connection) giveOriginsLocked(q *queue.Queue, consumer *queue.Consumer) {
-	if consumer.Arguments[amqp.OriginArgument] != true || consumer.NoAck || consumer.Reading != nil || consumer.Link != nil {
+	if consumer.Arguments[amqp.OriginArgument] != true || consumer.NoAck || consumer.Link != nil {
+		return
+	}
+	moves := consumer.Arguments[amqp.MovedArgument] == true
+	if r := consumer.Reading; r != nil {
+		if _, replays := r.Finder.(*replay); replays {
+			consumer.Link = &Origins{queue: q, moves: moves, replays: c.host}
+		}
 		return
 	}
 	s := c.sessions[slices.IndexFunc(c.sessions, func(s *Session) bool { return s.Session == consumer.Session })]
 	if s.lender == nil {
 		s.lender = c.vhost.broker.lenders.add(s)
 	}
-	consumer.Link = &Origins{queue: q, channel: s.lender.token, moves: consumer.Arguments[amqp.MovedArgument] == true}
+	consumer.Link = &Origins{queue: q, channel: s.lender.token, moves: moves}
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -92,10 +102,14 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // content differ. After an undo or a seek the same message is meant to be forwarded again.
 func (o *Origins) Of(record segment.Record, header, body []byte) amqp.Origin {
 	content := crc32.Update(crc32.Checksum(header, castagnoli), castagnoli, body)
+	restored, channel := o.queue.Restores().Last(), o.channel
+	if o.replays != nil { // no restore changes what a replay shows
+		restored, channel = 0, amqp.PositionToken(o.replays.Positions().Of(record.LSN()))
+	}
 	var facts [5 * 8]byte
-	for i, n := range [...]uint64{uint64(o.queue.ID), uint64(o.queue.Restores().Last()), uint64(record.LSN()), uint64(record.Time()), uint64(content)} {
+	for i, n := range [...]uint64{uint64(o.queue.ID), uint64(restored), uint64(record.LSN()), uint64(record.Time()), uint64(content)} {
 		binary.BigEndian.PutUint64(facts[8*i:], n)
 	}
 	sum := sha256.Sum256(facts[:])
-	return amqp.Origin{Message: amqp.Token(sum[:]), Channel: o.channel, Moved: o.moves && message.WasMoved(header, record.Flags())}
+	return amqp.Origin{Message: amqp.Token(sum[:]), Channel: channel, Moved: o.moves && message.WasMoved(header, record.Flags())}
 }

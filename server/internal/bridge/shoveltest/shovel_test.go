@@ -219,6 +219,75 @@ func TestShovelGoesOnInAStream(t *testing.T) {
 	}
 }
 
+func TestAReplayingShovelKeepsItsPlace(t *testing.T) {
+	t.Parallel()
+	for _, mode := range []string{"on-confirm", "no-ack"} {
+		t.Run(mode, func(t *testing.T) {
+			s := newSite(t, server.Config{})
+			s.fill("from", "past")
+			s.fill("to")
+			settings := object{"src-consumer-args": object{"x-replay-from": "1h"}, "ack-mode": mode}
+			s.setShovel("guest", settings)
+			s.take("to", "past")
+			s.publish("", "from", "live")
+			s.take("to", "live")
+			s.awaitForwarded(2)
+
+			settings["src-prefetch-count"] = 7 // it reconnects
+			s.setShovel("guest", settings)
+			s.publish("", "from", "changed")
+			s.take("to", "changed")
+			s.awaitRunning()
+			s.WantReady("to", 0) // so that the broker has read the acknowledgement
+
+			s = s.restart()
+			s.publish("", "from", "restarted")
+			s.take("to", "restarted")
+			s.WantReady("from", 4)
+
+			s.fill("other")
+			settings["dest-queue"] = "other"
+			s.setShovel("guest", settings)
+			s.take("other", "past", "live", "changed", "restarted")
+		})
+	}
+}
+
+func TestAReplayingShovelThatIsInterruptedCopiesEachMessageOnce(t *testing.T) {
+	t.Parallel()
+	s, bodies := newSite(t, server.Config{}), numbered(3000)
+	s.fill("from", bodies...)
+	s.Declare("to", brokertest.QueueSpec{Durable: true})
+	for prefetch := 10; prefetch < 15; prefetch++ {
+		before := s.Ready("to")
+		s.setShovel("guest", object{"src-consumer-args": object{"x-replay-from": "first"}, "src-prefetch-count": prefetch})
+		brokertest.Eventually(t, "progress", func() bool { return s.Ready("to") >= min(before+1, len(bodies)) })
+	}
+	s = s.restart()
+	s.publish("", "from", "last")
+	s.take("to", append(bodies, "last")...)
+}
+
+func TestAReplayIsNotTheQueuesOwnTraffic(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, server.Config{})
+	s.fill("from", numbered(3)...)
+	copies, err := s.Consume("from", "", false, false, false, false, amqp.Table{"x-replay-from": "first"})
+	s.Must(err)
+	s.Must((<-copies).Ack(false))
+	s.Must((<-copies).Reject(false))
+	s.Must(s.Fetch("from").Ack(false))
+	s.WantReady("from", 2)
+	var shown struct {
+		Consumers int
+		Stats     struct{ Ack, Deliver, Get int } `json:"message_stats"`
+	}
+	s.API(t, "GET", "queues/%2F/from", nil, &shown)
+	if n := shown.Stats; shown.Consumers != 0 || n.Ack != 1 || n.Deliver != 0 || n.Get != 1 {
+		t.Errorf("the queue shows %+v, want only the get and its ack", shown)
+	}
+}
+
 func TestShovelReadsAReplacedStreamFromItsStart(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, server.Config{})
