@@ -88,7 +88,7 @@ func (q *Query) explainFlags(f *pflag.FlagSet) {
 	f.StringVar(&q.MessageID, "message-id", q.MessageID, "explain the first ten messages with this `id`")
 	f.StringVar(&q.Selector, "selector", q.Selector, "explain the ten newest messages for which this SQL `condition` is true, as in log search")
 	f.Var(&q.Offset, "offset", "explain the message with this stream `offset`, if the record has several")
-	f.BoolVar(&q.Follow, "follow", q.Follow, "also explain its dead letters")
+	f.BoolVar(&q.Follow, "follow", q.Follow, "also explain its dead letters, replays, traces and bridged copies")
 	f.Var(&q.CorrelationID, "correlation-id", fmt.Sprintf("show a timeline of the first %d messages with this correlation `id`", api.MaxTimelineMessages))
 	f.Var(&q.TraceID, "trace-id", "show a timeline of the messages with this trace `id` in their traceparent; a whole traceparent works too")
 	q.decodingFlags(f)

@@ -9,6 +9,10 @@ const (
 	// ArgFilePieces marks a stream that holds a file, and gives the number of its pieces. Policies do not apply to it, because a file is
 	// lost with any piece.
 	ArgFilePieces = "x-file-pieces"
+	// ArgFile is the argument of that stream which has the body of the file's announcement, so that a lost one can be sent again.
+	ArgFile = "x-file"
+	// FileType is the type property of an announcement.
+	FileType = "millrace.file"
 	// FilePiece is the size of each piece but the last.
 	FilePiece = 1 << 20
 	// MaxFilePieces limits a file to a pebibyte.

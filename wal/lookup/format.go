@@ -15,7 +15,7 @@ import (
 )
 
 // magic ends with the version. A filter of another version counts as missing.
-const magic = "MRFILT\x00\x01"
+const magic = "MRFILT\x00\x02"
 
 // prefixSize is the length of the magic, and of the head's size and checksum.
 const prefixSize = len(magic) + 8

@@ -11,6 +11,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/message/sections"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
+	"github.com/millrace-mq/millrace/router"
 )
 
 // Field says which id of a message is meant.
@@ -70,9 +71,24 @@ func idKey(field Field, form []byte) Key { return makeKey(classID, form, uint64(
 // In reports whether a message has the id.
 func (id ID) In(h *amqp.Header) (found bool) {
 	eachForm(h, id.field, func(form []byte) {
-		found = found || slices.Contains(id.forms, string(form))
+		found = found || id.Is(form)
 	})
 	return found
+}
+
+// Is reports whether a text is a form of the id.
+func (id ID) Is(text []byte) bool { return slices.Contains(id.forms, string(text)) }
+
+// TracedID returns the id of the message that a trace reports on, or nil if the keys are not those of a trace.
+func TracedID(keys amqp.Keys, h *amqp.Header) []byte {
+	if string(keys.Exchange()) != router.TraceExchange {
+		return nil
+	}
+	headers, _ := h.Headers()
+	value, _, _ := headers.Lookup("properties")
+	properties, _ := value.Table()
+	id, _, _ := properties.Lookup("message_id")
+	return bytesOf(id)
 }
 
 // eachForm yields the texts by which an id of a message is found. Filters and scans both use it, so they cannot disagree.

@@ -103,6 +103,9 @@ func AppendFate(keys []Key, lsn segment.LSN, queues []segment.QueueID) []Key {
 	return keys
 }
 
+// Derived marks the records whose link names a message and is not plain, such as its traces. It is one of the keys of [AppendFate].
+func Derived(lsn segment.LSN) Key { return cell(0, leastShift, lsn) }
+
 // Duplicates returns the keys of the notes that the broker logs when it drops a duplicate of a message.
 func Duplicates(h *amqp.Header) []Key {
 	keys := []Key{duplicateByID(h)}

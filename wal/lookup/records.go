@@ -55,6 +55,12 @@ func (b *Builder) publish(r segment.Record) bool {
 		return false
 	}
 	b.ids(&h)
+	if link, _ := p.Link(); link.Original != 0 && !link.IsPlain() && !link.InOtherGroup { // a plain copy has its original's id or settlement
+		b.add(Derived(link.Original))
+	}
+	if id := TracedID(p.Keys, &h); len(id) > 0 && !b.WithoutIDs {
+		b.add(idKey(MessageID, id))
+	}
 	exchange, key := amqp.Keys(p.Keys).Split()
 	if len(exchange) > 0 {
 		return true

@@ -97,6 +97,33 @@ var hideouts = []hideout{
 	}},
 	{name: "moved", then: after(`POST /api/queues/$vhost/orders/move {"to_queue":"dead"}`), queue: "dead"},
 	{name: "moved, and an undo", then: after(`POST /api/queues/$vhost/orders/move {"to_queue":"dead"}`), back: []string{undoOrders}},
+	{name: "traced", check: wantTraces(4), plant: func(c *leak) {
+		c.trace()
+		c.publishThree("", nil)
+		c.take("orders", ack)
+		c.awaitReady("dead", 6)
+	}},
+	{name: "traced in a transaction", check: wantTraces(2), plant: func(c *leak) {
+		c.trace()
+		tx, err := c.Conn.Channel()
+		c.Must(err)
+		c.Must(tx.Tx())
+		for _, text := range []string{"before", c.marker, "after"} {
+			c.Must(tx.Publish("", "orders", false, false, amqp.Publishing{DeliveryMode: amqp.Persistent, Body: []byte(text), MessageId: text}))
+		}
+		c.Must(tx.TxCommit())
+	}},
+	{name: "shovelled to another virtual host, with another id", plant: func(c *leak) {
+		other := c.vhost + "-other"
+		c.must(fmt.Sprintf(`PUT /api/vhosts/%s {"group":%d}`, other, c.number(c.must("GET /api/vhosts/$vhost"), "group")))
+		c.publishThree("", nil)
+		c.must(`PUT /api/parameters/shovel/$vhost/s {"value":{"src-uri":"amqp:///$vhost","src-queue":"orders","dest-uri":"amqp:///` + other +
+			`","dest-queue":"copies","dest-publish-properties":{"message_id":"other"},"src-delete-after":3}}`)
+		brokertest.Eventually(c.t, "the end of the shovel", func() bool {
+			_, err := c.do("GET /api/parameters/shovel/$vhost/s")
+			return err != nil
+		})
+	}, back: []string{"queue seek orders --to 1h --yes"}},
 	{name: "scheduled", headers: inAnHour, back: []string{releaseOrders}},
 	{name: "cancelled", headers: inAnHour, then: after("queue cancel orders --all"), back: []string{undoOrders, releaseOrders}},
 	{name: "delayed exchange", onlyText: true, plant: func(c *leak) {
@@ -335,6 +362,24 @@ func (c *leak) wantOnlyNeighbours(queue string) {
 		}
 	}
 	c.WantReady(queue, 0)
+}
+
+// trace sends the traces of the queue orders to the queue dead.
+func (c *leak) trace() {
+	c.must("vhost trace $vhost")
+	for _, key := range []string{"publish.#", "deliver.orders"} {
+		c.Must(c.QueueBind("dead", key, "amq.rabbitmq.trace", false, nil))
+	}
+}
+
+func (c *leak) awaitReady(queue string, n int) {
+	c.t.Helper()
+	brokertest.Eventually(c.t, fmt.Sprintf("%d messages in %s", n, queue), func() bool { return c.Ready(queue) == n })
+}
+
+// wantTraces checks how many traces are left.
+func wantTraces(n int) func(*leak) {
+	return func(c *leak) { c.WantReady("dead", n) }
 }
 
 // wantOffsets checks that the neighbours keep their offsets in a stream, in both ways to read it.

@@ -36,11 +36,12 @@ func (s *copySearch) advance() error {
 	visit := func(r segment.Record) error {
 		p, _ := r.Publish() // other records have no link
 		link, _ := p.Link()
-		if link.Original == 0 {
+		if link.Original == 0 || link.InOtherGroup {
 			return nil
 		}
 		_, ofCopy := slices.BinarySearchFunc(copies, link.Original, func(c segment.Erased, lsn segment.LSN) int { return cmp.Compare(c.LSN, lsn) })
-		if of := s.found.Find(link.Original); ofCopy || len(of) > 0 && len(of[0].Offsets) == 0 {
+		of := s.found.Find(link.Original)
+		if ofCopy || len(of) > 0 && (len(of[0].Offsets) == 0 || link.InBundle && slices.Contains(of[0].Offsets, link.Offset)) {
 			copies = append(copies, segment.Erased{LSN: r.LSN(), Time: r.Time()})
 			if len(s.found.Find(r.LSN())) == 0 {
 				s.counts[r.VHost()]++

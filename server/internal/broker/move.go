@@ -352,6 +352,7 @@ func (m *mover) stageRouted(view *wal.View, lsn segment.LSN, p *message.Message,
 		return m.passOver(view, lsn)
 	default:
 		m.session.countPublish(p, route)
+		m.session.tracePublish(p, route, false)
 		if len(a.Open.Queues) > 0 {
 			m.batch.Publish(c.host, p, a.Open)
 		}
@@ -396,8 +397,6 @@ func (m *mover) read(view *wal.View, lsn segment.LSN, place int) (p message.Mess
 	if err == nil {
 		if p, err = message.Stored(m.record); errors.Is(err, segment.ErrErased) {
 			return p, false, nil
-		} else if m.bundle.Has(lsn) {
-			p.Link = segment.Link{} // it would make the message a copy of the whole bundle
 		}
 	} else if m.session.connection.vhost.broker.historyAwaitsRepair(lsn) {
 		err = ErrNotLeader

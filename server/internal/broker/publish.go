@@ -60,6 +60,7 @@ func (s *Session) publish(p *message.Message, to holder) (routed bool, err error
 	s.Confirms.number()
 	s.countPublish(p, route)
 	if f.reply {
+		s.tracePublish(p, route, false)
 		return s.publishReply(p), nil
 	}
 	matched := route
@@ -70,6 +71,7 @@ func (s *Session) publish(p *message.Message, to holder) (routed bool, err error
 			c.batch.FollowSubscribers(matched, f.topology)
 		}
 	}
+	s.tracePublish(p, matched, route != nil)
 	return routed, nil
 }
 
@@ -267,6 +269,7 @@ func (vh *VHost) isOffline(q *queue.Queue) bool {
 func (s *Session) stage(p *message.Message, r *state.Route) {
 	c := s.connection
 	if s.tx != nil {
+		c.linkAnnouncement(p)
 		s.tx.stage(c.host, p, r)
 		s.shown.uncommitted.Add(1)
 		return
@@ -296,6 +299,7 @@ func (s *Session) holdFor(to holder, p *message.Message, r *state.Route, f *find
 		return false, err
 	}
 	s.countPublish(p, r)
+	s.tracePublish(p, r, false)
 	if routed = r.Reached(); !routed {
 		s.connection.countUnroutable(p, s.tx)
 	}

@@ -241,9 +241,6 @@ func (s *Session) CountPublished() uint64 { return s.published.messages.Load() }
 func (s *Session) countPublish(p *message.Message, route *state.Route) {
 	c := s.connection
 	c.publishing.Load().count(s, c.routes.lastExchange(), p.Header.BodySize, len(route.Queues))
-	if c.host.Traced() {
-		c.Traces.addPublish(s, p, route)
-	}
 	if p.Time < c.vhost.destinations.until.Load() {
 		c.routeCounts.countDestinations(c.routes.lastExchange(), route)
 	}

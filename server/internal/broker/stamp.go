@@ -38,7 +38,8 @@ func (s *Session) PublishStamped(p *message.Message, to Transfer, stamp *amqp.St
 	if stamp.Kind == amqp.StampSettles && route.Reached() {
 		s.Confirms.number()
 		s.countPublish(p, route)
-		s.stageBorrowed(p, route, from, queue.Tag(stamp.Number))
+		staged := s.stageBorrowed(p, route, from, queue.Tag(stamp.Number))
+		s.tracePublish(p, route, staged)
 		return true, nil
 	}
 	if routed = s.stageTransferred(p, route); !routed && p.Mandatory {
@@ -82,10 +83,10 @@ func (c *Connection) findLender(token amqp.Token) (*lender, error) {
 //
 // If the channel no longer has the message, it has been moved before or has returned to its queue. The publish is then confirmed and not
 // stored. That is safe, because an acknowledgement of that delivery removes nothing.
-func (s *Session) stageBorrowed(p *message.Message, route *state.Route, from *lender, tag queue.Tag) {
+func (s *Session) stageBorrowed(p *message.Message, route *state.Route, from *lender, tag queue.Tag) (staged bool) {
 	c := s.connection
 	if from == nil {
-		return
+		return false
 	}
 	if c.borrowed == nil {
 		c.borrowed = &borrowed{to: c}
@@ -94,13 +95,13 @@ func (s *Session) stageBorrowed(p *message.Message, route *state.Route, from *le
 	a := c.routes.admit(&c.batch, p, route, intake.Moved)
 	if a.Refused || b.from != nil && b.from != from {
 		s.Confirms.decline("")
-		return
+		return false
 	}
 	source.LockQueues()
 	if from.borrower != nil && from.borrower != c { // its batch may still fail, and give the delivery back
 		source.UnlockQuiet()
 		s.Confirms.decline("")
-		return
+		return false
 	}
 	entry, lent := from.session.Lend(tag)
 	if lent {
@@ -108,18 +109,21 @@ func (s *Session) stageBorrowed(p *message.Message, route *state.Route, from *le
 	}
 	source.UnlockQuiet()
 	if !lent {
-		return
+		return false
 	}
 	if source != c.vhost {
 		entry.By = nil // the batch would name the consumer under the wrong state lock
-	} else if p.Flags&segment.FlagMoved != 0 {
-		p.Link.Original = entry.LSN()
+	}
+	p.Link = segment.Link{Original: entry.LSN()}
+	if source != c.vhost || p.Flags&segment.FlagMoved == 0 { // one that follows CC headers again is no mere move
+		p.Link.Kind = segment.LinkShovel
 	}
 	b.from, b.entries, b.tags = from, append(b.entries, entry), append(b.tags, tag)
 	s.stageLetters(&a)
-	if len(a.Open.Queues) > 0 {
+	if staged = len(a.Open.Queues) > 0; staged {
 		s.stage(p, a.Open)
 	}
+	return staged
 }
 
 func (b *borrowed) pending() bool { return b != nil && b.from != nil }

@@ -60,21 +60,29 @@ func (t *Traces) newTracer() *events.Tracer {
 	return c.vhost.broker.events.NewTracer(c.host, c.Name(), c.user.Name)
 }
 
-// addPublish stages the trace of a message that is about to be staged. It does so even in a transaction: a trace shows the request.
-func (t *Traces) addPublish(s *Session, p *message.Message, to *state.Route) {
+// tracePublish stages the trace of a message if the virtual host is traced. It does so even in a transaction: a trace shows the request.
+// staged says that [Session.stage] has just taken the message.
+func (s *Session) tracePublish(p *message.Message, to *state.Route, staged bool) {
+	if c := s.connection; c.host.Traced() {
+		c.Traces.addPublish(s, p, to, staged)
+	}
+}
+
+func (t *Traces) addPublish(s *Session, p *message.Message, to *state.Route, staged bool) {
 	if t.published == nil {
 		t.published = t.newTracer()
 	}
-	t.published.Published(&t.conn.batch, s.Number, p, to)
+	t.published.Published(&t.conn.batch, s.Number, p, to, staged && s.tx == nil)
 }
 
-// AddDelivery buffers the trace of a delivery until [Outlet.Sent] is called. record is borrowed.
-func (t *Traces) AddDelivery(d *queue.Delivery, record segment.Record) {
+// AddDelivery buffers the trace of a delivery until [Outlet.Sent] is called. record is borrowed, and inBundle says that it is one
+// message of a bundle.
+func (t *Traces) AddDelivery(d *queue.Delivery, record segment.Record, inBundle bool) {
 	if t.delivered == nil {
 		t.delivered = t.newTracer()
 	}
 	if from, ok := t.queueOf(d); ok {
-		t.delivered.Delivered(d, from, record)
+		t.delivered.Delivered(d, from, record, inBundle)
 	}
 }
 

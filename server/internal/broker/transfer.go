@@ -73,6 +73,7 @@ func (s *Session) stageTransferred(p *message.Message, route *state.Route) (rout
 	s.countPublish(p, route)
 	if p.Mandatory && !route.Reached() {
 		s.connection.countUnroutable(p, s.tx)
+		s.tracePublish(p, route, false)
 		return false
 	}
 	fate := intake.Sent
@@ -81,9 +82,11 @@ func (s *Session) stageTransferred(p *message.Message, route *state.Route) (rout
 	} else if s.Confirms.isEnabled() {
 		fate = intake.Moved
 	}
-	if route, routed = s.admit(p, route, fate); route != nil {
-		s.stage(p, route)
+	open, routed := s.admit(p, route, fate)
+	if open != nil {
+		s.stage(p, open)
 	}
+	s.tracePublish(p, route, open != nil)
 	return routed
 }
 

@@ -44,7 +44,7 @@ func (w *Writer) deliverFromBundle(d *queue.Delivery, bundle segment.Record) err
 	offset, _ := d.Offset()
 	record, err := u.At(offset)
 	if err == nil {
-		w.out.Trace(d, record)
+		w.out.trace(d, record, true)
 		w.out.copies = true // the next message overwrites the record
 		err = w.encoder.AppendDelivery(&w.out, d, record)
 		w.out.copies = false

@@ -129,12 +129,14 @@ func (o *Output) Count(d *queue.Delivery) {
 }
 
 // Trace copies a delivery to the trace exchange if the virtual host is traced.
-func (o *Output) Trace(d *queue.Delivery, record segment.Record) {
+func (o *Output) Trace(d *queue.Delivery, record segment.Record) { o.trace(d, record, false) }
+
+func (o *Output) trace(d *queue.Delivery, record segment.Record, inBundle bool) {
 	if !o.traceKnown {
 		o.traceKnown, o.traced = true, o.conn.Client.Traces.Enabled()
 	}
 	if o.traced {
-		o.conn.Client.Traces.AddDelivery(d, record)
+		o.conn.Client.Traces.AddDelivery(d, record, inBundle)
 	}
 }
 

@@ -102,6 +102,11 @@ func (e *erasable) search() (result api.EraseSearch, err error) {
 		if err := e.log.WidenCold(); err != nil { // copies may be in any stream
 			return result, err
 		}
+		if e.found.traced && len(e.found.files) > 0 {
+			if err := e.each(e.found.first(), last, nil, e.found.addPiece); err != nil {
+				return result, err
+			}
+		}
 		if err := e.each(e.found.first(), last, nil, func(m *storedMessage) error { return list.add(m, &e.found) }); err != nil {
 			return result, err
 		}
@@ -142,13 +147,13 @@ func (e *erasable) selectMessages(last segment.LSN) (err error) {
 		if scan.Only != nil && !scan.Only.Contains(uint64(m.LSN())) || !e.selects(m) {
 			return nil
 		}
-		return e.found.add(m, m.offset(e.log))
+		return e.found.add(m, e.log)
 	})
 	return cmp.Or(err, e.filter.Err())
 }
 
 func (e *erasable) selects(m *storedMessage) bool {
-	if e.id != nil && !e.id.In(&m.header) {
+	if e.id != nil && !e.id.In(&m.header) && !e.id.Is(m.id()) {
 		return false
 	}
 	hasText := e.term == nil || e.term.In(&m.parts, m.flags)
@@ -181,7 +186,7 @@ func (e *erasable) each(from, last segment.LSN, scan *logscan.Scan, visit func(*
 		coldRange.From = 1
 	}
 	switch coldEnd := e.log.ColdEnd(); {
-	case e.id != nil:
+	case e.id != nil && (scan != nil || len(e.found.files) == 0): // no filter leads to the pieces of a file
 		if coldEnd >= coldRange.From { // a trail cannot skip there
 			e.log.Begin(max(from, e.log.Log.First()))
 			e.log.MergeCold(coldRange)
@@ -238,7 +243,7 @@ type storedMessage struct {
 	flags  segment.Flags
 	queues []segment.QueueID
 
-	original  segment.LSN
+	link      segment.Link
 	keep      int // see [segment.Erased]
 	internal  bool
 	duplicate *history.Duplicate // if it is the note of one
@@ -252,7 +257,7 @@ func (m *storedMessage) read(log *logscan.Reader) bool {
 		return false
 	}
 	link, _ := p.Link() // a malformed one links nothing
-	*m = storedMessage{Record: r, parts: p, flags: r.Flags(), queues: log.Queues, original: link.Original}
+	*m = storedMessage{Record: r, parts: p, flags: r.Flags(), queues: log.Queues, link: link}
 	if log.IsBranchRecord(r, log.Queues) {
 		b, err := history.ReadBranchRecord(r)
 		if err != nil || !b.IsHeld() || b.Erased() {

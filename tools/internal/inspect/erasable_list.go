@@ -31,14 +31,14 @@ func newEraseList(log *logscan.Reader) *eraseList {
 // add adds the reader's current message if it belongs to a family.
 func (l *eraseList) add(m *storedMessage, f *family) error {
 	offset := m.offset(l.log)
-	why, related := f.relation(m, offset)
+	why, related := f.relation(m, m.ref(l.log))
 	if !related {
 		return nil
 	}
 	if uint64(m.LSN()) != l.last.LSN {
 		l.endRecord()
 		l.beginRecord(m, why)
-		f.follow(m)
+		f.addKeys(m.LSN(), m.queues)
 	}
 	if e := &l.listed[len(l.listed)-1]; offset != nil {
 		e.Offsets = append(e.Offsets, *offset)

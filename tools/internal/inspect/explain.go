@@ -149,6 +149,9 @@ func explain(j *logscan.Job) error {
 		for _, event := range e.story.Events() {
 			add(event.Successor)
 		}
+		for _, lsn := range e.derived() {
+			add(lsn)
+		}
 	}
 	if !asJSON {
 		routes.printOmitted(j.Out)

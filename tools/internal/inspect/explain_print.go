@@ -39,6 +39,8 @@ type (
 		FromQueue  string      `json:"from_queue,omitempty"`
 		Held       bool        `json:"held,omitempty"` // by a prepared transaction; Queues is where a commit sends it
 
+		Link *explainLink `json:"link,omitempty"`
+
 		MoreQueues bool `json:"may_have_more_queues,omitempty"` // compaction may have dropped some from Queues
 
 		Publisher *explainPublisher `json:"publisher,omitempty"`
@@ -147,7 +149,7 @@ func (e *explanation) identity() explainMessage {
 	m := explainMessage{
 		Kind: "message", What: "message", LSN: e.record.LSN(), Time: render.Time{Time: e.when}, Exchange: string(exchange), RoutingKey: string(key), Size: len(p.Body),
 		Queues: []string{}, FromLSN: e.origin.lsn, VHost: e.host, Group: e.group, Held: e.held, Publisher: e.publisher, Edit: e.edit,
-		MoreQueues: e.compacted,
+		MoreQueues: e.compacted, Link: linkOf(&e.publish),
 	}
 	if header, err := amqp.ParseHeader(p.Header); err == nil {
 		m.MessageID = string(header.Shortstr(amqp.PropertyMessageID))
@@ -196,10 +198,8 @@ func (e *explanation) describeMessage(b *strings.Builder, out terminal.Terminal)
 		fmt.Fprintf(b, "Republished by the broker: it was message %d in queue %s\n", m.FromLSN, display.Name(m.FromQueue))
 	} else if m.Edit != nil && m.Edit.Record == m.LSN {
 		return
-	} else if link, _ := e.publish.Link(); link.Kind == segment.LinkReplay {
-		fmt.Fprintf(b, "A replay of message %d\n", link.Original)
-	} else if link.Original != 0 && e.record.Flags()&segment.FlagMoved != 0 {
-		fmt.Fprintf(b, "A copy of message %d\n", link.Original)
+	} else if l := m.Link; l != nil && (l.kind != segment.LinkCopy || e.record.Flags()&segment.FlagMoved != 0) {
+		fmt.Fprintln(b, l)
 	} else if e.record.Flags()&segment.FlagDeadLettered != 0 {
 		b.WriteString("Republished by the broker as a dead letter; the original message is no longer in the log\n")
 	}

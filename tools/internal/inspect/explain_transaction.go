@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/message/copies"
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/router"
@@ -86,6 +87,7 @@ func (e *explanation) findTransaction(reader *logscan.Reader) {
 	}
 	lsn := e.record.LSN()
 	link, _ := e.publish.Link()
+	link.Original = copies.Original(link)
 	cursor := reader.Log.Cursor(lsn + 1)
 	defer cursor.Close()
 	for cursor.Next() && cursor.Time().Equal(e.when) {
@@ -147,9 +149,9 @@ func (t *transaction) notePublish(r segment.Record, when time.Time) {
 	if err != nil || len(t.steps) == 0 {
 		return
 	}
-	if link, _ := p.Link(); link.Original >= t.steps[0].At && link.Original <= t.steps[len(t.steps)-1].At {
+	if link, _ := p.Link(); copies.Original(link) >= t.steps[0].At && link.Original <= t.steps[len(t.steps)-1].At {
 		t.copies = append(t.copies, possibleCopy{lsn: r.LSN(), original: link.Original})
-	} else if link.Original == 0 && when.Equal(t.steps[len(t.steps)-1].Time.Time) {
+	} else if !link.Exists() && when.Equal(t.steps[len(t.steps)-1].Time.Time) {
 		t.copies = append(t.copies, possibleCopy{lsn: r.LSN(), content: sumOf(&p)})
 	}
 }

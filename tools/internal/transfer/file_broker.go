@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace-mq/millrace/internal/client"
+	"github.com/millrace-mq/millrace/internal/policy"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/internal/display"
@@ -226,7 +227,7 @@ func (c fileConn) announce(queue string, a *announcement) error {
 	if err := c.checkRoom(queue, a); err != nil {
 		return err
 	}
-	return c.Write(c.appendMessage(nil, queue, amqp.Properties{ContentType: "application/json", Type: "millrace.file"}, []byte(a.encode())))
+	return c.Write(c.appendMessage(nil, queue, amqp.Properties{ContentType: "application/json", Type: policy.FileType}, []byte(a.encode())))
 }
 
 var errRefused = permanentf("the broker has refused the file")

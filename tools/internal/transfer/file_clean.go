@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/millrace-mq/millrace/internal/client"
+	"github.com/millrace-mq/millrace/internal/policy"
 	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/tools/internal/display"
@@ -53,7 +54,7 @@ func (b *fileBroker) listFiles() (files []announcement, journals []string, waiti
 	}
 	err = api.Do(b.command.Context(), http.MethodGet, "/api/queues/"+url.PathEscape(b.address.VHost)+"?columns=name,messages,arguments", nil, &queues)
 	for _, q := range queues {
-		text, _ := q.Arguments[announcementArgument].(string)
+		text, _ := q.Arguments[policy.ArgFile].(string)
 		if a, ok := parseAnnouncement([]byte(text)); ok && a.Stream == q.Name && piecesName.FindStringSubmatch(q.Name)[1] == b.queue {
 			files = append(files, a)
 		}

@@ -12,12 +12,11 @@ import (
 // A file travels as pieces in a stream of its own, followed by an announcement in the queue. A stream lets a receiver continue at any
 // piece, and leaves all of them for the next receiver. A command must hold the stream's lock, an exclusive queue, while it uses the stream.
 const (
-	pieceHeader          = "piece"  // has the piece's index
-	piecesAtOnce         = 8        // in a transaction, or on their way to a receiver
-	announcementArgument = "x-file" // of a stream; it lets a file that has lost its message get another
-	lockSuffix           = ".lock"
-	journalSuffix        = ".sent" // see fileBatch
-	maxFileQueue         = 200     // bytes of a queue's name, which is the start of the other names
+	pieceHeader   = "piece" // has the piece's index
+	piecesAtOnce  = 8       // in a transaction, or on their way to a receiver
+	lockSuffix    = ".lock"
+	journalSuffix = ".sent" // see fileBatch
+	maxFileQueue  = 200     // bytes of a queue's name, which is the start of the other names
 )
 
 // piecesName matches the name of a file's stream, which consists of the queue and the file's id.

@@ -135,7 +135,7 @@ func (s *fileSender) prepare(conn fileConn) (stored int64, err error) {
 	if err := conn.checkRoom(s.queue, &s.announcement); err != nil {
 		return 0, err
 	}
-	arguments := amqp.Table{"x-queue-type": "stream", policy.ArgFilePieces: s.pieces(), announcementArgument: s.encode()}
+	arguments := amqp.Table{"x-queue-type": "stream", policy.ArgFilePieces: s.pieces(), policy.ArgFile: s.encode()}
 	if err := conn.do(&amqp.QueueDeclare{Queue: s.Stream, Durable: true, Arguments: arguments}, amqp.QueueDeclareOkID); err != nil {
 		return 0, err
 	}

@@ -29,18 +29,23 @@ func (p *Publisher) NewTracer(h *state.Host, connection, user string) *Tracer {
 	return &Tracer{of: p, host: h, connection: connection, user: user}
 }
 
-// Published adds the trace of a message to the batch that will have the message, in front of it. So it costs no append of its
-// own, and comes before the traces of its deliveries.
-func (t *Tracer) Published(batch *state.Batch, channel uint16, p *message.Message, to *state.Route) {
+// Published adds the trace of a message to the publisher's batch. So it costs no append of its own, and comes before the traces of the
+// deliveries. staged says that the message is the batch's last record. Otherwise the trace can name only the message's own original.
+func (t *Tracer) Published(batch *state.Batch, channel uint16, p *message.Message, to *state.Route, staged bool) {
+	link := p.Link
+	if staged {
+		link = segment.Link{Distance: 1}
+	}
 	queues := []any{}
 	for _, q := range to.Clients() {
 		queues = append(queues, q.Name)
 	}
-	t.trace(batch, "publish."+string(p.Keys.Exchange()), p, channel, amqp.Table{"routed_queues": queues})
+	t.trace(batch, "publish."+string(p.Keys.Exchange()), p, link, channel, amqp.Table{"routed_queues": queues})
 }
 
-// Delivered notes the trace of a delivery, whose record is borrowed. [Tracer.Flush] publishes it.
-func (t *Tracer) Delivered(d *queue.Delivery, from string, record segment.Record) {
+// Delivered notes the trace of a delivery, whose record is borrowed. [Tracer.Flush] publishes it. inBundle says that the record is one
+// message of a bundle.
+func (t *Tracer) Delivered(d *queue.Delivery, from string, record segment.Record, inBundle bool) {
 	t.memory = append(t.memory[:0], record...) // a fault of the disk shows here, and not in the midst of a batch
 	p, err := message.Stored(segment.Record(t.memory))
 	if err != nil {
@@ -50,8 +55,10 @@ func (t *Tracer) Delivered(d *queue.Delivery, from string, record segment.Record
 	if d.Redelivered {
 		redelivered = 1
 	}
-	p.Time = t.of.cfg.Now()
-	t.trace(&t.batch, "deliver."+from, &p, d.Session.Number, amqp.Table{"redelivered": redelivered})
+	if p.Time = t.of.cfg.Now(); inBundle {
+		p.Link.Offset, p.Link.InBundle = d.Offset()
+	}
+	t.trace(&t.batch, "deliver."+from, &p, p.Link, d.Session.Number, amqp.Table{"redelivered": redelivered})
 }
 
 // Flush brings the traces of deliveries to the log and to the queues. What a full disk does not take is dropped.
@@ -71,7 +78,7 @@ func (t *Tracer) Flush() {
 }
 
 // trace adds a copy of a message to a batch, with headers that tell where it was seen. Traces are not traced.
-func (t *Tracer) trace(batch *state.Batch, key string, p *message.Message, channel uint16, headers amqp.Table) {
+func (t *Tracer) trace(batch *state.Batch, key string, p *message.Message, link segment.Link, channel uint16, headers amqp.Table) {
 	if string(p.Keys.Exchange()) == router.TraceExchange {
 		return
 	}
@@ -88,7 +95,8 @@ func (t *Tracer) trace(batch *state.Batch, key string, p *message.Message, chann
 	m, err := newMessage(router.TraceExchange, key, p.Time, uint64(p.Size()), &amqp.Properties{Headers: headers})
 	missed := false
 	if err == nil {
-		m.Body = p.Body
+		link.Kind, link.Exchange = segment.LinkTrace, ""
+		m.Body, m.Link = p.Body, link
 		missed, err = publish(batch, t.host, &t.routes, m)
 	}
 	if err != nil || missed {

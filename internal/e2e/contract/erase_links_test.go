@@ -1,0 +1,108 @@
+package contract
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/policy"
+)
+
+func TestEraseAndExplainFollowEveryKindOfLink(t *testing.T) {
+	brokertest.NeedsProcess(t)
+	node := brokertest.StartSite(t, nil, slices.Concat(scaledDown, []string{"--stream", "127.0.0.1:0"})...)
+	s := &site{broker: node.Millrace, api: "http://guest:guest@" + node.HTTP, folders: []string{node.Millrace.Dir}}
+	for name, test := range map[string]func(*leak){
+		"a trace names its message":             (*leak).explainTraces,
+		"a copy names its message in a bundle":  (*leak).eraseOutOfBundle,
+		"a file goes with its name":             func(c *leak) { c.eraseFile("customers.csv") },
+		"a file goes with any of its pieces":    func(c *leak) { c.eraseFile("--vhost $vhost lastpiece") },
+		"a false announcement erases no pieces": (*leak).forgeAnnouncements,
+	} {
+		t.Run(name, func(t *testing.T) { test(s.newLeak(t, nil)) })
+	}
+}
+
+func (c *leak) wantOutput(line string, parts ...string) {
+	c.t.Helper()
+	out := c.must(line)
+	for _, part := range parts {
+		if !strings.Contains(out, part) {
+			c.t.Errorf("%s: the output lacks %q:\n%s", line, part, out)
+		}
+	}
+}
+
+func (c *leak) explainTraces() {
+	c.trace()
+	c.send("", c.marker, nil)
+	c.Must(c.Fetch("orders").Ack(false))
+	c.awaitReady("dead", 2)
+	record := c.number(strings.SplitAfter(c.must("log cat --json --queue orders --body $marker"), "\n")[0], "lsn")
+	out := c.must(fmt.Sprint("log explain --follow --json ", record))
+	if link := fmt.Sprintf(`"link":{"kind":"trace","lsn":%d}`, record); strings.Count(out, link) != 2 {
+		c.t.Errorf("want two messages with %s:\n%s", link, out)
+	}
+	c.wantOutput(fmt.Sprint("log explain ", record+1), fmt.Sprint("A trace of message ", record))
+
+	// A seek brings the message back, although its queue now has a trace of it.
+	c.Must(c.QueueBind("orders", "deliver.orders", "amq.rabbitmq.trace", false, nil))
+	c.send("", "second", nil)
+	c.Must(c.Fetch("orders").Ack(false))
+	c.awaitReady("orders", 1)
+	c.must("queue seek orders --to 1h --yes")
+	c.WantReady("orders", 3)
+}
+
+// eraseOutOfBundle has three equal messages without ids, so only their offsets tell the copies apart.
+func (c *leak) eraseOutOfBundle() {
+	c.must("queue delete orders")
+	c.Declare("orders", brokertest.QueueSpec{Durable: true, Args: asStream})
+	c.publishEntries(entryOf(c.marker), entryOf(c.marker), entryOf(c.marker))
+	c.must(replayOrders)
+	second := c.number(strings.SplitAfter(c.must("log cat --json --queue dead --body $marker"), "\n")[1], "lsn")
+	c.wantOutput(fmt.Sprint("log explain ", second), "A replay of message", ", offset 1\n")
+	c.wantOutput(fmt.Sprintf("erase --yes --from %d --to %[1]d", second), "Erased 2 messages")
+	c.WantReady("dead", 2)
+	c.wantOutput("erase --queue orders --body $marker", "4 messages to erase")
+}
+
+// sendFile sends a file of two pieces to the queue reports. The marker is in the first.
+func (c *leak) sendFile() {
+	c.variables["path"] = filepath.Join(c.t.TempDir(), "customers.csv")
+	c.Must(os.WriteFile(c.variables["path"], []byte(c.marker+strings.Repeat("\n", policy.FilePiece)+"lastpiece"), 0o600))
+	c.must("file send reports $path")
+}
+
+func (c *leak) eraseFile(selection string) {
+	c.trace()
+	c.sendFile()
+	wantStored(c.t, c.marker, c.site.folders...)
+	c.must("erase --yes --vhost $vhost " + selection)
+	wantNowhere(c.t, c.marker, c.site.folders...)
+	c.WantReady("reports", 0)
+}
+
+func (c *leak) forgeAnnouncements() {
+	c.sendFile()
+	genuine := c.Fetch("reports").Body
+	c.must(`PUT /api/users/mallory {"password":"mallory","tags":""}`)
+	c.must(`PUT /api/permissions/$vhost/mallory {"configure":"^$","write":".*","read":".*"}`)
+	uri, err := amqp.ParseURI(c.site.broker.URL)
+	c.Must(err)
+	for user, body := range map[string]string{"mallory": string(genuine), "guest": strings.Replace(string(genuine), "customers", "other", 1)} {
+		uri.Username, uri.Password, uri.Vhost = user, user, c.vhost
+		sender := (&brokertest.Broker{URL: uri.String()}).Connect(c.t)
+		c.Must(sender.Tx())
+		c.Must(sender.Publish("", "dead", false, false, amqp.Publishing{Type: policy.FileType, Body: []byte(body)}))
+		c.Must(sender.TxCommit())
+	}
+	c.wantOutput("erase --yes --vhost $vhost --queue dead", "Erased 2 messages")
+	wantStored(c.t, c.marker, c.site.folders...)
+}
