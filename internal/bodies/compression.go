@@ -4,6 +4,7 @@ import (
 	"archive/zip"
 	"bytes"
 	"compress/bzip2"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -64,7 +65,7 @@ func compressionOf(data []byte) string {
 		return "gzip"
 	case hasPrefix(data, "\x28\xb5\x2f\xfd"):
 		return "zstd"
-	case hasPrefix(data, "\x78\x9c"), hasPrefix(data, "\x78\xda"), hasPrefix(data, "\x78\x01"), hasPrefix(data, "\x78\x5e"):
+	case hasZlibHeader(data):
 		return "zlib"
 	case hasPrefix(data, "BZh") && hasPrefix(data[min(4, len(data)):], "1AY&SY"):
 		return "bzip2"
@@ -76,6 +77,12 @@ func compressionOf(data []byte) string {
 		return "snappy"
 	}
 	return ""
+}
+
+// hasZlibHeader reports whether data begins as RFC 1950, 2.2 says: deflate with any window, no preset dictionary, and the check bits.
+func hasZlibHeader(data []byte) bool {
+	const deflate, maxWindow, presetDictionary = 8, 7, 1 << 5
+	return len(data) >= 2 && data[0]&0x0f == deflate && data[0]>>4 <= maxWindow && data[1]&presetDictionary == 0 && binary.BigEndian.Uint16(data)%31 == 0
 }
 
 // beginsAnObject reports whether data starts as most JSON does, and as no compression does.
@@ -104,7 +111,7 @@ func (f *inflater) decompress(b *Body, l *label, h *amqp.Header, limit int) {
 	}
 	name := celeryCompression(h)
 	named := name != ""
-	if signed := compressionOf(b.Data); signed != "" {
+	if signed := compressionOf(b.Data); signed != "" && (signed != "zlib" || !named) {
 		name = signed
 	}
 	if name == "" {
@@ -112,7 +119,8 @@ func (f *inflater) decompress(b *Body, l *label, h *amqp.Header, limit int) {
 	}
 	before := *b
 	f.undoAll(b, []string{name}, limit)
-	if b.From == "" && name == "zlib" && !named {
+	// Only the checksum at its end proves that a body is zlib. One that was cut before it is taken for zlib unless it is text.
+	if name == "zlib" && !named && (b.From == "" || b.Unread != "" && utf8.Valid(before.Data)) {
 		*b = before
 	}
 }

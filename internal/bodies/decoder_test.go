@@ -16,6 +16,7 @@ import (
 
 	"github.com/andybalholm/brotli"
 	"github.com/klauspost/compress/gzip"
+	"github.com/klauspost/compress/zlib"
 	"github.com/twmb/avro"
 	"github.com/twmb/avro/ocf"
 	"google.golang.org/protobuf/encoding/prototext"
@@ -200,6 +201,7 @@ func examples() map[string]example {
 		"gzip without a label":       {as: "cbor", body: gzipped("\xa0"), want: `{}`},
 		"gzip of Spring":             {encoding: "gzip:ISO-8859-1", body: gzipped("M\xfcller"), want: "Müller"},
 		"text that begins like zlib": {body: "x^2 + 1"},
+		"text like a small window":   {body: "HK-1042 shipped"},
 		"unsupported compression":    {encoding: "lz4", body: "abc", note: "lz4: this compression is not supported"},
 		"Cyrillic in its code page":  {contentType: "text/plain; charset=windows-1251", body: "\xe8\xe2\xe0\xed", want: "иван"},
 		"damaged gzip":               {contentType: cb, encoding: "gzip", body: "\xa0", note: "not decoded: gzip"},
@@ -346,5 +348,37 @@ func BenchmarkDecode(b *testing.B) {
 				d.Decode(h, body)
 			}
 		})
+	}
+}
+
+func TestZlibIsFoundWithEveryWindow(t *testing.T) {
+	const text = "customer@example.com"
+	var packed bytes.Buffer
+	w := zlib.NewWriter(&packed)
+	must(w.Write([]byte(text)))
+	if err := w.Close(); err != nil {
+		t.Fatal(err)
+	}
+	var d Decoder
+	for window := range 8 {
+		for level := range 4 {
+			header := uint16(window<<12 | 8<<8 | level<<6)
+			body := append(binary.BigEndian.AppendUint16(nil, header+(31-header%31)%31), packed.Bytes()[2:]...)
+			if got := d.Decode(labelled("", "", ""), body); string(got.Data) != text || got.Note != "" {
+				t.Errorf("header % x: got %q with the note %q", body[:2], got.Data, got.Note)
+			}
+		}
+	}
+}
+
+func TestTextThatBeginsLikeZlibStaysText(t *testing.T) {
+	d := Decoder{Limit: 64}
+	for _, start := range []string{"x^", "hC", "XG", "HK", "8O", "(S"} {
+		for letter := ' '; letter <= '~'; letter++ { // some of these are valid deflate data, beyond the limit
+			text := start + strings.Repeat(string(letter), 200)
+			if got := d.Decode(labelled("", "", ""), []byte(text)); string(got.Data) != text || got.Note+got.Unread != "" {
+				t.Errorf("%.4q: got %.20q with the note %q", text, got.Data, got.Note)
+			}
+		}
 	}
 }
