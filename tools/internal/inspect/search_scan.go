@@ -273,6 +273,11 @@ func (s *searcher) show(hit searchHit) error {
 		}
 		stored = cursor.Record()
 	}
+	for _, q := range s.log.RestoresOf(stored, s.filter) {
+		if !slices.Contains(hit.queues, q.Name) { // the undo of a deletion makes a new queue with the same name
+			hit.queues, hit.queueIDs = append(hit.queues, q.Name), append(hit.queueIDs, uint64(q.ID))
+		}
+	}
 	for i, offset := range slices.Backward(hit.offsets) {
 		var line *logquery.Hit
 		record, err := s.log.MessageAt(stored, &offset)

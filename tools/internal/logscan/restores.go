@@ -8,6 +8,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/tools/selection"
 )
 
 // Restores lists the messages that an undo, a backfill, a rescue or a seek has put into queues. A message's own record does not name those
@@ -77,6 +78,17 @@ func (r *Reader) IncludeRestored(from segment.LSN, queues []string) {
 	}
 }
 
+// RestoresOf returns the queues that a message was restored to, as far as the user may see that. Unless IncludeRestored has found the
+// restores, the first call looks for those of the filter's range, and moves the reader. It spares a backup that, which would fetch its files.
+func (r *Reader) RestoresOf(message segment.Record, filter *selection.Filter) []*Restored {
+	if r.Restores == nil && r.job.Backup == nil {
+		r.GoToEnd()
+		r.findRestores(filter.Start(r.Log.Find), r.LastRestore(nil), true) // skimmed, so that damaged messages beyond the range are not reported
+	}
+	tooOld := func(q *Restored) bool { return r.Restricted() && r.tooOld(message, q.ID) }
+	return slices.DeleteFunc(r.Restores.appendQueues(nil, message.LSN()), tooOld)
+}
+
 // LastRestore returns a record after which nothing was restored, neither to an existing queue nor to a deleted one with one of the names.
 // The reader is at the end of the log. Topology snapshots forget the restores of deleted queues, but those precede the declaration of the
 // queue that has the name now.
@@ -100,6 +112,10 @@ func (r *Reader) LastRestore(names []string) segment.LSN {
 // FindRestores sets Restores from the restores that begin within a range of records. It skips the queues that the user may not read, and
 // ignores faults, which the caller meets again if it reads those records.
 func (r *Reader) FindRestores(from, to segment.LSN) {
+	r.findRestores(from, to, Workers(r.job.Ctx) > 0)
+}
+
+func (r *Reader) findRestores(from, to segment.LSN, skim bool) {
 	r.Restores = new(Restores)
 	if from > to {
 		return
@@ -107,7 +123,7 @@ func (r *Reader) FindRestores(from, to segment.LSN) {
 	names := make(map[segment.QueueID]string) // the topology may have forgotten a deleted queue
 	cursor := r.Log.Cursor(from)
 	defer cursor.Close()
-	if Workers(r.job.Ctx) > 0 {
+	if skim {
 		cursor.Skim(segment.Range{To: max(to, r.File(to).Last)}, nil)
 	}
 	for n := 0; cursor.Next() && (n%CheckEvery != 0 || r.Interrupted() == nil); n++ {
