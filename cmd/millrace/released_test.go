@@ -303,7 +303,7 @@ func startBusyBroker(t *testing.T, binary string) *releasedBroker {
 	c.publish("", "stamped", amqp.Publishing{Timestamp: time.Unix(1, 0), CorrelationId: "order-1"}) // for head_message_timestamp and timelines
 	_, err := c.QueueDeclare("not durable", false, false, false, false, nil)
 	check(t, err)
-	c.store("", "not durable", "held") // for at_most
+	c.store("", "not durable", "held")
 	c.store("direct", "k", "routed")
 	c.store("direct", "no binding", "unroutable")
 	c.store("direct", "\xff", "\xff") // for the fields in base64

@@ -52,7 +52,6 @@ func stored(body string) amqp.Publishing {
 	return amqp.Publishing{Body: []byte(body), DeliveryMode: amqp.Persistent}
 }
 
-// The messages are transient, so the log does not record which were consumed.
 func TestAfterAnUndonePurgeComesWhatWouldHaveCome(t *testing.T) {
 	b, c := ownBroker(t)
 	q := c.Declare("q", brokertest.QueueSpec{})

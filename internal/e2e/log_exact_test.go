@@ -151,7 +151,7 @@ func TestExportHasAQueuesMessagesHoweverTheyCameThere(t *testing.T) {
 	}
 }
 
-func TestExportOfHeldMessagesLacksThoseConsumedWithoutARecord(t *testing.T) {
+func TestExportOfHeldMessagesLacksConsumedTransientOnes(t *testing.T) {
 	t.Parallel()
 	s := startTenantSite(t)
 	s.durable("durable")
@@ -166,8 +166,10 @@ func TestExportOfHeldMessagesLacksThoseConsumedWithoutARecord(t *testing.T) {
 			t.Errorf("queue %s has %q", queue, got)
 		}
 	}
-	if got := brokertest.Run(t, "log", "export", "-o", "-", "--data", s.Dir, "--queue", "durable", "--at", "now"); !strings.Contains(got.Stderr, "may have been consumed") {
-		t.Errorf("no warning for an earlier time: %q", got.Stderr)
+	for _, queue := range []string{"durable", "transient"} {
+		if got := exported(t, "--data", s.Dir, "--queue", queue, "--at", "now")[queue]; !slices.Equal(got, []string{"held"}) {
+			t.Errorf("according to the log alone, queue %s has %q", queue, got)
+		}
 	}
 }
 

@@ -80,7 +80,7 @@ func (q *Queue) SpansCold(lsn segment.LSN) bool {
 	return messages > 0 && q.Cold.Start().Record < lsn && lsn <= q.Cold.Local.Record
 }
 
-// EndInCold is called after the last record, and before EndIn, with the streams whose cold parts span the message then.
+// EndInCold is called after the last record, and before End, with the streams whose cold parts span the message then.
 func (s *Story) EndInCold(streams []*Queue, by Moment) {
 	for _, id := range slices.Clone(s.holding) {
 		e := Event{LSN: by.LSN, Time: by.Time}

@@ -16,7 +16,7 @@ import (
 
 // Contents tracks the messages in each queue at a point in the log. Create it with NewContents. It is not safe for concurrent use.
 //
-// It is only as exact as the log: see [Held.Transient] and [Queue.Durable] for what the log omits.
+// It is only as exact as the log: see [Held.Unknown].
 type Contents struct {
 	// InLog reports whether the log still has any record of a range; nil means that the log is complete. A restored message whose record is
 	// gone has left its queue, even if its settle record is gone too.
@@ -39,9 +39,11 @@ type Held struct {
 	lsns       roaring64.Bitmap
 	bundles    []heldBundle // ascending
 	sizes      *sizes
-	restored   segment.LSN // the newest message that was restored
-	restoredAt segment.LSN // the record of the last restore
-	until      segment.LSN // Hold supplies the messages up to here, so Apply does not add them: see Restore
+	restored   segment.LSN      // the newest message that was restored
+	restoredAt segment.LSN      // the record of the last restore
+	lately     roaring64.Bitmap // the messages that were restored since the broker's last start
+	latelyFrom segment.LSN      // the first record of those restores
+	until      segment.LSN      // Hold supplies the messages up to here, so Apply does not add them: see Restore
 }
 
 // NewContents returns empty contents.
@@ -131,6 +133,8 @@ func (c *Contents) applyRestore(r segment.Record) error {
 			c.SetBundled(restore.Queue, m.LSN, m.More)
 			h := c.held(restore.Queue)
 			h.Published, h.restored, h.restoredAt = h.Published+1+uint64(m.More), max(h.restored, m.LSN), r.LSN()
+			h.lately.Add(uint64(m.LSN))
+			h.latelyFrom = cmp.Or(h.latelyFrom, r.LSN())
 		}
 	}
 	return err
@@ -187,7 +191,7 @@ func (h *Held) settle(s *segment.Settle) {
 	}
 }
 
-// AllLeft returns how many messages left the queue, indexed by settle reason. Transient messages and those of a deleted queue may be missing.
+// AllLeft returns how many messages left the queue, indexed by settle reason.
 func (h *Held) AllLeft() []uint64 { return h.left[:] }
 
 // between counts the entries from one record to another.
@@ -203,6 +207,10 @@ func (h *Held) between(from, to segment.LSN) uint64 {
 func (c *Contents) restart(t *Topology) {
 	for id, lsn := range c.Fleeting(t) {
 		c.queues[id].lsns.Remove(uint64(lsn))
+	}
+	for _, h := range c.queues {
+		h.lately.Clear()
+		h.latelyFrom = 0
 	}
 }
 
@@ -314,13 +322,13 @@ func (h *Held) Bytes() uint64 {
 	return total
 }
 
-// IsTransient reports whether a message that the queue holds is transient; see Transient.
+// IsTransient reports whether a message that the queue holds is transient.
 func (h *Held) IsTransient(lsn segment.LSN) bool {
 	_, transient := h.sizes.of(lsn)
 	return transient
 }
 
-// Transient returns the number of transient messages. Some may already have left the queue, because the log need not record that.
+// Transient returns the number of transient messages.
 func (h *Held) Transient() uint64 {
 	total := uint64(0)
 	for lsn := range each(&h.lsns) {

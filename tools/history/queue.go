@@ -17,7 +17,7 @@ type Moment struct {
 }
 
 // Queue is an existing or deleted queue. A queue that is deleted and declared again gets a new Queue and ID. The Topology owns it, and
-// changes it only to record its deletion and its cold part.
+// changes it only to record its deletion, its restores and its cold part.
 type Queue struct {
 	ID    segment.QueueID // the number of the record that declared it
 	VHost uint32
@@ -46,6 +46,8 @@ type Queue struct {
 	ExpiryPolicy string
 	// Bound are the bindings that led to the queue when it was deleted.
 	Bound []router.Binding
+
+	restore *Restore // the last one
 }
 
 // Exists reports whether the queue has not been deleted.

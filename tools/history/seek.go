@@ -1,9 +1,28 @@
 package history
 
 import (
+	"time"
+
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
 )
+
+// Restore is an operation that has put older messages into a queue.
+type Restore struct {
+	LSN   segment.LSN `json:"lsn"`
+	Cause string      `json:"cause"` // undo, backfill, rescue or seek
+	By    string      `json:"by,omitempty"`
+
+	time time.Time
+}
+
+// restoreOf returns the operation whose batch has a queue's restore record, or nil if compaction has removed it.
+func (t *Topology) restoreOf(id segment.QueueID, when time.Time) *Restore {
+	if q := t.queues[id]; q != nil && q.restore != nil && q.restore.time.Equal(when) {
+		return q.restore
+	}
+	return nil
+}
 
 // Seek is a seek of a queue, or the undo of one.
 type Seek struct {

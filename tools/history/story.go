@@ -36,7 +36,8 @@ const (
 	Transferred   Happening = "transfer"      // it was republished as a dead letter or after its delay
 	Skipped       Happening = "seek"          // a seek, or the undo of one, removed it
 	QueueDeleted  Happening = "queue-deleted" // it was deleted with its queue
-	Left          Happening = "left"          // compaction has dropped the record that says how
+	Left          Happening = "left"          // it has left the queue, but the log does not say how
+	Unknown       Happening = "unknown"       // the log does not say whether it has left the queue
 	Restarted     Happening = "restart"       // it was transient, and the broker restarted
 )
 
@@ -52,6 +53,8 @@ type Event struct {
 	Cause segment.RemovalCause
 	// Consumer is the consumer involved, if the log names it.
 	Consumer *Consumer
+	// Restore is the operation that restored the message, if the log has it.
+	Restore *Restore
 	// Seek is the seek that restored or removed the message, if the log has it.
 	Seek *Seek
 	// Until and Retries are those of a [Wait].
@@ -59,14 +62,17 @@ type Event struct {
 	Retries int
 	// Transaction is the id of the transaction with PreparedAck and AckRolledBack.
 	Transaction string
+
+	listed bool // the record of the queue's deletion lists the message
 }
 
-// Story collects the events of one message. Create it with NewStory, and apply every record, starting with the message's own. It is not
-// safe for concurrent use.
+// Story collects the events of one message. Create it with NewStory, apply every record, starting with the message's own, and call
+// End. It is not safe for concurrent use.
 type Story struct {
 	lsn       segment.LSN
 	events    []Event
 	holding   []segment.QueueID
+	deleted   []segment.QueueID // seem to have taken the message with them, but their last settle records may follow
 	transient bool
 	found     bool
 	accepted  []acceptance
@@ -90,13 +96,16 @@ const maxRepublished = 1 << 15
 // NewStory returns an empty story for the message in a record.
 func NewStory(lsn segment.LSN) *Story { return &Story{lsn: lsn} }
 
-// Ended reports whether no queue holds the message any more, so that nothing but a restore can happen to it.
-func (s *Story) Ended() bool { return s.found && len(s.holding) == 0 }
+// Ended reports whether nothing but a restore can change the story any more.
+func (s *Story) Ended() bool { return s.found && len(s.holding)+len(s.deleted) == 0 }
+
+// Watched returns the queues whose settle records can change the story.
+func (s *Story) Watched() []segment.QueueID { return slices.Concat(s.holding, s.deleted) }
 
 // Holding returns the queues that hold the message.
 func (s *Story) Holding() []segment.QueueID { return s.holding }
 
-// Transient reports whether the message is transient, in which case it may leave its queues without a record.
+// Transient reports whether the message is transient.
 func (s *Story) Transient() bool { return s.transient }
 
 // Events returns the events in log order.
@@ -127,14 +136,16 @@ func (s *Story) Apply(r segment.Record, when time.Time, queues []segment.QueueID
 		if err != nil {
 			return err
 		}
-		s.settle(e, r, &settled, t)
+		if slices.Contains(s.deleted, settled.Queue) {
+			s.settleLate(e, r, &settled, t)
+		} else {
+			s.settle(e, r, &settled, t)
+		}
 	case segment.KindRestore:
 		restore, err := r.Restore()
 		for m := range restore.Messages.All {
-			if m.LSN == s.lsn && !s.holds(restore.Queue) {
-				s.holding = append(s.holding, restore.Queue)
-				s.addEvent(e, Restored, restore.Queue)
-				s.schedule(e, m.Due, restore.Queue, t)
+			if m.LSN == s.lsn {
+				s.restore(e, restore.Queue, m.Due, t)
 			}
 		}
 		return err
@@ -180,6 +191,17 @@ func (s *Story) publish(e Event, r segment.Record, queues []segment.QueueID, t *
 		s.schedule(e, p.Due(), id, t)
 	}
 	return nil
+}
+
+func (s *Story) restore(e Event, id segment.QueueID, due int64, t *Topology) {
+	if s.holds(id) { // only a message that has left can come back
+		s.leave(Event{LSN: e.LSN, Time: e.Time}, Left, id)
+	}
+	s.holding = append(s.holding, id)
+	e.Restore = t.restoreOf(id, e.Time)
+	s.addEvent(e, Restored, id)
+	e.Restore = nil
+	s.schedule(e, due, id, t)
 }
 
 // republishedFrom reports whether the broker has republished a message, and for a dead letter the queue that it left.
@@ -230,6 +252,24 @@ func (s *Story) settle(e Event, r segment.Record, settled *segment.Settle, t *To
 	}
 }
 
+// settleLate applies a settle record that follows the deletion of its queue in the log, but has happened before.
+func (s *Story) settleLate(e Event, r segment.Record, settled *segment.Settle, t *Topology) {
+	id := settled.Queue
+	at := slices.IndexFunc(s.events, func(e Event) bool { return e.What == QueueDeleted && e.Queue == id })
+	deletion := s.events[at]
+	s.events, s.holding = slices.Delete(s.events, at, at+1), append(s.holding, id)
+	before := len(s.events)
+	s.settle(e, r, settled, t)
+	if !s.holds(id) {
+		s.deleted = without(s.deleted, id)
+		return
+	}
+	if len(s.events) > before { // a return, which precedes the deletion
+		at = len(s.events)
+	}
+	s.events, s.holding = slices.Insert(s.events, at, deletion), without(s.holding, id)
+}
+
 // successor takes the first message that was republished from a queue. Settle records are in the same order.
 func (s *Story) successor(host uint32, id segment.QueueID, t *Topology) segment.LSN {
 	q := t.Queue(id)
@@ -253,7 +293,8 @@ func (s *Story) horizon(e Event, h segment.Horizon) {
 	if !s.holds(h.Queue) {
 		return
 	}
-	isHandOut := func(have Event) bool { return have.What == HandedOut && have.Queue == h.Queue }
+	entered := s.entered(h.Queue, len(s.events))
+	isHandOut := func(have Event) bool { return have.What == HandedOut && have.Queue == h.Queue && have.LSN > entered }
 	if h.LSN < s.lsn { // the horizon falls to the last delivery when the last consumer leaves
 		s.events = slices.DeleteFunc(s.events, isHandOut)
 		return
@@ -266,24 +307,21 @@ func (s *Story) horizon(e Event, h segment.Horizon) {
 func (s *Story) topology(e Event, r segment.Record, t *Topology) {
 	for _, q := range t.Deleted() {
 		if s.holds(q.ID) {
-			s.leave(e, QueueDeleted, q.ID)
+			deletion := e
+			deletion.listed = (q.Durable || q.DeletedBy != "") && listsRemoved(r, s.lsn) // a start lists what a replay has left
+			s.leave(deletion, QueueDeleted, q.ID)
+			s.deleted = append(s.deleted, q.ID)
 		}
 	}
-	if t.Started().LSN != r.LSN() || !s.transient {
+	if t.Started().LSN != r.LSN() {
+		return
+	}
+	if s.deleted = nil; !s.transient {
 		return
 	}
 	for _, id := range slices.Clone(s.holding) {
 		if !t.KeepsTransient(id, s.lsn) {
 			s.leave(e, Restarted, id)
-		}
-	}
-}
-
-// EndIn is called after the last record, with the former queues of the message's route. It has left those, unless a restore followed.
-func (s *Story) EndIn(former []segment.QueueID, by Moment) {
-	for _, id := range former {
-		if s.holds(id) && !s.wentCold(id) && !slices.ContainsFunc(s.events, func(e Event) bool { return e.What == Restored && e.Queue == id }) {
-			s.leave(Event{LSN: by.LSN, Time: by.Time}, Left, id)
 		}
 	}
 }
@@ -300,5 +338,9 @@ func (s *Story) leave(e Event, what Happening, id segment.QueueID) {
 		e.Cause = segment.RemovedWithQueue
 	}
 	s.addEvent(e, what, id)
-	s.holding = slices.DeleteFunc(s.holding, func(have segment.QueueID) bool { return have == id })
+	s.holding = without(s.holding, id)
+}
+
+func without(queues []segment.QueueID, id segment.QueueID) []segment.QueueID {
+	return slices.DeleteFunc(queues, func(have segment.QueueID) bool { return have == id })
 }

@@ -29,6 +29,7 @@ type Topology struct {
 	byName    map[queueName][]*Queue // oldest first
 	consumers map[segment.LSN]*Consumer
 	started   Moment
+	starts    []start // ascending
 	unknown   map[string]int
 	groups    map[string]int   // of all virtual hosts, remote ones too
 	shards    map[string][]int // likewise; nil unless the host is sharded
@@ -161,6 +162,8 @@ func (t *Topology) change(f *schema.Fields, lsn segment.LSN) error {
 		t.restored, t.seek = max(t.restored, lsn), readSeek(f, lsn)
 		if lsn == 0 {
 			t.restored = max(t.restored, segment.LSN(f.Int("record")))
+		} else if q := t.queues[segment.QueueID(f.OptionalInt("id"))]; q != nil {
+			q.restore = &Restore{LSN: lsn, Cause: schema.Optional[string](f, "cause"), By: schema.Optional[string](f, "by"), time: t.at.Time}
 		}
 	case schema.NoteUsed, schema.FinishErasure:
 	case schema.RaiseFloor:
@@ -173,6 +176,7 @@ func (t *Topology) change(f *schema.Fields, lsn segment.LSN) error {
 		t.directory = segment.LSN(f.Int("record"))
 	case schema.StartBroker:
 		t.started, t.settled = t.at, segment.LSN(f.OptionalInt(schema.SettledFrom))
+		t.starts = append(t.starts, start{lsn, schema.Optional[bool](f, "clean")})
 	case schema.StartConsumer:
 		t.consumers[lsn] = readConsumer(f, t.at)
 	default:
@@ -297,8 +301,15 @@ func (t *Topology) deletedBefore(r segment.Record, id segment.QueueID) bool {
 // Consumer returns the consumer that a record started, or nil if it is unknown.
 func (t *Topology) Consumer(lsn segment.LSN) *Consumer { return t.consumers[lsn] }
 
-// Restored returns the record of the last restore, or 0. Its messages follow in the same batch.
-func (t *Topology) Restored() segment.LSN { return t.restored }
+// Restored returns a record of the last restore's batch, or 0. Some of its messages may follow in that batch.
+func (t *Topology) Restored() segment.LSN {
+	for _, l := range slices.Backward(t.pins.Losses) { // only these remember the restores of deleted queues
+		if l.Kind == pins.Restored {
+			return max(t.restored, l.Record)
+		}
+	}
+	return t.restored
+}
 
 // Started returns the broker's last logged start.
 func (t *Topology) Started() Moment { return t.started }

@@ -219,7 +219,7 @@ func TestClientThatComesAndGoesWritesNoMoreThanHorizons(t *testing.T) {
 	}
 }
 
-func TestConsumersOfWhatEndsWithTheBrokerAreNotNamed(t *testing.T) {
+func TestConsumersOfWhatEndsWithTheBrokerAreNamedOnlyWhenTheySettle(t *testing.T) {
 	t.Parallel()
 	f := coretest.OpenKeeping(t)
 	c := f.Client()
@@ -227,8 +227,13 @@ func TestConsumersOfWhatEndsWithTheBrokerAreNotNamed(t *testing.T) {
 	c.MustConsume(name, queue.Consumer{Tag: "c"})
 	c.Send(name, "1")
 	coretest.Want(t, "received", c.Received(1), "1")
+	f.FlushJournal()
 	c.Ack(1, false)
-	coretest.Want(t, "records", countRecords(f, segment.KindConsumer)+countRecords(f, segment.KindSettle), 0)
+	var kinds []segment.Kind
+	f.FlushJournal()
+	f.Succeeds(f.EachRecord(func(r segment.Record, _ []segment.QueueID) { kinds = append(kinds, r.Kind()) }))
+	coretest.Want(t, "last records", fmt.Sprint(kinds[slices.Index(kinds, segment.KindPublish):]), "[publish consumer settle]")
+	coretest.Want(t, "consumer records", countRecords(f, segment.KindConsumer), 1)
 }
 
 func TestLogTellsWhenTheBrokerStarted(t *testing.T) {

@@ -79,6 +79,7 @@ func openExplainer(j *logscan.Job) (*explainer, error) {
 		reader.Close()
 		return nil, err
 	}
+	reader.IncludeRestored(x.bounds.Start(reader.Log.Find), nil)
 	x.lastRestore = sync.OnceValue(func() segment.LSN {
 		last := reader.Log.Last()
 		for trail := x.filters.Trail(last, last, func() lookup.Query { return lookup.Query{Keys: []lookup.Key{lookup.Topology}} }); trail.Next(); {
@@ -278,7 +279,7 @@ func (x *explainer) explainOne(ref messageRef) (*explanation, error) {
 	if slices.ContainsFunc(e.story.Holding(), func(id segment.QueueID) bool { q := reader.Topology.Queue(id); return q != nil && q.Stream }) {
 		e.story.EndInCold(reader.ColdStreamsAround(lsn), end)
 	}
-	e.story.EndIn(former, end)
+	e.story.End(reader.Topology, former, reader.CompleteFrom(), end)
 	e.names = reader.Topology
 	p, in, edit := x.filters.PublisherOf(lsn)
 	if e.edit = edit; p != nil {

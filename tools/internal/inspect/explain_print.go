@@ -85,6 +85,7 @@ type (
 		Until     *render.Time     `json:"until,omitempty"`  // of a wait
 		Retries   int              `json:"retries,omitempty"`
 		Consumer  *explainConsumer `json:"consumer,omitempty"`
+		Restore   *history.Restore `json:"restore,omitempty"`
 		Seek      *history.Seek    `json:"seek,omitempty"`
 
 		Transaction string `json:"transaction,omitempty"`
@@ -369,7 +370,7 @@ func (e *explanation) eventText(event history.Event, out terminal.Terminal) stri
 	case history.Expired:
 		return out.Paint(terminal.Red, "expired")
 	case history.Restored:
-		return "restored to the queue" + bySeek(event.Seek)
+		return "restored to the queue" + cmp.Or(bySeek(event.Seek), byRestore(event.Restore))
 	case history.Skipped:
 		return out.Paint(terminal.Red, "removed") + cmp.Or(bySeek(event.Seek), " by a seek")
 	case history.Purged:
@@ -381,7 +382,9 @@ func (e *explanation) eventText(event history.Event, out terminal.Terminal) stri
 	case history.Transferred:
 		return e.transferText(event, by, out)
 	case history.Left:
-		return "had left the queue by then; the log does not say how"
+		return out.Paint(terminal.Yellow, "outcome unknown") + ": it had left the queue by then, but the log does not say how"
+	case history.Unknown:
+		return out.Paint(terminal.Yellow, "outcome unknown") + ": the log does not say whether it has left the queue"
 	case history.Restarted:
 		return out.Paint(terminal.Red, "lost") + " in a broker restart because it was transient"
 	}
@@ -399,6 +402,18 @@ func (e *explanation) transferText(event history.Event, by string, out terminal.
 		return what + why + " (the new message is not in the log)"
 	}
 	return fmt.Sprintf("%s as message %d%s", what, event.Successor, why)
+}
+
+// byRestore names the undo, backfill or rescue that caused an event, if the log has it.
+func byRestore(r *history.Restore) string {
+	if r == nil {
+		return ""
+	}
+	user := ""
+	if r.By != "" {
+		user = "user " + display.Name(r.By) + ", "
+	}
+	return fmt.Sprintf(" by the %s (%srecord %d)", terminal.Safe(r.Cause), user, r.LSN)
 }
 
 // bySeek names the seek that caused an event, if there is one.
@@ -450,10 +465,6 @@ func (e *explanation) notes() (notes []string) {
 	if e.laterSnapshot != 0 {
 		notes = append(notes, fmt.Sprintf("the original bindings are no longer in the log; showing those of record %d.", e.laterSnapshot))
 	}
-	loses := func(id segment.QueueID) bool { return !e.names.KeepsTransient(id, e.record.LSN()) }
-	if e.story.Transient() && slices.ContainsFunc(e.queues, loses) {
-		notes = append(notes, "the message is transient, so it may have left a queue without being logged.")
-	}
 	notes = append(notes, e.duplicateNotes()...)
 	var expected []string // that the bindings lead to
 	for _, q := range e.route.Queues {
@@ -465,24 +476,8 @@ func (e *explanation) notes() (notes []string) {
 	if len(expected) > 0 && !e.compacted && !chance {
 		notes = append(notes, "the bindings also match "+strings.Join(expected, ", ")+", but the message was not routed there: the queue was full, or this was a dead-letter cycle.")
 	}
-	const few = 5
-	noted := 0
-	for _, id := range e.queues {
-		q := e.names.Queue(id)
-		if q != nil && q.Durable {
-			continue
-		}
-		if noted++; noted > few {
-			continue
-		}
-		if q == nil {
-			notes = append(notes, fmt.Sprintf("the name of queue %d is no longer in the log.", id))
-		} else {
-			notes = append(notes, fmt.Sprintf("queue %s does not survive a restart, so the log does not record when messages are consumed from it.", display.Name(q.Name)))
-		}
-	}
-	if noted > few {
-		notes = append(notes, fmt.Sprintf("More queues that have no name in the log or do not survive a restart: %d.", noted-few))
+	if slices.ContainsFunc(e.allQueues(), func(id segment.QueueID) bool { return e.names.Queue(id) == nil }) {
+		notes = append(notes, "the log no longer has the names of the queues that are shown by number.")
 	}
 	return notes
 }
@@ -518,7 +513,8 @@ func (e *explanation) printJSON(out io.Writer) error {
 	for _, event := range e.story.Events() {
 		shown := explainEvent{
 			Kind: "event", What: "event", LSN: m.LSN, Queue: e.queueName(event.Queue), Event: string(event.What), At: event.LSN, Time: render.Time{Time: event.Time},
-			Successor: event.Successor, Reason: e.deaths[event.Successor], Retries: event.Retries, Seek: event.Seek, Transaction: event.Transaction,
+			Successor: event.Successor, Reason: e.deaths[event.Successor], Retries: event.Retries, Restore: event.Restore, Seek: event.Seek,
+			Transaction: event.Transaction,
 		}
 		if event.Cause != segment.RemovedOther {
 			shown.Cause = event.Cause.String()
@@ -532,7 +528,7 @@ func (e *explanation) printJSON(out io.Writer) error {
 		}
 		lines = append(lines, shown)
 	}
-	for _, id := range e.queues {
+	for _, id := range e.allQueues() {
 		if !e.held {
 			lines = append(lines, explainState{"state", "state", m.LSN, e.queueName(id), slices.Contains(e.story.Holding(), id), countRequeues(e.story.Events(), id)})
 		}

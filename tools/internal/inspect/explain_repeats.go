@@ -56,12 +56,7 @@ func runs(events []history.Event, id segment.QueueID) (cut [][]history.Event) {
 
 // examples returns the queues to show. If there are many, one queue stands for all that have the same events, and more counts the others.
 func (e *explanation) examples() (shown []segment.QueueID, more map[segment.QueueID]int) {
-	queues := slices.Clip(e.queues)
-	for _, event := range e.story.Events() {
-		if event.What == history.Restored && !slices.Contains(queues, event.Queue) { // it was not routed there
-			queues = append(queues, event.Queue)
-		}
-	}
+	queues := e.allQueues()
 	if len(queues) <= display.MaxQueues {
 		return queues, nil
 	}
@@ -82,6 +77,17 @@ func (e *explanation) examples() (shown []segment.QueueID, more map[segment.Queu
 		shown = append(shown, id)
 	}
 	return shown, more
+}
+
+// allQueues returns the queues that the message was routed or restored to.
+func (e *explanation) allQueues() []segment.QueueID {
+	queues := slices.Clip(e.queues)
+	for _, event := range e.story.Events() {
+		if event.What == history.Restored && !slices.Contains(queues, event.Queue) {
+			queues = append(queues, event.Queue)
+		}
+	}
+	return queues
 }
 
 // countRequeues returns how often a message was requeued in a queue.

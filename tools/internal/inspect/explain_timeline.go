@@ -148,12 +148,7 @@ func (e *explanation) timelineEntries() (entries []api.TimelineEntry) {
 
 // endEntries completes the last entry of a queue, which stands for some others.
 func (e *explanation) endEntries(last *api.TimelineEntry, id segment.QueueID, others int) {
-	last.Holds = slices.Contains(e.story.Holding(), id)
-	switch q := e.names.Queue(id); {
-	case !last.Holds:
-	case q == nil || !q.Durable || q.Exclusive || e.story.Transient() && !e.names.KeepsTransient(id, e.record.LSN()):
-		last.Text += "; the log does not say whether it was consumed"
-	default:
+	if last.Holds = slices.Contains(e.story.Holding(), id); last.Holds {
 		last.Text += "; still in the queue"
 	}
 	if others > 0 {

@@ -37,7 +37,7 @@ func (e *explanation) trailOf(lsn segment.LSN) *logscan.Trail {
 // wanted describes the records that can change the explanation as it is now.
 func (e *explanation) wanted() lookup.Query {
 	lsn, holding := e.record.LSN(), e.story.Holding()
-	q := lookup.Query{Keys: lookup.AppendFate(slices.Clone(e.duplicates.keys), lsn, holding), Records: lastRecord(e.log)}
+	q := lookup.Query{Keys: lookup.AppendFate(slices.Clone(e.duplicates.keys), lsn, e.story.Watched()), Records: lastRecord(e.log)}
 	for _, id := range e.story.Undecided() {
 		q.Keys = append(q.Keys, lookup.Transaction(id))
 	}
@@ -60,10 +60,10 @@ func (e *explanation) wanted() lookup.Query {
 // lossKeys returns the keys of the records by which a queue can lose the message without naming it.
 func (e *explanation) lossKeys(id segment.QueueID) []lookup.Key {
 	keys := []lookup.Key{lookup.QueueDeletion(id)}
-	if e.story.Transient() {
+	q := e.log.Topology.Queue(id)
+	if e.story.Transient() || q != nil && !q.Durable {
 		keys = append(keys, lookup.Start)
 	}
-	q := e.log.Topology.Queue(id)
 	if q == nil {
 		return keys
 	}
@@ -93,7 +93,7 @@ func (e *explanation) fetchConsumer(r segment.Record) {
 		return
 	}
 	s, _ := r.Settle() // the story reports the fault
-	if s.Consumer < e.log.Log.First() || e.log.Topology.Consumer(s.Consumer) != nil || !slices.Contains(e.story.Holding(), s.Queue) {
+	if s.Consumer < e.log.Log.First() || e.log.Topology.Consumer(s.Consumer) != nil || !slices.Contains(e.story.Watched(), s.Queue) {
 		return
 	}
 	for span := range s.Ranges() {

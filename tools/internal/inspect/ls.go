@@ -57,7 +57,7 @@ type pin struct {
 	Queue   string          `json:"queue"`
 	ID      segment.QueueID `json:"queue_id"`
 	Records uint64          `json:"records"`
-	AtMost  bool            `json:"at_most,omitempty"` // removals from the queue are not logged
+	AtMost  bool            `json:"at_most,omitempty"` // some may have left the queue without a record
 }
 
 func describeFile(info wal.SegmentInfo) fileLine {
@@ -146,6 +146,11 @@ func addUse(files []fileLine, contents *history.Contents, t *history.Topology) {
 	for i, f := range files {
 		spans[i] = history.Span{First: segment.LSN(f.First), Last: segment.LSN(f.Last)}
 	}
+	unsure := make(map[segment.QueueID]bool)
+	for held := range contents.Queues() {
+		q := t.Queue(held.ID)
+		unsure[held.ID] = q != nil && !q.Durable && held.Unknown(t) > 0
+	}
 	for i, held := range contents.Use(spans) {
 		u := &fileUse{LiveRecords: held.Records, Live: min(int64(held.Bytes), files[i].Raw), Pins: []pin{}}
 		if rest := files[i].Raw - u.Live; u.LiveRecords > 0 || files[i].Generation == "active" {
@@ -156,7 +161,7 @@ func addUse(files []fileLine, contents *history.Contents, t *history.Topology) {
 		for _, by := range held.Pins {
 			made := pin{Queue: fmt.Sprintf("#%d", by.Queue), ID: by.Queue, Records: by.Records}
 			if q := t.Queue(by.Queue); q != nil {
-				made.VHost, made.Queue, made.AtMost = q.Host, q.String(), !q.Durable
+				made.VHost, made.Queue, made.AtMost = q.Host, q.String(), unsure[q.ID]
 			}
 			u.Pins = append(u.Pins, made)
 		}
@@ -215,7 +220,7 @@ func fileTable(files []fileLine, used bool, t terminal.Terminal) string {
 	var out strings.Builder
 	writeTable(&out, t, rows)
 	if most {
-		out.WriteString("* at most: the queue does not survive a restart, and removals from it are not logged\n")
+		out.WriteString("* at most: the log does not say whether all of them are still in the queue\n")
 	}
 	return out.String()
 }

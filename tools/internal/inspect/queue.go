@@ -63,6 +63,7 @@ type queueState struct {
 	Messages  uint64            `json:"messages"`
 	Bytes     uint64            `json:"bytes"` // of their records
 	Transient uint64            `json:"transient"`
+	Unknown   uint64            `json:"unknown,omitempty"` // of Messages, those that may have left the queue without a record
 	Delivered uint64            `json:"may_have_been_delivered"`
 	Oldest    segment.LSN       `json:"oldest,omitempty"`
 	Newest    segment.LSN       `json:"newest,omitempty"`
@@ -124,6 +125,7 @@ func showQueue(j *logscan.Job) error {
 	}
 	held := contents.Queue(q.ID)
 	state := stateOf(q, held, last)
+	state.Unknown = reader.Unknown(held)
 	if !counts {
 		state.Published, state.Left = nil, nil
 	}
@@ -138,7 +140,7 @@ func showQueue(j *logscan.Job) error {
 		err = display.JSON(out, state)
 	case render.Raw:
 	default:
-		err = state.print(out, terminal.Of(j.Out), q, reader.Unsure(q, held))
+		err = state.print(out, terminal.Of(j.Out), q)
 	}
 	if chart != nil && err == nil {
 		chart.sample(chart.end.Add(1), 0, contents, reader.Topology)
@@ -172,11 +174,15 @@ func stateOf(q *history.Queue, held *history.Held, last history.Moment) queueSta
 	return s
 }
 
-// print prints the state for people. unsure counts the messages that may have left without a record.
-func (s *queueState) print(out io.Writer, t terminal.Terminal, q *history.Queue, unsure int) error {
+// print prints the state for people.
+func (s *queueState) print(out io.Writer, t terminal.Terminal, q *history.Queue) error {
 	var b strings.Builder
 	fmt.Fprintf(&b, "Queue %s in vhost %s, after record %d, %s\n", t.Paint(terminal.Cyan, display.Name(s.Name)), display.Name(s.VHost), s.LSN, s.Time.Format(render.TimeFormat))
-	fmt.Fprintf(&b, "  %s", t.Paint(terminal.Bold, units.Count(s.Messages, "message")))
+	depth := units.Count(s.Messages, "message")
+	if s.Unknown > 0 {
+		depth = fmt.Sprintf("depth unknown: %d to %s", s.Messages-s.Unknown, depth)
+	}
+	fmt.Fprintf(&b, "  %s", t.Paint(terminal.Bold, depth))
 	if s.Messages > 0 {
 		fmt.Fprintf(&b, ", %d bytes in the log, oldest record %d, newest %d", s.Bytes, s.Oldest, s.Newest)
 	}
@@ -194,10 +200,9 @@ func (s *queueState) print(out io.Writer, t terminal.Terminal, q *history.Queue,
 		fmt.Fprintf(&b, "  %s messages may be missing if they were published before record %d and have since left the queue; the history reaches back to %s\n",
 			t.Paint(terminal.Yellow, "Note:"), s.Complete, s.Gap.Since)
 	}
-	if unsure > 0 && !q.Durable {
-		fmt.Fprintf(&b, "  %s the queue does not survive a restart, and removals from it are not logged: it may have held fewer messages\n", t.Paint(terminal.Yellow, "Note:"))
-	} else if unsure > 0 {
-		fmt.Fprintf(&b, "  %s %d of them are transient: some may have left the queue without being logged\n", t.Paint(terminal.Yellow, "Note:"), unsure)
+	if s.Unknown > 0 {
+		fmt.Fprintf(&b, "  %s the log does not say whether %s had left the queue, because it lacks the acks of transient messages from that time\n",
+			t.Paint(terminal.Yellow, "Note:"), units.Count(s.Unknown, "message"))
 	}
 	b.WriteByte('\n')
 	_, err := io.WriteString(out, t.Fold(b.String()))

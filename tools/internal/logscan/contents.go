@@ -48,7 +48,7 @@ func (r *Reader) dropUnlogged(contents *history.Contents, last history.Moment, c
 	if err != nil {
 		return // the caller asks again, and reports it
 	}
-	queues = slices.DeleteFunc(queues, func(q *history.Queue) bool { return r.Unsure(q, contents.Queue(q.ID)) == 0 })
+	queues = slices.DeleteFunc(queues, func(q *history.Queue) bool { return r.Unknown(contents.Queue(q.ID)) == 0 })
 	if len(queues) == 0 {
 		return
 	}
@@ -60,17 +60,12 @@ func (r *Reader) dropUnlogged(contents *history.Contents, last history.Moment, c
 	}
 }
 
-// Unsure counts the messages of a queue, as [Reader.Contents] has returned them, that may have left it without a record.
-func (r *Reader) Unsure(q *history.Queue, held *history.Held) (n int) {
+// Unknown counts the messages of a queue, as [Reader.Contents] has returned them, that may have left it without a record.
+func (r *Reader) Unknown(held *history.Held) uint64 {
 	if r.indexCurrent {
 		return 0
 	}
-	for lsn := range held.LSNs() {
-		if !q.Durable || held.IsTransient(lsn) && !r.Topology.KeepsTransient(q.ID, lsn) {
-			n++
-		}
-	}
-	return n
+	return held.Unknown(r.Topology)
 }
 
 // Replay applies the log from its start up to a position, and returns the queues' messages and the last record. Unless before is nil, it is

@@ -271,7 +271,7 @@ func (report *indexReport) compare(c *cobra.Command, data, dir string, v *indexV
 	return nil
 }
 
-// differences compares the messages of a queue that survive a start. The others leave without a record: the log may still have them
+// differences compares the messages of a queue that survive a start. The others may leave without a record: the log may still have them
 // after a checkpoint, and the index after a compaction.
 func differences(t *history.Topology, q *history.Queue, held *history.Held, seen *indexedQueue) (reasons []string) {
 	if !q.Durable {

@@ -276,9 +276,9 @@ func (s *logSource) contents() (*heldMessages, error) {
 		if first, _ := held.Ends(); first != 0 {
 			oldest = min(oldest, first)
 		}
-		if n := s.reader.Unsure(q, held); n > 0 {
+		if n := s.reader.Unknown(held); n > 0 {
 			s.reader.HideProgress()
-			s.job.Warn(logquery.AcksUnlogged, "queue %s: %s may have been consumed already; the log does not record that for transient messages and queues",
+			s.job.Warn(logquery.AcksUnlogged, "queue %s: %s may have been consumed already; the log lacks the acks of transient messages from that time",
 				display.Name(q.Name), units.Count(n, "message"))
 		}
 	}

@@ -16,6 +16,7 @@ import mqtt from './steps/mqtt.mjs';
 import names from './steps/names.mjs';
 import offsets from './steps/offsets.mjs';
 import outages from './steps/outages.mjs';
+import past from './steps/past.mjs';
 import queues from './steps/queues.mjs';
 import routing from './steps/routing.mjs';
 import scale from './steps/scale.mjs';
@@ -60,6 +61,7 @@ const fresh = await openConsole(program); // without the extreme names of the st
 try {
   await names(fresh);
   await forms(fresh);
+  await past(fresh);
 } finally {
   await fresh.close();
 }

@@ -17,8 +17,8 @@ import type { Samples } from '../types';
 interface QueueState {
   time: string;
   lsn: number;
-  durable: boolean;
   messages: number;
+  unknown?: number; // so many of them may have left the queue without a record
   bytes: number;
   may_have_been_delivered: number;
   complete_from?: number; // the log lacks older messages that have left the queue since
@@ -61,6 +61,12 @@ export function QueueThen({ vhost, name, at, history }: Props) {
         )}
       </Head>
       {(isTooOld || isPartial) && <BeyondLog moment={moment} depth={sampledDepth(history.body, moment)} partial={isPartial} />}
+      {!!state?.unknown && (
+        <p class="warning" role="status">
+          <b>The depth is unknown.</b> The log lacks the acks of transient messages from that time, so{' '}
+          {counted(state.unknown, 'message')} shown here may have left the queue already.
+        </p>
+      )}
       {fault && !isTooOld && <p class="fault">{fault}</p>}
       <div class="grid two">
         <div class="grid">
@@ -82,7 +88,10 @@ export function QueueThen({ vhost, name, at, history }: Props) {
           {!state && !fault && <Empty>Reading the log…</Empty>}
           {state && (
             <Panel title="Depth" note={isCharted ? dateTime(moment ?? 0) : <SpanSelect value={span} onChange={setSpan} />}>
-              <p class="depth">{counted(state.messages, 'message')}</p>
+              <p class="depth">
+                {!!state.unknown && `${count(state.messages - state.unknown)} to `}
+                {counted(state.messages, 'message')}
+              </p>
               {!isCharted && <Bars onPick={(at) => setQuery({ at })} of={lines.filter(isDepth).map(barOf)} />}
               <StateFacts of={state} />
             </Panel>
@@ -137,7 +146,6 @@ function StateFacts({ of }: { of: QueueState }) {
           ['Last record', `${count(of.lsn)}, ${timeOf(of.time)}`],
         ]}
       />
-      {!of.durable && <p class="hint">The real depth may have been lower: the log does not record acks of non-durable queues.</p>}
       {(of.complete_from ?? 0) > 1 && (
         <p class="hint">Messages published before record {count(of.complete_from)} and consumed since may be missing.</p>
       )}

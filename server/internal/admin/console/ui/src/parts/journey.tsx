@@ -47,6 +47,7 @@ type Line =
       until?: string;
       retries?: number;
       consumer?: Consumer;
+      restore?: { cause: string; by?: string };
       seek?: { to: string; by: string; undo?: boolean };
     }
   | { kind: 'state'; lsn: number; queue: string; holds: boolean }
@@ -77,6 +78,8 @@ const happenings: Record<string, [text: string, mood: string]> = {
   transfer: ['dead-lettered', 'bad'],
   'queue-deleted': ['deleted with the queue', 'bad'],
   restart: ['lost in a restart (transient message)', 'bad'],
+  left: ['outcome unknown: it had left the queue by then, but the log does not say how', ''],
+  unknown: ['outcome unknown: the log does not say whether it has left the queue', ''],
 };
 
 /** steps are the same for the steps of a transaction. */
@@ -199,6 +202,16 @@ function stopOf(line: Line, i: number, onRecord?: (record: number) => void): Com
           {line.seek && (
             <p>
               {line.seek.undo ? 'undo of the seek' : 'seek'} to {timeOf(line.seek.to)}, by <Name of={line.seek.by} />
+            </p>
+          )}
+          {line.restore && !line.seek && (
+            <p>
+              {visible(line.restore.cause)}
+              {line.restore.by && (
+                <>
+                  , by <Name of={line.restore.by} />
+                </>
+              )}
             </p>
           )}
           {line.consumer && <p>{who(line.consumer)}</p>}
