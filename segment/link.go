@@ -16,7 +16,7 @@ const (
 	LinkReplay
 	// LinkTrace reports on a message, and has its body. It names no original if the message was not stored first.
 	LinkTrace
-	// LinkShovel is the message as a bridge has brought it from another virtual host or group.
+	// LinkShovel is the message as a bridge has copied it, or has brought it from another virtual host or group.
 	LinkShovel
 	// LinkFile announces a file. Its original is the declaration of the stream that has the pieces.
 	LinkFile

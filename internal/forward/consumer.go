@@ -35,6 +35,7 @@ type ConsumerConfig struct {
 	NoAck     bool
 	Arguments amqp.Table
 	Transfer  bool // adds amqp.TransferArgument and amqp.OriginArgument if the broker has them
+	Records   bool // adds amqp.RecordArgument to those
 	Paused    bool // nothing is consumed before Resume
 
 	// Backlog is told how many messages are ready in the queue, every few seconds while messages flow and once after that. It may be nil.
@@ -78,6 +79,9 @@ func Consume(conn *client.Conn, config ConsumerConfig) (*Consumer, error) {
 		if conn.Stamps() && !config.NoAck {
 			c.consume.Arguments[amqp.OriginArgument], config.Prefetch = true, min(config.Prefetch, MaxOriginPrefetch)
 			c.consume.Arguments[amqp.MovedArgument] = true
+			if config.Records {
+				c.consume.Arguments[amqp.RecordArgument] = true
+			}
 		}
 		maps.Copy(c.consume.Arguments, config.Arguments)
 	}

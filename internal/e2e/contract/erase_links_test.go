@@ -10,8 +10,10 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/millrace-mq/millrace/internal/client"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/policy"
+	wire "github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 func TestEraseAndExplainFollowEveryKindOfLink(t *testing.T) {
@@ -23,6 +25,7 @@ func TestEraseAndExplainFollowEveryKindOfLink(t *testing.T) {
 		"a copy names its message in a bundle":  (*leak).eraseOutOfBundle,
 		"a file goes with its name":             func(c *leak) { c.eraseFile("customers.csv") },
 		"a file goes with any of its pieces":    func(c *leak) { c.eraseFile("--vhost $vhost lastpiece") },
+		"a client cannot name an original":      (*leak).forgeStamp,
 		"a false announcement erases no pieces": (*leak).forgeAnnouncements,
 	} {
 		t.Run(name, func(t *testing.T) { test(s.newLeak(t, nil)) })
@@ -89,6 +92,24 @@ func (c *leak) eraseFile(selection string) {
 	c.WantReady("reports", 0)
 }
 
+func (c *leak) forgeStamp() {
+	c.send("", c.marker, nil)
+	victim := c.number(strings.SplitAfter(c.must("log cat --json --queue orders --body $marker"), "\n")[0], "lsn")
+	address, err := client.ParseURL(c.site.broker.As("guest", "guest", c.vhost).URL, client.TLS{})
+	c.Must(err)
+	conn, err := client.Dial(c.t.Context(), address, client.Config{})
+	c.Must(err)
+	defer conn.HangUp()
+	_, err = conn.Call(client.FirstChannel, &wire.ConfirmSelect{}, wire.ConfirmSelectOkID)
+	c.Must(err)
+	stamp := wire.Stamp{Kind: wire.StampNumbered, Name: wire.Token{1}, Number: 1, Original: wire.LogRecord{LSN: uint64(victim)}}
+	frames := wire.AppendMethod(nil, client.FirstChannel, &wire.BasicPublish{Keys: wire.MakeKeys("dead", "dead"), Ticket: wire.TicketToQueue, Stamp: stamp})
+	c.Must(conn.Write(wire.AppendContent(frames, client.FirstChannel, wire.AppendHeader(nil, 1, &wire.Properties{}), []byte("x"), conn.FrameMax())))
+	c.awaitReady("dead", 1)
+	c.wantOutput("erase --yes --vhost $vhost --queue dead", "Erased 1 message")
+	c.WantReady("orders", 1)
+}
+
 func (c *leak) forgeAnnouncements() {
 	c.sendFile()
 	genuine := c.Fetch("reports").Body
@@ -105,4 +126,26 @@ func (c *leak) forgeAnnouncements() {
 	}
 	c.wantOutput("erase --yes --vhost $vhost --queue dead", "Erased 2 messages")
 	wantStored(c.t, c.marker, c.site.folders...)
+}
+
+func TestAShovelledCopyNamesItsOriginalInAnotherGroup(t *testing.T) {
+	brokertest.NeedsProcess(t)
+	s := startCluster(t)
+	s.shards = 0
+	c := s.newLeak(t, nil)
+	own := c.number(c.must("GET /api/vhosts/$vhost"), "group")
+	c.variables["group"] = fmt.Sprint((own + 1) % 3)
+	c.must(`PUT /api/vhosts/far {"group":$group}`)
+	c.must(`PUT /api/permissions/far/guest {"configure":".*","write":".*","read":".*"}`)
+	c.send("", c.marker, nil)
+	record := c.number(c.must("log cat --json --vhost $vhost --body $marker"), "lsn")
+	c.must(`PUT /api/parameters/shovel/$vhost/s {"value":{"src-uri":"amqp:///$vhost","src-queue":"orders","dest-uri":"amqp:///far","dest-queue":"copies"}}`)
+	var out string
+	brokertest.Eventually(t, "the copy", func() bool {
+		out, _ = c.do("log explain --group $group --message-id $marker")
+		return strings.Contains(out, "Routing")
+	})
+	if want := fmt.Sprintf("A bridge's copy of message %d, in group %d\n", record, own); !strings.Contains(out, want) {
+		t.Errorf("the explanation lacks %q:\n%s", want, out)
+	}
 }

@@ -10,12 +10,38 @@ const (
 	OriginArgument = "x-transfer-origin"
 	// SettledArgument is an argument of a passive queue.declare, whose queue is ignored. The answer waits until all earlier acknowledgements are safe.
 	SettledArgument = "x-transfer-settled"
+	// RecordArgument is an argument of basic.consume, beside [OriginArgument]. It asks for [Origin.Record].
+	RecordArgument = "x-transfer-record"
 	// RewindArgument is an argument of basic.consume. If the stream ends before the consumer's offset, it is read from its first message.
 	RewindArgument = "x-transfer-rewind"
 )
 
 // Token is an opaque name.
 type Token [16]byte
+
+// LogRecord names a record of a cluster or a single node. The zero value names none.
+type LogRecord struct {
+	LSN   uint64
+	Group uint32
+}
+
+const logRecordSize = 8 + 4
+
+func (r LogRecord) append(dst []byte) []byte {
+	if r.LSN == 0 {
+		return dst
+	}
+	return binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint64(dst, r.LSN), r.Group)
+}
+
+// cutLogRecord takes a LogRecord from the end of p, unless fewer than least bytes would be left.
+func cutLogRecord(p []byte, least int) (r LogRecord, before []byte) {
+	at := len(p) - logRecordSize
+	if at < least || binary.BigEndian.Uint64(p[at:]) == 0 {
+		return r, p
+	}
+	return LogRecord{binary.BigEndian.Uint64(p[at:]), binary.BigEndian.Uint32(p[at+8:])}, p[:at]
+}
 
 // Origin follows the fields of basic.deliver, unless it is zero.
 type Origin struct {
@@ -25,6 +51,8 @@ type Origin struct {
 	Channel Token
 	// Moved says that a move or dead-lettering brought the message to its queue, not a publisher. See [MovedArgument].
 	Moved bool
+	// Record has the message. See [RecordArgument].
+	Record LogRecord
 }
 
 // PositionToken returns the [Origin.Channel] of a delivery that replays a queue. The position is that of the header x-record.
@@ -51,12 +79,13 @@ func (o *Origin) Append(dst []byte) []byte {
 	if dst = append(append(dst, o.Message[:]...), o.Channel[:]...); o.Moved {
 		dst = append(dst, 1)
 	}
-	return dst
+	return o.Record.append(dst)
 }
 
 func (d *decoder) origin() (o Origin) {
-	if rest := d.buf[d.off:]; len(rest) == originSize || len(rest) == originSize+1 && rest[originSize] == 1 {
-		if o = (Origin{Token(rest), Token(rest[len(Token{}):]), len(rest) > originSize}); o != (Origin{}) {
+	record, rest := cutLogRecord(d.buf[d.off:], originSize)
+	if len(rest) == originSize || len(rest) == originSize+1 && rest[originSize] == 1 {
+		if o = (Origin{Token(rest), Token(rest[len(Token{}):]), len(rest) > originSize, record}); o != (Origin{}) {
 			d.off = len(d.buf)
 		}
 	}
@@ -82,6 +111,8 @@ type Stamp struct {
 	Kind   StampKind // 0 if there are no name and number
 	// Follows has the message refused if the channel's previous one was refused or returned, so that it cannot overtake that one.
 	Follows bool
+	// Original is the [Origin.Record] of the message. A broker that has [ReplayProperty] takes it, and believes only its own bridges.
+	Original LogRecord
 }
 
 const (
@@ -100,17 +131,17 @@ func (s *Stamp) append(dst []byte) []byte {
 	if s.Follows {
 		first |= stampFollows
 	}
-	return binary.BigEndian.AppendUint64(append(append(dst, first), s.Name[:]...), s.Number)
+	return s.Original.append(binary.BigEndian.AppendUint64(append(append(dst, first), s.Name[:]...), s.Number))
 }
 
 func (d *decoder) stamp() Stamp {
-	rest := d.buf[d.off:]
+	original, rest := cutLogRecord(d.buf[d.off:], stampSize)
 	if len(rest) != stampSize || rest[0] == 0 {
 		return Stamp{}
 	}
 	d.off = len(d.buf)
 	return Stamp{
 		Kind: StampKind(rest[0] &^ stampFollows), Follows: rest[0]&stampFollows != 0,
-		Name: Token(rest[1:]), Number: binary.BigEndian.Uint64(rest[stampSize-8:]),
+		Name: Token(rest[1:]), Number: binary.BigEndian.Uint64(rest[stampSize-8:]), Original: original,
 	}
 }

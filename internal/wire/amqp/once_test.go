@@ -12,6 +12,8 @@ func TestStampsAndOriginsFollowTheFields(t *testing.T) {
 	for _, m := range []amqp.Method{
 		&amqp.BasicPublish{Keys: keys, Ticket: amqp.TicketToQueue, Stamp: amqp.Stamp{Follows: true}},
 		&amqp.BasicPublish{Keys: keys, Mandatory: true, Stamp: amqp.Stamp{Kind: amqp.StampSettles, Name: amqp.Token{1, 15: 2}, Number: 1 << 40}},
+		&amqp.BasicPublish{Keys: keys, Stamp: amqp.Stamp{Kind: amqp.StampNumbered, Number: 1, Original: amqp.LogRecord{LSN: 9, Group: 2}}},
+		&amqp.BasicDeliver{ConsumerTag: []byte("c"), Keys: keys, Origin: amqp.Origin{Message: amqp.Token{1}, Record: amqp.LogRecord{LSN: 9, Group: 2}}},
 		&amqp.BasicDeliver{ConsumerTag: []byte("c"), DeliveryTag: 7, Keys: keys, Origin: amqp.Origin{Message: amqp.Token{1}, Channel: amqp.Token{15: 2}}},
 	} {
 		payload := m.Append(nil)

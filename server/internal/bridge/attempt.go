@@ -28,7 +28,10 @@ type Attempt struct {
 	end        func()
 
 	// Of the last connection to the destination.
-	localDestination  atomic.Bool // it is one to the link's own broker
+	localDestination atomic.Bool // it is one to the link's own broker
+	// A copy names its original only if both are in this cluster: no other broker's word counts, and its records mean nothing here.
+	outside           atomic.Bool // the attempt has connected to another broker
+	destinationLinks  atomic.Bool // see [amqp.Stamp.Original]
 	destinationStamps atomic.Bool // see [client.Conn.Stamps]
 
 	mu struct { // a leaf lock

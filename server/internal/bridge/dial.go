@@ -46,6 +46,7 @@ func (a *Attempt) DialOne(ctx context.Context, side Side, u spec.URI) (*client.C
 	})
 	if err == nil && side == Destination {
 		a.destinationStamps.Store(conn.Stamps())
+		a.destinationLinks.Store(conn.Replays())
 	}
 	return conn, err
 }
@@ -73,6 +74,7 @@ func (a *Attempt) Connect(ctx context.Context, side Side, u spec.URI) (nc net.Co
 	if u.IsLocal() {
 		nc, err = a.connectInside(side, u, remote)
 	} else {
+		a.outside.Store(true)
 		nc, err = a.connectOutside(ctx, side, u)
 	}
 	if err != nil {

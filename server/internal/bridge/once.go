@@ -141,6 +141,10 @@ type onceDestination struct {
 // Send implements [forward.Destination].
 func (d onceDestination) Send(m *forward.Message) error {
 	if !d.once.fromHere || !d.once.toHere {
+		m.Stamp.Original = amqp.LogRecord{}
+		if a := d.once.attempt; a.destinationLinks.Load() && !a.outside.Load() {
+			m.Stamp.Original = m.Origin.Record
+		}
 		return d.Destination.Send(m)
 	}
 	numbered := m.Stamp

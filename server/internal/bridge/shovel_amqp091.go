@@ -69,6 +69,7 @@ func (s *shovel) consume(ctx context.Context, a *Attempt, progress *progress, co
 	if isStream {
 		return s.consumeStream(ctx, conn, peeker, progress, config)
 	}
+	config.Records = uri.IsLocal()
 	consumer, err := forward.Consume(conn, config)
 	if err != nil {
 		return nil, err

@@ -2,6 +2,8 @@ package broker_test
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -9,12 +11,14 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
+	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/alarm"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/broker/topology"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/rigs/coretest"
+	"github.com/millrace-mq/millrace/wal"
 )
 
 const (
@@ -63,6 +67,38 @@ func TestTracingAndItsBindingsOutlastACrash(t *testing.T) {
 			c.Send("q", "two")
 			coretest.Want(t, "traces of the second message", c.Ready("traces"), 0)
 		})
+	}
+}
+
+func TestATraceNamesItsMessageUnlessOlderNodesMayReadTheLog(t *testing.T) {
+	t.Parallel()
+	leader, _ := coretest.Lead(t, broker.Config{}) // at the last release's level
+	for f, linked := range map[*coretest.Fixture]bool{coretest.Open(t): true, leader: false} {
+		c := f.Client()
+		c.Durable("q")
+		c.DurableBound(traceExchange, "traces", "#")
+		trace(f, true)
+		c.SendConfirmed("q", "traced")
+		var original segment.LSN
+		var got, want segment.Link
+		if err := f.EachRecord(func(r segment.Record, _ []segment.QueueID) {
+			if p, err := r.Publish(); err == nil && string(p.Body) == "traced" && original == 0 {
+				original = r.LSN()
+			} else if err == nil && string(p.Body) == "traced" {
+				got, _ = p.Link()
+			}
+		}); err != nil {
+			t.Fatal(err)
+		}
+		if linked {
+			want = segment.Link{Kind: segment.LinkTrace, Original: original, Distance: 1}
+		}
+		coretest.Want(t, "the trace's link", got, want)
+		coretest.Want(t, "traces", c.Ready("traces"), 1)
+
+		page, _ := os.ReadFile(wal.FileOf(filepath.Join(f.Config.Data, "log"), original))
+		header, err := segment.ParseHeader(page)
+		coretest.Want(t, "the feature bit", err == nil && header.Required&segment.FeatureLinkKinds != 0, linked)
 	}
 }
 

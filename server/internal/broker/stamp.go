@@ -13,7 +13,7 @@ import (
 )
 
 // PublishStamped is [Session.PublishMoved] for a message with an [amqp.Stamp]. The publisher will send a mandatory message again if it
-// reaches no queue.
+// reaches no queue. The stamp may name an original only if the publisher is a bridge of this cluster.
 func (s *Session) PublishStamped(p *message.Message, to Transfer, stamp *amqp.Stamp) (routed bool, err error) {
 	c := s.connection
 	if !s.Confirms.isEnabled() || stamp.Kind > amqp.StampScope || stamp.Number > math.MaxInt64 {
@@ -24,6 +24,12 @@ func (s *Session) PublishStamped(p *message.Message, to Transfer, stamp *amqp.St
 	}
 	if stamp.Kind == amqp.StampScope {
 		to.Scope = stamp.Name
+	}
+	if original := stamp.Original; original.LSN != 0 {
+		p.Link = segment.Link{Kind: segment.LinkShovel, Original: segment.LSN(original.LSN)}
+		if original.Group != c.vhost.broker.ownGroup() {
+			p.Link.Group, p.Link.InOtherGroup = original.Group, true
+		}
 	}
 	route, err := s.routeTransferred(p, to)
 	var from *lender

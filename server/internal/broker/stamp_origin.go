@@ -68,6 +68,7 @@ type Origins struct {
 	queue   *queue.Queue
 	channel amqp.Token
 	moves   bool        // the consumer understands [amqp.Origin.Moved]
+	group   *uint32     // the broker's; nil unless the consumer asks for [amqp.Origin.Record]
 	replays *state.Host // set if the consumer replays its queue; an origin then has a position, and no channel
 }
 
@@ -80,10 +81,13 @@ func (c *Connection) giveOriginsLocked(q *queue.Queue, consumer *queue.Consumer)
 	if consumer.Arguments[amqp.OriginArgument] != true || consumer.NoAck || consumer.Link != nil {
 		return
 	}
-	moves := consumer.Arguments[amqp.MovedArgument] == true
+	origins := &Origins{queue: q, moves: consumer.Arguments[amqp.MovedArgument] == true}
+	if consumer.Arguments[amqp.RecordArgument] == true {
+		origins.group = new(c.vhost.broker.ownGroup())
+	}
 	if r := consumer.Reading; r != nil {
 		if _, replays := r.Finder.(*replay); replays {
-			consumer.Link = &Origins{queue: q, moves: moves, replays: c.host}
+			consumer.Link, origins.replays = origins, c.host
 		}
 		return
 	}
@@ -91,7 +95,15 @@ func (c *Connection) giveOriginsLocked(q *queue.Queue, consumer *queue.Consumer)
 	if s.lender == nil {
 		s.lender = c.vhost.broker.lenders.add(s)
 	}
-	consumer.Link = &Origins{queue: q, channel: s.lender.token, moves: moves}
+	consumer.Link, origins.channel = origins, s.lender.token
+}
+
+// ownGroup returns the number of the broker's group, which is 0 on a single node.
+func (b *Broker) ownGroup() uint32 {
+	if b.cfg.Groups == nil {
+		return 0
+	}
+	return uint32(b.cfg.Groups.Own())
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -111,5 +123,9 @@ func (o *Origins) Of(record segment.Record, header, body []byte) amqp.Origin {
 		binary.BigEndian.PutUint64(facts[8*i:], n)
 	}
 	sum := sha256.Sum256(facts[:])
-	return amqp.Origin{Message: amqp.Token(sum[:]), Channel: channel, Moved: o.moves && message.WasMoved(header, record.Flags())}
+	origin := amqp.Origin{Message: amqp.Token(sum[:]), Channel: channel, Moved: o.moves && message.WasMoved(header, record.Flags())}
+	if o.group != nil {
+		origin.Record = amqp.LogRecord{LSN: uint64(record.LSN()), Group: *o.group}
+	}
+	return origin
 }

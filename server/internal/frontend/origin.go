@@ -55,6 +55,13 @@ func (c *Conn) BridgeHost() string {
 	return ""
 }
 
+// IsBridge reports whether the client is a bridge of this broker or its cluster. Call it during the handshake. A bridge on another node
+// that logs in with credentials is not recognized.
+func (c *Conn) IsBridge() bool {
+	_, inside := c.net.(*Inside)
+	return inside || c.arrival != nil && c.arrival.login != nil
+}
+
 // RemoteHost is a virtual host of another raft group, with what its leader needs to make the same [Inside.Login].
 type RemoteHost struct {
 	Group int

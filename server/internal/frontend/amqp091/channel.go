@@ -286,6 +286,9 @@ func (ch *channel) publishMoved(p *message.Message, ticket amqp.Ticket) (routed 
 		return false, err
 	}
 	if m := &ch.content.method; m.Stamp.Present() {
+		if !ch.conn.features.bridge { // a false link would make an erasure remove another's message
+			m.Stamp.Original = amqp.LogRecord{}
+		}
 		return ch.PublishStamped(p, to, &m.Stamp)
 	}
 	return ch.PublishMoved(p, to)

@@ -72,6 +72,7 @@ type features struct {
 	blocked      bool // connection.blocked
 	spares       bool // see [amqp.SpareProperty]
 	tickets      bool // see [amqp.TransferProperty]
+	bridge       bool // see [frontend.Conn.IsBridge]
 	replays      bool // see [amqp.ReplayProperty]
 	rejectsFirst bool // see rejects.go
 }

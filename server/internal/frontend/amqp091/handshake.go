@@ -95,6 +95,7 @@ func (c *conn) startOk(m *amqp.ConnectionStartOk) error {
 	c.features.rejectsFirst = m.ClientProperties["product"] == pikaProduct
 	c.features.spares, _ = m.ClientProperties[amqp.SpareProperty].(bool)
 	c.features.tickets, _ = m.ClientProperties[amqp.TransferProperty].(bool)
+	c.features.bridge = c.IsBridge()
 	_, c.features.replays = m.ClientProperties[amqp.ReplayProperty].(string)
 	c.Facts().Mechanism, c.Facts().Properties = m.Mechanism, m.ClientProperties
 	credentials, err := c.cfg.SASL.Credentials(c.Listener, m.Mechanism, m.Response, c.Facts().VerifiedCertificate())
