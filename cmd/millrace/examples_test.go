@@ -168,7 +168,9 @@ func checkValue(c *cobra.Command, f *pflag.Flag, value string) (err error) {
 		_, _, err = selection.PlaceAt("--"+f.Name, value, time.Date(2100, 1, 1, 23, 59, 59, 0, time.UTC))
 	case same != nil && same.Usage == f.Usage:
 		if err = same.Value.Set(value); err == nil {
-			_, err = selection.Compile(s, time.Now(), nil)
+			if _, err = selection.Compile(s, time.Now(), nil); errors.Is(err, selection.ErrNoOutcomes) { // the example has a log
+				err = nil
+			}
 		}
 	case hasChoices && slices.Contains([]string{"output", "protocol", "sync", "kind", "state"}, f.Name): // other completions ask a broker
 		words, _ := choices(c, nil, "")

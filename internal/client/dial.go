@@ -164,7 +164,17 @@ func startOk(a Address, config Config) *amqp.ConnectionStartOk {
 // early explains a connection that ends during the handshake without a word.
 func early(err error, probably string) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) {
-		return fmt.Errorf("the connection was closed: %s", probably)
+		return disconnected("the connection was closed: " + probably)
 	}
 	return err
 }
+
+// ErrDisconnected matches the error of a login or a publisher whose connection the other side has dropped.
+var ErrDisconnected = errors.New("disconnected")
+
+type disconnected string
+
+func (e disconnected) Error() string { return string(e) }
+
+// Is matches [ErrDisconnected].
+func (disconnected) Is(target error) bool { return target == ErrDisconnected }

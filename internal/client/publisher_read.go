@@ -2,7 +2,6 @@ package client
 
 import (
 	"cmp"
-	"errors"
 	"io"
 
 	"github.com/millrace-mq/millrace/internal/chans"
@@ -18,7 +17,7 @@ func (p *Publisher) read() {
 		chans.Signal(p.moved) // before the next read, which may be the last for long
 		if err == nil && !done {
 			if err = p.conn.Fill(); err == io.EOF {
-				err = errors.New("the broker disconnected without closing the connection")
+				err = disconnected("the broker disconnected without closing the connection")
 			}
 		}
 		if err != nil {

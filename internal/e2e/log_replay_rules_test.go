@@ -1,17 +1,24 @@
 package e2e_test
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/streamtest"
+	wire "github.com/millrace-mq/millrace/internal/wire/amqp"
+	"github.com/millrace-mq/millrace/tools/archive"
 )
 
 // replaySite is a broker whose queues billing and mail have both received and acked three orders.
@@ -62,7 +69,7 @@ type replayOutcome struct {
 	Kind     string
 	Arrived  int
 	Complete bool
-	Last     any
+	After    string
 }
 
 func (s *replaySite) command(args ...string) brokertest.Result {
@@ -212,6 +219,101 @@ func TestReplayRules(t *testing.T) {
 	}
 }
 
+func TestReplaysOfBundledMessagesAreSentOnce(t *testing.T) {
+	b, _ := startWithBundles(t)
+	c := b.Connect(t)
+	c.Declare("copies", brokertest.QueueSpec{Durable: true})
+	for _, flags := range []string{"--queue=events", "--queue=events", "--queue=copies", "--since=1h"} {
+		b.Operate(t, "replay", "--body=m7", "--to-queue=copies", "--flat-out", flags)
+		c.WantReady("copies", 11)
+		c.WantBodies("copies", append([]string{"m7"}, streamtest.Bodies(70, 80)...)...)
+	}
+}
+
+// The guide's story: docs/recover.md.
+func TestOnlyTheBadVersionsMessagesAreReplayed(t *testing.T) {
+	t.Parallel()
+	guide, err := os.ReadFile("../../docs/recover.md")
+	check(t, err)
+	commands := regexp.MustCompile(`(?m)^    millrace (replay .*--acked-by.*)$`).FindAllStringSubmatch(string(guide), -1)
+	if len(commands) != 2 {
+		t.Fatalf("the guide has the commands %q, want a dry run and a replay", commands)
+	}
+	dryRun, replay := strings.Fields(commands[0][1]), strings.Fields(commands[1][1])
+
+	s := startTenantSite(t)
+	s.durable("billing", "mail")
+	s.Bind("billing", "", "amq.fanout", nil)
+	s.Bind("mail", "", "amq.fanout", nil)
+	// work has a version ack the next messages, which must be these.
+	work := func(version string, bodies ...string) {
+		c := s.ConnectWith(t, amqp.Config{Properties: amqp.Table{"connection_name": version}})
+		for _, d := range c.WantBodies("billing", bodies...) {
+			c.Must(d.Ack(false))
+		}
+		c.Disconnect()
+	}
+	s.store("amq.fanout", "", "1", "2", "3")
+	s.SendConfirmed("amq.fanout", "", amqp.Publishing{Body: []byte("transient")})
+	work("billing-v1", "1")
+	work("billing-v2", "2")
+	work("billing-v1", "3")
+	work("billing-v2", "transient")
+
+	for _, version := range []string{"billing-v2", "billing-v1"} { // the first replay reaches the bad version again
+		brokertest.Eventually(t, "the acks", func() bool { return strings.Contains(s.Operate(t, dryRun...), "\n2 messages, ") })
+		s.Operate(t, replay...)
+		s.WantReady("billing", 2)
+		work(version, "2", "transient")
+	}
+	s.wantDrained(t, "billing")
+	s.wantDrained(t, "mail", "1", "2", "3", "transient")
+}
+
+func TestReplayCannotForgeALink(t *testing.T) {
+	t.Parallel()
+	s := startTenantSite(t)
+	s.durable("secret", "own")
+	s.store("", "secret", "order")
+	s.Operate(t, "permission", "set", "ann", "^own$", ".*", "^own$")
+	s.Operate(t, "vhost", "add", "other")
+	s.Operate(t, "permission", "set", "guest", "-p", "other")
+	s.Operate(t, "queue", "declare", "own", "-p", "other")
+	exported, err := archive.NewReader(strings.NewReader(s.Operate(t, "log", "export", "-o-")))
+	check(t, err)
+	original, err := exported.Next()
+	check(t, err)
+
+	for name, c := range map[string]struct {
+		url    string
+		change func(*archive.Message)
+	}{
+		"the same message":     {s.URL, func(*archive.Message) {}},
+		"another body":         {s.URL, func(m *archive.Message) { m.Body = []byte("forge") }},
+		"other properties":     {s.URL, func(m *archive.Message) { m.Header = wire.AppendHeader(nil, 5, &wire.Properties{Type: "x"}) }},
+		"another log":          {s.URL, func(m *archive.Message) { m.Time = m.Time.Add(time.Second) }},
+		"no message":           {s.URL, func(m *archive.Message) { m.LSN = 1 }},
+		"no record":            {s.URL, func(m *archive.Message) { m.LSN = 1 << 60 }},
+		"another virtual host": {s.URL + "other", func(*archive.Message) {}},
+		"no read permission":   {s.As("ann", "secret", "/").URL, func(*archive.Message) {}},
+	} {
+		m := *original
+		c.change(&m)
+		path := filepath.Join(t.TempDir(), "archive")
+		var file bytes.Buffer
+		w, err := archive.NewWriter(&file, archive.Head{})
+		check(t, err)
+		check(t, errors.Join(w.Write(&m), w.Close(), os.WriteFile(path, file.Bytes(), 0o600)))
+		run(t, "replay", "--archive", path, "--to-url", c.url, "--to-queue=own", "--yes")
+		var copied struct{ LSN json.Number }
+		check(t, json.Unmarshal([]byte(s.Operate(t, "log", "tail", "--json", "--kind=publish", "--lines=1")), &copied))
+		story := s.Operate(t, "log", "explain", copied.LSN.String())
+		if strings.Contains(story, "A replay of message") != (name == "the same message") {
+			t.Errorf("%s:\n%s", name, story)
+		}
+	}
+}
+
 func TestRepeatOfAPartialReplaySendsTheRest(t *testing.T) {
 	t.Parallel()
 	s := startReplaySite(t, "folder")
@@ -222,7 +324,7 @@ func TestRepeatOfAPartialReplaySendsTheRest(t *testing.T) {
 		t.Errorf("the error does not say how many arrived: %s", answer)
 	}
 	s.wantDrained(t, "small", replayedOrders[:2]...)
-	answer = s.replayByAPI("%2F", fmt.Sprintf(request, fmt.Sprintf(`,"after":%q`, lastReplayOutcome(answer).Last)))
+	answer = s.replayByAPI("%2F", fmt.Sprintf(request, fmt.Sprintf(`,"after":%q`, lastReplayOutcome(answer).After)))
 	if !lastReplayOutcome(answer).Complete {
 		t.Errorf("the repeat is not complete: %s", answer)
 	}

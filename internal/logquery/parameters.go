@@ -53,6 +53,9 @@ func (q *Query) parameters() *pflag.FlagSet {
 	f.BoolVar(&o.Colours, "colours", o.Colours, "")
 	f.StringVar(&o.URL, "caller-url", o.URL, "")
 	f.Uint64Var(&q.After, "after", q.After, "")
+	if q.View == Export {
+		f.BoolVar(&q.Follow, "follow", q.Follow, "")
+	}
 	return f
 }
 

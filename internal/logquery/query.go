@@ -122,6 +122,9 @@ func New(view View) *Query {
 // Groupings returns the default of [Query.By].
 func Groupings() []string { return []string{"kind", "queue", "exchange", "key", "time"} }
 
+// FollowsLog reports whether the query goes on as the log grows: a [Tail], or the [Export] for a replay.
+func (q *Query) FollowsLog() bool { return q.Follow && q.View != Explain }
+
 // IsTimeline reports whether an [Explain] asks for the related messages of an id.
 func (q *Query) IsTimeline() bool { return q.CorrelationID.Given || q.TraceID.Given }
 

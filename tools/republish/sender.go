@@ -43,6 +43,8 @@ type Config struct {
 	Spares bool
 	// Replay, unless it is empty, has Millrace treat the messages as a replay, and names their source in its audit trail.
 	Replay string
+	// Feed, unless it is empty, is added to a header of each message, by which [Config.IsOwnCopy] knows it. It needs Stamp.
+	Feed string
 	// Name is that of the connections; empty is Product.
 	Name string
 	// Progress is the file that is kept true; "" is none. Begin is what it said before.
@@ -77,6 +79,7 @@ type Result struct {
 	Nowhere    uint64            // that have no queue to go to
 	Letters    uint64            // dead letters that were left out
 	Last       segment.LSN       // all up to this record are confirmed; 0: none
+	Following  int               // how many messages of the record Last are not confirmed, if it is a bundle
 	Unbound    []Unbound         // bindings of queues made anew that could not be made
 }
 
@@ -86,6 +89,19 @@ func (r *Result) Lost() (sum uint64) {
 		sum += n
 	}
 	return sum
+}
+
+// Add adds the counts of another result. Unrouted must not be nil.
+func (r *Result) Add(other *Result) {
+	r.Messages += other.Messages
+	r.Publishes += other.Publishes
+	r.BodyBytes += other.BodyBytes
+	r.Duplicates += other.Duplicates
+	r.Nowhere += other.Nowhere
+	r.Letters += other.Letters
+	for name, n := range other.Unrouted {
+		r.Unrouted[name] += n
+	}
 }
 
 // Arrived is how many messages have reached all their queues. It is a lower bound if messages were published once for each queue.
@@ -259,7 +275,7 @@ func (s *Sender) edit(m *archive.Message, header *amqp.Header) ([]byte, error) {
 	if !s.config.Stamp {
 		return raw, nil
 	}
-	s.header, err = stamp(s.header[:0], m, header)
+	s.header, err = stamp(s.header[:0], m, header, s.config.Feed)
 	return s.header, err
 }
 
@@ -401,7 +417,7 @@ func (s *Sender) Stored(ctx context.Context) func(publish uint64) bool {
 	return confirmed
 }
 
-// Confirm waits until all that was sent is confirmed. It is an error if anything has reached no queue: whoever deletes a
+// Confirm waits until all that was sent is confirmed. Without AllowUnrouted it is an error if anything has reached no queue: whoever deletes a
 // message for which Confirm returned nil loses nothing.
 func (s *Sender) Confirm(ctx context.Context) error {
 	if err := s.publisher.Wait(ctx); err != nil {
@@ -410,7 +426,9 @@ func (s *Sender) Confirm(ctx context.Context) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for name := range s.mu.unrouted {
-		return fmt.Errorf("a message reached no queue: %s", name)
+		if !s.config.AllowUnrouted {
+			return fmt.Errorf("a message reached no queue: %s", name)
+		}
 	}
 	return s.note(false)
 }
@@ -453,7 +471,7 @@ func (s *Sender) note(now bool) error {
 	for n < len(s.waiting) && s.waiting[n].tag <= confirmed {
 		m := &s.waiting[n]
 		if m.lsn >= max(s.result.Last, s.config.Begin.LSN) {
-			s.progress.Following = m.following
+			s.progress.Following, s.result.Following = m.following, m.following
 		}
 		if !m.ready.IsZero() && s.progress.Scheduled != nil {
 			s.progress.Scheduled = &Place{m.ready.UTC(), m.lsn}

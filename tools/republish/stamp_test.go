@@ -18,7 +18,7 @@ func stamped(t *testing.T, p *amqp.Properties) (before, after amqp.Header) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	raw, err := stamp(nil, &m, &before)
+	raw, err := stamp(nil, &m, &before, "")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -69,7 +69,7 @@ func TestHeadersThatCannotBeReadAreNotTouched(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := stamp(nil, &m, &header); err == nil {
+	if _, err := stamp(nil, &m, &header, ""); err == nil {
 		t.Error("taken")
 	}
 }

@@ -74,6 +74,9 @@ func (f *Filter) TestsOutcomes() bool {
 	return f.outcomes.selector != nil || len(f.source.AckedBy)+len(f.source.RejectedBy) > 0
 }
 
+// ErrNoOutcomes refuses a valid selection by outcomes, because its source is no log.
+var ErrNoOutcomes = errors.New("only a log has outcomes; use --acked-by, --rejected-by and the fields of outcome when you export the messages")
+
 // compileOutcomes checks that the log can answer for outcomes, if the selection tests them.
 func (f *Filter) compileOutcomes() error {
 	f.outcomes.log, _ = f.names.(outcomeLog)
@@ -81,7 +84,7 @@ func (f *Filter) compileOutcomes() error {
 	case slices.Contains(f.source.AckedBy, "") || slices.Contains(f.source.RejectedBy, ""):
 		return errors.New("--acked-by and --rejected-by need a connection name, a consumer tag or a user")
 	case f.TestsOutcomes() && f.outcomes.log == nil:
-		return errors.New("only a log has outcomes; use --acked-by, --rejected-by and the fields of outcome when you export the messages")
+		return ErrNoOutcomes
 	}
 	f.outcomes.ofEnding = f.outcomes.ofEnding || len(f.source.AckedBy)+len(f.source.RejectedBy) > 0
 	return nil

@@ -62,9 +62,9 @@ func parseQuery(view logquery.View, parameters url.Values) (*logquery.Query, err
 	return q, nil
 }
 
-// runLogTool answers a query as soon as fewer than mostLogTools are running. A tail that follows the log does not count.
+// runLogTool answers a query as soon as fewer than mostLogTools are running. One that follows the log does not count.
 func (a *API) runLogTool(ctx context.Context, q *logquery.Query, emit logquery.Emit) error {
-	if q.View != logquery.Tail || !q.Follow {
+	if !q.FollowsLog() {
 		select {
 		case a.logTools <- struct{}{}:
 		case <-ctx.Done():

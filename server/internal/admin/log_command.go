@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// Each 'tail --follow' is a process that lasts. The limits are for one group, and leave room for administrators.
+	// Each 'tail --follow' and 'replay --follow' is a process that lasts. The limits are for one group, and leave room for administrators.
 	maxTails         = 32
 	maxTenantTails   = 16
 	maxTailsOfTenant = 4
@@ -83,7 +83,7 @@ func callLogCommand(r *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &logCommand{query: q, follows: view == logquery.Tail && q.Follow}, nil
+	return &logCommand{query: q, follows: q.FollowsLog()}, nil
 }
 
 // write implements list. A reader that is killed sends no last frame, which tells the caller that the output is incomplete.

@@ -99,7 +99,7 @@ func TestMessagesAreReplayed(t *testing.T) {
 	found := func(of []segment.LSN) string {
 		return fmt.Sprintf(`{"kind":"found","messages":%d,"bytes":%[1]d,"first":%d,"last":%d,"time":"then"}`+"\n", len(of), of[0], of[len(of)-1])
 	}
-	const done = `{"kind":"replayed","messages":%d,"unrouted":%d,"gone":0,"done":true}` + "\n"
+	const done = `{"kind":"replayed","messages":%d,"unrouted":%d,"gone":0,"arrived":%d,"done":true,"complete":%t}` + "\n"
 	replay := func(body, want string) {
 		t.Helper()
 		if text := f.want(http.StatusOK, "POST", "/api/replay/%2F", body); !sameLines(text, want) {
@@ -113,14 +113,14 @@ func TestMessagesAreReplayed(t *testing.T) {
 		fmt.Sprintf(look+look+look, then[0], then[1], then[2])+found(then))
 
 	// A purge is undone: the message that came after it is there once.
-	replay(`{"queue":"orders","at":"17","to_queue":"orders","missing":true}`, found(then)+fmt.Sprintf(done, 3, 0))
+	replay(`{"queue":"orders","at":"17","to_queue":"orders","missing":true}`, found(then)+fmt.Sprintf(done, 3, 0, 3, true))
 	if got := got("orders"); got != "3012" {
 		t.Errorf("the queue has %q", got)
 	}
 
 	// What a search finds goes elsewhere, at a pace.
 	began := time.Now()
-	replay(`{"select":{"exchange":"","key":"orders","since":"10m"},"to_queue":"copy","rate":50}`, found(all)+fmt.Sprintf(done, 4, 0))
+	replay(`{"select":{"exchange":"","key":"orders","since":"10m"},"to_queue":"copy","rate":50}`, found(all)+fmt.Sprintf(done, 4, 0, 4, true))
 	if took := time.Since(began); took < 60*time.Millisecond {
 		t.Errorf("4 messages at 50 a second took %v", took)
 	}
@@ -132,12 +132,12 @@ func TestMessagesAreReplayed(t *testing.T) {
 	}
 
 	// To an exchange that leads nowhere.
-	replay(`{"queue":"orders","at":"17","to_exchange":"amq.fanout"}`, found(all)+fmt.Sprintf(done, 4, 4))
+	replay(`{"queue":"orders","at":"17","to_exchange":"amq.fanout"}`, found(all)+fmt.Sprintf(done, 4, 4, 0, false))
 
 	for body, want := range map[string]string{
 		`{"to_queue":"copy"}`:                                          "either queue or select",
 		`{"queue":"orders","select":{},"to_queue":"copy"}`:             "either queue or select",
-		`{"queue":"orders"}`:                                           "one of to_queue",
+		`{"select":{}}`:                                                "one of to_queue",
 		`{"queue":"orders","to_exchange":"amq.fanout","missing":true}`: "missing requires to_queue",
 		`{"queue":"orders","to_queue":"nowhere"}`:                      "not found",
 		`{"select":{"data":"/etc"},"to_queue":"copy"}`:                 "no field",

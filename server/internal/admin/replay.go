@@ -65,7 +65,7 @@ func replayMessages(r *request) (any, error) {
 		b.fields["to_queue"] = queue
 	}
 	if b.has("after") && !p.after.parse(b.text("after")) {
-		b.wrong("after", `the "last" of an earlier replay`)
+		b.wrong("after", "that of an earlier answer")
 	}
 	if p.to, err = r.destination(b); err != nil {
 		return nil, err
@@ -152,7 +152,7 @@ func (p replay) write(w http.ResponseWriter, r *request) error {
 	if p.dryRun {
 		return nil
 	}
-	n := replayed{Kind: "replayed", Last: p.after.String()}
+	n := replayed{Kind: "replayed", After: p.after.String()}
 	if err := p.publish(ctx, r, &plan, &n, out); err != nil && ctx.Err() == nil {
 		reason := fmt.Sprintf("%v; %d of %s arrived", r.api.failureOf(r, err).reason, n.Arrived, units.Count(plan.found.Messages, "message"))
 		out.tell(object{"kind": "error", "reason": reason})
@@ -162,12 +162,12 @@ func (p replay) write(w http.ResponseWriter, r *request) error {
 
 // replayed is a progress line.
 type replayed struct {
-	Kind     string `json:"kind"`          // replayed
-	Messages int    `json:"messages"`      // that have been published
-	Unrouted int    `json:"unrouted"`      // of those, the unroutable ones
-	Gone     int    `json:"gone"`          // removed from the log since they were found
-	Arrived  int    `json:"arrived"`       // Messages less Unrouted
-	Last     string `json:"last,omitzero"` // the last message that was dealt with; a repeat sends the rest if it has this in "after"
+	Kind     string `json:"kind"`           // replayed
+	Messages int    `json:"messages"`       // that have been published
+	Unrouted int    `json:"unrouted"`       // of those, the unroutable ones
+	Gone     int    `json:"gone"`           // removed from the log since they were found
+	Arrived  int    `json:"arrived"`        // Messages less Unrouted
+	After    string `json:"after,omitzero"` // the last message that was dealt with; a request with this field sends the rest
 	Done     bool   `json:"done"`
 	Complete bool   `json:"complete"` // it is done, the history had all messages, and all have arrived
 }
@@ -197,7 +197,7 @@ func (p *replay) publish(ctx context.Context, r *request, plan *replayPlan, n *r
 			lsns, offsets, dueTimes := plan.take(atOnce, r.api.Broker.Now())
 			taken := len(lsns)
 			if taken == 0 {
-				n.Done, n.Complete = true, n.Unrouted+n.Gone == 0 && plan.found.Gap == nil
+				n.Done, n.After, n.Complete = true, "", n.Unrouted+n.Gone == 0 && plan.found.Gap == nil
 				c.EndReplay()
 				out.tell(n)
 				return nil
@@ -212,7 +212,10 @@ func (p *replay) publish(ctx context.Context, r *request, plan *replayPlan, n *r
 				return err
 			}
 			err := c.republish(address, fragment, lsns, offsets, dueTimes, n)
-			if out.tell(n); err != nil {
+			if err != nil || len(plan.steps) > 0 { // otherwise the last line follows
+				out.tell(n)
+			}
+			if err != nil {
 				return err
 			}
 			if p.rate == 0 {
@@ -238,7 +241,7 @@ func (c *connection) republish(to *addresser, f *cold.Fragment, lsns []segment.L
 	n.Unrouted += result.Unrouted
 	n.Gone += result.Gone
 	if last := result.Moved + result.Unrouted + result.Gone - 1; last >= 0 && to.err == nil {
-		n.Last = replayPlace{lsns[last], offsets[last]}.String()
+		n.After = replayPlace{lsns[last], offsets[last]}.String()
 	}
 	if err == nil && len(result.Full) > 0 {
 		return badRequest(fmt.Sprintf("queue %q is full", result.Full[0]))

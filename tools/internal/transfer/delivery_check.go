@@ -59,10 +59,7 @@ func (d *delivery) each(ctx context.Context, fn func(*archive.Message) error) er
 		if m.Time.After(d.newest) {
 			d.newest = m.Time
 		}
-		if d.only != nil {
-			isOther := func(queue string) bool { return !slices.Contains(d.only, queue) }
-			m.Queues, m.Released = slices.DeleteFunc(m.Queues, isOther), slices.DeleteFunc(m.Released, isOther)
-		}
+		d.keepOnlyQueues(m)
 		isNew := plan.add(m)
 		if d.config.Progress != "" && earlier.Scheduled == nil { // an older version has begun in log order
 			m.Ready = time.Time{}
@@ -76,6 +73,14 @@ func (d *delivery) each(ctx context.Context, fn func(*archive.Message) error) er
 		}
 		return nil
 	})
+}
+
+// keepOnlyQueues removes the queues from a message that must not get it.
+func (d *delivery) keepOnlyQueues(m *archive.Message) {
+	if d.only != nil {
+		isOther := func(queue string) bool { return !slices.Contains(d.only, queue) }
+		m.Queues, m.Released = slices.DeleteFunc(m.Queues, isOther), slices.DeleteFunc(m.Released, isOther)
+	}
 }
 
 // rehearsal checks messages against the destination. It connects at the first message, which may decide the virtual host.

@@ -75,12 +75,17 @@ sent once; --dead-letters sends all. Scheduled messages are sent in the order in
 it may send the last second again, but it skips none. Ctrl-C waits for outstanding confirms, saves the file and
 exits with code 130.
 
+--follow sends new messages as they are logged, until Ctrl-C, and touches no queue at the source. It begins now, or at
+--since or --from. It keeps its place in a file, and goes on from there after a lost connection or when it is started
+again. It may repeat messages then, but fails rather than skip any. It never sends its own copies.
+
 Copying a Millrace queue does not change it. Other brokers must deliver and requeue the messages, which counts
 towards a quorum queue's delivery limit. That needs --force, even with --dry-run.`,
 		Example: `
   millrace replay --since 1h --exchange orders --to-queue orders.again --declare --flat-out
   millrace replay --from 2026-01-02T15:00:00Z --to 2026-01-02T16:00:00Z --speed 10x --to-url amqp://test-broker/
   millrace replay --backup s3://backups/prod --from 2026-01-02 --to 2026-01-02 --body 4711 --to-queue billing
+  millrace replay --follow --exchange orders --url https://ann:secret@production:15671 --to-url amqp://staging/
   millrace replay --archive orders.archive --rate 500 --progress-file orders.progress
   millrace replay --from-url amqp://production/ --from-queue poison --to-queue poison.copy --declare
   millrace replay --url https://ann:secret@broker:15671 --since 1h --selector "body.total > 100" --dry-run`,
@@ -101,6 +106,7 @@ towards a quorum queue's delivery limit. That needs --force, even with --dry-run
 	f.StringVar(&r.delivery.config.Progress, "progress-file", "", "save the progress in this `file`, so that the same command can resume")
 	f.BoolVar(&r.archive.skipDamaged, "skip-damaged", false, "skip damaged parts of the archive")
 	q := logscan.QueryFlags(c, logquery.Export)
+	f.BoolVarP(&q.Follow, "follow", "f", false, "keep sending new messages until interrupted")
 	r.selected, r.archive.command, r.delivery.command = &q.Selection, c, c
 	c.PreRunE = func(*cobra.Command, []string) (err error) { // before --data is set to a group's folder
 		r.chosen, err = choice.Broker(f)
@@ -119,6 +125,9 @@ towards a quorum queue's delivery limit. That needs --force, even with --dry-run
 		if err := r.checkConsent(c); err != nil {
 			return errors.Join(err, r.delivery.source.finish())
 		}
+		if q.Follow {
+			return r.runFeed(c)
+		}
 		return r.run(c)
 	})
 }
@@ -128,6 +137,9 @@ func (r *replay) check(c *cobra.Command) error {
 	flags := c.Flags()
 	if countGiven(flags, "archive", "from-url") > 1 {
 		return command.Usagef("use only one of --archive and --from-url")
+	}
+	if err := checkFollow(c); r.log.job.Follow && err != nil {
+		return err
 	}
 	if err := r.delivery.check(r.findDestination); err != nil {
 		return err
@@ -230,7 +242,7 @@ func (r *replay) pace(rated bool) error {
 		return command.Usagef("--rate %v must be a positive number of messages per second", r.rate)
 	case rated:
 		pace.Rate = r.rate
-	case !r.flatOut:
+	case !r.flatOut && !r.log.job.Follow:
 		pace.Speed = 1
 	}
 	if r.speed != "" {

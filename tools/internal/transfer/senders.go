@@ -43,14 +43,7 @@ func (all senders) finish(ctx context.Context) (sum republish.Result, err error)
 		}
 		r, failure := s.Finish(ctx)
 		err, sum.Last = errors.Join(err, failure), 0 // the shards confirm independently
-		sum.Messages += r.Messages
-		sum.Publishes += r.Publishes
-		sum.BodyBytes += r.BodyBytes
-		sum.Duplicates += r.Duplicates
-		sum.Letters += r.Letters
-		for name, n := range r.Unrouted {
-			sum.Unrouted[name] += n
-		}
+		sum.Add(&r)
 	}
 	return sum, err
 }

@@ -121,7 +121,7 @@ func (s *logSource) open() (err error) {
 		return err
 	}
 	choice := logscan.ColdChoice{Selected: &s.selected, Filter: s.filter}
-	if !s.held {
+	if !s.held && !s.job.Follow {
 		err = s.reader.IncludeCold(choice)
 	}
 	if s.restores == nil && err == nil {
@@ -135,7 +135,9 @@ func (s *logSource) open() (err error) {
 		return err
 	}
 	s.reader.Restores, s.reader.Former = s.restores, s.former.WithoutCounts()
-	s.noteGap()
+	if !s.job.Follow { // for a follower, a gap is an error
+		s.noteGap()
+	}
 	return nil
 }
 
@@ -376,6 +378,9 @@ func (s *logSource) finish() error {
 	_ = s.job.ReportFilter(s.filter) // each has returned it
 	if missed := s.reader.Missed(); missed > 0 {
 		s.job.Warn(logquery.Skipped, "%s skipped: removed by the broker in the meantime", units.Count(missed, "record"))
+		return cmp.Or(s.reader.Finish(), command.ErrFaults)
+	}
+	if s.filter.Untold().Messages > 0 { // they may belong to the selection
 		return cmp.Or(s.reader.Finish(), command.ErrFaults)
 	}
 	return s.reader.Finish()

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"fmt"
 	"io"
 	"sync"
 
@@ -26,11 +27,14 @@ type exportFacts struct {
 	Undecoded  api.Undecoded `json:",omitzero"`
 }
 
-// Export answers a remote caller with an archive, which a program of this version writes.
+// Export answers a remote caller with an archive, which a program of this version writes. For a replay that follows the log, see writeLive.
 func Export(j *logscan.Job, version string) error {
 	s := newLogSource(j)
 	if err := s.check(); err != nil {
 		return err
+	}
+	if j.Follow {
+		return cmp.Or(writeLive(j.Ctx, j.Out, s), s.finish())
 	}
 	s.queues = make(map[string]bool)
 	if _, err := writeArchive(j.Ctx, j.Out, s.head(version, j.Output.URL, ""), s); err != nil {
@@ -175,6 +179,23 @@ func (s *remoteSource) read(fn func(*archive.Message) error) (messages uint64, _
 		s.facts = facts
 	}
 	return messages, err
+}
+
+func (s *remoteSource) follow(_ context.Context, from segment.LSN, fn func(*archive.Message) error) error {
+	if len(s.logs.Groups) > 1 {
+		return command.Usagef("--follow reads one group at a time; choose it with --vhost, --queue or --group")
+	}
+	q := *s.logs.Query
+	if s.logs.Now = s.flags.now; from != 0 {
+		q.Since, q.From = "", fmt.Sprint(from)
+	}
+	s.stream = startExport(*s.logs, q, s.logs.Groups[0])
+	defer s.close()
+	err := readLive(s.stream, fn)
+	if err == errLiveEnded {
+		return cmp.Or(s.stream.end(), err)
+	}
+	return err
 }
 
 func (s *remoteSource) close() {
