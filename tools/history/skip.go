@@ -37,9 +37,10 @@ func (t *Topology) ForgetConsumers() { clear(t.consumers) }
 
 // Delivery reports whether a queue may have delivered the message, and from when on it can. due is zero unless the message is scheduled.
 func (s *Story) Delivery(id segment.QueueID) (handedOut bool, due time.Time) {
+	entered := s.entered(id, len(s.events))
 	for i := range s.events {
 		e := &s.events[i]
-		if e.Queue != id {
+		if e.Queue != id || e.LSN < entered {
 			continue
 		}
 		handedOut, due = handedOut || e.What == HandedOut, time.Time{}
