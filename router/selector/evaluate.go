@@ -1,6 +1,6 @@
 package selector
 
-import "bytes"
+import "strings"
 
 const (
 	nodeCost     = 16 // steps for each operator and operand
@@ -129,7 +129,7 @@ func (e *Evaluator[M]) value(n *node) Value {
 	case opIn:
 		return Bool(e.in(first, n.args[1:]))
 	case opLike:
-		ok, work := n.pattern.match(first.text, e.left)
+		ok, work := n.pattern.match(first.bytes(), e.left)
 		e.left -= work
 		return Bool(ok && first.kind == kindString)
 	case opBetween, opNotBetween:
@@ -141,7 +141,7 @@ func (e *Evaluator[M]) value(n *node) Value {
 	}
 	e.left -= min(len(first.text), len(second.text)) / bytesPerStep
 	if n.ordersText && first.kind == kindString && second.kind == kindString {
-		first, second = Int(int64(bytes.Compare(first.text, second.text))), Int(0)
+		first, second = Int(int64(strings.Compare(first.text, second.text))), Int(0)
 	}
 	return compare(n.op, first, second)
 }

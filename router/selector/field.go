@@ -1,9 +1,6 @@
 package selector
 
-import (
-	"bytes"
-	"strings"
-)
+import "strings"
 
 // Message is what a selector tests. The values that it returns must stay valid as long as an [Evaluator] holds it.
 type Message interface {
@@ -119,10 +116,10 @@ func storedID(id string) string {
 
 // shownID reverses storedID (A1-JMSG-03).
 func shownID(id Value) Value {
-	if id.kind != kindString || bytes.HasPrefix(id.text, []byte("ID:")) {
+	if id.kind != kindString || strings.HasPrefix(id.text, "ID:") {
 		return id
 	}
-	if uuid, ok := bytes.CutPrefix(id.text, []byte("urn:uuid:")); ok {
+	if uuid, ok := strings.CutPrefix(id.text, "urn:uuid:"); ok {
 		return String(append([]byte("ID:AMQP_UUID:"), uuid...))
 	}
 	return String(append([]byte("ID:AMQP_NO_PREFIX:"), id.text...))

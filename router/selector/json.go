@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"encoding/json"
+	"math"
 	"math/bits"
 	"slices"
 	"strconv"
@@ -208,6 +209,9 @@ func (r *jsonReader) value() Value {
 	}
 	const longestNumber = 1024
 	word := r.word()
+	if v := shortNumber(word); !v.IsNull() {
+		return v
+	}
 	switch {
 	case string(word) == "true" || string(word) == "false":
 		return Bool(word[0] == 't')
@@ -222,6 +226,29 @@ func (r *jsonReader) value() Value {
 		return Float(f)
 	}
 	return Value{}
+}
+
+// shortNumber parses up to 15 digits with at most one point between them, and returns NULL for any other word. Such digits and their
+// power of ten are exact as floats, so the quotient is rounded as [strconv.ParseFloat] rounds.
+func shortNumber(word []byte) Value {
+	if len(word) == 0 || len(word) > 15 {
+		return Value{}
+	}
+	n, decimals := int64(0), 0
+	for i, c := range word {
+		switch {
+		case '0' <= c && c <= '9':
+			n = 10*n + int64(c-'0')
+		case c == '.' && decimals == 0 && i > 0 && i < len(word)-1:
+			decimals = len(word) - 1 - i
+		default:
+			return Value{}
+		}
+	}
+	if decimals == 0 {
+		return Int(n)
+	}
+	return Float(float64(n) / math.Pow10(decimals))
 }
 
 func inInteger(c byte) bool { return '0' <= c && c <= '9' || c == '+' || c == '-' }

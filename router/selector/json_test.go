@@ -2,6 +2,8 @@ package selector
 
 import (
 	"encoding/json"
+	"math/rand/v2"
+	"strconv"
 	"strings"
 	"testing"
 )
@@ -12,6 +14,32 @@ func BenchmarkLastFieldOfAnOrder(b *testing.B) {
 	b.SetBytes(int64(len(body)))
 	for b.Loop() {
 		lookupJSON(body, []step{{key: "total"}})
+	}
+}
+
+func TestShortNumbersAreParsedAsStrconvDoes(t *testing.T) {
+	r, parsed := rand.New(rand.NewPCG(1, 1)), 0
+	for range 100_000 {
+		word := make([]byte, r.IntN(18))
+		for i := range word {
+			const alphabet = "0123456789012345678901234567890123456789...-+e"
+			word[i] = alphabet[r.IntN(len(alphabet))]
+		}
+		var want Value
+		if n, err := strconv.ParseInt(string(word), 10, 64); err == nil {
+			want = Int(n)
+		} else if f, err := strconv.ParseFloat(string(word), 64); err == nil {
+			want = Float(f)
+		}
+		if got, _ := lookupJSON([]byte("["+string(word)+"]"), []step{{}}); got != want {
+			t.Fatalf("%s is %v, want %v", word, got, want)
+		}
+		if !shortNumber(word).IsNull() {
+			parsed++
+		}
+	}
+	if parsed < 10_000 {
+		t.Errorf("only %d words were short numbers", parsed)
 	}
 }
 

@@ -3,6 +3,7 @@ package selector
 import (
 	"cmp"
 	"math"
+	"unsafe"
 )
 
 type kind uint8
@@ -19,10 +20,12 @@ const (
 )
 
 // Value is the value of a field or an expression. The zero Value is NULL.
+//
+// The compiler keeps a struct of up to four words in registers. With a slice for its text, copies took half of an evaluation's time.
 type Value struct {
 	kind kind
 	bits uint64
-	text []byte
+	text string // may borrow the bytes of a message
 }
 
 // Bool returns a boolean value.
@@ -40,10 +43,15 @@ func Int(n int64) Value { return Value{kind: kindInt, bits: uint64(n)} }
 func Float(f float64) Value { return Value{kind: kindFloat, bits: math.Float64bits(f)} }
 
 // String returns a string that borrows text.
-func String(text []byte) Value { return Value{kind: kindString, text: text} }
+func String(text []byte) Value { return Value{kind: kindString, text: borrow(text)} }
 
 // Binary returns binary data or a UUID, and borrows data. The SQL dialect compares it as a string; otherwise it is like [Opaque].
-func Binary(data []byte) Value { return Value{kind: kindBinary, text: data} }
+func Binary(data []byte) Value { return Value{kind: kindBinary, text: borrow(data)} }
+
+func borrow(text []byte) string { return unsafe.String(unsafe.SliceData(text), len(text)) }
+
+// bytes returns the text, which must not be changed.
+func (v Value) bytes() []byte { return unsafe.Slice(unsafe.StringData(v.text), len(v.text)) }
 
 // Void returns the NULL of a field that is present, which only EXISTS tells from that of a missing field.
 func Void() Value { return Value{bits: 1} }
@@ -90,7 +98,7 @@ func compare(op operator, a, b Value) Value {
 func equal(a, b Value) bool {
 	switch {
 	case a.kind == kindString && b.kind == kindString:
-		return string(a.text) == string(b.text)
+		return a.text == b.text
 	case a.kind == kindBool && b.kind == kindBool:
 		return a.bits == b.bits
 	}

@@ -77,7 +77,7 @@ func (v Value) AppendText(dst []byte) []byte {
 	case kindString:
 		return append(dst, v.text...)
 	case kindBinary:
-		return hex.AppendEncode(dst, v.text)
+		return hex.AppendEncode(dst, v.bytes())
 	}
 	return append(dst, "(list or object)"...)
 }
