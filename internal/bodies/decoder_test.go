@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"math/big"
+	"reflect"
 	"runtime"
 	"strings"
 	"testing"
@@ -24,6 +25,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/descriptorpb"
 
+	"github.com/millrace-mq/millrace/internal/message/sections"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
@@ -320,6 +322,31 @@ func FuzzBody(f *testing.F) {
 		for _, as := range append(Choices(), "Order", "Tree") {
 			d.Formats = must(NewFormats(as, schemas))
 			checkShown(t, d.Decode(h, body))
+		}
+	})
+}
+
+func FuzzMatcherHasTheDecodedBody(f *testing.F) {
+	for _, e := range examples() {
+		f.Add("", "", "", []byte(e.body))
+	}
+	for _, body := range []string{`{"a":1}`, "{\"a\":\"\xfc\"}", "[\x001\x00]\x00", "text", "", "\x00Sw\xa1\x01a", gzipped("{}")} {
+		for _, contentType := range []string{"", "application/json", "text/plain; charset=utf-16", "application/cbor"} {
+			f.Add(contentType, "", "", []byte(body))
+			f.Add(contentType, "gzip", "", []byte(body))
+			f.Add(contentType, "", sections.EncodedBody, []byte(body))
+		}
+	}
+	var m Matcher
+	var d Decoder
+	f.Fuzz(func(t *testing.T, contentType, encoding, name string, body []byte) {
+		if max(len(contentType), len(encoding), len(name)) > 255 {
+			return
+		}
+		h := labelled(contentType, encoding, name)
+		m.Begin(h.Raw, body)
+		if got, want := *m.Body(), d.Decode(h, body); !reflect.DeepEqual(got, want) {
+			t.Errorf("got %+v, want %+v", got, want)
 		}
 	})
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/message/msgfield"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/router/selector"
+	"github.com/millrace-mq/millrace/segment"
 )
 
 // Matcher tests one message at a time. It decodes the body when a test first needs it, so a message that other tests reject is neither
@@ -18,25 +19,38 @@ type Matcher struct {
 	IncludeUnread bool
 
 	header, stored []byte
+	parsed         amqp.Header // zero until a test needs it, and if it is malformed
 	body           Body
 	decoded        bool
 	unread         string
-	evaluator      selector.Evaluator[selectable]
+	evaluator      selector.Evaluator[*selectable]
+	envelope       Envelope
 	readFields     bool // the current selector has read the body
 }
 
 // Begin starts on a message, which must stay valid during its tests.
 func (m *Matcher) Begin(header, body []byte) {
-	m.header, m.stored, m.decoded, m.unread = header, body, false, ""
+	m.header, m.stored, m.parsed.Raw, m.decoded, m.unread = header, body, nil, false, ""
+}
+
+// Header returns the message's properties, and whether they are well-formed. Otherwise there are none.
+func (m *Matcher) Header() (_ *amqp.Header, ok bool) {
+	return &m.parsed, m.parsed.Raw != nil || m.parsed.Parse(m.header) == nil
 }
 
 // Body returns the message's text.
 func (m *Matcher) Body() *Body {
-	if !m.decoded {
-		m.body, m.decoded = Body{Data: m.stored}, true
-		if h, err := amqp.ParseHeader(m.header); err == nil {
-			m.body = m.Decode(&h, m.stored)
-		}
+	if m.decoded {
+		return &m.body
+	}
+	m.body = Body{}
+	m.body.Data, m.decoded = m.stored, true
+	switch h, ok := m.Header(); {
+	case !ok:
+	case m.IsPlain(m.header, m.stored) && (IsASCII(m.stored) || utf8.Valid(m.stored)):
+		m.body.Unpacked, m.body.labelledJSON = m.stored, m.labels.last.isJSON
+	default:
+		m.body = m.Decode(h, m.stored)
 	}
 	return &m.body
 }
@@ -119,21 +133,42 @@ func (m *Matcher) Contains(text []byte) bool {
 	return false
 }
 
-// selectable gives a selector the decoded body.
-type selectable struct {
-	msgfield.Message
-	of *Matcher
+// Envelope is what a selector sees of a message besides its properties and body.
+type Envelope struct {
+	Keys  amqp.Keys
+	Flags segment.Flags
+	Now   int64 // see [msgfield.Message]
 }
 
-func (s selectable) Body() []byte {
-	s.of.readFields = true
-	return s.of.Body().Data
+// selectable is the current message as a selector sees it, with the decoded body.
+type selectable Matcher
+
+func (s *selectable) fields() msgfield.Message {
+	header, _ := (*Matcher)(s).Header()
+	fields := msgfield.New(s.envelope.Keys, header, s.envelope.Flags, nil)
+	fields.Now = s.envelope.Now
+	return fields
 }
 
-// Satisfies evaluates a selector. fields has all but the body. A nil selector matches.
-func (m *Matcher) Satisfies(s *selector.Selector, fields msgfield.Message) bool {
-	m.readFields = false
-	m.evaluator.Reset(selectable{fields, m})
+func (s *selectable) Header(name string) (selector.Value, int) { return s.fields().Header(name) }
+
+func (s *selectable) ApplicationProperty(name string) (selector.Value, int) {
+	return s.fields().ApplicationProperty(name)
+}
+
+func (s *selectable) Property(p selector.Property) (selector.Value, int) {
+	return s.fields().Property(p)
+}
+
+func (s *selectable) Body() []byte {
+	s.readFields = true
+	return (*Matcher)(s).Body().Data
+}
+
+// Satisfies evaluates a selector. A nil selector matches.
+func (m *Matcher) Satisfies(s *selector.Selector, e *Envelope) bool {
+	m.envelope.Keys, m.envelope.Flags, m.envelope.Now, m.readFields = e.Keys, e.Flags, e.Now, false
+	m.evaluator.Reset((*selectable)(m))
 	matches := m.evaluator.Matches(s)
 	if !m.readFields || matches && !s.TestsBodyForNull() { // no other value of a NULL field could change such a result
 		return matches

@@ -22,3 +22,18 @@ func TestDeepNestingIsNotIndented(t *testing.T) {
 		t.Errorf("10,000 bytes became %d", len(text))
 	}
 }
+
+func TestIsASCIILooksAtEveryByte(t *testing.T) {
+	for size := range 200 {
+		data := []byte(strings.Repeat("\x7f", size))
+		if !IsASCII(data) {
+			t.Fatalf("%d bytes of ASCII are refused", size)
+		}
+		for i := range data {
+			if data[i] = 0x80; IsASCII(data) {
+				t.Fatalf("byte %d of %d is missed", i, size)
+			}
+			data[i] = 0x7f
+		}
+	}
+}

@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/millrace-mq/millrace/internal/message/msgfield"
+	"github.com/millrace-mq/millrace/internal/bodies"
 	"github.com/millrace-mq/millrace/internal/message/routingkey"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/router"
@@ -76,11 +76,8 @@ func (m *keyMatcher) match(p *segment.Publish, flags segment.Flags) bool {
 }
 
 func (f *Filter) satisfies(s *selector.Selector, p *segment.Publish, flags segment.Flags) bool {
-	header, err := amqp.ParseHeader(p.Header)
-	if err != nil {
-		return false
-	}
-	return f.text.Satisfies(s, msgfield.New(p.Keys, &header, flags, nil))
+	_, ok := f.text.Header()
+	return ok && f.text.Satisfies(s, &bodies.Envelope{Keys: p.Keys, Flags: flags})
 }
 
 // headerTest asks for a header.

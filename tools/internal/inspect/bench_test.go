@@ -33,8 +33,8 @@ func writeBenchLog(w *logtest.Writer) {
 				for n := range 6 {
 					headers[fmt.Sprintf("x-header-%d", n)] = fmt.Sprintf("value %d of %d", n, i)
 				}
-				properties := amqp.Properties{ContentType: "application/json", DeliveryMode: amqp.Persistent, Headers: headers}
-				body := make([]byte, 1024)
+				properties := amqp.Properties{ContentType: "application/json", DeliveryMode: amqp.Persistent, Headers: headers, MessageID: fmt.Sprint("m", i)}
+				body := fmt.Appendf(nil, `{"tenant":"tenant-%02d","note":"%978s","total":%d}`, i%100, "", 1000+i%1000)
 				header := amqp.AppendHeader(nil, uint64(len(body)), &properties)
 				batch.BeginPublish(segment.PublishHead{
 					VHost: 1, Queues: []segment.QueueID{segment.QueueID(1 + i%3)}, Header: header, BodySize: len(body),
@@ -65,6 +65,14 @@ func benchCommand(b *testing.B, args ...string) {
 func BenchmarkLogStat(b *testing.B) { benchCommand(b, "stat") }
 
 func BenchmarkLogCatHeader(b *testing.B) { benchCommand(b, "cat", "--header", "tenant=tenant-1000") }
+
+func BenchmarkLogCatSelector(b *testing.B) {
+	benchCommand(b, "cat", "--selector", "body.tenant = 'tenant-17' AND body.total > 1900")
+}
+
+func BenchmarkLogExplainWithoutFilters(b *testing.B) {
+	benchCommand(b, "explain", "--message-id", "m500")
+}
 
 func BenchmarkLogCatWhere(b *testing.B) {
 	benchCommand(b, "cat", "--where", `headers["tenant"] == "tenant-1000"`)

@@ -71,7 +71,7 @@ func (w *word) mayBeIn(text []byte) bool {
 	if len(w.anchor.pattern) > 0 {
 		return w.anchor.mayBeIn(text) || bodies.MayEscape(text, w.anchor.pattern)
 	}
-	return !w.wide || !isASCII(text) || bodies.MayEscape(text, w.text)
+	return !w.wide || !bodies.IsASCII(text) || bodies.MayEscape(text, w.text)
 }
 
 // find returns the position of the word in text; end is 0 if it is not there. With anywhere it may be part of a longer number.
@@ -167,15 +167,4 @@ func foldWide(text []byte) []byte {
 		i += size
 	}
 	return text
-}
-
-func isASCII(text []byte) bool {
-	var all uint64
-	for ; len(text) >= 8; text = text[8:] {
-		all |= binary.LittleEndian.Uint64(text)
-	}
-	for _, c := range text {
-		all |= uint64(c)
-	}
-	return all&0x8080808080808080 == 0
 }

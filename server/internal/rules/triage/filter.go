@@ -7,7 +7,6 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/bodies"
 	"github.com/millrace-mq/millrace/internal/message"
-	"github.com/millrace-mq/millrace/internal/message/msgfield"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/router/selector"
 	"github.com/millrace-mq/millrace/segment"
@@ -51,9 +50,8 @@ func (f *Filter) Match(record segment.Record, now int64, body *bodies.Matcher) (
 		f.evidence.noteNames(nil, nil)
 		return key, chosen
 	}
-	fields := msgfield.New(m.Keys, &m.Header, m.Flags, nil)
-	fields.Now = now
-	holds := func(s *selector.Selector) bool { return body.Satisfies(s, fields) }
+	envelope := bodies.Envelope{Keys: m.Keys, Flags: m.Flags, Now: now}
+	holds := func(s *selector.Selector) bool { return body.Satisfies(s, &envelope) }
 	body.Begin(m.Header.Raw, m.Body[0])
 	f.evidence.noteNames(f.Selector, holds)
 	body.ForgetUnread() // the evidence chooses nothing
