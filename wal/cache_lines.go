@@ -10,3 +10,15 @@ func requestAhead(data []byte, at, size int) {
 		requestLines(data[ahead : ahead+size])
 	}
 }
+
+// slotsAhead is how many records ahead of a sifting cursor the processor is asked to load.
+const slotsAhead = 8
+
+// requestSlot starts to load the head of a kept record. Another core has written it, and in a compacted file not in this order.
+func (k *chunk) requestSlot(i int) {
+	const head = 128
+	if i < len(k.slots) && k.slots[i].kept {
+		s := &k.slots[i]
+		requestLines(k.records[s.at : s.at+min(s.size, head)])
+	}
+}

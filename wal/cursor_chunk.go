@@ -97,8 +97,14 @@ type chunkReader struct {
 
 	// For compacted files.
 	blocks  *segment.BlockReader
-	places  []segment.OldRecord // of each slot
-	inBlock [][]int32           // the slots of each block
+	inBlock [][]blockRecord // the records of each block. One list for all would be read in strides, and miss the cache.
+}
+
+// blockRecord is a record of a compacted block.
+type blockRecord struct {
+	lsn         segment.LSN
+	timeMs      int64
+	slot, place int32
 }
 
 // read fills a chunk, and gives its lease back.
@@ -242,24 +248,24 @@ func (w *chunkReader) readBlocks(k *chunk) bool {
 	}
 	header, err := segment.ParseOldHeader(k.file.mapping.Bytes())
 	samples := err == nil && header.Required&segment.FeatureSelective != 0 && w.sieve.SamplesBlocks()
-	for i, slots := range w.inBlock {
-		if len(slots) == 0 {
+	for i, records := range w.inBlock {
+		if len(records) == 0 {
 			continue
 		}
 		b := k.footer.Block(k.first + i)
 		k.file.warm(b.Offset, b.Offset+int64(b.Compressed)-1)
-		dropped := samples && k.footer.OnlyPublishes(k.first+i) && w.dropBlock(k, b, slots)
-		if !dropped && !w.readBlock(k, b, slots) {
+		dropped := samples && k.footer.OnlyPublishes(k.first+i) && w.dropBlock(k, b, records)
+		if !dropped && !w.readBlock(k, b, records) {
 			return false
 		}
 	}
 	return true
 }
 
-// listPlaces gives the chunk a slot for each record, and sorts the slots by block.
+// listPlaces gives the chunk a slot for each record, and sorts the records by block.
 func (w *chunkReader) listPlaces(k *chunk) bool {
-	blocks := k.last - k.first + 1
-	w.places, w.inBlock = w.places[:0], slices.Grow(w.inBlock[:0], blocks)[:blocks]
+	blocks, slots := k.last-k.first+1, 0
+	w.inBlock = slices.Grow(w.inBlock[:0], blocks)[:blocks]
 	for i := range w.inBlock {
 		w.inBlock[i] = w.inBlock[i][:0]
 	}
@@ -268,48 +274,52 @@ func (w *chunkReader) listPlaces(k *chunk) bool {
 			return false
 		}
 		if i := at.Block - k.first; k.from <= at.LSN && at.LSN <= k.to {
-			w.inBlock[i], w.places = append(w.inBlock[i], int32(len(w.places))), append(w.places, at)
+			w.inBlock[i] = append(w.inBlock[i], blockRecord{at.LSN, at.Time, int32(slots), int32(at.Place)})
+			slots++
 		}
 	}
-	if len(w.places) == 0 {
+	if slots == 0 {
 		return false
 	}
-	k.resize(len(w.places))
+	k.resize(slots)
 	k.slots[0].kept = true
 	return true
 }
 
 // dropBlock reports whether the sieve has dropped a block by its first record.
-func (w *chunkReader) dropBlock(k *chunk, b segment.OldBlock, slots []int32) bool {
-	if slices.ContainsFunc(slots, func(i int32) bool { return k.slots[i].kept }) {
+func (w *chunkReader) dropBlock(k *chunk, b segment.OldBlock, records []blockRecord) bool {
+	if slices.ContainsFunc(records, func(r blockRecord) bool { return k.slots[r.slot].kept }) {
 		return false
 	}
 	var v Verdict
 	first, from := w.blocks.Sample(k.file.mapping.Bytes(), b), len(k.queues)
 	if first != nil && w.appendQueues(k, first) {
-		v = w.sieve.TestBlock(first, w.places[slots[len(slots)-1]].LSN, k.queues[from:])
+		v = w.sieve.TestBlock(first, records[len(records)-1].lsn, k.queues[from:])
 	}
 	k.queues = k.queues[:from]
 	if v.Drop {
-		for _, i := range slots {
-			k.slots[i] = slot{Verdict: v, size: uint32(b.Raw / b.Count)}
+		for _, r := range records {
+			k.slots[r.slot] = slot{Verdict: v, size: uint32(b.Raw / b.Count)}
 		}
 	}
 	return v.Drop
 }
 
-func (w *chunkReader) readBlock(k *chunk, b segment.OldBlock, slots []int32) bool {
+func (w *chunkReader) readBlock(k *chunk, b segment.OldBlock, records []blockRecord) bool {
 	raw, err := w.blocks.Block(k.file.mapping.Bytes(), b) // the block's checksum covers its records
 	if err != nil {
 		return false
 	}
-	for _, i := range slots {
-		at, slot := &w.places[i], &k.slots[i]
-		record, err := segment.RecordAt(raw, at.Place)
-		if err != nil || record.LSN() != at.LSN || !w.test(k, int(i), record) {
+	for _, at := range records { // in a loop of its own, so that the cache misses overlap
+		k.slots[at.slot].timeMs = at.timeMs
+	}
+	for _, at := range records {
+		slot := &k.slots[at.slot]
+		record, err := segment.RecordAt(raw, int(at.place))
+		if err != nil || record.LSN() != at.lsn || !w.test(k, int(at.slot), record) {
 			return false
 		}
-		if slot.timeMs = at.Time; slot.kept && !k.keep(slot, record).Valid() {
+		if slot.kept && !k.keep(slot, record).Valid() {
 			return false
 		}
 	}

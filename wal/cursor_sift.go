@@ -101,6 +101,7 @@ func (f *sifter) serve(c *Cursor) bool {
 		s := &k.slots[f.served]
 		f.served++
 		if s.kept {
+			k.requestSlot(f.served + slotsAhead)
 			c.slot, c.record = s, k.records[s.at:s.at+s.size:s.at+s.size]
 			c.next = c.record.LSN() + 1
 			return true
