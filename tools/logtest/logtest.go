@@ -15,14 +15,22 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/tools"
 	"github.com/millrace-mq/millrace/tools/command"
+	"github.com/millrace-mq/millrace/tools/internal/logscan"
 	"github.com/millrace-mq/millrace/wal"
 )
 
 // Run runs 'millrace log' in the test's process.
-func Run(t *testing.T, args ...string) (code int, out, errOut string) {
+func Run(t *testing.T, args ...string) (code int, out, errOut string) { return run(t.Context(), args) }
+
+// RunPlain is like [Run], but the command reads record by record, and makes no filters. That is the reference for the faster ways.
+func RunPlain(t *testing.T, args ...string) (code int, out, errOut string) {
+	return run(logscan.WithWorkers(t.Context(), 0), args)
+}
+
+func run(ctx context.Context, args []string) (code int, out, errOut string) {
 	var o, e strings.Builder
 	root := command.Root("test", tools.LogCommand(tools.Offline{}))
-	code = command.Run(t.Context(), root, command.Streams{Out: &o, Err: &e}, append([]string{"log"}, args...))
+	code = command.Run(ctx, root, command.Streams{Out: &o, Err: &e}, append([]string{"log"}, args...))
 	return code, o.String(), e.String()
 }
 

@@ -32,16 +32,18 @@ var errTooLarge = fmt.Errorf("%w: it has too many ids", ErrUnfit)
 
 // Builder makes the filter of one file from its records. One goroutine uses it.
 type Builder struct {
-	// WithoutIDs makes a filter that must not be asked for an [ID].
-	WithoutIDs bool
+	// Only makes a filter that must not be asked for any other [ID], unless it is nil. The zero ID stands for none.
+	Only *ID
 
 	head head
+	last segment.LSN // of the file
 	body []byte
 	err  error
 
 	partSize, filled int64 // bytes
 	time             int64 // of the last record
 	inSnapshot       bool
+	skippedLast      bool
 
 	keys     []uint64
 	horizons []horizonSpan
@@ -54,7 +56,8 @@ type Builder struct {
 func NewBuilder(file wal.SegmentInfo) *Builder {
 	size := max(file.End, file.Bytes)
 	return &Builder{
-		head: head{File: IdentityOf(file)}, partSize: max(min(partBytes, size/leastParts), size/mostParts), latest: make(map[segment.QueueID]int),
+		head: head{File: IdentityOf(file)}, last: file.Last,
+		partSize: max(min(partBytes, size/leastParts), size/mostParts), latest: make(map[segment.QueueID]int),
 	}
 }
 
@@ -68,11 +71,30 @@ func (b *Builder) Add(r segment.Record, ms int64) error {
 	if b.inSnapshot { // only the next record shows that a snapshot is complete
 		b.add(Topology)
 	}
-	b.inSnapshot = r.Kind() == segment.KindTopologySnapshot
+	b.inSnapshot, b.skippedLast = r.Kind() == segment.KindTopologySnapshot, false
 	if !b.describe(r) {
 		b.add(unknown)
 	}
 	return b.err
+}
+
+// Skip stands for publishes that a [Screen] has found to have no keys. They join the part of the next record that is added, so that part
+// still has all of its batch before it. The first record of a file and the one after a snapshot must not be skipped.
+func (b *Builder) Skip(bytes int64) {
+	b.filled, b.skippedLast = b.filled+bytes, b.skippedLast || bytes > 0
+}
+
+// Screen tells which publishes a [Builder] needs. One goroutine uses it.
+type Screen struct{ scratch Builder }
+
+// NewScreen returns a screen for the builders with this value of [Builder.Only].
+func NewScreen(only *ID) *Screen { return &Screen{Builder{Only: only}} }
+
+// HasKeys reports whether a publish adds anything to a filter.
+func (s *Screen) HasKeys(r segment.Record) bool {
+	b := &s.scratch
+	b.keys = b.keys[:0]
+	return !b.describe(r) || len(b.keys) > 0 || len(b.head.Shards) > 0
 }
 
 func (b *Builder) part() int { return len(b.head.Ends) - 1 }
@@ -128,6 +150,9 @@ func (b *Builder) appendSection(data []byte) section {
 
 // Finish returns the encoded filter.
 func (b *Builder) Finish() ([]byte, error) {
+	if b.skippedLast {
+		b.head.Ends[b.part()] = b.last
+	}
 	b.cutShards()
 	slices.SortStableFunc(b.horizons, func(x, y horizonSpan) int { return cmp.Compare(x.queue, y.queue) })
 	b.head.Horizons = b.appendSection(encodeHorizons(b.horizons))

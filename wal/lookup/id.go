@@ -77,7 +77,9 @@ func (id ID) In(h *amqp.Header) (found bool) {
 }
 
 // Is reports whether a text is a form of the id.
-func (id ID) Is(text []byte) bool { return slices.Contains(id.forms, string(text)) }
+func (id ID) Is(text []byte) bool {
+	return slices.ContainsFunc(id.forms, func(form string) bool { return form == string(text) })
+}
 
 // TracedID returns the id of the message that a trace reports on, or nil if the keys are not those of a trace.
 func TracedID(keys amqp.Keys, h *amqp.Header) []byte {

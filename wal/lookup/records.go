@@ -10,10 +10,13 @@ import (
 func (b *Builder) describe(r segment.Record) bool {
 	switch r.Kind() {
 	case segment.KindPublish:
+		if !r.IsBundle() {
+			return b.publish(r)
+		}
 		sound := true
 		err := b.bundles.Each(r, func(one segment.Record) bool {
 			sound = b.publish(one)
-			return sound && !b.WithoutIDs
+			return sound && (b.Only == nil || len(b.Only.forms) > 0)
 		})
 		return sound && err == nil
 	case segment.KindSettle:
@@ -50,16 +53,16 @@ func (b *Builder) publish(r segment.Record) bool {
 	if err != nil {
 		return false
 	}
-	h, err := amqp.ParseHeader(p.Header)
-	if err != nil {
+	var h amqp.Header
+	if h.Parse(p.Header) != nil {
 		return false
 	}
 	b.ids(&h)
 	if link, _ := p.Link(); link.Original != 0 && !link.IsPlain() && !link.InOtherGroup { // a plain copy has its original's id or settlement
 		b.add(Derived(link.Original))
 	}
-	if id := TracedID(p.Keys, &h); len(id) > 0 && !b.WithoutIDs {
-		b.add(idKey(MessageID, id))
+	if id := TracedID(p.Keys, &h); len(id) > 0 {
+		b.id(MessageID, id)
 	}
 	exchange, key := amqp.Keys(p.Keys).Split()
 	if len(exchange) > 0 {
@@ -77,8 +80,16 @@ func (b *Builder) publish(r segment.Record) bool {
 }
 
 func (b *Builder) ids(h *amqp.Header) {
-	for field := MessageID; field <= TraceID && !b.WithoutIDs; field++ {
-		eachForm(h, field, func(form []byte) { b.add(idKey(field, form)) })
+	for field := MessageID; field <= TraceID; field++ {
+		if b.Only == nil || b.Only.field == field && len(b.Only.forms) > 0 {
+			eachForm(h, field, func(form []byte) { b.id(field, form) })
+		}
+	}
+}
+
+func (b *Builder) id(field Field, form []byte) {
+	if b.Only == nil || b.Only.field == field && b.Only.Is(form) {
+		b.add(idKey(field, form))
 	}
 }
 

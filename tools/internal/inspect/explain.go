@@ -91,7 +91,9 @@ func openExplainer(j *logscan.Job) (*explainer, error) {
 
 // explain explains one of several messages. No id can be found afterwards.
 func (x *explainer) explain(ref messageRef, of int) (*explanation, error) {
-	x.filters.MakeMissing = of > 2
+	if !x.filters.MakesMissing() && (x.job.Backup == nil || of > 2) { // one trail may fetch less than its files
+		x.filters.MakeMissing(lookup.ID{})
+	}
 	e, err := x.explainOne(ref)
 	for again := 0; again < maxRereads && err == nil && !e.story.Ended() && e.compacted != x.log.File(ref.lsn).Compacted(); again++ {
 		// Its file was compacted during the read, so the record of its removal may be gone.

@@ -109,6 +109,12 @@ func (x *explainer) findMessageID(text string) ([]messageRef, error) {
 func (x *explainer) findID(id lookup.ID, limit int) (found []messageRef, err error) {
 	reader, query := x.log, lookup.Query{Keys: id.Keys()}
 	first := max(reader.Log.First(), x.bounds.Start(reader.Log.Find))
+	if end := x.bounds.End(reader.Log.Find, reader.Log.Last()); end < reader.Log.Last() {
+		query.Records = []segment.LSN{end + 1} // so that no later file is scanned
+	}
+	if x.job.Backup == nil { // the first match may spare it a download
+		x.filters.MakeMissing(id)
+	}
 	trail := x.filters.Trail(first, 0, func() lookup.Query { return query })
 	reader.ShowProgress("search", first)
 	defer reader.HideProgress()

@@ -42,6 +42,7 @@ type randomLog struct {
 	files    []wal.SegmentInfo
 
 	noRestores bool
+	contents   int // how many were made
 }
 
 var (
@@ -75,6 +76,8 @@ func (l *randomLog) content() (header, body []byte, flags segment.Flags) {
 	}
 	body = fmt.Appendf(nil, "{\"pad\":\"%*s\",\"note\":\"%s\",\"total\":%d}", l.IntN(3000), "", note, l.IntN(1000))
 	p := amqp.Properties{DeliveryMode: amqp.Persistent, ContentType: "application/json", Headers: amqp.Table{"tenant": "south"}}
+	l.contents++
+	p.MessageID = fmt.Sprint("m", l.contents%3000) // some repeat
 	switch l.IntN(60) {
 	case 0:
 		var packed bytes.Buffer
@@ -113,6 +116,7 @@ func (l *randomLog) publish(b *segment.Batch) {
 		for _, e := range entries {
 			body = append(body, e.Data...)
 		}
+		head.Header = amqp.AppendHeader(nil, uint64(len(body)), &amqp.Properties{DeliveryMode: amqp.Persistent})
 	case n == 2:
 		held := schema.BranchRecord{Kind: schema.BranchHeld, ID: schema.XID(1, "g", "b"), Messages: 1}
 		held.Queues, held.Keys, held.Header, held.Body = []uint64{uint64(l.queues["a"])}, head.Keys, header, body
@@ -323,6 +327,22 @@ func TestFastScansEqualAPlainScan(t *testing.T) {
 				l.compare(t, l.command(false))
 			}
 		})
+	}
+}
+
+func TestExplainWithMadeFiltersEqualsAPlainScan(t *testing.T) {
+	for seed := range testsize.Pick(2, 4, 100) {
+		l, found := writeRandomLog(t, seed), 0
+		for i := range 12 {
+			id := fmt.Sprint("--message-id=m", l.IntN(3000))
+			ask := [][]string{{id}, {id, "--follow"}, {id, fmt.Sprint("--to=", oneOf(l.Rand, l.messages...))}, {fmt.Sprint(uint64(oneOf(l.Rand, l.files...).Last))}}
+			if l.compare(t, append([]string{"explain", "--json"}, ask[i%len(ask)]...)) == 0 {
+				found++
+			}
+		}
+		if found == 0 {
+			t.Errorf("seed %d: no message was explained", seed)
+		}
 	}
 }
 

@@ -13,11 +13,8 @@ const filterMemory = 16 << 20
 
 // Filters finds the filters of a reader's files. One goroutine uses it.
 type Filters struct {
-	// MakeMissing makes filters in memory for the files that have none, which pays if several trails will pass them. Those filters
-	// know no ids.
-	MakeMissing bool
-
 	reader      *Reader
+	only        *lookup.ID                         // see MakeMissing; nil if no filters are made
 	stored      map[lookup.Identity]*lookup.Filter // a nil value is a missing filter
 	made        map[segment.Range]*lookup.Filter
 	latest      lookup.Identity // of the stored filter that is in use, and so not counted in storedBytes
@@ -30,11 +27,23 @@ func NewFilters(r *Reader) *Filters {
 	return &Filters{reader: r, stored: make(map[lookup.Identity]*lookup.Filter), made: make(map[segment.Range]*lookup.Filter)}
 }
 
+// MakeMissing has filters made in memory for the files that have none. That takes one scan on all cores, and spares every trail a slower
+// one. From then on, no query may have the keys of another id than this one, which may be the zero ID.
+func (fs *Filters) MakeMissing(only lookup.ID) {
+	if Workers(fs.reader.job.Ctx) > 0 {
+		clear(fs.made)
+		fs.only, fs.madeBytes = &only, 0
+	}
+}
+
+// MakesMissing reports whether MakeMissing is in effect.
+func (fs *Filters) MakesMissing() bool { return fs.only != nil }
+
 // next is [lookup.Filter.Next] for any file. All of a file without a filter is wanted.
 func (fs *Filters) next(file wal.SegmentInfo, q *lookup.Query, from segment.LSN) (segment.Range, bool) {
 	from = max(from, file.Base)
 	f := fs.open(file)
-	if f == nil && fs.MakeMissing {
+	if f == nil && fs.only != nil {
 		f = fs.make(file)
 	}
 	if f == nil {
@@ -76,12 +85,20 @@ func (fs *Filters) make(file wal.SegmentInfo) *lookup.Filter {
 	fs.made[span] = nil
 	b, cursor := lookup.NewBuilder(file), fs.reader.Log.Cursor(file.Base)
 	defer cursor.Close()
-	b.WithoutIDs = true
-	for range recordsIn(file) {
-		if !cursor.Next() || cursor.LSN() > file.Last || fs.reader.Interrupted() != nil || b.Add(cursor.Record(), cursor.Time().UnixMilli()) != nil {
+	b.Only = fs.only
+	cursor.Sift(file.Last, newSieves(fs.reader, func() wal.Sieve { return keepIf(lookup.NewScreen(fs.only).HasKeys) })...)
+	for left := recordsIn(file); left > 0; left-- {
+		more, dropped := cursor.Next(), cursor.Dropped()
+		b.Skip(dropped.Bytes)
+		if left -= dropped.Records; left == 0 {
+			break
+		}
+		if !more || cursor.LSN() > file.Last || fs.reader.Interrupted() != nil || b.Add(cursor.Record(), cursor.Time().UnixMilli()) != nil {
 			return nil
 		}
 	}
+	fs.reader.unreported += RecordBytes(file)
+	fs.reader.updateProgress()
 	if data, err := b.Finish(); err == nil && cursor.Skipped() == 0 {
 		fs.made[span], fs.madeBytes = lookup.Open(bytes.NewReader(data), file), fs.madeBytes+2*len(data)
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/broker/topology"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/rigs/coretest"
+	"github.com/millrace-mq/millrace/tools/logtest"
 	"github.com/millrace-mq/millrace/wal/lookup"
 )
 
@@ -48,7 +49,7 @@ func TestExplainSaysTheSameWithAnyFilters(t *testing.T) {
 				folder, scanned := filepath.Join(earlier, "filters"), map[string]string{}
 				f.Succeeds(os.RemoveAll(folder))
 				for _, args := range questions {
-					scanned[args] = explain(t, f, args)
+					scanned[args] = explainWith(t, logtest.RunPlain, f, args)
 				}
 				compare := func(filters string, share int) {
 					for _, args := range questions {
@@ -60,6 +61,7 @@ func TestExplainSaysTheSameWithAnyFilters(t *testing.T) {
 						}
 					}
 				}
+				compare("missing", 1)
 				f.Succeeds(os.CopyFS(folder, stale))
 				compare("stale", 3)
 				f.Succeeds(lookup.Update(t.Context(), earlier))

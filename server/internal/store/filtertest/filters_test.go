@@ -48,7 +48,11 @@ func wantAllFilters(f *coretest.Fixture) {
 }
 
 func explain(t *testing.T, f *coretest.Fixture, args string) string {
-	code, out, told := logtest.Run(t, append([]string{"explain", "--data", f.Config.Data}, strings.Fields(args)...)...)
+	return explainWith(t, logtest.Run, f, args)
+}
+
+func explainWith(t *testing.T, run func(*testing.T, ...string) (int, string, string), f *coretest.Fixture, args string) string {
+	code, out, told := run(t, append([]string{"explain", "--data", f.Config.Data}, strings.Fields(args)...)...)
 	return fmt.Sprintf("%s%sexit %d", out, told, code)
 }
 
