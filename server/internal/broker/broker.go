@@ -351,6 +351,7 @@ func newBroker(cfg Config) *Broker {
 		Groups: cfg.Groups, Term: b.term, Now: b.Now, Gone: b.closeGone, AccessChanged: b.accessChanged, Changed: b.topologyChanged, Stop: b.stop, Logger: cfg.Logger,
 		Tier:         func() *tiering.Tier { return b.Tier },
 		KeepHistory:  func() func() { return b.store.KeepHistory() },
+		FlushJournal: func() { _, _ = b.journal.awaitUnlessFull() },
 		AwaitJournal: func() error { _, err := b.store.AwaitSettlements(); return err },
 	})
 	b.journal = newJournalWriter(b)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/policy"
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/rules/definitions"
@@ -63,6 +64,7 @@ func (r *Registry) ChangeAccessBy(author access.Author, changes ...access.Change
 	if !r.isDirectory() {
 		return r.cfg.Groups.Forward(author, changes)
 	}
+	r.flushBeforeDeletion(changes)
 	groups := r.countGroups(changes)
 	var defaults *definitions.Definitions
 	err := r.changeDirectory(author, func() (planned []access.Change, err error) {
@@ -76,6 +78,14 @@ func (r *Registry) ChangeAccessBy(author access.Author, changes ...access.Change
 		return err
 	}
 	return r.setDefaultPolicies(defaults)
+}
+
+// flushBeforeDeletion logs the latest acks if a virtual host is about to be deleted, which discards its journal. The history would say that
+// those messages were deleted with their queues.
+func (r *Registry) flushBeforeDeletion(changes []access.Change) {
+	if slices.ContainsFunc(changes, func(c access.Change) bool { return c.Op() == schema.DeleteVHost }) {
+		r.cfg.FlushJournal()
+	}
 }
 
 // changeDirectory makes the changes that plan returns, and gives parameters their ids. plan is called with the write lock held.

@@ -157,6 +157,7 @@ func (r *Registry) CopyDirectory(directory *access.State) error {
 	if err != nil {
 		return err
 	}
+	r.flushBeforeDeletion(changes)
 	r.write.Lock()
 	lsn, err := r.logAccessLocked(access.Author{}, changes, after)
 	r.write.Unlock()

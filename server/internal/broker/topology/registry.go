@@ -37,6 +37,8 @@ type Config struct {
 	KeepHistory func() (release func())
 	// AwaitJournal returns when the log has all that has left the queues so far.
 	AwaitJournal func() error
+	// FlushJournal is like AwaitJournal, but gives up on a full disk or after an error.
+	FlushJournal func()
 	// Tier has the cold parts of streams. It may not exist when the registry is made.
 	Tier func() *tiering.Tier
 	// FirstStart is the first user: see [Registry.FirstStart].
