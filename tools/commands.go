@@ -27,20 +27,20 @@ func LogCommand(offline Offline) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "log",
 		Short: "search and inspect the log",
-		Long: `Search and inspect the log in a data folder. With --url, search, explain, cat, tail, stat and export read the log of a
-remote broker instead. These commands are read-only and work while the broker is running, except for compact,
+		Long: `Search and inspect the log in a data folder. With --url, search, explain, cat, tail, stat, outcomes and export read the
+log of a remote broker instead. These commands are read-only and work while the broker is running, except for compact,
 rebuild-index and verify --repair, which need a stopped broker.`,
 		GroupID: command.GroupHistory,
 	}
 	c.AddCommand(inspect.SearchCommand(), inspect.LsCommand(), inspect.StatCommand(), inspect.CatCommand(),
-		inspect.TailCommand(), inspect.ExplainCommand(), inspect.QueueCommand(), inspect.BindingsCommand())
+		inspect.TailCommand(), inspect.ExplainCommand(), inspect.OutcomesCommand(), inspect.QueueCommand(), inspect.BindingsCommand())
 	for _, child := range []*cobra.Command{maintain.VerifyCommand(offline), maintain.CompactCommand(offline), maintain.RebuildCommand(offline)} {
 		run := child.RunE
 		c.AddCommand(logscan.InGroups(child, nil, func(c *cobra.Command, _ *logscan.Logs) error { return run(c, nil) }))
 	}
 	c.AddCommand(transfer.ExportCommand(), transfer.ImportCommand())
 	for _, child := range c.Commands() {
-		if slices.Contains([]string{"search", "explain", "cat", "stat", "export"}, child.Name()) {
+		if slices.Contains([]string{"search", "explain", "cat", "stat", "outcomes", "export"}, child.Name()) {
 			logscan.AcceptBackup(child, offline.OpenContinuous)
 		}
 		if logquery.View(child.Name()).ReadsCold() {

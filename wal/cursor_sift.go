@@ -18,6 +18,7 @@ type Verdict struct {
 	Tested   bool
 	Matches  bool
 	Messages uint32
+	Label    uint64
 }
 
 // Sieve tests publishes for [Cursor.Sift], in no particular order. One goroutine uses it at a time. It must not change or keep its arguments.

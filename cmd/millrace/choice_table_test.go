@@ -94,7 +94,7 @@ var commandUses = map[use][]string{
 		"replay: --from-url $AMQP --from-queue q --to-queue sink", "move: sink --from-url $AMQPold --declare",
 	},
 	readsLog: {
-		"audit", "log cat: --queue q", "log explain: --selector JMSPriority>=0", "log export: --queue q -o -", "log search: body --queue q", "log stat: --queue q", "log tail",
+		"audit", "log cat: --queue q", "log explain: --selector JMSPriority>=0", "log export: --queue q -o -", "log outcomes: --queue q", "log search: body --queue q", "log stat: --queue q", "log tail",
 	},
 	replays:       {"replay: --queue q --to-queue sink --flat-out"},
 	backsUp:       {"backup: -"},

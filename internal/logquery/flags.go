@@ -37,6 +37,14 @@ func (q *Query) Flags() *pflag.FlagSet {
 		f.BoolVarP(&q.Follow, "follow", "f", q.Follow, "keep printing new records")
 	case Stat:
 		q.statFlags(f)
+	case Outcomes:
+		q.Selection.Flags().VisitAll(func(flag *pflag.Flag) {
+			if flag.Name != "kind" {
+				f.AddFlag(flag)
+			}
+		})
+		f.Lookup("limit").Usage = "stop after this `number` of rows"
+		q.Output.jsonFlag(f)
 	case Explain:
 		q.explainFlags(f)
 	case Queue:
@@ -77,7 +85,7 @@ func (o *Output) recordFlags(f *pflag.FlagSet) {
 func (q *Query) statFlags(f *pflag.FlagSet) {
 	f.IntVarP(&q.Top, "top", "n", q.Top, "show at most this many rows per table, largest first; 0 shows all, as --json does")
 	f.AddFlagSet(q.Selection.Flags())
-	f.StringSliceVar(&q.By, "by", q.By, "count by these `groups`")
+	f.StringSliceVar(&q.By, "by", q.By, "count by these `groups`, or by fields such as outcome.result, headers.tenant or body.state")
 	f.IntVar(&q.Words, "words", q.Words, "group routing keys by this many words")
 	f.DurationVar(&q.Bucket, "bucket", q.Bucket, "`time` covered by one line of the chart (default: about twenty lines in total)")
 	q.Output.jsonFlag(f)

@@ -2,6 +2,8 @@ package logquery
 
 import (
 	"math"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/bodies"
@@ -16,6 +18,7 @@ const (
 	Cat      View = "cat"
 	Tail     View = "tail"
 	Stat     View = "stat"
+	Outcomes View = "outcomes"
 	Explain  View = "explain"
 	Queue    View = "queue"
 	Bindings View = "bindings"
@@ -28,12 +31,12 @@ const (
 
 // ReadsCold reports whether a view includes the cold parts of the streams that it names.
 func (v View) ReadsCold() bool {
-	return v == Search || v == Cat || v == Export || v == Plan || v == Erasable
+	return v == Search || v == Cat || v == Outcomes || v == Export || v == Plan || v == Erasable
 }
 
 // TakesScope reports whether a view can be limited to some queues. The others fail unless they may read the whole log.
 func (v View) TakesScope() bool {
-	return v == Search || v == Cat || v == Tail || v == Stat || v == Explain || v == Export
+	return v == Search || v == Cat || v == Tail || v == Stat || v == Outcomes || v == Explain || v == Export
 }
 
 // Query is a question to the log of one raft group. [Query.Flags] describes the fields that a user can set, and their views.
@@ -124,6 +127,12 @@ func Groupings() []string { return []string{"kind", "queue", "exchange", "key", 
 
 // FollowsLog reports whether the query goes on as the log grows: a [Tail], or the [Export] for a replay.
 func (q *Query) FollowsLog() bool { return q.Follow && q.View != Explain }
+
+// MayNeedOutcomes reports whether the answer may depend on what became of the messages, which is in records after the query's range.
+func (q *Query) MayNeedOutcomes() bool {
+	return q.View == Outcomes || len(q.AckedBy)+len(q.RejectedBy) > 0 || strings.Contains(q.Selector, "outcome") ||
+		slices.ContainsFunc(q.By, func(by string) bool { return !slices.Contains(Groupings(), by) })
+}
 
 // IsTimeline reports whether an [Explain] asks for the related messages of an id.
 func (q *Query) IsTimeline() bool { return q.CorrelationID.Given || q.TraceID.Given }

@@ -66,6 +66,7 @@ type Searched struct {
 
 	Gap       *api.HistoryGap `json:"history_gap,omitempty"`
 	Undecoded api.Undecoded   `json:"undecoded,omitzero"`
+	Unknown   uint64          `json:"unknown_outcomes,omitempty"` // the messages that a filter has left out for that reason
 }
 
 // PlannedMessage is a message that a replay sends.

@@ -2,6 +2,8 @@ package selector
 
 import (
 	"encoding/hex"
+	"maps"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -56,6 +58,9 @@ func ParseField(text string, v Variables) (Field, error) {
 
 // IsHeader reports whether f can only be a header.
 func (f Field) IsHeader() bool { return f.field.header != "" && f.field.property == noProperty }
+
+// PropertyNames returns the names of the properties that need no prefix.
+func PropertyNames() []string { return slices.Sorted(maps.Keys(propertyNames)) }
 
 // Value returns the value of a field in the message.
 func (e *Evaluator[M]) Value(f Field) Value {

@@ -14,8 +14,9 @@ import (
 
 // Log is what a [Ledger] reads.
 type Log interface {
-	// Read visits the records from one to the end of the log, with their times. It may pass over all messages but moved copies.
-	Read(from segment.LSN, visit func(segment.Record, time.Time)) Coverage
+	// Read visits the records from one to the end of the log, with their times and the topology as of each.
+	// It may pass over all messages but moved copies.
+	Read(from segment.LSN, visit func(segment.Record, time.Time, *history.Topology)) Coverage
 	// Record returns a record, or nil if it is gone. The result is valid until the next call.
 	Record(segment.LSN) segment.Record
 }

@@ -45,7 +45,7 @@ type Ending struct {
 	Result Result
 	// Cause is how the message left the queue. It is [segment.RemovedOther] if it has not, or the log does not say.
 	Cause segment.RemovalCause
-	// ByConsumer is set if a consumer had the message. Consumer is nil all the same if its record is gone, or the user may not see it.
+	// ByConsumer is set if a consumer had the message. Consumer is nil all the same if the log does not name it, or the user may not see it.
 	ByConsumer bool
 	Consumer   *Party
 	At         history.Moment // zero if the message is still waiting, or the result is unknown

@@ -21,7 +21,7 @@ type memoryLog struct {
 	reads                   int
 }
 
-func (l *memoryLog) Read(from segment.LSN, visit func(segment.Record, time.Time)) outcome.Coverage {
+func (l *memoryLog) Read(from segment.LSN, visit func(segment.Record, time.Time, *history.Topology)) outcome.Coverage {
 	l.reads++
 	t := history.NewTopology()
 	for _, r := range l.records {
@@ -32,7 +32,7 @@ func (l *memoryLog) Read(from segment.LSN, visit func(segment.Record, time.Time)
 			panic(err)
 		}
 		if r.LSN() >= from {
-			visit(r, timeOf(r))
+			visit(r, timeOf(r), t)
 		}
 	}
 	return outcome.Coverage{Topology: t, Last: segment.LSN(len(l.records)), CompleteFrom: l.completeFrom, DamagedTo: l.damagedTo}
@@ -93,9 +93,11 @@ func (l *memoryLog) transient(to segment.QueueID) segment.LSN {
 	return l.publishWith(segment.PublishHead{Queues: []segment.QueueID{to}}, amqp.Properties{})
 }
 
+// letter appends a dead letter from the queue a, which a full queue has refused on its way.
 func (l *memoryLog) letter(original segment.LSN, reason string, to segment.QueueID) segment.LSN {
+	deaths := []any{amqp.Table{"queue": "full", "reason": "maxlen"}, amqp.Table{"queue": "a", "reason": reason}}
 	return l.publishWith(segment.PublishHead{Queues: []segment.QueueID{to}, Flags: segment.FlagDeadLettered, Link: segment.Link{Original: original}},
-		amqp.Properties{DeliveryMode: amqp.Persistent, Headers: amqp.Table{"x-death": []any{amqp.Table{"reason": reason}}}})
+		amqp.Properties{DeliveryMode: amqp.Persistent, Headers: amqp.Table{"x-death": deaths}})
 }
 
 func (l *memoryLog) settleWith(head segment.SettleHead, by, from, to segment.LSN) {
@@ -287,6 +289,15 @@ func TestAConsumerIsFoundByAnyNameAlsoAfterARestore(t *testing.T) {
 		if got := [2]bool{o.AckedBy([]string{name}), o.RejectedBy([]string{name})}; got != want {
 			t.Errorf("acked and rejected by %s: %v", name, got)
 		}
+	}
+}
+
+func TestAnAckWithoutAConsumerIsUntold(t *testing.T) {
+	l := newLog()
+	l.settle(a, segment.SettleAck, nobody, l.publish(a, b))
+	l.settle(b, segment.SettlePurge, nobody, message)
+	if all := outcome.NewLedger(l, outcome.Options{}).Of(l.message(message)); !all[0].Untold() || all[1].Untold() {
+		t.Errorf("untold are the ack: %t, and the purge: %t", all[0].Untold(), all[1].Untold())
 	}
 }
 

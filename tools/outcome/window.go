@@ -68,7 +68,8 @@ func (w *window) load(first int, wanted segment.LSN) {
 }
 
 // apply notes a record. It ignores malformed ones, which the caller reports.
-func (w *window) apply(r segment.Record, when time.Time) {
+func (w *window) apply(r segment.Record, when time.Time, t *history.Topology) {
+	w.Topology = t
 	e := event{record: r.LSN(), time: when.UnixNano(), action: noted}
 	switch kind := r.Kind(); {
 	case kind == segment.KindPublishers && w.publishers:
@@ -149,8 +150,9 @@ func (w *window) describe(r segment.Record, s *segment.Settle, e *event) bool {
 	default:
 		e.action, e.cause, e.successor = removed, s.Cause(), s.Successor
 		e.result = w.resultOf(s)
+		e.byConsumer = e.byConsumer || e.result == Acked // the commit of a prepared transaction names none
 	}
-	if e.byConsumer {
+	if s.Consumer != 0 {
 		e.party = w.consumer(s.Consumer)
 	}
 	return e.cause != segment.RemovedToCold
@@ -177,16 +179,16 @@ func (w *window) resultOf(s *segment.Settle) Result {
 
 // resultOfTransfer reads from a dead letter why its original died.
 func (w *window) resultOfTransfer(s *segment.Settle) Result {
-	var reason []byte
-	if s.Successor != 0 {
+	var reason string
+	if q := w.Topology.Queue(s.Queue); q != nil && s.Successor != 0 {
 		if letter := w.log.Record(s.Successor); letter != nil && letter.Flags()&segment.FlagDeadLettered != 0 {
 			p, _ := letter.Publish() // an erased one has no header
 			if header, err := amqp.ParseHeader(p.Header); err == nil {
-				reason, _ = message.LastDeath(&header, "reason").Longstr()
+				reason, _ = message.DeathIn(&header, q.Name)
 			}
 		}
 	}
-	switch string(reason) {
+	switch reason {
 	case "rejected", "delivery_limit":
 		return Rejected
 	case "expired":

@@ -11,7 +11,7 @@ import (
 var noWayBack = map[string][]string{
 	"it only reads": {
 		"attention", "audit", "backup", "completion", "consumer", "health", "help", "man", "status", "top", "version", "binding ls",
-		"log bindings", "log cat", "log explain", "log ls", "log queue", "log search", "log stat", "log tail",
+		"log bindings", "log cat", "log explain", "log ls", "log outcomes", "log queue", "log search", "log stat", "log tail",
 		"queue browse", "queue download", "queue get", "queue groups", "queue ls", "queue messages", "queue show", "queue waiting",
 		"/policies", "/operator-policies",
 		"/backup", "/queue-matches", "/queues/*/*/get", "/queues/*/*/messages/list", "/queues/*/*/messages/groups", "/queues/*/*/messages/download",

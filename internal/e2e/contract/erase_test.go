@@ -189,7 +189,7 @@ var selections = map[string]string{"text": "$marker", "id": "--message-id $marke
 
 // readers print what a user can get of a cell without changing it. The file $file counts as their output too.
 var readers = []string{
-	"log cat --json", "log search $marker --json", "log tail --lines 100", "log stat --by key", "log export -o $file", "log queue orders",
+	"log cat --json", "log search $marker --json", "log tail --lines 100", "log stat --by key,message_id", "log outcomes --json", "log export -o $file", "log queue orders",
 	"queue browse orders", "queue browse dead", "queue download orders", "queue waiting orders", "queue show orders", "audit --json --url $api",
 	`POST /api/queues/$vhost/orders/messages/list {"count":100}`, "GET /api/timeline?correlation_id=$marker",
 }

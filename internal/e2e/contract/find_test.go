@@ -36,6 +36,7 @@ var finders = []finder{
 	{run: "log cat --json", filters: logFilters},
 	{run: "log tail --json --lines 100", filters: logFilters},
 	{run: "log stat --json", filters: logFilters, count: "records"},
+	{run: "log outcomes --json", filters: logFilters},
 	{run: "log explain --json", filters: []string{"selector"}, most: 10},
 	{run: "log export --json -o $file", filters: logFilters, count: "messages"},
 	{run: "log import $archive --to-queue chosen --url $api", filters: logFilters, then: listChosen},

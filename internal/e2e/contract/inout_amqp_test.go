@@ -77,7 +77,7 @@ func receive091(r *trip) func() letter {
 	consumer := c.NewConsumer(r.name, spec)
 	return func() letter {
 		d := consumer.Next()
-		return letter{body: string(d.Body), headers: d.Headers, properties: map[string]any{
+		return letter{body: string(d.Body), ack: func() { r.check(d.Ack(false)) }, headers: d.Headers, properties: map[string]any{
 			"content-type": d.ContentType, "content-encoding": d.ContentEncoding, "correlation-id": d.CorrelationId,
 			"amqp-message-id": d.MessageId, "priority": d.Priority, "timestamp": d.Timestamp.Unix(),
 		}}
@@ -117,7 +117,8 @@ func receive010(r *trip) func() letter {
 		m, err := s.Receive()
 		r.check(err)
 		d, p := &m.Header.Delivery, &m.Header.Message
-		return letter{body: string(m.Body), headers: p.ApplicationHeaders.Decode(), properties: map[string]any{
+		ack := func() { r.check(s.Accept(m.ID)) }
+		return letter{body: string(m.Body), ack: ack, headers: p.ApplicationHeaders.Decode(), properties: map[string]any{
 			"content-type": p.ContentType, "content-encoding": p.ContentEncoding, "correlation-id": p.CorrelationID,
 			"priority": d.Priority.Value, "timestamp": d.Timestamp.Value,
 		}}
@@ -176,7 +177,12 @@ func receive1(r *trip) func() letter {
 		attach.Source.Filter = amqp1test.Symbols(start, amqp1.Described{Descriptor: amqp1.Symbol(start), Value: "first"})
 	}
 	link := amqp1test.Connect(r.t, socket, amqp1test.Options{}).Begin().Attach(attach)
-	return func() letter { return letterOfSections(link.Take()) }
+	return func() letter {
+		d := link.Take()
+		l := letterOfSections(d)
+		l.ack = d.Accept
+		return l
+	}
 }
 
 func sendToStream(r *trip, l letter) error {

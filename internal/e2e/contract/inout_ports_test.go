@@ -99,7 +99,8 @@ func receiveSTOMP(r *trip) func() letter {
 		for name, value := range f.Headers {
 			fields[name] = value
 		}
-		return letter{body: f.Body, properties: fields, headers: fields}
+		ack := func() { r.check(c.Call("ACK", "", "id", f.Headers["ack"])) }
+		return letter{body: f.Body, ack: ack, properties: fields, headers: fields}
 	}
 }
 
@@ -161,7 +162,12 @@ func mqttPort(name string, v mqtt.Version, fields string) port {
 		},
 		receive: func(r *trip) func() letter {
 			c := resume(r)
-			return func() letter { return letterOfMQTT(c.Message()) }
+			return func() letter {
+				m := c.Message()
+				l := letterOfMQTT(m)
+				l.ack = func() { c.Ack(mqtt.PUBACK, m.ID) }
+				return l
+			}
 		},
 	}
 }

@@ -22,6 +22,7 @@ type letter struct {
 	body                string
 	properties, headers map[string]any
 	ttl                 time.Duration // 0 for none
+	ack                 func()        // of a received one; nil if it needs none
 }
 
 var richLetter = letter{

@@ -15,7 +15,7 @@ var notRemoving = map[string][]string{
 		"definitions export", "definitions mosquitto", "exchange declare", "exchange ls", "policy ls",
 		"mqtt get-retained", "mqtt retained", "mqtt sessions", "mqtt subscriptions", "vhost add", "vhost ignore-header", "vhost ls", "vhost trace",
 		"vhost use-header",
-		"log bindings", "log cat", "log explain", "log export", "log import", "log ls", "log queue", "log rebuild-index", "log search", "log stat", "log tail",
+		"log bindings", "log cat", "log explain", "log export", "log import", "log ls", "log outcomes", "log queue", "log rebuild-index", "log search", "log stat", "log tail",
 		"queue browse", "queue declare", "queue download", "queue groups", "queue ls", "queue messages", "queue pause", "queue publish", "queue release",
 		"queue resume", "queue show", "queue waiting",
 		"/auth", "/backup", "/bindings", "/bridges", "/cluster", "/cluster-name", "/connections", "/feature-flags", "/federation-links", "/global-parameters", "/login",

@@ -3,6 +3,7 @@ package access
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 )
 
@@ -75,6 +76,11 @@ func (c *Control) Authenticate(with Credentials, loopback bool) (Login, error) {
 		return Login{}, fmt.Errorf("login of %.255q: %w", with.Name, err)
 	}
 	return login, nil
+}
+
+// HasOnlyOwnUsers reports whether every login is that of one of the broker's own users, so that no two share a name.
+func (c *Control) HasOnlyOwnUsers() bool {
+	return !slices.ContainsFunc(c.steps, func(s Step) bool { return s.Backend != nil && !s.OwnPermissions })
 }
 
 func (c *Control) find(with Credentials) (Login, error) {

@@ -20,7 +20,7 @@ const mostLogTools = 2
 // logViews are the views below /api/log, with the parameter for the argument of those that have one. They show the messages of all
 // virtual hosts, so they need the administrator tag.
 var logViews = map[logquery.View]string{
-	logquery.Cat: "", logquery.Tail: "", logquery.Stat: "", logquery.Files: "", logquery.Bindings: "",
+	logquery.Cat: "", logquery.Tail: "", logquery.Stat: "", logquery.Outcomes: "", logquery.Files: "", logquery.Bindings: "",
 	logquery.Explain: "record", logquery.Queue: "name",
 }
 
@@ -88,7 +88,7 @@ func (a *API) runLogTool(ctx context.Context, q *logquery.Query, emit logquery.E
 
 // prepareQuery adds what only the broker knows to a query, and logs what the query needs.
 func (a *API) prepareQuery(q *logquery.Query) {
-	if q.View == logquery.Explain || q.Publisher != "" {
+	if q.View == logquery.Explain || q.Publisher != "" || q.MayNeedOutcomes() {
 		a.Broker.LogPublishers()
 	}
 	if a.Schemas != nil && q.Decoding.As != "" {
@@ -119,8 +119,8 @@ func (o toolOutput) write(w http.ResponseWriter, r *request) error {
 	err := r.api.runLogTool(ctx, o.query, func(f logquery.Frame) (err error) {
 		if len(f.Out) > 0 {
 			_, err = out.Write(f.Out)
-		} else if f.Warning != nil {
-			out.warn(f.Warning)
+		} else if w := f.Warning; w != nil && (o.query.View == logquery.Outcomes || w.Kind != logquery.HistoryGap && w.Kind != logquery.Undecoded) {
+			out.warn(w)
 		}
 		return err
 	})
@@ -141,7 +141,7 @@ func (l *lines) warn(w *logquery.Warning) {
 	if l.begun {
 		name = http.TrailerPrefix + name
 	}
-	if w.Kind != logquery.HistoryGap && w.Kind != logquery.Undecoded && len(l.w.Header()[name]) < maxWarnings {
+	if len(l.w.Header()[name]) < maxWarnings {
 		l.w.Header()[name] = append(l.w.Header()[name], headerText(w.Text))
 	}
 }

@@ -39,6 +39,7 @@ type mergedSearch struct {
 	gap      *api.HistoryGap
 
 	undecoded api.Undecoded
+	unknown   uint64
 
 	waiting map[int][]searchLine // each group's results and its last line
 	reached map[int]time.Time    // how far back each running group has searched; zero if it has not said
@@ -57,7 +58,8 @@ type searchLine struct {
 		Percent, Searched, Next int64
 		Gap                     *api.HistoryGap `json:"history_gap"`
 		Undecoded               api.Undecoded
-		Reason                  any // of the API's own errors
+		Unknown                 uint64 `json:"unknown_outcomes"`
+		Reason                  any    // of the API's own errors
 	}
 }
 
@@ -162,6 +164,7 @@ func (s *mergedSearch) write(w http.ResponseWriter, r *request) error {
 		case known.Kind == "end":
 			ended[group], s.gap = true, s.gap.Later(known.Gap)
 			s.undecoded.Add(known.Undecoded)
+			s.unknown += known.Unknown
 			s.percent[group], s.searched[group] = 100, known.Searched
 			s.waiting[group] = append(s.waiting[group], line)
 		case known.Kind == "progress":
@@ -271,6 +274,9 @@ func (s *mergedSearch) summary(kind string) object {
 		o["found"] = s.found
 	} else {
 		o["percent"] = percent
+	}
+	if s.unknown > 0 {
+		o["unknown_outcomes"] = s.unknown
 	}
 	if s.undecoded.Bodies > 0 {
 		o["undecoded"] = s.undecoded

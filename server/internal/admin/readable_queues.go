@@ -15,6 +15,7 @@ type readableQueues struct {
 	queues  map[segment.QueueID]readableQueue
 	checked map[*access.Cache]uint64 // the generation of each virtual host's permissions at the last check
 	viewer  uint64
+	user    string // see [logquery.Scope.User]
 	listed  uint64 // the last record before the queues were listed
 }
 
@@ -35,6 +36,9 @@ func (s *readableQueues) find(ctx context.Context, r *request, vhosts, names []s
 	s.listed = uint64(r.api.Broker.Log().Last())
 	if s.viewer = r.user.Identity().Hash(); r.user.MayMonitor() {
 		s.viewer = logquery.AnyLogin
+	}
+	if r.api.Broker.Control().HasOnlyOwnUsers() {
+		s.user = r.user.Name
 	}
 	for _, h := range r.api.Broker.Hosts() {
 		if len(vhosts) > 0 && !slices.Contains(vhosts, h.Name) || !r.mayEnter(h.Name) {
@@ -69,6 +73,9 @@ func (s *readableQueues) find(ctx context.Context, r *request, vhosts, names []s
 // scope limits a query to the queues. Unless anyAge is set, it hides the messages from before the user's permission.
 func (s *readableQueues) scope(anyAge bool) logquery.Scope {
 	scope := logquery.Scope{Queues: make(map[uint64]int64), Listed: s.listed, Viewer: s.viewer}
+	if !anyAge { // a deleted user of the same name may have handled older messages
+		scope.User = s.user
+	}
 	for id, q := range s.queues {
 		if scope.Queues[uint64(id)] = q.since; anyAge {
 			scope.Queues[uint64(id)] = 0

@@ -25,7 +25,7 @@ const (
 )
 
 // searchFlags are the query parameters that any user may pass on to 'millrace log search'. The other filters are for administrators.
-var searchFlags = []string{"since", "from", "to", "partial", "selector", "publisher", api.DecodeAsFlag, api.SchemaDataFlag, api.IncludeUndecodedFlag}
+var searchFlags = []string{"since", "from", "to", "partial", "selector", "publisher", "acked-by", "rejected-by", api.DecodeAsFlag, api.SchemaDataFlag, api.IncludeUndecodedFlag}
 
 // searchMessages answers with the lines of 'millrace log search'. An administrator searches the whole log.
 func searchMessages(r *request) (any, error) {
@@ -37,7 +37,7 @@ func searchMessages(r *request) (any, error) {
 		return nil, err
 	}
 	text, admin := query.Get("text"), r.user.Has(access.TagAdministrator)
-	if strings.TrimSpace(text) == "" && query.Get("selector")+query.Get("publisher") == "" {
+	if strings.TrimSpace(text) == "" && query.Get("selector")+query.Get("publisher")+query.Get("acked-by")+query.Get("rejected-by") == "" {
 		return nil, badRequest("text is required")
 	}
 	limit, err := strconv.Atoi(cmp.Or(query.Get("limit"), strconv.Itoa(defaultSearchLimit)))
@@ -162,6 +162,9 @@ func (s *restrictedSearch) forward(f logquery.Frame) error {
 		}
 		if f.Searched.Undecoded.Bodies > 0 && s.readable.recheck() == nil { // the reason may quote a message
 			end["undecoded"] = f.Searched.Undecoded
+		}
+		if f.Searched.Unknown > 0 {
+			end["unknown_outcomes"] = f.Searched.Unknown
 		}
 		return s.out.send(end)
 	case f.Hit == nil:

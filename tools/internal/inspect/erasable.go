@@ -116,6 +116,9 @@ func (e *erasable) search() (result api.EraseSearch, err error) {
 	if u := e.filter.Undecoded(); u.Bodies > 0 {
 		result.Doubts = append(result.Doubts, u.Warning())
 	}
+	if u := e.filter.Untold(); u.Messages > 0 {
+		result.Doubts = append(result.Doubts, u.Warning())
+	}
 	if n, _ := e.filter.Failed(); n > 0 {
 		result.Doubts = append(result.Doubts, "--where failed for "+units.Count(n, "record"))
 	}

@@ -21,7 +21,8 @@ including consumed messages, shows the newest first, and says where each one mat
 
 A message must contain every word, in upper or lower case. For an exact phrase, put double quotes inside the shell's
 quotes. Numbers match whole: 4711 finds order-4711 but not 14711. Compressed bodies, nested headers and MQTT 5
-properties are searched too. The filters of log cat narrow the search. With --selector or --publisher, TEXT is optional.`,
+properties are searched too. The filters of log cat narrow the search. With --selector, --publisher, --acked-by or
+--rejected-by, TEXT is optional.`,
 		Example: `
   millrace log search 4711 --url http://ann:secret@broker:15672
   millrace log search --selector "body.customer.country = 'DE'" --data /var/lib/millrace
@@ -76,6 +77,7 @@ func searchLog(j *logscan.Job) (err error) {
 	}
 	end := &logquery.Searched{Kind: "end", Found: s.found, Searched: s.searched, Next: uint64(s.next)}
 	end.Gap, end.Undecoded = s.log.Gap(s.filter, &selected), s.filter.Undecoded()
+	end.Unknown = s.filter.Untold().Messages
 	if err := j.Emit(logquery.Frame{Searched: end}); err != nil {
 		return err
 	}

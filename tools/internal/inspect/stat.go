@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -23,27 +22,26 @@ import (
 func StatCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "stat",
-		Short: "count messages and bytes by queue, exchange, routing key and time",
+		Short: "count messages and bytes by queue, exchange, routing key, time or any field",
 		Long: `Count records by kind, and messages by queue, exchange, routing key prefix and time. A message that was routed to two
 queues counts for both. For messages, bytes are body sizes; for records, they are sizes in the log. The filters are
-those of log cat.`,
+those of log cat.
+
+--by also takes the names of a selector: a header, a property, or a field of the JSON body or of the outcome. Those tables
+show how long the messages took from their publish to their end.`,
 		Example: `
   millrace log stat --data /var/lib/millrace
   millrace log stat --url http://ann:secret@broker:15672 --since 1h --by key,time --words 2 --bucket 1m
+  millrace log stat --data /var/lib/millrace --queue billing --by outcome.consumer_connection,body.tenant
   millrace log stat --data /var/lib/millrace --json | jq 'select(.kind == "queue") | [.name, .messages]'`,
 	}
 	logscan.SourceFlags(c)
 	asks(c, logquery.Stat)
-	command.List(c, "by", logquery.Groupings()...)
+	command.List(c, "by", groupingNames()...)
 	return c
 }
 
 func checkStat(q *logquery.Query) error {
-	for _, by := range q.By {
-		if !slices.Contains(logquery.Groupings(), by) {
-			return command.Usagef("unknown --by %q; choose from %s", by, strings.Join(logquery.Groupings(), ", "))
-		}
-	}
 	if q.Words < 1 {
 		return command.Usagef("--words %d must be at least 1", q.Words)
 	}
@@ -56,7 +54,8 @@ func checkStat(q *logquery.Query) error {
 // stat counts and prints the totals.
 func stat(j *logscan.Job) error {
 	j.Bucket = j.Bucket.Abs() // as in --since, a minus sign means nothing
-	if err := checkStat(j.Query); err != nil {
+	fields, err := parseFields(j.By)
+	if err = cmp.Or(err, checkStat(j.Query)); err != nil {
 		return err
 	}
 	reader, err := logscan.Open(j)
@@ -69,20 +68,21 @@ func stat(j *logscan.Job) error {
 		return err
 	}
 	filter, from := scan.Filter, scan.Start()
+	t := newTotals(j.Query, newFieldTables(fields, filter))
+	scan.NewLabeller = t.fields.newLabeller
 	scan.Begin(from)
 	reader.ShowProgress("count", from)
-	t := newTotals(j.Query)
-	for scan.Next() {
+	for err == nil && scan.Next() {
+		reader.Topology.ForgetConsumers()
 		if scan.Match() {
-			host, _ := reader.VHostName(reader.Record().VHost()) // now, because older versions reused ids
-			reader.Former.Count(reader.Record(), host)
-			t.add(reader, host)
+			err = t.add(scan)
 		}
 	}
 	reader.HideProgress()
-	if err := j.Ctx.Err(); err != nil {
+	if err := cmp.Or(j.Ctx.Err(), err, t.fields.checkNames()); err != nil {
 		return err
 	}
+	warnUnknown(j, t.fields.unknown)
 	if err := j.ReportFilter(filter); err != nil {
 		return err
 	}
@@ -129,6 +129,9 @@ type totals struct {
 	exchanges nameCounts
 	keys      nameCounts
 	times     buckets
+	fields    *fieldTables
+	// These say which tables the query wants.
+	byKind, byQueue, byExchange, byKey, byTime bool
 
 	first, last segment.LSN
 	from, to    time.Time
@@ -175,42 +178,62 @@ func (g *nameCounts) find(host string, name []byte) *count {
 	return counter(names, string(name))
 }
 
-func newTotals(q *logquery.Query) *totals {
+func newTotals(q *logquery.Query, fields *fieldTables) *totals {
+	by := func(name string) bool { return slices.Contains(q.By, name) }
 	return &totals{
 		query: q, kinds: make(map[string]*count), queues: make(map[segment.QueueID]*count),
 		exchanges: nameCounts{hosts: make(map[string]map[string]*count)}, keys: nameCounts{hosts: make(map[string]map[string]*count)},
-		times: newBuckets(q.Bucket),
+		times: newBuckets(q.Bucket), fields: fields,
+		byKind: by("kind"), byQueue: by("queue"), byExchange: by("exchange"), byKey: by("key"), byTime: by("time"),
 	}
 }
 
 // add counts the current record. Bookkeeping and prepared transactions are stored as publishes, but do not count as messages.
-func (t *totals) add(log *logscan.Reader, host string) {
-	r, when, queues := log.Record(), log.Time, log.Queues
+func (t *totals) add(scan *logscan.Scan) error {
+	log := scan.Reader
+	r, when := log.Record(), log.Time
+	host, _ := log.VHostName(r.VHost()) // now, because older versions reused ids
+	log.Former.Count(r, host)
 	t.records.add(log.StoredBytes())
-	t.ofKind(log).add(log.StoredBytes())
+	if t.byKind {
+		t.ofKind(log).add(log.StoredBytes())
+	}
 	if t.first == 0 {
 		t.first, t.from = r.LSN(), when
 	}
 	t.last, t.to = r.LSN(), when
 	if r.Kind() != segment.KindPublish || log.IsInternal() {
-		return
+		return nil
 	}
 	p, err := r.Publish()
 	if err != nil {
-		return // it is counted with its kind
+		return nil // it is counted with its kind
 	}
 	size := len(p.Body)
 	t.all.add(size)
-	t.times.add(when.UnixMilli(), size)
+	if t.byTime {
+		t.times.add(when.UnixMilli(), size)
+	}
+	if t.byQueue {
+		t.addToQueues(log.Queues, size)
+	}
+	exchange, key := amqp.Keys(p.Keys).Split()
+	if t.byExchange {
+		t.exchanges.add(host, exchange, size)
+	}
+	if t.byKey {
+		t.keys.add(host, prefixOf(key, t.query.Words), size)
+	}
+	return t.fields.add(r, &p, scan.Label())
+}
+
+func (t *totals) addToQueues(queues []segment.QueueID, size int) {
 	for _, id := range queues {
 		if t.queue != id || t.ofQueue == nil {
 			t.queue, t.ofQueue = id, counter(t.queues, id)
 		}
 		t.ofQueue.add(size)
 	}
-	exchange, key := amqp.Keys(p.Keys).Split()
-	t.exchanges.add(host, exchange, size)
-	t.keys.add(host, prefixOf(key, t.query.Words), size)
 }
 
 func (t *totals) ofKind(log *logscan.Reader) *count {

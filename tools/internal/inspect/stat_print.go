@@ -31,6 +31,7 @@ type statTotal struct {
 
 	Gap       *api.HistoryGap `json:"history_gap,omitempty"`
 	Undecoded api.Undecoded   `json:"undecoded,omitzero"`
+	Unknown   uint64          `json:"unknown_outcomes,omitempty"` // those that were counted, and the messages that the filter left out
 }
 
 type statLine struct {
@@ -76,6 +77,7 @@ func (t *totals) print(w io.Writer, q *logquery.Query) error {
 		} else if len(t.rows[by]) > 0 {
 			t.printTable(&b, out, by, q)
 		}
+		printGroups(&b, out, t.fields.rows(by), q.Top)
 	}
 	return display.Print(out, b.String())
 }
@@ -181,6 +183,7 @@ func (t *totals) printJSON(out io.Writer, q *logquery.Query) error {
 	lines := []any{statTotal{
 		Kind: "total", By: "total", Records: t.records.Messages, RecordBytes: t.records.Bytes, Messages: t.all.Messages, Bytes: t.all.Bytes,
 		First: t.first, Last: t.last, From: render.Time{Time: t.from}, To: render.Time{Time: t.to}, Gap: t.gap, Undecoded: t.undecoded,
+		Unknown: t.fields.unknown + t.fields.filter.Untold().Messages,
 	}}
 	for _, by := range q.By {
 		for _, l := range t.rows[by] {
@@ -189,6 +192,9 @@ func (t *totals) printJSON(out io.Writer, q *logquery.Query) error {
 			} else {
 				lines = append(lines, statLine{by, by, l.host, l.name, l.count})
 			}
+		}
+		for _, row := range t.fields.rows(by) {
+			lines = append(lines, row)
 		}
 		if by != "time" {
 			continue

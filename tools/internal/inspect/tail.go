@@ -14,6 +14,7 @@ import (
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/internal/display"
 	"github.com/millrace-mq/millrace/tools/internal/logscan"
+	"github.com/millrace-mq/millrace/tools/selection"
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
 
@@ -45,6 +46,9 @@ type tailRecord struct {
 func tail(j *logscan.Job) error {
 	if j.Limit > 0 {
 		return command.Usagef("--limit cannot be used here; use --lines")
+	}
+	if j.Follow && selection.NeedsOutcomes(&j.Selection) {
+		return command.Usagef("--follow cannot select by outcome, because a new message has none yet")
 	}
 	reader, err := logscan.Open(j)
 	if err != nil {

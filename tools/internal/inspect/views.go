@@ -25,6 +25,7 @@ func viewOf(q *logquery.Query) view {
 		logquery.Cat:      {read: cat},
 		logquery.Tail:     {read: tail},
 		logquery.Stat:     {read: stat},
+		logquery.Outcomes: {read: listOutcomes},
 		logquery.Explain:  {read: explain},
 		logquery.Queue:    {read: showQueue},
 		logquery.Bindings: {read: showBindings},

@@ -17,9 +17,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/internal/display"
+	"github.com/millrace-mq/millrace/tools/internal/remote"
 	"github.com/millrace-mq/millrace/tools/restoring"
 	"github.com/millrace-mq/millrace/tools/selection"
 	"github.com/millrace-mq/millrace/tools/selection/timeflag"
@@ -163,8 +165,19 @@ func flagText(c *cobra.Command, name string) string {
 	return ""
 }
 
-// wantedExtent returns the range that a command's flags select. The command reports invalid ones.
+// wantedExtent returns the range that a command's flags need. The command reports invalid ones.
 func wantedExtent(c *cobra.Command) restoring.Extent {
+	wanted := selectedExtent(c)
+	q := logquery.Query{View: logquery.View(c.Name()), By: remote.FlagValues(c, "by")}
+	q.Selector, q.AckedBy, q.RejectedBy = flagText(c, "selector"), remote.FlagValues(c, "acked-by"), remote.FlagValues(c, "rejected-by")
+	if q.MayNeedOutcomes() {
+		return restoring.Extent{First: wanted.First, Since: wanted.Since}
+	}
+	return wanted
+}
+
+// selectedExtent returns the range of the selected records.
+func selectedExtent(c *cobra.Command) restoring.Extent {
 	if flagText(c, "at") != "" || flagText(c, "held") == "true" {
 		at, _ := ParsePosition(flagText(c, "at"), time.Now())
 		if flagText(c, "progress-file") != "" { // a resumed replay goes back to the position of its first run

@@ -29,7 +29,7 @@ func (r *Reader) sibling() *Reader {
 const nearby = 64
 
 // Read implements [outcome.Log]. It reports no faults; the outcomes that they hide are unknown.
-func (l *outcomeLog) Read(from segment.LSN, visit func(segment.Record, time.Time)) outcome.Coverage {
+func (l *outcomeLog) Read(from segment.LSN, visit func(segment.Record, time.Time, *history.Topology)) outcome.Coverage {
 	r := l.of.sibling()
 	c := outcome.Coverage{Last: r.Log.Last(), CompleteFrom: r.CompleteFrom()}
 	r.Begin(max(from, r.Log.First()))
@@ -45,7 +45,7 @@ func (l *outcomeLog) Read(from segment.LSN, visit func(segment.Record, time.Time
 		if record.Kind() == segment.KindConsumer {
 			r.Topology.ForgetConsumers()
 		}
-		visit(record, r.Time)
+		visit(record, r.Time, r.Topology)
 	}
 	if r.Err() != nil || r.Interrupted() != nil || uint64(r.cursor.Skipped())+r.cursor.Missed() != r.lost {
 		c.DamagedTo = c.Last

@@ -58,6 +58,8 @@ type Scan struct {
 
 	// NewTerm is set for a search, and returns one worker's test for the search text. The verdicts then count the searched messages.
 	NewTerm func() Term
+	// NewLabeller, unless it is nil, returns one worker's share of [Scan.Label], or nil.
+	NewLabeller func() Labeller
 	// Only limits a search to some records, unless it is nil.
 	Only *roaring64.Bitmap
 }
@@ -108,6 +110,17 @@ func (s *Scan) Match() bool {
 	return s.Filter.MatchTested(r.Record(), r.Time, r.Queues, r.coldRecord() == nil && r.cursor.Verdict().Matches)
 }
 
+// Labeller sums up what its caller needs to know of a message that has passed the tests of its content. 0 leaves that to the caller.
+type Labeller func(*segment.Publish, segment.Flags) uint64
+
+// Label returns the label that a worker has given the current message, or 0.
+func (s *Scan) Label() uint64 {
+	if r := s.Reader; r.coldRecord() == nil && r.cursor.Verdict().Matches {
+		return r.cursor.Verdict().Label
+	}
+	return 0
+}
+
 // Sieves returns a sieve for each worker. They drop the messages before a record too.
 func (s *Scan) Sieves(from segment.LSN) []wal.Sieve {
 	others := make(map[segment.QueueID]bool)
@@ -119,6 +132,9 @@ func (s *Scan) Sieves(from segment.LSN) []wal.Sieve {
 	return newSieves(s.Reader, func() wal.Sieve {
 		v := s.newSieve()
 		v.from, v.otherQueues, v.content = from, others, s.Filter.ContentTest()
+		if s.NewLabeller != nil {
+			v.label = s.NewLabeller()
+		}
 		return v
 	})
 }

@@ -28,6 +28,7 @@ type sieve struct {
 
 	content *selection.ContentTest // may be nil
 	term    Term                   // nil except in a search
+	label   Labeller               // may be nil
 	bundles message.Unbundler
 	publish segment.Publish // a local one would be allocated
 }
@@ -88,6 +89,9 @@ func (s *sieve) testMessage(r segment.Record, onlyCount bool, v *wal.Verdict) {
 	}
 	passes, certain := s.content.Test(r, &s.publish)
 	v.Drop, v.Matches = certain && !passes, certain && passes
+	if v.Matches && s.label != nil {
+		v.Label = s.label(&s.publish, r.Flags())
+	}
 }
 
 // excludes reports whether the user may not read, and whether --queue does not select, the messages of a range that went to these queues.

@@ -160,6 +160,12 @@ func sendOrder(v *tenant) {
 	v.owner.publish("events", "plant.orders", secretBody, &amqp.Properties{MessageID: secretID, CorrelationID: v.vhost})
 }
 
+// takeOrder has the owner consume a new message.
+func takeOrder(v *tenant) {
+	v.owner.publish("", "empty", secretBody, &amqp.Properties{MessageID: secretID})
+	v.owner.call(&amqp.BasicGet{Queue: []byte("empty"), NoAck: true})
+}
+
 // useOwnBinding reads a message that is published after the user has bound its own queue to the tenant's exchange.
 func useOwnBinding(c *cell) {
 	conn := c.amqp()

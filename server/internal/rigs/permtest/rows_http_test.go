@@ -56,6 +56,7 @@ func routeRows() []row {
 
 		route("GET /api/log/{command=cat}?vhost={vhost}&kind=publish", administer, bodies),
 		route("GET /api/log/{command=queue}?vhost={vhost}&name=orders", administer, bodies),
+		route("GET /api/log/{command=outcomes}?vhost={vhost}", administer, shows(secretID)),
 		route("GET /api/search?text=secret&vhost={vhost}&queue=orders", searchBodies, bodies).after(sendOrder),
 		route("GET /api/search?selector=TRUE&vhost={vhost}&queue=orders", searchBodies, bodies).after(sendOrder),
 		route("GET /api/timeline?correlation_id={vhost}", searchBodies, shows(secretID)).after(sendOrder),
@@ -66,6 +67,12 @@ func routeRows() []row {
 		route("GET /api/log-commands/{command=cat}?vhost={vhost}&queue=orders", searchBodies, bodies).after(sendOrder),
 		route("GET /api/log-commands/{command=tail}?vhost={vhost}&queue=orders&kind=publish", searchBodies, bodies).after(sendOrder),
 		route("GET /api/log-commands/{command=stat}?vhost={vhost}&queue=orders&json=true", searchBodies, shows(`"name":"orders"`)).after(sendOrder),
+		route("GET /api/log-commands/{command=outcomes}?vhost={vhost}&json=true", searchBodies, shows(secretID)).after(takeOrder),
+		route("GET /api/log-commands/{command=outcomes}?vhost={vhost}&queue=empty&json=true", searchBodies|seeConnections,
+			shows(`"consumer_connection":"`+secretConnection)).after(takeOrder),
+		route("GET /api/log-commands/{command=stat}?vhost={vhost}&by=outcome.queue,outcome.consumer_connection,outcome.publisher_connection&json=true",
+			searchBodies|seeConnections, connections).after(takeOrder),
+		route("GET /api/search?acked-by={owner}&vhost={vhost}", searchBodies|seeConnections, bodies).after(takeOrder),
 		route("GET /api/log-commands/{command=export}?vhost={vhost}&queue=orders&held=true", searchBodies, bodies),
 		route("GET /api/log-commands/{command=export}?vhost={vhost}&queue=empty", searchBodies, bodies).
 			after(asRoot("POST /api/bindings/{vhost}/e/events/q/empty", `{"routing_key": "plant.lost", "arguments": {"x-rescue": true}}`)).after(sendUnroutable),
