@@ -73,7 +73,7 @@ func TestSettlementsStayCompleteOverRestarts(t *testing.T) {
 	coretest.Want(t, "from the beginning", readPast(f, 1).knowsEnd("first"), true)
 	files := newReader(f).Files()
 	last := readPast(f, files[len(files)-1].Base).topology
-	stay := history.Stay{Queue: last.Find("/", "q")[0].ID, Transient: true}
+	stay := history.Stay{Queue: last.Find("/", "q")[0].ID, Transient: true, Undelivered: true}
 	stay.Message, stay.Entered = segment.LSN(stay.Queue)+1, segment.LSN(stay.Queue)+1
 	coretest.Want(t, "from the last snapshot", last.KnowsEnd(stay), true)
 }

@@ -26,6 +26,7 @@ type journalWriter struct {
 	broker *Broker
 	kick   chan struct{} // capacity 1
 	urge   chan struct{} // capacity 1; cuts the pause short
+	lazy   chan struct{} // capacity 1; a kick for records that can wait
 	done   chan struct{}
 
 	blocked atomic.Bool // in an append, which a full disk may hold up
@@ -69,12 +70,13 @@ type places struct {
 
 const (
 	journalPause     = 10 * time.Millisecond // between writes that are not urgent, so that settlements share records
+	lazyPause        = 50 * time.Millisecond // between writes that only the log tools need; each write costs a wake-up and a system call
 	journalRetry     = time.Second           // before a refused batch is retried
 	maxJournalQueues = 1024                  // per batch; bounds the time under the state lock
 )
 
 func newJournalWriter(b *Broker) *journalWriter {
-	w := &journalWriter{broker: b, kick: make(chan struct{}, 1), urge: make(chan struct{}, 1), done: make(chan struct{})}
+	w := &journalWriter{broker: b, kick: make(chan struct{}, 1), urge: make(chan struct{}, 1), lazy: make(chan struct{}, 1), done: make(chan struct{})}
 	w.mu.written = make(chan struct{})
 	w.names.State = b.state
 	w.publishersTimer = time.NewTimer(time.Hour)
@@ -90,6 +92,9 @@ func (w *journalWriter) nextWrite() <-chan struct{} {
 }
 
 func (w *journalWriter) wake() { chans.Signal(w.kick) }
+
+// wakeLazily is like wake, for records that can wait for lazyPause.
+func (w *journalWriter) wakeLazily() { chans.Signal(w.lazy) }
 
 // hurry is like wake, but skips the pause between two writes.
 func (w *journalWriter) hurry() {
@@ -162,15 +167,25 @@ func (w *journalWriter) run(stop <-chan struct{}) {
 	defer close(w.done)
 	pause := time.NewTimer(0)
 	defer pause.Stop()
+	var written time.Time
 	for {
 		select {
 		case <-stop:
 			return
 		case <-w.kick:
+		case <-w.lazy:
+			pause.Reset(lazyPause - time.Since(written))
+			select {
+			case <-stop:
+				return
+			case <-w.kick:
+			case <-pause.C:
+			}
 		case <-w.publishersTimer.C:
 			w.notePublishers()
 		}
 		urge := w.urge
+		written = time.Now()
 		if w.writeAll() {
 			pause.Reset(journalPause)
 		} else {

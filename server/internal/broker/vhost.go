@@ -128,7 +128,7 @@ func (vh *VHost) unlockAndSend(now int64, free bool) {
 	}
 	journal, deaths, untimed := s.Agenda.HasJournal(), s.Agenda.HasDeaths(), s.Agenda.HasUntimed()
 	reading, shedding, urgent := s.Agenda.HasReading(), s.Agenda.HasShedding(), s.Agenda.TakeUrgent()
-	tiering := s.Agenda.HasTiering()
+	tiering, canWait := s.Agenda.HasTiering(), s.Agenda.JournalCanWait()
 	next, timed := s.Agenda.NextTime()
 	if s.Agenda.TakeSooner() {
 		vh.broker.clock.wakeAt(s.Agenda.NextTimeoutCheck())
@@ -139,6 +139,8 @@ func (vh *VHost) unlockAndSend(now int64, free bool) {
 	}
 	if urgent {
 		vh.broker.journal.hurry()
+	} else if journal && canWait {
+		vh.broker.journal.wakeLazily()
 	} else if journal {
 		vh.broker.journal.wake()
 	}

@@ -47,6 +47,7 @@ type Agenda struct {
 	stamped int // number of changes whose Since is set
 
 	urgent     bool // deliveries wait for the journal
+	prompt     bool // the broker itself depends on a record of the journal
 	requests   uint64
 	dispatch   []*Queue
 	journal    []*Queue
@@ -152,6 +153,9 @@ func (a *Agenda) Dispatch(now int64) {
 // HasJournal reports whether a queue has something to write to the log, or a consumer has started.
 func (a *Agenda) HasJournal() bool { return len(a.journal) > 0 || len(a.starts) > 0 }
 
+// JournalCanWait reports whether only the log tools need what there is to write.
+func (a *Agenda) JournalCanWait() bool { return !a.prompt && len(a.starts) == 0 }
+
 // TakeUrgent reports whether a delivery has begun to wait for a journal write since the last call.
 func (a *Agenda) TakeUrgent() bool { return take(&a.urgent) }
 
@@ -163,7 +167,7 @@ func (a *Agenda) TakeJournal(dst []*Queue) []*Queue {
 	}
 	dst = append(dst, a.journal...)
 	clear(a.journal)
-	a.journal = a.journal[:0]
+	a.journal, a.prompt = a.journal[:0], false
 	return dst
 }
 
@@ -189,6 +193,12 @@ func (a *Agenda) schedule(q *Queue) {
 }
 
 func (a *Agenda) scheduleJournal(q *Queue) {
+	a.prompt = true
+	a.listJournal(q)
+}
+
+// listJournal is scheduleJournal for a record that can wait: see JournalCanWait.
+func (a *Agenda) listJournal(q *Queue) {
 	a.requests++
 	if !q.journaled {
 		q.journaled = true

@@ -163,13 +163,18 @@ func (j *journal) takeCounts(scratch []segment.Range, emit Journal) []segment.Ra
 
 // log adds a settlement to the journal. Only a full disk makes it skip one: see [Agenda.SkipSettlement].
 func (q *Queue) log(e entry, what Settlement, by *ConsumerRef) {
-	if !q.journal.extend(e, what, by, q.exactTo()) {
-		if !q.needsRecord(e, what) && q.agenda.SkipSettlement != nil && q.agenda.SkipSettlement() {
-			return
+	switch {
+	case q.journal.extend(e, what, by, q.exactTo()):
+		if q.Durable && !e.transient { // the range is already scheduled, but perhaps as one that can wait
+			q.agenda.scheduleJournal(q)
 		}
+	case q.needsRecord(e, what):
 		q.journal.add(e, what, by)
+		q.agenda.scheduleJournal(q)
+	case q.agenda.SkipSettlement == nil || !q.agenda.SkipSettlement():
+		q.journal.add(e, what, by)
+		q.agenda.listJournal(q)
 	}
-	q.agenda.scheduleJournal(q)
 }
 
 // needsRecord reports whether the broker itself depends on a settlement's record. A restart needs those of the messages that survive it,
