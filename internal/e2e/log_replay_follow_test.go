@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/proc"
 )
 
 // liveReplay is a running 'millrace replay --follow'.
@@ -149,6 +150,38 @@ func TestFollowingReplaySkipsItsOwnCopies(t *testing.T) {
 	c.WantReady("orders", 3)
 	replay.stop()
 	c.WantBodies("orders", "returned by a bridge", "live", "live")
+}
+
+func TestTenantsFollowingReplayGetsOnlyReadableQueues(t *testing.T) {
+	t.Parallel()
+	production, staging := startTenantSite(t), brokertest.Start(t, t.TempDir())
+	production.Operate(t, "permission", "set", "ann", "^$", "^$", "^orders$")
+	storeIn(t, staging, "all")
+	replay := startLiveReplay(t, t.TempDir(), "--yes", "--url", production.tenant, "--to-url", staging.URL, "--to-queue=all")
+	storeIn(t, production.Broker, "payroll", "secret")
+	storeIn(t, production.Broker, "orders", "to a new queue")
+	wantFed(t, staging, "all", "to a new queue")
+	production.Operate(t, "permission", "set", "ann", "^$", "^$", "^$")
+	storeIn(t, production.Broker, "orders", "revoked")
+	if replay.cmd.Wait() == nil {
+		t.Errorf("the replay has outlasted its permission: %s", replay.said())
+	}
+	staging.Connect(t).WantReady("all", 0)
+}
+
+func TestReplayFeedsAQueueOfRabbitMQ(t *testing.T) {
+	t.Parallel()
+	home := proc.RabbitMQHome()
+	if home == "" {
+		t.Skip("rabbitmq-server is not installed; see internal/e2e/doc.go")
+	}
+	production, rabbit := brokertest.Start(t, t.TempDir()), &brokertest.Broker{URL: brokertest.StartRabbitMQ(t, home).URL}
+	storeIn(t, production, "orders", "past")
+	production.Operate(t, "replay", "--queue=orders", "--declare", "--to-url", rabbit.URL)
+	replay := startLiveReplay(t, t.TempDir(), "--queue=orders", "--data", production.Dir, "--to-url", rabbit.URL)
+	storeIn(t, production, "orders", "live")
+	wantFed(t, rabbit, "orders", "past", "live")
+	replay.stop()
 }
 
 func TestFollowingReplayGoesOnAtANewLeader(t *testing.T) {

@@ -219,6 +219,19 @@ func TestReplayRules(t *testing.T) {
 	}
 }
 
+func TestReplaysAreOneMessageWithoutTheirOriginal(t *testing.T) {
+	t.Parallel()
+	s := startReplaySite(t, "folder")
+	// Each replay adds a set of three copies. The last selects the second set, made of the originals, and the third, made of the first.
+	for _, set := range []int{0, 0, 1, 2} {
+		got := s.command("--queue=billing", "--from", s.lsnsOf("billing")[3*set])
+		if got.Code != 0 {
+			t.Errorf("%+v", got)
+		}
+		s.wantDrained(t, "billing", replayedOrders...)
+	}
+}
+
 func TestReplaysOfBundledMessagesAreSentOnce(t *testing.T) {
 	b, _ := startWithBundles(t)
 	c := b.Connect(t)

@@ -33,7 +33,7 @@ type Message struct {
 	Lag time.Duration
 	// Part is one more than the stream offset of a message in a bundle. It is 0 if the message has a record of its own.
 	Part uint64
-	// Replays is the record that a replay has made this copy from, and ReplaysPart the Part of that message. Both are 0 for other messages.
+	// Replays is the record that one or more replays have made this copy from, and ReplaysPart the Part of that message. Both are 0 for other messages.
 	Replays     segment.LSN
 	ReplaysPart uint64
 }

@@ -301,7 +301,7 @@ func (m *mover) stage(view *wal.View, lsn segment.LSN, place int, r *MoveResult)
 		return err
 	}
 	if p.Time = c.vhost.broker.Now(); m.source == nil {
-		p.Link = replayLink(m.record, &m.bundle, m.offsets[place])
+		p.Link = replayLink(lsn, &m.bundle, m.offsets[place])
 	}
 	if err := p.ForgetFailures(); err != nil {
 		return fmt.Errorf("record %d: %w", lsn, err)

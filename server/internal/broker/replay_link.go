@@ -10,17 +10,11 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/access"
 )
 
-// replayLink returns the link for a replay of a stored message. bundle has read it. A replay of a replay names the first original, so
-// that all replays of a message are seen to be one, whichever of them a later selection has.
-func replayLink(record segment.Record, bundle *message.Unbundler, offset uint64) segment.Link {
-	link := segment.Link{Kind: segment.LinkReplay, Original: record.LSN()}
-	if bundle.Has(record.LSN()) {
+// replayLink returns the link for a replay of the message that bundle has just read, or has found to be no bundle.
+func replayLink(lsn segment.LSN, bundle *message.Unbundler, offset uint64) segment.Link {
+	link := segment.Link{Kind: segment.LinkReplay, Original: lsn}
+	if bundle.Has(lsn) {
 		link.InBundle, link.Offset = true, offset
-		return link
-	}
-	stored, _ := record.Publish() // a malformed one has no link
-	if earlier, _ := stored.Link(); earlier.Kind == segment.LinkReplay {
-		return earlier
 	}
 	return link
 }
@@ -44,7 +38,7 @@ func (c *Connection) verifiedLink(p *message.Message, original amqp.ReplayedReco
 		if err != nil || !p.IsReplayOf(&stored.Header, record.Flags()) || !equalPieces(p.Body, stored.Body[0]) {
 			return err
 		}
-		link = replayLink(record, bundle, original.Offset)
+		link = replayLink(lsn, bundle, original.Offset)
 		if exchange, key := stored.Keys.Split(); len(exchange) > 0 {
 			named = access.Exchange(string(exchange))
 		} else if record.Flags()&segment.FlagMoved == 0 {

@@ -196,7 +196,8 @@ func (d *delivery) run(ctx context.Context, what string) error {
 // isComplete reports whether the source had all the selected messages, and all that were sent have arrived or need not.
 func (d *delivery) isComplete(r *republish.Result) bool {
 	unrouted := r.Lost() > 0 || d.only != nil && r.Nowhere > 0
-	return gapOf(d.source) == nil && r.Duplicates == 0 && (!unrouted || d.config.AllowUnrouted)
+	vanished := d.config.Replay != "" && r.Messages < uint64(d.total) // since the rehearsal, as by an erasure
+	return gapOf(d.source) == nil && !vanished && r.Duplicates == 0 && (!unrouted || d.config.AllowUnrouted)
 }
 
 // explainRefusal says how a replay can get past a full queue.

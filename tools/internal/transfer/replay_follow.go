@@ -190,7 +190,8 @@ func (f *feed) send(ctx context.Context, m *archive.Message) (err error) {
 	if f.plan.links.Len() >= maxFollowedCopies {
 		f.plan.forgetCopies()
 	}
-	if f.keepOnlyQueues(m); !f.plan.add(m) {
+	f.keepOnlyQueues(m)
+	if !f.plan.add(m) {
 		f.skipped.add(m)
 		return nil
 	}

@@ -1,6 +1,8 @@
 package transfer
 
 import (
+	"slices"
+
 	"github.com/RoaringBitmap/roaring/v2/roaring64"
 
 	"github.com/millrace-mq/millrace/internal/message/copies"
@@ -15,10 +17,35 @@ func (s *logSource) identify(m *archive.Message, publish *segment.Publish, links
 		m.Part = offset + 1
 	}
 	if link, _ := publish.Link(); links && link.Kind == segment.LinkReplay { // a malformed link is none
+		link = s.firstReplay(link)
 		if m.Replays = link.Original; link.InBundle {
 			m.ReplaysPart = link.Offset + 1
 		}
 	}
+}
+
+// maxReplayChain bounds how many replays of replays are followed back.
+const maxReplayChain = 64
+
+// firstReplay follows the link of a replayed message through earlier replays, which may lie before the selection. It does not in a backup,
+// where that would fetch more files.
+func (s *logSource) firstReplay(link segment.Link) segment.Link {
+	for range maxReplayChain {
+		var earlier segment.Link
+		if !link.InBundle && s.job.Backup == nil {
+			for cursor, found := range s.reader.Lookup(slices.Values([]segment.LSN{link.Original})) {
+				if found {
+					publish, _ := cursor.Record().Publish() // any other record has no link
+					earlier, _ = publish.Link()
+				}
+			}
+		}
+		if earlier.Kind != segment.LinkReplay {
+			break
+		}
+		link = earlier
+	}
+	return link
 }
 
 // ancestry shortens the links between copies so that they survive a selection. A message that was dead-lettered or moved, and has come back,

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/logquery"
@@ -92,7 +93,7 @@ type logFollower struct {
 // cut or another leader may have given the record's number to a new one.
 func (f *logFollower) mark() error {
 	m := &archive.Message{LSN: f.last}
-	for cursor, found := range f.reader.Lookup(func(yield func(segment.LSN) bool) { yield(f.last) }) {
+	for cursor, found := range f.reader.Lookup(slices.Values([]segment.LSN{f.last})) {
 		if found && !f.reader.File(f.last).Compacted() { // compaction does not keep the times of batches
 			m.Time = cursor.Time()
 		}
