@@ -2,9 +2,10 @@
 
 import { useEffect, useState } from 'preact/hooks';
 import { Failure, pieces, reason, request } from './api';
-import { decodeFlag, withDecoding } from './decoding';
+import { selectDecoded } from './decoding';
 import { parseAnswer, withBodyAsText } from './exact';
 import { refreshEvent } from './live';
+import { queryOf } from './route';
 import type { Message } from './types';
 
 /** LogRecord is a line of 'millrace log tail'. Its fields depend on the kind. */
@@ -53,12 +54,42 @@ export async function readLog<T extends object>(
   flags: Record<string, string>,
   signal?: AbortSignal,
 ): Promise<T[]> {
-  const query = new URLSearchParams(Object.entries(flags).filter(([, value]) => value !== ''));
-  const all: T[] = [];
-  const ask = (as?: string) => request('GET', `/api/log/${command}?${query}${decodeFlag(as)}`, signal ? { signal } : {});
   const decodes = withBodies.includes(command) && flags['decode-as'] !== '';
-  for await (const line of linesOf<T>(await (decodes ? withDecoding(ask) : ask()))) all.push(line);
+  const response = await request(
+    'GET',
+    `/api/log/${command}?${queryOf(decodes ? selectDecoded(flags) : flags)}`,
+    signal ? { signal } : {},
+  );
+  const all: T[] = [];
+  for await (const line of linesOf<T>(response)) all.push(line);
   return all;
+}
+
+interface Frame {
+  out?: string; // base64
+  warning?: { text: string };
+  end?: string;
+  reason?: string;
+}
+
+/** readOwn is readLog through the route of remote commands, which is open to every user and shows only what that user may read. */
+export async function readOwn<T>(
+  command: string,
+  query: string,
+  signal: AbortSignal,
+): Promise<{ lines: T[]; warnings: string[] }> {
+  let output = '';
+  const warnings: string[] = [];
+  const response = await request('GET', `/api/log-commands/${command}?${query}`, { signal });
+  for await (const { out = '', warning, end, reason } of linesOf<Frame>(response)) {
+    output += atob(out);
+    if (warning) warnings.push(warning.text);
+    if (reason) throw new Error(reason);
+    if (!end) continue;
+    const text = new TextDecoder().decode(Uint8Array.from(output, (byte) => byte.charCodeAt(0)));
+    return { lines: text.split('\n').flatMap((line) => (line ? [JSON.parse(line) as T] : [])), warnings };
+  }
+  throw new Error('The answer was cut off.');
 }
 
 interface Answer<T> {
@@ -78,7 +109,12 @@ export function useAnswer<T>(question: string, ask: (signal: AbortSignal) => Pro
         (body) => mine.signal.aborted || setAnswer({ to: question, body, fault: '' }),
         (failed) => {
           if (mine.signal.aborted) return;
-          setAnswer({ to: question, body: undefined, fault: reason(failed), faultKind: failed instanceof Failure ? failed.kind : '' });
+          setAnswer({
+            to: question,
+            body: undefined,
+            fault: reason(failed),
+            faultKind: failed instanceof Failure ? failed.kind : '',
+          });
           addEventListener(refreshEvent, run, { once: true, signal: mine.signal });
         },
       );

@@ -2,7 +2,7 @@
 
 import { useState } from 'preact/hooks';
 import { Failure, pieces, request } from './api';
-import { decodeAs, withDecoding } from './decoding';
+import { decodeAs } from './decoding';
 import { parseAnswer } from './exact';
 import { count } from './format';
 import { useAnswer } from './log';
@@ -68,9 +68,8 @@ export const cutShort = 'The broker stopped answering before it was done.';
 /** scan calls a route, and returns its last report with the messages. onReport gets every report, that of an error too. */
 export async function scan(to: string, asked: object, signal: AbortSignal, onReport: (report: Report) => void) {
   const messages: Queued[] = [];
-  const ask = (decode_as?: string) => request('POST', to, { body: JSON.stringify({ ...asked, decode_as }), signal });
-  const acts = /(retry|discard)$/.test(to) && !('dry_run' in asked); // it must choose as its dry run did
-  for await (const text of pieces(await (acts ? ask(decodeAs()) : withDecoding(ask)), '\n')) {
+  const response = await request('POST', to, { body: JSON.stringify({ ...asked, decode_as: decodeAs() }), signal });
+  for await (const text of pieces(response, '\n')) {
     const line = parseAnswer(text) as Queued | Report;
     if (line.kind === 'message') {
       messages.push(line);

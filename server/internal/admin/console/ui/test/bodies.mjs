@@ -138,15 +138,5 @@ await step('a retained MQTT message is decoded', async () => {
   device.close();
 });
 
-await step('a leader that cannot decode still lists messages', async () => {
-  await page.route('**/messages/*', (route) =>
-    route.request().postDataJSON().decode_as
-      ? route.fulfill({ status: 400, json: { reason: 'unknown field "decode_as"' } })
-      : route.continue(),
-  );
-  await open('queues/%2F/orders/messages');
-  await seen('(binary)');
-});
-
 await test.close();
 rmSync(schemas, { recursive: true });

@@ -16,6 +16,7 @@ import mqtt from './steps/mqtt.mjs';
 import names from './steps/names.mjs';
 import offsets from './steps/offsets.mjs';
 import outages from './steps/outages.mjs';
+import outcomes from './steps/outcomes.mjs';
 import past from './steps/past.mjs';
 import queues from './steps/queues.mjs';
 import routing from './steps/routing.mjs';
@@ -52,6 +53,7 @@ try {
   await logout(test);
   await search(test, program);
   await timeline(test, program);
+  await outcomes(test, program);
   await erase(test, program);
 } finally {
   await test.close();

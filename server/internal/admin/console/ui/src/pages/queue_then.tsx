@@ -41,7 +41,13 @@ interface Props {
 /** QueueThen shows a queue as of a moment, read from the log. The queue may have been deleted since. */
 export function QueueThen({ vhost, name, at, history }: Props) {
   const [span, setSpan] = useState('1h');
-  const { body, fault, faultKind } = useLog<QueueState | Depth | LogRecord>('queue', { name, vhost, at, limit: `${atOnce}`, depth: span });
+  const { body, fault, faultKind } = useLog<QueueState | Depth | LogRecord>('queue', {
+    name,
+    vhost,
+    at,
+    limit: `${atOnce}`,
+    depth: span,
+  });
   const [state, ...lines] = (body ?? []) as [QueueState?, ...(Depth | LogRecord)[]];
   const isDepth = (line: Depth | LogRecord): line is Depth => line.kind === 'depth';
   const messages = lines.filter((line): line is LogRecord => !isDepth(line));

@@ -6,6 +6,7 @@ import { shortened, visible } from '../parts/text';
 import { readings, readingsOf, recordIn } from '../reading';
 import { go, queryOf, type Route, searchFor, useRoute } from '../route';
 import { mayReadLog, type Scope, useScope } from '../scope';
+import { Groups } from './search_groups';
 import { LogRecords } from './search_records';
 import { Results } from './search_results';
 import { Timeline } from './search_timeline';
@@ -31,6 +32,16 @@ const kinds: [kind: string, text: string][] = [
   ['all', 'All records'],
 ];
 
+const groupings = [
+  'result',
+  'queue',
+  'consumer_connection',
+  'consumer_tag',
+  'consumer_user',
+  'publisher_connection',
+  'returns',
+].map((field) => `outcome.${field}`);
+
 const messageKinds = kinds.slice(0, 2);
 
 /** valuesOf returns the parameters of a route. A link may fill the search box with text or selector instead of q. */
@@ -44,6 +55,8 @@ function valuesOf({ query }: Route): Values {
 function planOf(route: Route, scope: Scope) {
   const values = valuesOf(route);
   const { q = '', publisher = '', partial = '', queue = '', exchange = '', key = '', body = '', where = '' } = values;
+  const handlers = { 'acked-by': values['acked-by'] ?? '', 'rejected-by': values['rejected-by'] ?? '' };
+  const handled = Object.values(handlers).some(Boolean);
   const possible = readingsOf(q);
   const reading = possible.find((one) => one === values.as) ?? possible[0];
   const record = reading === 'record' ? recordIn(q) : undefined;
@@ -56,12 +69,12 @@ function planOf(route: Route, scope: Scope) {
   // Only the search takes words and publishers, and only the list has records other than messages.
   const mayList = mayReadLog(scope) && (!!record || !(text || publisher));
   const kind = (mayList || values.kind === 'unroutable' ? values.kind : '') || 'publish';
-  const lists = mayList && (!!record || !selector || kind !== 'publish' || route.parts[0] === 'log');
+  const lists = mayList && (!!record || !(selector || handled) || kind !== 'publish' || route.parts[0] === 'log');
   const since = values.since || (lists && (!q || route.parts[0] === 'log') ? '10m' : 'all');
 
   // Each raft group has a log. A link names its group, or a virtual host in it.
   const group = scope.groups > 1 ? (record?.group ?? values.group ?? '') : '';
-  const vhost = group ? '' : ((scope.groups > 1 || !!record) && values.vhost) || scope.vhost;
+  const vhost = group ? '' : values.vhost || scope.vhost;
   const related = !!q && (reading === 'correlation' || reading === 'trace');
   const asked: Values = related ? {} : { vhost, group };
   if (related) {
@@ -69,12 +82,13 @@ function planOf(route: Route, scope: Scope) {
   } else if (record) {
     Object.assign(asked, { from: record.number, to: record.number, selector: lists ? '' : 'TRUE' }); // a search needs a term
   } else {
-    Object.assign(asked, { selector, queue, exchange, key, body, where, since: since === 'all' ? '' : since });
+    Object.assign(asked, handlers, { selector, queue, exchange, key, body, where, since: since === 'all' ? '' : since });
     if (kind === 'unroutable') asked.unroutable = 'true';
     if (!lists) Object.assign(asked, { text, publisher, partial });
     else if (kind !== 'all') asked.kind = asked.unroutable ? 'publish' : kind;
   }
-  return { values, possible, reading, record, related, mayList, lists, kind, since, asked };
+  const by = record || related ? '' : (values.by ?? '');
+  return { values, possible, reading, record, related, mayList, lists, kind, since, asked, by, handled };
 }
 
 type Plan = ReturnType<typeof planOf>;
@@ -95,6 +109,7 @@ export function SearchPage() {
     <>
       <Head title="Search" />
       <Form plan={plan} onSearch={search} />
+      {plan.by && <Groups key={`groups ${key}`} asked={asked} by={plan.by} />}
       {plan.related ? (
         <Timeline key={key} asked={asked} />
       ) : lists ? (
@@ -105,7 +120,7 @@ export function SearchPage() {
           offset={values.offset ?? (values.record ? '' : record?.offset) ?? ''}
         />
       ) : (
-        (values.q || values.publisher) && <Results key={key} asked={asked} chosen={values.record ?? ''} />
+        (values.q || values.publisher || plan.handled) && <Results key={key} asked={asked} chosen={values.record ?? ''} />
       )}
     </>
   );
@@ -119,8 +134,8 @@ function Form({ plan, onSearch }: { plan: Plan; onSearch: (changes: Values) => v
     const fields = Object.fromEntries([...new FormData(form ?? undefined)].map(([name, value]) => [name, `${value}`.trim()]));
     onSearch({ partial: '', ...fields, ...(fields.q !== values.q && { as: '' }), ...changes });
   };
-  const input = (name: string, label: string, placeholder = label) => (
-    <Input name={name} label={label} placeholder={placeholder} value={values[name] ?? ''} />
+  const input = (name: string, label: string, placeholder = label, list?: string) => (
+    <Input name={name} label={label} placeholder={placeholder} value={values[name] ?? ''} list={list} />
   );
   // A select is not a field of the form, so that its default can follow the kind of search.
   const choice = (name: string, label: string, chosen: string, options: [string, string][]) => (
@@ -189,6 +204,16 @@ function Form({ plan, onSearch }: { plan: Plan; onSearch: (changes: Values) => v
           {input('publisher', 'Publisher', 'Publisher: user, connection name or address')}
           {readsLog && choice('kind', 'Kind', plan.kind, plan.mayList ? kinds : messageKinds)}
           {choice('since', 'Period', plan.since, spans)}
+        </div>
+        <div class="query">
+          {input('acked-by', 'Acked by', 'Acked by: connection name, tag or user')}
+          {input('rejected-by', 'Rejected by')}
+          {input('by', 'Group by', 'Group by: outcome.result, body.tenant', 'groupings')}
+          <datalist id="groupings">
+            {groupings.map((name) => (
+              <option key={name} value={name} />
+            ))}
+          </datalist>
         </div>
         <details
           class="more"

@@ -3,7 +3,7 @@ import { selectDecoded, type Undecoded } from '../decoding';
 import { count, counted, size } from '../format';
 import { type LogRecord, messageOf, timeOf, useLog } from '../log';
 import { Bars } from '../parts/bars';
-import { type Gap, GapWarning, UndecodedWarning } from '../parts/gap';
+import { type Gap, GapWarning, UndecodedWarning, UnknownWarning } from '../parts/gap';
 import { Journey } from '../parts/journey';
 import { Content } from '../parts/messages';
 import { Chip, Empty, Panel } from '../parts/panel';
@@ -36,7 +36,7 @@ export function LogRecords({ asked: { group = '', ...flags }, chosen, offset: ch
   const { vhost = '' } = flags;
   const log: Record<string, string> = groups > 1 ? { group, vhost } : {};
   const { body: newest, fault } = useLog<LogRecord>('tail', { ...flags, group, lines: `${mostFound}` });
-  const stat = useLog<Bar & { records: number; history_gap?: Gap; undecoded?: Undecoded }>('stat', {
+  const stat = useLog<Bar & { records: number; history_gap?: Gap; undecoded?: Undecoded; unknown_outcomes?: number }>('stat', {
     ...flags,
     group,
     by: 'time',
@@ -78,6 +78,7 @@ export function LogRecords({ asked: { group = '', ...flags }, chosen, offset: ch
           {fault && <p class="fault">{fault}</p>}
           <GapWarning of={stat?.[0]?.history_gap} />
           <UndecodedWarning of={stat?.[0]?.undecoded} />
+          <UnknownWarning of={stat?.[0]?.unknown_outcomes} />
           {!records && !fault && <Empty>Reading the log…</Empty>}
           <Bars of={(stat ?? []).filter(({ kind }) => kind === 'time').map(barOf)} />
           {records?.length === 0 && (

@@ -1,10 +1,10 @@
 import { useEffect, useRef, useState } from 'preact/hooks';
 import { reason, request } from '../api';
-import { decodeFlag, selectDecoded, type Undecoded, withDecoding } from '../decoding';
+import { decodeAs, selectDecoded, type Undecoded } from '../decoding';
 import { count, counted } from '../format';
 import { type LogRecord, linesOf, messageOf, timeOf } from '../log';
 import { EraseButton } from '../parts/erase';
-import { type Gap, GapWarning, UndecodedWarning } from '../parts/gap';
+import { type Gap, GapWarning, UndecodedWarning, UnknownWarning } from '../parts/gap';
 import { Journey } from '../parts/journey';
 import { Content } from '../parts/messages';
 import { Chip, Empty, Panel } from '../parts/panel';
@@ -32,7 +32,7 @@ interface Result extends LogRecord {
 }
 
 /** Line is a line of /api/search. Only administrators get `searched`, and `next` before the end. */
-type Line = { resume?: string; history_gap?: Gap; undecoded?: Undecoded } & (
+type Line = { resume?: string; history_gap?: Gap; undecoded?: Undecoded; unknown_outcomes?: number } & (
   | Result
   | { kind: 'progress'; percent: number; searched?: number; next?: number }
   | { kind: 'end'; searched?: number; next?: number }
@@ -48,6 +48,7 @@ interface State {
   resumed?: boolean;
   gap?: Gap | undefined;
   undecoded?: Undecoded | undefined;
+  unknown?: number | undefined;
   fault?: string;
 }
 
@@ -69,6 +70,7 @@ function advance(earlier: State, line: Line): State {
     cursor: line.resume,
     gap: line.history_gap ?? earlier.gap,
     undecoded: line.undecoded ?? earlier.undecoded,
+    unknown: line.unknown_outcomes ?? earlier.unknown,
   };
   const before = (record: number | undefined) => (record && state.next ? Math.min(record, state.next) : (record ?? state.next));
   switch (line.kind) {
@@ -99,14 +101,14 @@ function useSearch(query: string) {
       cursor: from.cursor,
       gap: from.gap,
       undecoded: from.undecoded,
+      unknown: from.unknown,
       resumed: (from.cursor ?? from.next) !== undefined,
     };
     setState(now);
     try {
       const rest = now.cursor ? `&resume=${now.cursor}` : now.next ? `&to=${now.next}` : '';
-      const response = await withDecoding((as) =>
-        request('GET', `/api/search?${query}${rest}${decodeFlag(as)}`, { signal: mine.signal }),
-      );
+      const decoding = queryOf({ 'decode-as': decodeAs() });
+      const response = await request('GET', `/api/search?${query}${rest}&${decoding}`, { signal: mine.signal });
       for await (const line of linesOf<Line>(response)) {
         now = advance(now, line);
         setState(now);
@@ -177,6 +179,7 @@ export function Results({ asked, chosen }: { asked: Record<string, string>; chos
         {search.fault && <p class="fault">{search.fault}</p>}
         <GapWarning of={search.gap} />
         <UndecodedWarning of={search.undecoded} />
+        <UnknownWarning of={search.unknown} />
         {status === 'complete' && results.length === 0 && (
           <Empty>No message matches. Consumed messages can be found only while the log retains them.</Empty>
         )}

@@ -1,5 +1,5 @@
 import { count } from '../format';
-import { href } from '../route';
+import { href, searchFor } from '../route';
 import type { Consumer } from '../types';
 import { Chip, Empty, Panel } from './panel';
 import { Rows } from './rows';
@@ -27,7 +27,8 @@ export function Consumers({ of, beside }: { of: Consumer[]; beside: 'Connection'
                     {consumer.activity_status === 'paused' && <Chip>paused</Chip>}
                   </span>
                   <span class="hint">
-                    <Name of={consumer.consumer_tag} />
+                    <Name of={consumer.consumer_tag} /> · <HandledLink of={consumer} how="acked" /> ·{' '}
+                    <HandledLink of={consumer} how="rejected" />
                   </span>
                 </>
               ),
@@ -50,5 +51,16 @@ const QueueLink = ({ of: { queue } }: { of: Consumer }) => (
 const ConnectionLink = ({ of: { channel_details: channel } }: { of: Consumer }) => (
   <a class="name" href={href('connections', channel.connection_name)}>
     <Name of={channel.user_provided_name || `${channel.peer_host}:${channel.peer_port}`} />
+  </a>
+);
+
+/** HandledLink leads to the messages that a consumer has acked or rejected in its queue. */
+const HandledLink = ({ of: { queue, consumer_tag: tag }, how }: { of: Consumer; how: 'acked' | 'rejected' }) => (
+  <a
+    class="underlined"
+    aria-label={`Messages ${how} by ${tag}`}
+    href={searchFor({ vhost: queue.vhost, queue: queue.name, [`${how}-by`]: tag })}
+  >
+    {how}
   </a>
 );

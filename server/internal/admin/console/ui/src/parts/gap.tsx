@@ -20,3 +20,7 @@ export const UndecodedWarning = ({ of }: { of: Undecoded | undefined }) =>
       {visible(of.reason)}.
     </p>
   ) : null;
+
+/** UnknownWarning counts the messages that a filter has left out, because the log cannot tell how they ended. */
+export const UnknownWarning = ({ of }: { of: number | undefined }) =>
+  of ? <p class="warning">The log cannot tell how {counted(of, 'message')} ended, so the result may be incomplete.</p> : null;

@@ -6,6 +6,7 @@ interface Props {
   value: string;
   name?: string;
   class?: string;
+  list?: string | undefined; // the id of a datalist
   search?: boolean;
   onInput?: (value: string) => void;
 }

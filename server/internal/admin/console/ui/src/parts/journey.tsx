@@ -1,7 +1,6 @@
 import type { ComponentChildren } from 'preact';
-import { request } from '../api';
 import { count } from '../format';
-import { linesOf, timeOf, useAnswer } from '../log';
+import { readOwn, timeOf, useAnswer } from '../log';
 import { searchFor } from '../route';
 import { Empty } from './panel';
 import { Name, visible } from './text';
@@ -94,20 +93,6 @@ const steps: typeof happenings = {
 /** moodOf returns the style of an event or a step. */
 export const moodOf = (event: string) => (event === 'unroutable' ? 'bad' : ((happenings[event] ?? steps[event])?.[1] ?? ''));
 
-/** explain uses the route of remote commands, which is open to every user and shows only what that user may read. */
-async function explain(query: string, signal: AbortSignal): Promise<Line[]> {
-  let output = '';
-  const response = await request('GET', `/api/log-commands/explain?${query}`, { signal });
-  for await (const { out = '', end, reason } of linesOf<{ out?: string; end?: string; reason?: string }>(response)) {
-    output += atob(out);
-    if (reason) throw new Error(reason);
-    if (!end) continue;
-    const text = new TextDecoder().decode(Uint8Array.from(output, (byte) => byte.charCodeAt(0)));
-    return text.split('\n').flatMap((line) => (line ? [JSON.parse(line) as Line] : []));
-  }
-  throw new Error('The journey is incomplete.');
-}
-
 const Publisher = ({ name = '' }: { name: string | undefined }) => (
   <a href={searchFor({ publisher: name })} class="underlined">
     <Name of={name} />
@@ -128,7 +113,7 @@ export function Journey({
 }) {
   const flags = { ...log, argument: `${of}`, offset: `${offset ?? ''}`, follow: 'true', json: 'true' };
   const query = `${new URLSearchParams(Object.entries(flags).filter(([, value]) => value))}`;
-  const { body: lines, fault } = useAnswer(query, (signal) => explain(query, signal));
+  const { body: lines, fault } = useAnswer(query, async (signal) => (await readOwn<Line>('explain', query, signal)).lines);
   if (fault) return <p class="fault">{fault}</p>;
   if (!lines) return <Empty>Reading the log…</Empty>;
   return <ol class="journey">{lines.map((line, i) => stopOf(line, i, onRecord))}</ol>;
