@@ -165,10 +165,24 @@ func (s *selectable) Body() []byte {
 	return (*Matcher)(s).Body().Data
 }
 
-// Satisfies evaluates a selector. A nil selector matches.
-func (m *Matcher) Satisfies(s *selector.Selector, e *Envelope) bool {
+func (m *Matcher) resetEvaluator(e *Envelope) {
 	m.envelope.Keys, m.envelope.Flags, m.envelope.Now, m.readFields = e.Keys, e.Flags, e.Now, false
 	m.evaluator.Reset((*selectable)(m))
+}
+
+// Value returns a field as a selector sees it.
+func (m *Matcher) Value(f selector.Field, e *Envelope) selector.Value {
+	m.resetEvaluator(e)
+	v := m.evaluator.Value(f)
+	if m.readFields {
+		m.Doubt()
+	}
+	return v
+}
+
+// Satisfies evaluates a selector. A nil selector matches.
+func (m *Matcher) Satisfies(s *selector.Selector, e *Envelope) bool {
+	m.resetEvaluator(e)
 	matches := m.evaluator.Matches(s)
 	if !m.readFields || matches && !s.TestsBodyForNull() { // no other value of a NULL field could change such a result
 		return matches

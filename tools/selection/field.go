@@ -2,8 +2,6 @@ package selection
 
 import (
 	"github.com/millrace-mq/millrace/internal/bodies"
-	"github.com/millrace-mq/millrace/internal/message/msgfield"
-	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/router/selector"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/tools/outcome"
@@ -25,39 +23,25 @@ func ParseField(name string) (f Field, err error) {
 
 // FieldReader reads the fields of one message at a time. It is not safe for concurrent use.
 type FieldReader struct {
-	text      bodies.Matcher
-	evaluator selector.Evaluator[*decodedMessage]
-	message   decodedMessage
-}
-
-// decodedMessage gives a selector the decoded body.
-type decodedMessage struct {
-	msgfield.Message
-	text *bodies.Matcher
-}
-
-func (m *decodedMessage) Body() []byte {
-	m.text.Doubt()
-	return m.text.Body().Data
+	text     bodies.Matcher
+	envelope bodies.Envelope
 }
 
 // FieldReader returns a new reader that decodes bodies as the filter does.
 func (f *Filter) FieldReader() *FieldReader {
 	r := new(FieldReader)
-	r.text.Formats, r.message.text = f.text.Formats, &r.text
+	r.text.Formats = f.text.Formats
 	return r
 }
 
 // Begin starts on a message, which must stay valid while its values are used.
 func (r *FieldReader) Begin(p *segment.Publish, flags segment.Flags) {
-	header, _ := amqp.ParseHeader(p.Header) // a malformed one has no fields
 	r.text.Begin(p.Header, p.Body)
-	r.message.Message = msgfield.New(p.Keys, &header, flags, nil)
-	r.evaluator.Reset(&r.message)
+	r.envelope.Keys, r.envelope.Flags = p.Keys, flags
 }
 
 // Value returns the value of a field that is not one of the outcome.
-func (r *FieldReader) Value(f *Field) selector.Value { return r.evaluator.Value(f.Field) }
+func (r *FieldReader) Value(f *Field) selector.Value { return r.text.Value(f.Field, &r.envelope) }
 
 // Unread says why the body could not be decoded, if a field has needed it.
 func (r *FieldReader) Unread() string { return r.text.Unread() }
