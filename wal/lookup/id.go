@@ -2,6 +2,7 @@ package lookup
 
 import (
 	"bytes"
+	"encoding/binary"
 	"encoding/hex"
 	"fmt"
 	"slices"
@@ -103,17 +104,17 @@ func eachForm(h *amqp.Header, field Field, yield func([]byte)) {
 	case CorrelationID:
 		property, header = amqp.PropertyCorrelationID, "x-correlation-id"
 	}
-	id, binary := h.Shortstr(property), false
+	id, isBinary := h.Shortstr(property), false
 	if len(id) == 0 { // AMQP 1.0 and MQTT keep binary and long ids in a header
 		table, _ := h.Headers()
 		value, _, _ := table.Lookup(header)
-		id, binary = bytesOf(value), value.Type == 'x'
+		id, isBinary = bytesOf(value), value.Type == 'x'
 	}
 	if len(id) == 0 {
 		return
 	}
 	yield(id)
-	if !binary && isText(id) {
+	if !isBinary && isText(id) {
 		return
 	}
 	yield(hex.AppendEncode(nil, id))
@@ -123,7 +124,14 @@ func eachForm(h *amqp.Header, field Field, yield func([]byte)) {
 }
 
 func isText(id []byte) bool {
-	for _, c := range id {
+	const ones, high = 0x0101010101010101, 0x8080808080808080
+	rest := id
+	for ; len(rest) >= 8; rest = rest[8:] {
+		if word := binary.LittleEndian.Uint64(rest); ((word-' '*ones)|(word+ones)|word)&high != 0 { // a byte is below ' ' or above '~'
+			break
+		}
+	}
+	for _, c := range rest {
 		if c < ' ' || c > '~' {
 			return utf8.Valid(id) && !bytes.ContainsFunc(id, unicode.IsControl)
 		}

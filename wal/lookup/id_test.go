@@ -104,3 +104,14 @@ func FuzzIDs(f *testing.F) {
 		}
 	})
 }
+
+func TestEveryByteDecidesWhetherAnIDIsText(t *testing.T) {
+	for at := range len(uuid) {
+		for c := range 256 {
+			id := []byte(uuid)
+			if id[at] = byte(c); isText(id) != (' ' <= c && c <= '~') {
+				t.Fatalf("%q: got %t", id, isText(id))
+			}
+		}
+	}
+}
