@@ -50,6 +50,7 @@ type event struct {
 	result     Result
 	cause      segment.RemovalCause
 	byConsumer bool
+	transient  bool // as a restore says, whatever the message does
 }
 
 // block has the events of the messages in blockSize consecutive records.

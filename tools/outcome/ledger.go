@@ -37,7 +37,7 @@ type Options struct {
 }
 
 const (
-	defaultBudget = 60 << 20
+	defaultBudget = 32 << 20
 	// maxCopies limits how far a chain of dead letters and moves is followed back.
 	maxCopies = 1000
 )
@@ -152,6 +152,7 @@ type stay struct {
 	message segment.Record
 	named   segment.QueueID // as in [history.Stay]
 	entered segment.LSN     // the record that put it into the queue; 0 while it is not there
+	restore *event          // the last one, or nil
 }
 
 func (s *stay) apply(e *event) {
@@ -160,10 +161,14 @@ func (s *stay) apply(e *event) {
 		if s.entered == 0 || s.named.IsFormer() { // the settle of a former queue may be gone
 			s.takeBack()
 			s.entered, s.named, s.Restores = e.record, s.QueueID, s.Restores+1
+			s.restore = e
 		}
 		return
 	}
 	if s.entered == 0 {
+		if s.Result == Acked && s.Consumer == nil && e.result == Acked { // MQTT's QoS 2 logs an ack twice, and only the second names the consumer
+			s.Consumer = e.party
+		}
 		return
 	}
 	switch e.action {
@@ -228,7 +233,7 @@ func (s *stay) outlastsRestart() bool {
 	if q := s.Queue; q != nil && !q.Durable && q.Keeps == "" {
 		return false
 	}
-	return s.ledger.Topology.KeepsTransient(s.QueueID, s.message.LSN()) || !isTransient(s.message)
+	return s.ledger.Topology.KeepsTransient(s.QueueID, s.message.LSN()) || !s.isTransient()
 }
 
 // finish settles a stay that no record has ended. The last settles of a queue may follow its deletion, so that counts only now.
@@ -259,11 +264,15 @@ func (s *stay) knowsEnd() bool {
 	if l.Topology.KnowsEnd(asked) { // the usual case, which needs no header
 		return true
 	}
-	asked.Transient = isTransient(s.message)
+	asked.Transient = s.isTransient()
 	return l.Topology.KnowsEnd(asked)
 }
 
-func isTransient(r segment.Record) bool {
+func (s *stay) isTransient() bool {
+	if s.restore != nil {
+		return s.restore.transient
+	}
+	r := s.message
 	p, _ := r.Publish()
 	header, err := amqp.ParseHeader(p.Header)
 	return r.Flags()&segment.FlagTransient != 0 || err != nil || header.DeliveryMode != amqp.Persistent

@@ -232,6 +232,14 @@ func TestOutcomes(t *testing.T) {
 			l.restore(a, m)
 			l.settle(a, segment.SettleAck, v2, m)
 		}},
+		{name: "a restore has made it persistent", want: "b queued restores=1", write: func(l *memoryLog) {
+			l.restore(b, l.publishWith(segment.PublishHead{}, amqp.Properties{}))
+			l.start(true)
+		}},
+		{name: "acked twice, as with MQTT's QoS 2", want: "a acked cause=acked consumer=v1 duration=1", write: func(l *memoryLog) {
+			l.settle(a, segment.SettleAck, nobody, l.publish(a))
+			l.settle(a, segment.SettleAck, v1, m)
+		}},
 		{name: "rescued", want: "b queued restores=1", write: func(l *memoryLog) {
 			l.settle(b, segment.SettleAck, v1, l.publish()) // a range that only spans it
 			l.restore(b, m)

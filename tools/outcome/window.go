@@ -101,9 +101,9 @@ func (w *window) applyRestore(r segment.Record, e *event) {
 	e.action = restored
 	run := segment.Range{From: 1}
 	for m := range restore.Messages.All {
-		if m.LSN != run.To+1 {
+		if m.LSN != run.To+1 || m.Transient != e.transient {
 			w.add(restore.Queue, e, run)
-			run.From = m.LSN
+			run.From, e.transient = m.LSN, m.Transient
 		}
 		run.To = m.LSN
 	}

@@ -203,7 +203,6 @@ func filesOf(t *testing.T, data string) []wal.SegmentInfo {
 // command returns a random command. Without skipping it reads every block, and so finds all damage.
 func (l *randomLog) command(skipping bool) []string {
 	args := oneOf(l.Rand, []string{"cat", "--json"}, []string{"cat"}, []string{"stat", "--json"},
-		[]string{"stat", "--json", "--by=headers.tenant,outcome.result,body.total,headers.BCC"}, []string{"outcomes", "--json"},
 		[]string{"search", "--json", "--limit=0", oneOf(l.Rand, searchedWords...)}, []string{"search", "--json", oneOf(l.Rand, searchedWords...)})
 	when := func() string {
 		return oneOf(l.Rand, l.files...).MaxTime.Add(-time.Millisecond).Format(time.RFC3339Nano)
@@ -220,6 +219,9 @@ func (l *randomLog) command(skipping bool) []string {
 		choices = append(choices, []string{
 			"--queue=a", "--queue=b", "--queue=again", "--queue=late", "--queue=stream", "--kind=ack,transaction", fmt.Sprint(scopeFlag, uint64(l.queues["b"])),
 		})
+	}
+	if skipping && l.IntN(5) == 0 { // these skim the log for acks
+		args = oneOf(l.Rand, []string{"stat", "--json", "--by=headers.tenant,outcome.result,body.total,headers.BCC"}, []string{"outcomes", "--json"})
 	}
 	for _, flags := range choices {
 		if l.IntN(5) < 3 {

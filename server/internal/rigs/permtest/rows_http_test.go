@@ -68,11 +68,12 @@ func routeRows() []row {
 		route("GET /api/log-commands/{command=tail}?vhost={vhost}&queue=orders&kind=publish", searchBodies, bodies).after(sendOrder),
 		route("GET /api/log-commands/{command=stat}?vhost={vhost}&queue=orders&json=true", searchBodies, shows(`"name":"orders"`)).after(sendOrder),
 		route("GET /api/log-commands/{command=outcomes}?vhost={vhost}&json=true", searchBodies, shows(secretID)).after(takeOrder),
-		route("GET /api/log-commands/{command=outcomes}?vhost={vhost}&queue=empty&json=true", searchBodies|seeConnections,
+		// This server takes external logins too, so a consumer's user name does not prove that it is the owner's.
+		route("GET /api/log-commands/{command=outcomes}?vhost={vhost}&queue=empty&json=true", searchBodies|monitor,
 			shows(`"consumer_connection":"`+secretConnection)).after(takeOrder),
 		route("GET /api/log-commands/{command=stat}?vhost={vhost}&by=outcome.queue,outcome.consumer_connection,outcome.publisher_connection&json=true",
 			searchBodies|seeConnections, connections).after(takeOrder),
-		route("GET /api/search?acked-by={owner}&vhost={vhost}", searchBodies|seeConnections, bodies).after(takeOrder),
+		route("GET /api/search?acked-by={user=owner}&vhost={vhost}", searchBodies|monitor, bodies).after(takeOrder),
 		route("GET /api/log-commands/{command=export}?vhost={vhost}&queue=orders&held=true", searchBodies, bodies),
 		route("GET /api/log-commands/{command=export}?vhost={vhost}&queue=empty", searchBodies, bodies).
 			after(asRoot("POST /api/bindings/{vhost}/e/events/q/empty", `{"routing_key": "plant.lost", "arguments": {"x-rescue": true}}`)).after(sendUnroutable),
