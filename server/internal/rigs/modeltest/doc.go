@@ -21,6 +21,8 @@
 // TestRestoresToRandomTimesMatchTheModel plays on a single node with a continuous backup, and saves the model at random times. It then
 // restores to each time, and compares a broker on that folder with the saved model. Only its streams can have a cold part.
 //
+// After each restart and every 30 steps, log outcomes must list exactly the queued messages, and the acks and rejections of the clients.
+//
 // Replays and imports go to a queue of their own, which must get each message of the range once, however often it was retried.
 //
 // # Restores

@@ -106,6 +106,7 @@ func (r *run) end(crash bool, then string) {
 func (r *run) resume(dir string) {
 	r.start(dir)
 	r.checkAll()
+	r.compareOutcomes()
 }
 
 func restart(r *run) {

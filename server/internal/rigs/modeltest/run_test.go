@@ -149,12 +149,17 @@ func (r *run) playOperations() {
 		r.attempt(declareQueue)
 		r.attempt(bindQueue)
 	}
-	for len(r.log) < r.steps {
+	for compared := 0; len(r.log) < r.steps; {
 		if op := r.choose(r.table); r.attempt(op.play) {
 			r.played[op.name]++
 		}
+		if len(r.log) >= compared+historySteps/2 { // while the history has them all
+			compared = len(r.log)
+			r.compareOutcomes()
+		}
 	}
 	r.checkAll()
+	r.compareOutcomes()
 	if r.cluster != nil {
 		r.playEssentials()
 	}

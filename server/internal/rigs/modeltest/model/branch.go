@@ -12,9 +12,11 @@ type Branch struct {
 	Messages   int
 	Acks       int
 
-	host   *Host
-	held   []heldMessage
-	source *Queue // of its accepted entries
+	host     *Host
+	held     []heldMessage
+	source   *Queue     // of its accepted entries
+	acked    []*Message // of those entries, even if the queue is gone
+	onePhase bool
 }
 
 // BranchState is the state of a branch, as the API names it.
@@ -52,7 +54,7 @@ func (b *Branch) Hold(m Message) Outcome {
 // Accept takes over the messages that a channel holds.
 func (b *Branch) Accept(c *Channel) {
 	for _, seq := range c.Held {
-		c.Queue.entry(seq).branch = b.Seq
+		c.Queue.entry(seq).branch, b.acked = b.Seq, append(b.acked, c.Queue.entry(seq).Message)
 	}
 	b.source, b.Acks, c.Held = c.Queue, len(c.Held), nil
 }
@@ -74,6 +76,7 @@ func (b *Branch) CommitAtOnce(messages []Message) bool {
 	restore := b.source.freeKeys(b.accepted()...)
 	accepted := b.host.Commit(messages)
 	restore()
+	b.onePhase = true
 	b.Decide(accepted, false)
 	return accepted
 }
@@ -88,12 +91,15 @@ func (b *Branch) Decide(commit, byOperator bool) {
 		for _, m := range held {
 			h.publishHeld(m)
 		}
+		for _, m := range b.acked {
+			b.source.noteHandling(m, "acked", b.onePhase)
+		}
 		restore()
 	}
 	for _, seq := range b.accepted() {
 		unsynced := h.broker.effects.Unsynced
 		if b.source.entry(seq).branch = 0; commit {
-			b.source.finish(seq)
+			b.source.removeFinished(seq)
 			h.broker.effects.Unsynced = unsynced // the commit's batch has it
 		} else {
 			b.source.settle(seq, Fail, false)

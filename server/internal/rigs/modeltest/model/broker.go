@@ -17,6 +17,8 @@ type Broker struct {
 	Clustered bool
 	// Aged is the last event that may be a minute old. A gap of a minute splits a series of removals.
 	Aged Seq
+	// Handlings are in the order in which they happened.
+	Handlings []Handling
 
 	now       Seq
 	forgotten Seq // events up to here may have left the history

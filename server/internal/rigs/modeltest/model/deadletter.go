@@ -38,6 +38,9 @@ func (q *Queue) die(e Entry, reason string) {
 	}
 	q.remove(e.Seq)
 	d := death{queue: q, Entry: e, reason: reason, protected: e.released || q.protects(e, reason)}
+	if reason == "rejected" || reason == "delivery_limit" {
+		q.noteHandling(e.Message, "rejected", !d.protected)
+	}
 	if kind, ok := lossKinds[reason]; ok {
 		d.series = q.noteRemoval(kind, e)
 	}

@@ -55,7 +55,7 @@ func (h *Host) Import(from *Host) {
 // Migrate replaces the broker by a new one that has loaded all its definitions, and none of its messages.
 func (b *Broker) Migrate() {
 	hosts := Sorted(b.Hosts)
-	b.Hosts = map[string]*Host{}
+	b.Hosts, b.Handlings = map[string]*Host{}, nil
 	b.PutHost("/", Classic)
 	for _, from := range hosts {
 		b.PutHost(from.Name, from.DefaultType)

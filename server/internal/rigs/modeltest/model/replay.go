@@ -63,6 +63,11 @@ func (h *Host) Retry(q *Queue) {
 
 // finish removes a message that a consumer has processed.
 func (q *Queue) finish(seq Seq) {
+	q.noteHandling(q.entry(seq).Message, "acked", true)
+	q.removeFinished(seq)
+}
+
+func (q *Queue) removeFinished(seq Seq) {
 	q.finished = append(q.finished, seq)
 	q.remove(seq)
 }
