@@ -21,10 +21,11 @@ type amqpClient struct {
 // amqp connects as the cell's user.
 func (c *cell) amqp() *amqpClient { return c.amqpOver("amqp") }
 
-func (c *cell) amqpOver(listener string) (conn *amqpClient) {
-	c.connect(func() {
-		conn = c.dialAMQP(&c.transcript, listener, c.name, c.password, amqp.Table{amqp.TransferProperty: true})
-	})
+func (c *cell) amqpOver(listener string) *amqpClient { return c.amqpWith(listener, amqp.Table{}) }
+
+func (c *cell) amqpWith(listener string, properties amqp.Table) (conn *amqpClient) {
+	properties[amqp.TransferProperty] = true
+	c.connect(func() { conn = c.dialAMQP(&c.transcript, listener, c.name, c.password, properties) })
 	c.clients = append(c.clients, conn)
 	return conn
 }

@@ -113,6 +113,8 @@ func amqpRows() []row {
 		publish("basic.publish: transfer to a queue", write, amqp.TicketToQueue, "orders", "any.key", nil),
 		publish("basic.publish: transfer to an exchange", write|topics, amqp.TicketToExchange, "events", "plant.orders", nil),
 		publish("basic.publish: transfer with flags", write, amqp.TicketToQueue|amqp.TicketDue|amqp.TicketUnchecked, "orders", "any.key", nil),
+		replay("basic.publish: replay as published", write|topics, 0, "events", "plant.orders"),
+		replay("basic.publish: replay to a queue", write, amqp.TicketToQueue, "orders", "any.key"),
 		{name: "basic.publish: on a route that was used before", needs: write | topics, effect: changes, play: publishAgain},
 		{name: "basic.publish: direct reply", needs: write, effect: changes, play: sendReply},
 		{name: "tx.commit", needs: write | topics, effect: changes, play: func(c *cell) {
@@ -279,6 +281,16 @@ func publish(name string, needs rights, ticket amqp.Ticket, exchange, key string
 		conn.call(&amqp.ConfirmSelect{})
 		c.begin()
 		conn.publishWith(&amqp.BasicPublish{Keys: amqp.MakeKeys(exchange, key), Ticket: ticket}, "forged", p)
+	}}
+}
+
+// replay is publish on a connection of 'millrace replay'.
+func replay(name string, needs rights, ticket amqp.Ticket, exchange, key string) row {
+	return row{name: name, needs: needs, effect: changes, play: func(c *cell) {
+		conn := c.amqpWith("amqp", amqp.Table{amqp.ReplayProperty: "orders"})
+		conn.call(&amqp.ConfirmSelect{})
+		c.begin()
+		conn.publishWith(&amqp.BasicPublish{Keys: amqp.MakeKeys(exchange, key), Ticket: ticket}, "forged", nil)
 	}}
 }
 
