@@ -22,8 +22,8 @@ func OutcomesCommand() *cobra.Command {
 		Use:   "outcomes",
 		Short: "list who handled each message, how it ended and how long it took",
 		Long: `Print one row for each message and queue, oldest first: who published the message, how it ended, which consumer had
-it last, how often it came back, and the time from the publish to its end. The result is unknown where the log cannot
-tell. The filters are those of log cat; --since, --from and --to apply to the publish.`,
+it last, how often it came back, and the time from the publish to its end. The result is unknown if the log
+lacks it. The filters are those of log cat; --since, --from and --to apply to the publish.`,
 		Example: `
   millrace log outcomes --data /var/lib/millrace --queue billing --since 1h
   millrace log outcomes --url http://ann:secret@broker:15672 --acked-by billing-v2
