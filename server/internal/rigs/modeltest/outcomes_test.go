@@ -56,7 +56,7 @@ func (r *run) outcomes() map[queuedMessage][]logLine {
 		if !found { // log cat has the offset in the first stream
 			body, found = bodies[place{row.Group, row.LSN, -1}]
 		}
-		if found { // otherwise it has just left the history
+		if found && !strings.HasPrefix(row.Queue, "#") { // otherwise the message or its deleted queue has left the history
 			m := queuedMessage{model.QueueName{Host: row.VHost, Queue: row.Queue}, label(body)}
 			all[m] = append(all[m], row)
 		}
