@@ -279,6 +279,14 @@ func (r *Running) CPU() (time.Duration, error) {
 	return processCPU(r.child.pid())
 }
 
+// Data returns the data folder of a broker that was started here, or "".
+func (r *Running) Data() string {
+	if r.child == nil {
+		return ""
+	}
+	return r.child.data()
+}
+
 // Stop ends a broker that was started, and removes its folder. What it complained about is an error.
 func (r *Running) Stop() error {
 	if r.child == nil {

@@ -30,6 +30,7 @@ func newParts(flags *flag.FlagSet) (parts []part, validate func() error) {
 		{"restarts", tests.fromTests("ScaleOf(ABacklog|IdleQueues|Connections)", "peak memory", "startup after kill -9", "after a clean stop", "the same, cold cache")},
 		{"mqtt", tests.fromTests("ScaleOfMQTT.*", "Millrace", "Mosquitto")},
 		{"selector", selector.measure},
+		{"log-queries", newQueryBench(flags).measure},
 		{"throughput", measureThroughput},
 		{"serial", measureSerial},
 		{"failover", failover.measure},

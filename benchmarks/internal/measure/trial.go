@@ -55,7 +55,7 @@ func (c *commonFlags) declare(flags *flag.FlagSet) {
 	flags.BoolVar(&c.store, "store", false, "store the results in docs/results, and render the pages")
 	flags.StringVar(&c.match, "match", "", "suites: only these workloads, such as W3,W9")
 	flags.Float64Var(&c.scale, "scale", 1, "suites: multiply the usual size; below 1, restarts and mqtt run at their smallest")
-	flags.IntVar(&c.rounds, "rounds", 3, "suites, lavinmq, throughput, backup: number of rounds")
+	flags.IntVar(&c.rounds, "rounds", 3, "suites, lavinmq, throughput, backup, log-queries: number of rounds")
 	flags.DurationVar(&c.runTime, "run-time", 5*time.Second, "throughput, serial: duration of each run; connections: of each step, 2s by default; suites: its limit, 3s by default")
 	flags.BoolVar(&c.withRabbitMQ, "rabbitmq", true, "suites, connections, throughput, disruptions, aged-streams, volume: also measure the RabbitMQ whose rabbitmq-server is on the PATH")
 	flags.IntVar(&c.messages, "messages", 500_000, "backup: messages in each run")
