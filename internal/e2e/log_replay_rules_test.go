@@ -16,6 +16,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/proc"
 	"github.com/millrace-mq/millrace/internal/dev/streamtest"
 	wire "github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/tools/archive"
@@ -355,4 +356,57 @@ func TestRepeatOfAPartialReplaySendsTheRest(t *testing.T) {
 		}
 		s.wantDrained(t, "small", want...)
 	}
+}
+
+func TestAReplayByOutcomeFeedsOnlyTheQueuesWithThatOutcome(t *testing.T) {
+	t.Parallel()
+	for _, source := range []string{"folder", "url"} {
+		s := startReplaySite(t, source)
+		s.store("amq.fanout", "", "bad")
+		worker := s.ConnectWith(t, amqp.Config{Properties: amqp.Table{"connection_name": "v2"}})
+		worker.Must(worker.WantBodies("billing", "bad")[0].Reject(false))
+		s.wantDrained(t, "mail", "bad")
+		brokertest.Eventually(t, "the reject", func() bool { return s.Operate(t, "log", "outcomes", "--rejected-by=v2") != "" })
+		for _, route := range []string{"--yes", "--to-queues"} {
+			if got := s.command("--rejected-by=v2", route); got.Code != 0 {
+				t.Errorf("%+v", got)
+			}
+			s.wantDrained(t, "billing", "bad")
+			s.wantDrained(t, "mail")
+		}
+		if got := s.command("--selector=outcome.result <> 'ack'"); got.Code != 2 || !strings.Contains(got.Stderr, "acked") {
+			t.Errorf("a mistyped result: %+v", got)
+		}
+	}
+}
+
+// resumeIntoFullQueue replays the site's orders to a broker whose queue mail has room for one, and whose queue billing has no limit.
+func (s *replaySite) resumeIntoFullQueue(to *brokertest.Broker) {
+	t, c := s.t, to.Connect(s.t)
+	c.Declare("billing", brokertest.QueueSpec{Durable: true})
+	c.Declare("mail", brokertest.QueueSpec{Durable: true, Args: amqp.Table{"x-max-length": 1, "x-overflow": "reject-publish"}})
+	progress := filepath.Join(t.TempDir(), "progress")
+	for i, order := range replayedOrders {
+		got := s.command("--queue=billing", "--queue=mail", "--force", "--progress-file", progress, "--to-url", to.URL)
+		if (got.Code == 0) != (i == len(replayedOrders)-1) {
+			t.Errorf("run %d: %+v", i, got)
+		}
+		c.Must(c.WantBodies("mail", order)[0].Ack(false))
+		c.WantReady("mail", 0)
+	}
+	c.WantReady("billing", len(replayedOrders))
+}
+
+func TestAResumedReplayRepeatsNothingAfterAFullQueue(t *testing.T) {
+	t.Parallel()
+	startReplaySite(t, "folder").resumeIntoFullQueue(brokertest.Start(t, t.TempDir()))
+}
+
+func TestAResumedReplayRepeatsNothingAfterAFullQueueOfRabbitMQ(t *testing.T) {
+	t.Parallel()
+	home := proc.RabbitMQHome()
+	if home == "" {
+		t.Skip("RabbitMQ 4 is not installed")
+	}
+	startReplaySite(t, "folder").resumeIntoFullQueue(&brokertest.Broker{URL: brokertest.StartRabbitMQ(t, home).URL})
 }

@@ -62,6 +62,8 @@ func doubtOf(typed string, w word, before token) string {
 		return fmt.Sprintf("the selector reads %s as a header's name; put text in single quotes: '%s'", typed, bare)
 	case typed == "body":
 		return "the selector reads body as a header's name; only fields of a JSON body can be tested, as in body.total"
+	case len(w.name) > 1 && w.name[0].key == "outcomes":
+		return fmt.Sprintf("the selector reads %s as one header's name; the prefix of an outcome's fields is outcome", typed)
 	case len(w.name) > 1 && slices.Contains([]string{"header", "property", "payload"}, w.name[0].key):
 		return fmt.Sprintf("the selector reads %s as one header's name; the prefixes are headers, properties and body", typed)
 	case w.kind == tokenLiteral && len(typed) > 1 && typed[0] == '0' && strings.Trim(typed, "01234567") == "":

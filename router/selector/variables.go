@@ -25,7 +25,25 @@ func (p *parser) variable(t token, name string) *field {
 	if err != nil {
 		p.fail(t.from, "%s", err)
 	}
-	return &field{variable: value}
+	return &field{variable: value, header: name}
+}
+
+// TextsComparedWith returns the texts that s tests a variable for, with =, <> or IN.
+func (s *Selector) TextsComparedWith(variable string) []string {
+	return s.root.appendCompared(nil, variable)
+}
+
+func (n *node) appendCompared(texts []string, variable string) []string {
+	tests := (n.op == opEqual || n.op == opNotEqual || n.op == opIn) && slices.ContainsFunc(n.args, func(arg *node) bool {
+		return arg.field != nil && arg.field.variable != nil && arg.field.header == variable
+	})
+	for _, arg := range n.args {
+		if tests && arg.op == opLiteral && arg.value.kind == kindString {
+			texts = append(texts, string(arg.value.text))
+		}
+		texts = arg.appendCompared(texts, variable)
+	}
+	return texts
 }
 
 // Field is one name of the selector language, whose value a caller wants.

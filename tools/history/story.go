@@ -223,11 +223,15 @@ func (s *Story) settle(e Event, r segment.Record, settled *segment.Settle, t *To
 	if settled.Reason == segment.SettleTransfer && successor == 0 { // older versions did not log it
 		successor = s.successor(r.VHost(), settled.Queue, t)
 	}
-	if !s.holds(settled.Queue) || settled.Reason == segment.SettleDead { // its transfer follows
+	if settled.Reason == segment.SettleDead { // its transfer follows
 		return
 	}
 	for at := range settled.Ranges() {
 		if at.From <= s.lsn && s.lsn <= at.To {
+			if !s.holds(settled.Queue) {
+				s.returnLate(e, settled, t)
+				return
+			}
 			if settled.Reason == segment.SettleWait {
 				if settled.Mark != 0 { // a requeue with x-delayed-retry-type, or at the delivery limit
 					s.addEvent(e, Returned, settled.Queue)
@@ -249,6 +253,21 @@ func (s *Story) settle(e Event, r segment.Record, settled *segment.Settle, t *To
 			s.leave(e, Happening(settled.Reason.String()), settled.Queue)
 			return
 		}
+	}
+}
+
+// returnLate puts a requeue before the removal that has overtaken it. The journal logs requeues, but dead letters, moves and commits have
+// records of their own. After a start, a range may span a message that has left.
+func (s *Story) returnLate(e Event, settled *segment.Settle, t *Topology) {
+	for i, last := range slices.Backward(s.events) {
+		if last.Queue != settled.Queue {
+			continue
+		}
+		if settled.Reason == segment.SettleReturn && last.LSN > t.Started().LSN {
+			e.What, e.Queue, e.Time = Returned, settled.Queue, last.Time
+			s.events = slices.Insert(s.events, i, e)
+		}
+		return
 	}
 }
 

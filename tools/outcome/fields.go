@@ -16,6 +16,7 @@ type Field struct {
 	Name string
 	// OfPublisher is set if the field needs [Options.Publishers], and OfEnding if it is doubtful when the ending is [Ending.Untold].
 	OfPublisher, OfEnding bool
+	Texts                 []string // all its values, if they are few
 	Value                 func(*Outcome) selector.Value
 }
 
@@ -25,8 +26,8 @@ var Fields = []Field{
 	{Name: "publisher_user", OfPublisher: true, Value: func(o *Outcome) selector.Value { return text(o.Publisher.OrEmpty().User) }},
 	{Name: "publisher_connection", OfPublisher: true, Value: func(o *Outcome) selector.Value { return text(o.Publisher.OrEmpty().Connection) }},
 	{Name: "publisher_address", OfPublisher: true, Value: func(o *Outcome) selector.Value { return text(o.Publisher.OrEmpty().Address) }},
-	{Name: "result", OfEnding: true, Value: func(o *Outcome) selector.Value { return text(o.Result.String()) }},
-	{Name: "cause", OfEnding: true, Value: func(o *Outcome) selector.Value { return text(o.CauseName()) }},
+	{Name: "result", OfEnding: true, Texts: resultNames[:], Value: func(o *Outcome) selector.Value { return text(o.Result.String()) }},
+	{Name: "cause", OfEnding: true, Texts: causeNames(), Value: func(o *Outcome) selector.Value { return text(o.CauseName()) }},
 	{Name: "consumer_user", OfEnding: true, Value: func(o *Outcome) selector.Value { return text(o.Consumer.OrEmpty().User) }},
 	{Name: "consumer_connection", OfEnding: true, Value: func(o *Outcome) selector.Value { return text(o.Consumer.OrEmpty().Connection) }},
 	{Name: "consumer_address", OfEnding: true, Value: func(o *Outcome) selector.Value { return text(o.Consumer.OrEmpty().Address) }},
@@ -38,6 +39,15 @@ var Fields = []Field{
 		return numberIf(ok, d.Milliseconds())
 	}},
 	{Name: "successor", OfEnding: true, Value: func(o *Outcome) selector.Value { return numberIf(o.Successor != 0, int64(o.Successor)) }},
+}
+
+func causeNames() (names []string) {
+	for cause := range segment.RemovalCauses {
+		if cause != segment.RemovedOther {
+			names = append(names, cause.String())
+		}
+	}
+	return names
 }
 
 // text returns a value that borrows s, which selectors only read.

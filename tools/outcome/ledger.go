@@ -169,6 +169,9 @@ func (s *stay) apply(e *event) {
 		if s.Result == Acked && s.Consumer == nil && e.result == Acked { // MQTT's QoS 2 logs an ack twice, and only the second names the consumer
 			s.Consumer = e.party
 		}
+		if e.action == returned && s.At.LSN != 0 && !s.ledger.startedBetween(s.At.LSN, e.record) { // a dead letter, a move or a commit has overtaken the journal
+			s.Returns = max(s.Returns+1, int(e.counted))
+		}
 		return
 	}
 	switch e.action {
@@ -227,6 +230,12 @@ func (s *stay) restartBefore(lsn segment.LSN) {
 	if s.entered = 0; known {
 		s.Ending = Ending{Result: Lost, At: next.Moment}
 	}
+}
+
+// startedBetween reports whether the broker has started in a range of records.
+func (l *Ledger) startedBetween(from, to segment.LSN) bool {
+	i := sort.Search(len(l.starts), func(i int) bool { return l.starts[i].LSN >= from })
+	return i < len(l.starts) && l.starts[i].LSN < to
 }
 
 func (s *stay) outlastsRestart() bool {

@@ -36,6 +36,15 @@ type Progress struct {
 	// Scheduled is nil if messages are sent in log order. Otherwise those with a Ready time are sent later, in the order of their places.
 	// LSN then says nothing about them, and this is the last that is confirmed.
 	Scheduled *Place `json:"scheduled,omitempty"`
+	// Ahead has the confirmed publishes of messages that the fields above do not cover, because an earlier publish was refused.
+	Ahead []Arrival `json:"ahead,omitempty"`
+}
+
+// Arrival is one publish of a message.
+type Arrival struct {
+	LSN       segment.LSN `json:"lsn"`
+	Following int         `json:"following,omitempty"`
+	Queue     string      `json:"queue,omitempty"` // empty unless the message is published once for each of its queues
 }
 
 // Place orders scheduled messages: by [archive.Message.Ready], and then by record.

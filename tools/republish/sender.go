@@ -73,13 +73,14 @@ func (c *Config) SkipsCopies() bool {
 type Result struct {
 	Messages   uint64            // that were confirmed, once for all their queues
 	Publishes  uint64            // made for them
-	BodyBytes  uint64            // of all messages that were sent, confirmed or not
+	BodyBytes  uint64            // of those messages
 	Unrouted   map[string]uint64 // that reached no queue, by exchange and key in words
 	Duplicates uint64            // that deduplication has dropped; only Millrace tells, and only in a replay
 	Nowhere    uint64            // that have no queue to go to
 	Letters    uint64            // dead letters that were left out
 	Last       segment.LSN       // all up to this record are confirmed; 0: none
 	Following  int               // how many messages of the record Last are not confirmed, if it is a bundle
+	Ahead      []Arrival         // see [Progress.Ahead]
 	Unbound    []Unbound         // bindings of queues made anew that could not be made
 }
 
@@ -122,6 +123,7 @@ type Sender struct {
 	probes    probes
 
 	waiting  []sent // for their confirm, in order
+	arrivals arrivals
 	progress Progress
 	noted    time.Time // when the progress was saved
 	since    int       // messages since confirms were looked at
@@ -143,6 +145,7 @@ type sent struct {
 	lsn       segment.LSN
 	following int       // see [archive.Message.Following]
 	ready     time.Time // see [archive.Message.Ready]
+	bodyBytes int
 }
 
 const (
@@ -162,6 +165,7 @@ func Open(ctx context.Context, config Config) (*Sender, error) {
 		config.Connect = client.Connect
 	}
 	s := &Sender{config: config, schedule: schedule{pace: config.Pace}, progress: config.Begin, noted: time.Now()}
+	s.arrivals = newArrivals(config.Begin.Ahead)
 	s.mu.unrouted = map[string]uint64{}
 	s.ctx, s.hangUp = context.WithCancel(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, s.hangUp)
@@ -301,39 +305,48 @@ func (s *Sender) rest(ctx context.Context, recorded time.Time) error {
 
 // publish sends a message to each of its places.
 func (s *Sender) publish(ctx context.Context, m *archive.Message, header *amqp.Header, p client.Publishing) error {
-	r := &s.config.Route
-	tag, err := uint64(0), error(nil)
-	switch {
-	case r.Queues:
-		for _, name := range m.Queues {
-			if tag, err = s.toQueue(ctx, name, m, header, p); err != nil {
-				return err
-			}
-		}
-	case r.Queue != "":
-		tag, err = s.toQueue(ctx, r.Queue, m, header, p)
-	case r.Exchange == nil && r.Key == nil && m.Exchange == "" && m.Flags&segment.FlagMoved != 0 && len(m.Queues) == 1:
-		// It was moved directly to its queue, which its key need not name.
-		if tag, err = s.toQueue(ctx, m.Queues[0], m, header, p); errors.Is(err, ErrNoQueue) && !copies(header) {
-			p.Keys = amqp.MakeKeys("", m.Queues[0]) // the broker returns it, like any other that reaches no queue
-			tag, err = s.send(ctx, p)
-		}
-	default:
-		tag, err = s.toExchange(ctx, m, header, p)
+	placed := false
+	queues := []string{""}
+	if s.config.Route.Queues {
+		queues = m.Queues
 	}
-	if err != nil || s.target.rehearsing {
-		return err
+	for _, queue := range queues {
+		sent, err := s.once(m, queue, func() (uint64, error) { return s.publishFor(ctx, queue, m, header, p) })
+		if placed = placed || sent; err != nil {
+			return err
+		}
 	}
-	if tag == 0 {
+	if s.target.rehearsing {
+		return nil
+	}
+	if !placed {
 		s.result.Nowhere++
-		tag = s.result.Publishes // it counts as confirmed with the one before
 	}
-	s.result.BodyBytes += uint64(len(m.Body))
-	s.waiting = append(s.waiting, sent{tag, m.LSN, m.Following, m.Ready})
+	// A message without a publish of its own counts as confirmed with the one before.
+	s.waiting = append(s.waiting, sent{s.result.Publishes, m.LSN, m.Following, m.Ready, len(m.Body)})
 	if s.since++; s.since < lookEvery {
 		return nil
 	}
 	return s.note(false)
+}
+
+// publishFor publishes a message once: for one of its queues if the route is [Route.Queues], and otherwise for all.
+func (s *Sender) publishFor(ctx context.Context, queue string, m *archive.Message, header *amqp.Header, p client.Publishing) (uint64, error) {
+	switch r := &s.config.Route; {
+	case r.Queues:
+		return s.toQueue(ctx, queue, m, header, p)
+	case r.Queue != "":
+		return s.toQueue(ctx, r.Queue, m, header, p)
+	case r.Exchange == nil && r.Key == nil && m.Exchange == "" && m.Flags&segment.FlagMoved != 0 && len(m.Queues) == 1:
+		// It was moved directly to its queue, which its key need not name.
+		tag, err := s.toQueue(ctx, m.Queues[0], m, header, p)
+		if errors.Is(err, ErrNoQueue) && !copies(header) {
+			p.Keys = amqp.MakeKeys("", m.Queues[0]) // the broker returns it, like any other that reaches no queue
+			return s.send(ctx, p)
+		}
+		return tag, err
+	}
+	return s.toExchange(ctx, m, header, p)
 }
 
 func (s *Sender) toQueue(ctx context.Context, name string, m *archive.Message, header *amqp.Header, p client.Publishing) (_ uint64, err error) {
@@ -477,11 +490,13 @@ func (s *Sender) note(now bool) error {
 			s.progress.Scheduled = &Place{m.ready.UTC(), m.lsn}
 		}
 		s.result.Last = max(s.result.Last, m.lsn)
+		s.result.BodyBytes += uint64(m.bodyBytes)
 		n++
 	}
 	if n > 0 {
 		s.waiting = append(s.waiting[:0], s.waiting[n:]...)
 		s.result.Messages += uint64(n)
+		s.arrivals.forget(s.result.Messages)
 		if s.config.Confirmed != nil {
 			s.config.Confirmed(int64(n))
 		}
@@ -490,6 +505,7 @@ func (s *Sender) note(now bool) error {
 		return nil
 	}
 	s.noted = time.Now()
+	s.progress.Ahead = s.arrivals.list()
 	s.progress.LSN = max(s.config.Begin.LSN, s.result.Last)
 	s.progress.Messages = s.config.Begin.Messages + s.result.Messages
 	s.progress.Updated = s.noted.UTC().Truncate(time.Second)
@@ -517,14 +533,20 @@ func (s *Sender) Finish(ctx context.Context) (Result, error) {
 		err = s.publisher.Wait(soon)
 		cancel()
 	}
-	if _, refused := errors.AsType[*client.Refused](err); err == nil || refused {
+	_, refused := errors.AsType[*client.Refused](err)
+	if refused { // RabbitMQ refuses at once, and confirms earlier publishes later
+		soon, cancel := context.WithTimeout(s.ctx, patience)
+		s.arrivals.keep(s.publisher.Outcomes(soon))
+		cancel()
+	}
+	if err == nil || refused {
 		err = cmp.Or(err, s.countDuplicates())
 	}
 	if err == nil && s.config.Declare && s.config.Route.Queue != "" {
 		err = s.target.queue(s.config.Route.Queue) // also if no message has gone there
 	}
 	err = errors.Join(s.explain(err), s.note(true), s.target.bindAll())
-	s.result.Unbound = s.target.unbound
+	s.result.Unbound, s.result.Ahead = s.target.unbound, s.arrivals.list()
 	if err == nil {
 		err = s.publisher.Close()
 	} else {

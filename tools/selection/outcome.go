@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"iter"
 	"slices"
+	"strings"
 
 	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/internal/spelling"
@@ -96,12 +97,19 @@ func (f *Filter) compileSelector() error {
 	parsed, err := selector.ParseWith(f.source.Selector, outcomeVariables(&t.current, func(field *outcome.Field) {
 		named, t.publishers, t.ofEnding = true, t.publishers || field.OfPublisher, t.ofEnding || field.OfEnding
 	}))
-	if named {
-		t.selector = parsed
-	} else {
+	if err != nil || !named {
 		f.selector = parsed
+		return err
 	}
-	return err
+	t.selector = parsed
+	for _, field := range outcome.Fields { // with <>, a mistyped value would select everything
+		for _, text := range parsed.TextsComparedWith(field.Name) {
+			if field.Texts != nil && !slices.Contains(field.Texts, text) {
+				return fmt.Errorf("%s.%s is never %.100q; choose from %s", outcome.Prefix, field.Name, text, strings.Join(field.Texts, ", "))
+			}
+		}
+	}
+	return nil
 }
 
 // outcomeVariables gives selectors the fields of *current. used is called for each that they name.

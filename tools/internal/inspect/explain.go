@@ -277,6 +277,7 @@ func (x *explainer) explainOne(ref messageRef) (*explanation, error) {
 		}
 		return nil, fmt.Errorf("record %d is no longer %w: it had left its queues when its file was compacted%s", lsn, errRemoved, reachOf(reader))
 	}
+	e.findLateReturns()
 	end := history.Moment{LSN: e.last, Time: e.end}
 	if slices.ContainsFunc(e.story.Holding(), func(id segment.QueueID) bool { q := reader.Topology.Queue(id); return q != nil && q.Stream }) {
 		e.story.EndInCold(reader.ColdStreamsAround(lsn), end)
@@ -291,6 +292,7 @@ func (x *explainer) explainOne(ref messageRef) (*explanation, error) {
 	e.findHoldUps(reader)
 	if reader.Restricted() {
 		e.hideRoutes()
+		e.hideConsumers()
 	} else {
 		e.findTransaction(reader)
 	}

@@ -14,6 +14,15 @@ const hiddenQueue = "(hidden)"
 // errHidden does not say whether a record is another user's message, or no message.
 var errHidden = errors.New("is not a message of a queue that you may read")
 
+// hideConsumers removes the consumers that the user may not see from the message's events.
+func (e *explanation) hideConsumers() {
+	for i, event := range e.story.Events() {
+		if event.Consumer != nil && !e.log.MaySeeConsumerOf(event.Consumer.User) {
+			e.story.Events()[i].Consumer = nil
+		}
+	}
+}
+
 // hideRoutes removes the queues that the user may not read from the message's route, with their bindings.
 func (e *explanation) hideRoutes() {
 	e.route.Queues = slices.DeleteFunc(e.route.Queues, func(q *history.Queue) bool { return !e.log.MayRead(q.ID) })

@@ -2,8 +2,10 @@ package inspect
 
 import (
 	"slices"
+	"time"
 
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/tools/history"
 	"github.com/millrace-mq/millrace/tools/internal/logscan"
 	"github.com/millrace-mq/millrace/wal/lookup"
 )
@@ -104,6 +106,23 @@ func (e *explanation) fetchConsumer(r segment.Record) {
 			if found {
 				e.log.Topology.AddConsumer(cursor.Record(), cursor.Time())
 			}
+		}
+	}
+}
+
+// journalLag is more than the time by which a queue's journal may reach the log after a dead letter, which does not wait for it.
+const journalLag = time.Second
+
+// findLateReturns reads the requeues that came before the message was dead-lettered, but were logged after that.
+func (e *explanation) findLateReturns() {
+	if !slices.ContainsFunc(e.story.Events(), func(event history.Event) bool { return event.What == history.Transferred }) {
+		return
+	}
+	cursor := e.log.Log.Cursor(e.last + 1)
+	defer cursor.Close()
+	for cursor.Next() && cursor.Time().Sub(e.end) < journalLag && cursor.Record().Kind() != segment.KindStart {
+		if r := cursor.Record(); r.Kind() == segment.KindSettle {
+			_ = e.story.Apply(r, cursor.Time(), nil, e.log.Topology) // log verify reports a malformed one
 		}
 	}
 }

@@ -164,6 +164,9 @@ func stateOf(q *history.Queue, held *history.Held, last history.Moment) queueSta
 		Messages: held.Count(), Bytes: held.Bytes(), Transient: held.Transient(), Delivered: held.Delivered(), Published: &held.Published,
 		Left: make(map[string]uint64),
 	}
+	if !q.Durable { // it logs no horizon
+		s.Delivered = s.Messages
+	}
 	s.Oldest, s.Newest = held.Ends()
 	s.ColdMessages, s.ColdBytes = q.Cold.Size()
 	for reason, n := range held.AllLeft() {

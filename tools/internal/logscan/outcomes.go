@@ -126,9 +126,14 @@ func (r *Reader) Outcomes(publishers bool) []outcome.Outcome {
 
 // hideConsumer removes the consumer of another user.
 func (r *Reader) hideConsumer(e *outcome.Ending) {
-	if e.Consumer != nil && (r.job.Scope.User == "" || e.Consumer.User != r.job.Scope.User) {
+	if e.Consumer != nil && !r.MaySeeConsumerOf(e.Consumer.User) {
 		e.Consumer = nil
 	}
+}
+
+// MaySeeConsumerOf reports whether the user may see the consumers of a user.
+func (r *Reader) MaySeeConsumerOf(user string) bool {
+	return r.SeesAllPublishers() || user != "" && user == r.job.Scope.User
 }
 
 // Settled lets a filter test the messages of a settle. It yields nil if the log lacks records of a range.

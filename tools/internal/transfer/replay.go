@@ -21,6 +21,7 @@ import (
 	"github.com/millrace-mq/millrace/tools/internal/display"
 	"github.com/millrace-mq/millrace/tools/internal/logscan"
 	"github.com/millrace-mq/millrace/tools/republish"
+	"github.com/millrace-mq/millrace/tools/selection"
 )
 
 // replay holds the flags of 'millrace replay'.
@@ -150,7 +151,7 @@ func (r *replay) check(c *cobra.Command) error {
 	d, queues := r.delivery, r.selected.Queues
 	d.config.Stamp, d.config.Spares = !r.noHeaders, !d.config.Force
 	d.config.Replay, d.config.Name = cmp.Or(strings.Join(queues, ", "), r.broker.queue, "history"), replayConnectionName()
-	if len(queues) > 0 && d.routeUnset() {
+	if (len(queues) > 0 || selection.NeedsOutcomes(r.selected)) && d.routeUnset() {
 		d.only, d.config.Route.Queues = queues, true
 	}
 	switch {

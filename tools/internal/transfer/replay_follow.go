@@ -196,6 +196,7 @@ func (f *feed) send(ctx context.Context, m *archive.Message) (err error) {
 		return nil
 	}
 	if f.sender == nil {
+		f.config.Begin.Ahead = f.place.Ahead
 		if f.sender, err = make(senders).open(ctx, f.delivery, ""); err != nil {
 			return err
 		}
@@ -241,6 +242,9 @@ func (f *feed) disconnect(ctx context.Context) {
 	r, _ := f.sender.Finish(ctx) // the place says what must be sent again
 	f.sender = nil
 	f.result.Add(&r)
+	if f.place.Ahead = r.Ahead; r.Lost() > 0 && !f.config.AllowUnrouted { // a returned message is confirmed too
+		f.place.Ahead = nil
+	}
 	if p := &f.place; (r.Lost() == 0 || f.config.AllowUnrouted) && (r.Last > p.LSN || r.Last == p.LSN && r.Following < p.Following) {
 		p.LSN, p.Following, p.Newest = r.Last, r.Following, time.Time{}
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/millrace-mq/millrace/tools/history"
 	"github.com/millrace-mq/millrace/tools/internal/display"
 	"github.com/millrace-mq/millrace/tools/internal/logscan"
+	"github.com/millrace-mq/millrace/tools/outcome"
 	"github.com/millrace-mq/millrace/tools/republish"
 	"github.com/millrace-mq/millrace/tools/selection"
 )
@@ -355,9 +356,13 @@ func (s *logSource) emit(fn func(*archive.Message) error, original segment.LSN, 
 	return fn(&m)
 }
 
-// addQueue adds a queue that has received a message, unless it is not among those that hold it. due is the message's due time there.
+// addQueue adds a queue that has received a message, unless the selection is about the contents or outcomes of others.
+// due is the message's due time there.
 func (s *logSource) addQueue(m *archive.Message, id segment.QueueID, name string, due int64, held *heldMessages) {
 	if held != nil && (held.queues[id] == nil || !held.queues[id].Contains(m.LSN) && !slices.Contains(s.reader.InCold, id)) {
+		return
+	}
+	if s.filter.TestsOutcomes() && !slices.ContainsFunc(s.filter.Outcomes(), func(o outcome.Outcome) bool { return o.QueueName() == name }) {
 		return
 	}
 	if m.Queues = append(m.Queues, name); s.queues != nil {
