@@ -70,10 +70,10 @@ func (h *Host) offer(m Message, queues []*Queue) (stored *Message, open []*Queue
 }
 
 // acceptsCopy reports whether each of some queues has room for an operator's copy, or passes it on as a dead letter that is not dropped
-// and does not return to the source of a move. Otherwise no queue gets it.
+// and does not return to the source of a move. Otherwise no queue gets it. A replay has no source, and makes no dead letter.
 func acceptsCopy(m *Message, queues []*Queue, source *Queue) bool {
 	return !slices.ContainsFunc(queues, func(q *Queue) bool {
-		if source != nil && q != source && q.Type != Stream && !q.rejects() && q.exceeds(1) { // a move makes no queue drop its oldest
+		if q != source && q.Type != Stream && !q.rejects() && q.exceeds(1) { // a copy makes no queue drop its oldest
 			q.host.unspecifiedIf(q.receiver() != nil || q.scheduled(m), "a consumer may take what a full queue has no room for")
 			return true
 		}
@@ -81,7 +81,7 @@ func acceptsCopy(m *Message, queues []*Queue, source *Queue) bool {
 			return q == source
 		}
 		last := slices.IndexFunc(m.Deaths, func(d Death) bool { return d.Queue == q.Name })
-		if !q.deadLettersRefused() || !q.DeadLetters() || last >= 0 && m.Deaths[last].Reason == "maxlen" {
+		if source == nil || !q.deadLettersRefused() || !q.DeadLetters() || last >= 0 && m.Deaths[last].Reason == "maxlen" {
 			return true
 		}
 		letter, routed := q.letterOf(m, "maxlen")
