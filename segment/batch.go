@@ -103,8 +103,8 @@ func (b *Batch) Err() error {
 	return b.err
 }
 
-// BeginPublish starts a publish record; AppendBody and EndPublish complete it.
-func (b *Batch) BeginPublish(h PublishHead) {
+// BeginPublish starts a publish record; AppendBody and EndPublish complete it. h is too large to copy for each message.
+func (b *Batch) BeginPublish(h *PublishHead) {
 	if len(h.Keys) > maxKeys || len(h.Link.Exchange) > maxLinkExchange {
 		b.fault(fmt.Errorf("%w: names of %d bytes", ErrTooLarge, len(h.Keys)+len(h.Link.Exchange)))
 		return

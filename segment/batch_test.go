@@ -78,7 +78,7 @@ func TestSettleNamesRecordsBeforeIt(t *testing.T) {
 }
 
 func TestBuilderRefusesWhatCannotBeWritten(t *testing.T) {
-	open := func(b *Batch, size int) { b.BeginPublish(PublishHead{BodySize: size}) }
+	open := func(b *Batch, size int) { b.BeginPublish(&PublishHead{BodySize: size}) }
 	cases := map[string]struct {
 		build func(b *Batch)
 		want  error // nil = any
@@ -92,7 +92,7 @@ func TestBuilderRefusesWhatCannotBeWritten(t *testing.T) {
 		"body too long":         {func(b *Batch) { open(b, 2); b.AppendBody([]byte("xyz")) }, nil},
 		"negative body":         {func(b *Batch) { open(b, -1) }, ErrTooLarge},
 		"body over the limit":   {func(b *Batch) { open(b, MaxRecord) }, ErrTooLarge},
-		"names over the limit":  {func(b *Batch) { b.BeginPublish(PublishHead{Keys: make([]byte, 1<<16)}) }, ErrTooLarge},
+		"names over the limit":  {func(b *Batch) { b.BeginPublish(&PublishHead{Keys: make([]byte, 1<<16)}) }, ErrTooLarge},
 		"range from nothing":    {func(b *Batch) { b.AppendSettle(0, 0, 1, SettleAck, []Range{{0, 4}}) }, nil},
 		"reference ahead": {func(b *Batch) {
 			b.AppendSettled(SettleHead{Queue: 1, Reason: SettleAck, Consumer: Reference{Place: 1}}, nil)
@@ -129,7 +129,7 @@ func TestStampedBatchIsAsIfMadeThen(t *testing.T) {
 	made := func(time int64) *Batch {
 		b := &Batch{}
 		for _, body := range []string{"", "one", strings.Repeat("x", 1001)} {
-			b.BeginPublish(PublishHead{Time: time, Keys: testKeys, BodySize: len(body)})
+			b.BeginPublish(&PublishHead{Time: time, Keys: testKeys, BodySize: len(body)})
 			b.AppendBody([]byte(body))
 			b.EndPublish()
 		}
@@ -150,7 +150,7 @@ func TestBatchRemembersEachSetOnce(t *testing.T) {
 	one, two := &RouteSet{ID: 1, Queues: []QueueID{3}}, &RouteSet{ID: 2}
 	var b Batch
 	for _, set := range []*RouteSet{one, two, one} {
-		b.BeginPublish(PublishHead{Set: set, Keys: testKeys})
+		b.BeginPublish(&PublishHead{Set: set, Keys: testKeys})
 		b.EndPublish()
 	}
 	if !slices.Equal(b.Sets(), []*RouteSet{one, two}) {
@@ -193,11 +193,11 @@ func TestBuildingAndDecodingAllocateNothing(t *testing.T) {
 	build := func() {
 		b.Reset()
 		for range 16 {
-			b.BeginPublish(PublishHead{Queues: queues, Keys: testKeys, Header: header, BodySize: len(body)})
+			b.BeginPublish(&PublishHead{Queues: queues, Keys: testKeys, Header: header, BodySize: len(body)})
 			b.AppendBody(body)
 			b.EndPublish()
 		}
-		b.BeginPublish(PublishHead{Set: set, Keys: testKeys, Header: header})
+		b.BeginPublish(&PublishHead{Set: set, Keys: testKeys, Header: header})
 		b.EndPublish()
 		b.AppendSettle(1, 1, 1, SettleAck, ranges)
 		b.AppendHorizon(1, 1, 1, 9)

@@ -19,7 +19,7 @@ func BenchmarkBuild(b *testing.B) {
 					batch.Reset()
 				}
 				n++
-				batch.BeginPublish(PublishHead{Queues: queues, Keys: testKeys, Header: header, BodySize: size})
+				batch.BeginPublish(&PublishHead{Queues: queues, Keys: testKeys, Header: header, BodySize: size})
 				batch.AppendBody(body)
 				batch.EndPublish()
 			}

@@ -40,7 +40,7 @@
 // # Example
 //
 //	var b segment.Batch
-//	b.BeginPublish(segment.PublishHead{Queues: []segment.QueueID{7}, Keys: keys, Header: header, BodySize: len(body)})
+//	b.BeginPublish(&segment.PublishHead{Queues: []segment.QueueID{7}, Keys: keys, Header: header, BodySize: len(body)})
 //	b.AppendBody(body)
 //	b.EndPublish()
 //	bytes := b.Seal(1, epoch, nowMs, 0)

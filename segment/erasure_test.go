@@ -27,7 +27,7 @@ func onlyRecord(t testing.TB, b *Batch, lsn LSN) Record {
 
 func secretPublish(t testing.TB) Record {
 	var b Batch
-	b.BeginPublish(PublishHead{
+	b.BeginPublish(&PublishHead{
 		Time: 1700000000001, Flags: FlagTransient, VHost: 3, Queues: []QueueID{12, 11}, Streams: []QueueID{11},
 		Keys: []byte("\x00\x0asecret key"), Header: []byte("secret header"), BodySize: 11,
 	})

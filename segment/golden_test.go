@@ -20,14 +20,14 @@ func everyKind(t testing.TB) []byte {
 	var first, second Batch
 	first.Append(KindTopologySnapshot, 0, 0, 1700000000000, []byte("catalogue"))
 	first.AppendRouteSet(1700000000000, set)
-	second.BeginPublish(PublishHead{
+	second.BeginPublish(&PublishHead{
 		Time: 1700000000001, Flags: FlagTransient, VHost: 3, Queues: []QueueID{12, 300, 11},
 		Keys: []byte("\x05topic\x07a.b.c.d"), Header: []byte("content-header"), BodySize: 10,
 	})
 	second.AppendBody([]byte("hello "))
 	second.AppendBody([]byte("body"))
 	second.EndPublish()
-	second.BeginPublish(PublishHead{Time: 1700000000002, VHost: 3, Set: set, Keys: []byte("\x00\x01q"), BodySize: 0})
+	second.BeginPublish(&PublishHead{Time: 1700000000002, VHost: 3, Set: set, Keys: []byte("\x00\x01q"), BodySize: 0})
 	second.EndPublish()
 	second.AppendSettle(1700000000003, 3, 12, SettleReject, []Range{{103, 103}, {101, 102}, {5000, 1 << 40}})
 	second.AppendHorizon(1700000000004, 3, 12, 104)

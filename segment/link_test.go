@@ -9,7 +9,7 @@ import (
 func linkedRecord(t *testing.T, h PublishHead) (Record, Publish) {
 	t.Helper()
 	var b Batch
-	b.BeginPublish(h)
+	b.BeginPublish(&h)
 	b.EndPublish()
 	if err := b.Err(); err != nil {
 		t.Fatal(err)
@@ -92,7 +92,7 @@ func TestMalformedLinksAreDamage(t *testing.T) {
 func TestImpossibleLinksAreNotWritten(t *testing.T) {
 	for _, link := range []Link{{Kind: LinkReplay}, {Kind: linkKinds, Original: 1}, {Kind: LinkTrace, Distance: 1, InBundle: true}} {
 		var b Batch
-		b.BeginPublish(PublishHead{Link: link})
+		b.BeginPublish(&PublishHead{Link: link})
 		if b.Count() != 0 || b.err == nil {
 			t.Errorf("%+v was accepted", link)
 		}

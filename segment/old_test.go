@@ -25,7 +25,7 @@ func oldRecords(numbers []LSN, size int) []Record {
 		for i := range body {
 			body[i] = byte(chance.Uint32())
 		}
-		b.BeginPublish(PublishHead{Time: int64(lsn), VHost: 3, Queues: []QueueID{7, 9}, Keys: []byte("\x00\x01q"), Header: []byte("h"), BodySize: size})
+		b.BeginPublish(&PublishHead{Time: int64(lsn), VHost: 3, Queues: []QueueID{7, 9}, Keys: []byte("\x00\x01q"), Header: []byte("h"), BodySize: size})
 		b.AppendBody(body)
 		b.EndPublish()
 		r, err := RecordAt(bytes.Clone(b.Seal(lsn, testEpoch, 0, 0)), BatchHeaderSize)

@@ -14,7 +14,7 @@ func groupedHeader() OldHeader {
 
 func publishTo(lsn LSN, queue QueueID, header []byte, size int) Record {
 	var b Batch
-	b.BeginPublish(PublishHead{Queues: []QueueID{queue}, Keys: []byte("\x00\x01q"), Header: header, BodySize: size})
+	b.BeginPublish(&PublishHead{Queues: []QueueID{queue}, Keys: []byte("\x00\x01q"), Header: header, BodySize: size})
 	b.AppendBody(bytes.Repeat([]byte{byte(lsn)}, size))
 	b.EndPublish()
 	b.Seal(lsn, testEpoch, 0, 0)

@@ -14,7 +14,7 @@ const testEpoch = 0x7_1234_5678
 var testKeys = []byte("\x02ex\x05a.b.c")
 
 func publish(b *Batch, body string, queues ...QueueID) {
-	b.BeginPublish(PublishHead{Time: 1000, VHost: 3, Queues: queues, Keys: testKeys, Header: []byte("header"), BodySize: len(body)})
+	b.BeginPublish(&PublishHead{Time: 1000, VHost: 3, Queues: queues, Keys: testKeys, Header: []byte("header"), BodySize: len(body)})
 	b.AppendBody([]byte(body))
 	b.EndPublish()
 }
@@ -54,7 +54,7 @@ func TestPublishComesBackAsBuilt(t *testing.T) {
 		chunks := rapid.SliceOfN(rapid.SliceOfN(rapid.Byte(), 0, 30), 0, 4).Draw(t, "chunks")
 		body := slices.Concat(chunks...)
 		var b Batch
-		b.BeginPublish(PublishHead{Time: -5, Flags: FlagTransient, VHost: 9, Queues: queues, Keys: keys, Header: header, BodySize: len(body)})
+		b.BeginPublish(&PublishHead{Time: -5, Flags: FlagTransient, VHost: 9, Queues: queues, Keys: keys, Header: header, BodySize: len(body)})
 		for _, chunk := range chunks {
 			b.AppendBody(chunk)
 		}

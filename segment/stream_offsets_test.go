@@ -12,7 +12,7 @@ import (
 func TestPublishStatesItsOffsetsInStreams(t *testing.T) {
 	queues := []QueueID{300, 5, 7}
 	var b Batch
-	b.BeginPublish(PublishHead{Queues: queues, Streams: []QueueID{300, 7}, Keys: []byte{0, 0}, BodySize: 1})
+	b.BeginPublish(&PublishHead{Queues: queues, Streams: []QueueID{300, 7}, Keys: []byte{0, 0}, BodySize: 1})
 	b.AppendBody([]byte("x"))
 	b.EndPublish()
 	b.SetStreamOffsets(0, []uint64{8, 9}) // an append that failed
@@ -47,7 +47,7 @@ func TestPublishStatesItsOffsetsInStreams(t *testing.T) {
 // streamBatch returns a batch with one publish to a stream, and the body inside it.
 func streamBatch(size int) (b *Batch, body []byte) {
 	b = new(Batch)
-	b.BeginPublish(PublishHead{Queues: []QueueID{7}, Streams: []QueueID{7}, Keys: []byte{0, 0}, BodySize: size})
+	b.BeginPublish(&PublishHead{Queues: []QueueID{7}, Streams: []QueueID{7}, Keys: []byte{0, 0}, BodySize: size})
 	b.AppendBody(bytes.Repeat([]byte("abc"), size)[:size])
 	b.EndPublish()
 	p, _ := b.Record(0).Publish()

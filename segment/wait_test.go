@@ -12,7 +12,7 @@ func TestWaitsAndDueTimesAreReadAsWritten(t *testing.T) {
 	first := segment.NewWait(segment.WaitScheduled, due)
 	wait := first.Next(segment.WaitRetry, due+5, 200)
 	var b segment.Batch
-	b.BeginPublish(segment.PublishHead{Queues: []segment.QueueID{7, 9}, Streams: []segment.QueueID{9}, Link: segment.Link{Original: 3}, Due: due})
+	b.BeginPublish(&segment.PublishHead{Queues: []segment.QueueID{7, 9}, Streams: []segment.QueueID{9}, Link: segment.Link{Original: 3}, Due: due})
 	b.EndPublish()
 	b.AppendSettled(segment.SettleHead{Queue: 7, Reason: segment.SettleWait, Mark: 2, Wait: wait}, []segment.Range{{From: 1, To: 2}})
 	var list segment.RestoreList

@@ -47,7 +47,7 @@ func leaderWithSets(t testing.TB) *Log {
 			size = 2 * minSegmentSize
 		}
 		var b segment.Batch
-		b.BeginPublish(segment.PublishHead{Set: set, Keys: testKeys, Header: []byte("h"), BodySize: size})
+		b.BeginPublish(&segment.PublishHead{Set: set, Keys: testKeys, Header: []byte("h"), BodySize: size})
 		b.AppendBody(make([]byte, size))
 		b.EndPublish()
 		must(t, l.Append(&b, nil))

@@ -88,7 +88,7 @@ func TestEmptyAndFaultyBatchesAreRefused(t *testing.T) {
 	if err := l.Append(&b, nil); err == nil {
 		t.Error("empty batch was taken")
 	}
-	b.BeginPublish(segment.PublishHead{BodySize: 1})
+	b.BeginPublish(&segment.PublishHead{BodySize: 1})
 	if err := l.Append(&b, nil); err == nil {
 		t.Error("open publish was taken")
 	}
@@ -204,7 +204,7 @@ func TestRouteSetsAreDefinedOnceASegment(t *testing.T) {
 			used = append(used, other)
 		}
 		for _, set := range used {
-			b.BeginPublish(segment.PublishHead{Set: set, Keys: testKeys, BodySize: 300})
+			b.BeginPublish(&segment.PublishHead{Set: set, Keys: testKeys, BodySize: 300})
 			b.AppendBody(make([]byte, 300))
 			b.EndPublish()
 		}
@@ -363,11 +363,11 @@ func TestAppendAllocatesNothing(t *testing.T) {
 	run := func() {
 		b.Reset()
 		for range 8 {
-			b.BeginPublish(segment.PublishHead{Queues: queues, Keys: testKeys, BodySize: len(body)})
+			b.BeginPublish(&segment.PublishHead{Queues: queues, Keys: testKeys, BodySize: len(body)})
 			b.AppendBody(body)
 			b.EndPublish()
 		}
-		b.BeginPublish(segment.PublishHead{Set: set, Keys: testKeys})
+		b.BeginPublish(&segment.PublishHead{Set: set, Keys: testKeys})
 		b.EndPublish()
 		b.Durable = true
 		if err := l.Append(&b, applied); err != nil {

@@ -22,7 +22,7 @@ var benchQueues = []segment.QueueID{1}
 func fillBatch(b *segment.Batch, records, size int, body []byte) {
 	b.Reset()
 	for range records {
-		b.BeginPublish(segment.PublishHead{Queues: benchQueues, Keys: testKeys, Header: body[:20], BodySize: size})
+		b.BeginPublish(&segment.PublishHead{Queues: benchQueues, Keys: testKeys, Header: body[:20], BodySize: size})
 		b.AppendBody(body[:size])
 		b.EndPublish()
 	}

@@ -159,7 +159,7 @@ func TestARelocatedPublishNamesTheQueuesLeft(t *testing.T) {
 	set := &segment.RouteSet{ID: 3, Queues: []segment.QueueID{30, 10, 20}}
 	for len(l.Segments()) < 3 {
 		var b segment.Batch
-		b.BeginPublish(segment.PublishHead{
+		b.BeginPublish(&segment.PublishHead{
 			Time: 11, VHost: 5, Flags: segment.FlagDeadLettered, Set: set, Keys: testKeys, Header: []byte("header"), BodySize: 4000,
 		})
 		b.AppendBody([]byte(strings.Repeat("b", 4000)))

@@ -16,7 +16,7 @@ func TestClosedCursorKeepsNoLargeRouteSets(t *testing.T) {
 	}
 	var b segment.Batch
 	for range 2 {
-		b.BeginPublish(segment.PublishHead{Set: wide, Keys: testKeys})
+		b.BeginPublish(&segment.PublishHead{Set: wide, Keys: testKeys})
 		b.EndPublish()
 	}
 	var first segment.LSN

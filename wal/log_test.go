@@ -39,7 +39,7 @@ func openOnly(t testing.TB, cfg Config) *Log {
 }
 
 func addPublish(b *segment.Batch, body string, queues ...segment.QueueID) {
-	b.BeginPublish(segment.PublishHead{Queues: queues, Keys: testKeys, Header: []byte("h"), BodySize: len(body)})
+	b.BeginPublish(&segment.PublishHead{Queues: queues, Keys: testKeys, Header: []byte("h"), BodySize: len(body)})
 	b.AppendBody([]byte(body))
 	b.EndPublish()
 }

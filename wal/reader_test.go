@@ -25,7 +25,7 @@ func appendNumbered(t testing.TB, l *Log, n, count int) {
 	var b segment.Batch
 	for i := range count {
 		body := numberedBody(n + i)
-		b.BeginPublish(segment.PublishHead{Time: int64(n + i), Queues: []segment.QueueID{1, 2}, Keys: testKeys, BodySize: len(body)})
+		b.BeginPublish(&segment.PublishHead{Time: int64(n + i), Queues: []segment.QueueID{1, 2}, Keys: testKeys, BodySize: len(body)})
 		b.AppendBody(body)
 		b.EndPublish()
 	}

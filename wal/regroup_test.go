@@ -54,7 +54,7 @@ func fillWithEveryKind(t *testing.T) *Log {
 	for i := 0; len(l.list()) < 3; i++ {
 		var b segment.Batch
 		addPublish(&b, fmt.Sprint(i, strings.Repeat("x", 500)), segment.QueueID(1+i%3))
-		b.BeginPublish(segment.PublishHead{Set: set, Keys: testKeys, Header: []byte("h")})
+		b.BeginPublish(&segment.PublishHead{Set: set, Keys: testKeys, Header: []byte("h")})
 		b.EndPublish()
 		b.Append(segment.KindTopology, 0, 0, 0, fmt.Append(nil, "change ", i))
 		b.AppendSettle(0, 0, 1, segment.SettleAck, []segment.Range{{From: 1, To: l.Last()}})
@@ -218,7 +218,7 @@ func TestBroadcastsAreNotRegrouped(t *testing.T) {
 	}
 	for len(l.list()) < 2 {
 		var b segment.Batch
-		b.BeginPublish(segment.PublishHead{Set: wide, Keys: testKeys})
+		b.BeginPublish(&segment.PublishHead{Set: wide, Keys: testKeys})
 		b.EndPublish()
 		must(t, l.Append(&b, func(segment.LSN) {}))
 	}

@@ -75,7 +75,7 @@ func recordOf(t *testing.T, entries []bundle.Entry, body []byte) segment.Record 
 	builder.Describe("ann", "publisher", entries)
 	var b segment.Batch
 	stream := []segment.QueueID{7}
-	b.BeginPublish(segment.PublishHead{Time: 5, Queues: stream, Streams: stream, Keys: []byte("\x00\x01s"), BodySize: len(body), Bundle: builder.Description})
+	b.BeginPublish(&segment.PublishHead{Time: 5, Queues: stream, Streams: stream, Keys: []byte("\x00\x01s"), BodySize: len(body), Bundle: builder.Description})
 	b.AppendBody(body)
 	b.EndPublish()
 	b.SetStreamOffsets(0, []uint64{firstOffset})

@@ -31,7 +31,7 @@ func stored010(t testing.TB, h *amqp010.Header) *message.Message {
 
 func recordOf(m *message.Message) segment.Record {
 	var b segment.Batch
-	b.BeginPublish(segment.PublishHead{Flags: m.Flags, Time: m.Time, Keys: m.Keys, Header: m.Header.Raw, BodySize: m.Size()})
+	b.BeginPublish(&segment.PublishHead{Flags: m.Flags, Time: m.Time, Keys: m.Keys, Header: m.Header.Raw, BodySize: m.Size()})
 	for _, piece := range m.Body {
 		b.AppendBody(piece)
 	}

@@ -273,7 +273,7 @@ func TestAMQP1ForSubscribersOfMQTT(t *testing.T) {
 	} {
 		m := store(t, c.message)
 		var b segment.Batch
-		b.BeginPublish(segment.PublishHead{Flags: m.Flags, Keys: m.Keys, Header: m.Header.Raw, BodySize: m.Size()})
+		b.BeginPublish(&segment.PublishHead{Flags: m.Flags, Keys: m.Keys, Header: m.Header.Raw, BodySize: m.Size()})
 		b.AppendBody(m.Body[0])
 		b.EndPublish()
 		p, _ := b.Record(0).Publish()

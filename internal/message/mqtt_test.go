@@ -15,7 +15,7 @@ import (
 func stored(t *testing.T, p *Message, waited int64, properties bool) (m MQTT, ok bool) {
 	t.Helper()
 	var b segment.Batch
-	b.BeginPublish(segment.PublishHead{Flags: p.Flags, Time: p.Time, Keys: p.Keys, Header: p.Header.Raw, BodySize: p.Size()})
+	b.BeginPublish(&segment.PublishHead{Flags: p.Flags, Time: p.Time, Keys: p.Keys, Header: p.Header.Raw, BodySize: p.Size()})
 	for _, piece := range p.Body {
 		b.AppendBody(piece)
 	}

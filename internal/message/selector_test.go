@@ -12,7 +12,7 @@ import (
 
 func recordWith(p *amqp.Properties, body string) segment.Record {
 	var b segment.Batch
-	b.BeginPublish(segment.PublishHead{
+	b.BeginPublish(&segment.PublishHead{
 		Keys: amqp.MakeKeys("shop", "order.created"), Header: amqp.AppendHeader(nil, uint64(len(body)), p), Queues: []segment.QueueID{1},
 		BodySize: len(body),
 	})

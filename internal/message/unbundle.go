@@ -98,7 +98,7 @@ func (u *Unbundler) At(offset uint64) (segment.Record, error) {
 	}
 	stream, b := []segment.QueueID{u.bundle.Stream}, &u.batch
 	b.Reset()
-	b.BeginPublish(segment.PublishHead{
+	b.BeginPublish(&segment.PublishHead{
 		Time: u.record.Time(), Flags: m.Flags, VHost: u.record.VHost(), Queues: stream, Streams: stream, Keys: p.Keys, Header: m.Header.Raw,
 		BodySize: m.Size(),
 	})

@@ -77,7 +77,7 @@ func (l *log) catalogue(entries ...amqp.Table) {
 func (l *log) publish(mode uint8, size int, queues ...segment.QueueID) segment.LSN {
 	l.Helper()
 	return l.must(queues, func(b *segment.Batch) {
-		b.BeginPublish(segment.PublishHead{
+		b.BeginPublish(&segment.PublishHead{
 			VHost: 1, Queues: queues, Keys: amqp.MakeKeys("", "q"), BodySize: size,
 			Header: amqp.AppendHeader(nil, uint64(size), &amqp.Properties{DeliveryMode: mode}),
 		})
@@ -328,7 +328,7 @@ func BenchmarkFold(b *testing.B) {
 	queues := []segment.QueueID{7}
 	body := make([]byte, 1024)
 	for range 64 {
-		batch.BeginPublish(segment.PublishHead{
+		batch.BeginPublish(&segment.PublishHead{
 			VHost: 1, Queues: queues, Keys: amqp.MakeKeys("", "q"), BodySize: len(body),
 			Header: amqp.AppendHeader(nil, 1024, &amqp.Properties{DeliveryMode: 2, Headers: amqp.Table{"x": "y"}}),
 		})

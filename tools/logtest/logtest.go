@@ -120,7 +120,7 @@ func (w *Writer) Exchange(name string) {
 // Publish appends a persistent message.
 func (w *Writer) Publish(exchange, key, body string, to ...segment.QueueID) segment.LSN {
 	return w.Add(func(b *segment.Batch) {
-		b.BeginPublish(segment.PublishHead{
+		b.BeginPublish(&segment.PublishHead{
 			VHost: 1, Queues: to, Keys: amqp.MakeKeys(exchange, key), BodySize: len(body),
 			Header: amqp.AppendHeader(nil, uint64(len(body)), &amqp.Properties{DeliveryMode: amqp.Persistent}),
 		})

@@ -80,7 +80,7 @@ func (l *memoryLog) consumer(name string) segment.LSN {
 func (l *memoryLog) publishWith(head segment.PublishHead, p amqp.Properties) segment.LSN {
 	head.VHost, head.Keys, head.Header = 1, amqp.MakeKeys("", "k"), amqp.AppendHeader(nil, 0, &p)
 	return l.add(func(b *segment.Batch) {
-		b.BeginPublish(head)
+		b.BeginPublish(&head)
 		b.EndPublish()
 	})
 }

@@ -70,7 +70,7 @@ func records(t testing.TB, build func(b *segment.Batch)) []render.Entry {
 }
 
 func publish(b *segment.Batch, m message, queues ...segment.QueueID) {
-	b.BeginPublish(segment.PublishHead{
+	b.BeginPublish(&segment.PublishHead{
 		Time: when.UnixMilli(), VHost: 1, Flags: m.flags, Queues: queues, Keys: amqp.MakeKeys(m.exchange, m.key),
 		Header: amqp.AppendHeader(nil, uint64(len(m.body)), &m.properties), BodySize: len(m.body),
 	})

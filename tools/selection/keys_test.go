@@ -11,7 +11,7 @@ func TestSelectionUsesWhatRoutingUsed(t *testing.T) {
 	publish := func(head segment.PublishHead, headers amqp.Table) segment.Record {
 		head.Keys, head.Header = amqp.MakeKeys("front", "v1.0.plant"), amqp.AppendHeader(nil, 0, &amqp.Properties{Headers: headers})
 		return record(t, func(b *segment.Batch) {
-			b.BeginPublish(head)
+			b.BeginPublish(&head)
 			b.EndPublish()
 		})
 	}

@@ -51,7 +51,7 @@ func message(t testing.TB, body string) segment.Record {
 				"deep": amqp.Table{"list": []any{int8(1), "two"}}, "void": nil,
 			},
 		})
-		b.BeginPublish(segment.PublishHead{VHost: 1, Queues: []segment.QueueID{7, 8}, Keys: amqp.MakeKeys("logs", "eu.order.new"), Header: header, BodySize: len(body)})
+		b.BeginPublish(&segment.PublishHead{VHost: 1, Queues: []segment.QueueID{7, 8}, Keys: amqp.MakeKeys("logs", "eu.order.new"), Header: header, BodySize: len(body)})
 		b.AppendBody([]byte(body))
 		b.EndPublish()
 	})
@@ -244,7 +244,7 @@ func FuzzAnyMessageIsTaken(f *testing.F) {
 			return
 		}
 		r := record(t, func(b *segment.Batch) {
-			b.BeginPublish(segment.PublishHead{VHost: 1, Keys: amqp.MakeKeys("x", key), Header: header, BodySize: len(body)})
+			b.BeginPublish(&segment.PublishHead{VHost: 1, Keys: amqp.MakeKeys("x", key), Header: header, BodySize: len(body)})
 			b.AppendBody(body)
 			b.EndPublish()
 		})

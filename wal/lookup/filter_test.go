@@ -35,7 +35,7 @@ func build(t testing.TB, n int, add func(b *segment.Batch, lsn int)) ([]byte, wa
 
 func appendMessage(b *segment.Batch, header []byte) {
 	var body [800]byte
-	b.BeginPublish(segment.PublishHead{Queues: []segment.QueueID{1}, Keys: amqp.MakeKeys("", "q"), Header: header, BodySize: len(body)})
+	b.BeginPublish(&segment.PublishHead{Queues: []segment.QueueID{1}, Keys: amqp.MakeKeys("", "q"), Header: header, BodySize: len(body)})
 	b.AppendBody(body[:])
 	b.EndPublish()
 }

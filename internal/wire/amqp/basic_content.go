@@ -35,7 +35,9 @@ func (m *BasicPublish) decode(d *decoder) {
 	bits := d.uint8()
 	m.Mandatory = bits&1 != 0
 	m.Immediate = bits&(1<<1) != 0
-	m.Stamp = d.stamp()
+	if m.Stamp = (Stamp{}); d.off < len(d.buf) { // the usual publish has none, and pays for no call
+		m.Stamp = d.stamp()
+	}
 }
 
 // BasicReturn returns a mandatory message that reached no queue; its content follows. Keys is borrowed.

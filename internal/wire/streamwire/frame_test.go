@@ -92,7 +92,7 @@ func FuzzStoredBundle(f *testing.F) {
 func record(description, body []byte) segment.Record {
 	var b segment.Batch
 	stream := []segment.QueueID{1}
-	b.BeginPublish(segment.PublishHead{Queues: stream, Streams: stream, Keys: []byte{0, 0}, BodySize: len(body), Bundle: description})
+	b.BeginPublish(&segment.PublishHead{Queues: stream, Streams: stream, Keys: []byte{0, 0}, BodySize: len(body), Bundle: description})
 	b.AppendBody(body)
 	b.EndPublish()
 	return b.Record(0)

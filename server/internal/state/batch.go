@@ -110,10 +110,12 @@ func Entered(record segment.Record) (queue.Entered, error) {
 func (b *Batch) write(h *Host, p *message.Message, r *Route, transient bool) (size int) {
 	head := segment.PublishHead{
 		Flags: p.Flags, Time: p.Time, VHost: h.ID, Queues: r.ids, Set: r.set, Streams: r.streamIDs,
-		Keys: p.Keys, Header: p.Header.Raw, BodySize: p.Size(), Link: p.Link, Due: p.Due,
+		Keys: p.Keys, Header: p.Header.Raw, BodySize: p.Size(), Due: p.Due,
 	}
-	if !p.Link.IsPlain() && !h.of.hadDefaultsLevel() {
-		head.Link = copies.Plain(p.Link)
+	if p.Link.Exists() {
+		if head.Link = p.Link; !p.Link.IsPlain() && !h.of.hadDefaultsLevel() {
+			head.Link = copies.Plain(p.Link)
+		}
 	}
 	if len(r.Queues) == 0 {
 		head.Flags |= segment.FlagUnroutable
@@ -123,7 +125,7 @@ func (b *Batch) write(h *Host, p *message.Message, r *Route, transient bool) (si
 	if len(r.streams) > 0 {
 		b.streamed = append(b.streamed, streamed{b.Count(), r.streams, 0})
 	}
-	b.BeginPublish(head)
+	b.BeginPublish(&head)
 	for _, piece := range p.Body {
 		b.AppendBody(piece)
 	}

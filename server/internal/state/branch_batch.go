@@ -204,7 +204,7 @@ func (h *Host) voidPublish() publish {
 }
 
 func (b *Batch) writeVoid(h *Host, at int64) {
-	b.BeginPublish(segment.PublishHead{
+	b.BeginPublish(&segment.PublishHead{
 		Flags: segment.FlagTransient, Time: at, VHost: h.ID, Queues: h.Branches.route.Load().ids, Keys: branchKeys[0], Header: voidHeader,
 	})
 	b.EndPublish()

@@ -53,7 +53,7 @@ func (b *Batch) PublishBundles(h *Host, from *Source, entries []bundle.Entry, no
 		n, size := u.builder.Describe(from.User, from.Reference, entries)
 		u.header = amqp.AppendHeader(u.header[:0], uint64(size), &amqp.Properties{DeliveryMode: amqp.Persistent})
 		b.streamed = append(b.streamed, streamed{b.Count(), queues, uint16(u.builder.Messages - 1)})
-		b.BeginPublish(segment.PublishHead{
+		b.BeginPublish(&segment.PublishHead{
 			Time: now, VHost: h.ID, Queues: ids, Streams: ids, Keys: from.Keys, Header: u.header, BodySize: size, Bundle: u.builder.Description,
 		})
 		for i := range n {

@@ -218,7 +218,7 @@ func (b *Batch) writeNote(h *Host, original segment.Record, d *duplicate) {
 
 // writeHidden adds a publish to the hidden queue, with the header in claims.header.
 func (b *Batch) writeHidden(h *Host, keys amqp.Keys, flags segment.Flags, body []byte) {
-	b.BeginPublish(segment.PublishHead{
+	b.BeginPublish(&segment.PublishHead{
 		Flags: flags, Time: b.claims.at, VHost: h.ID, Queues: h.Windows.route.Load().ids, Keys: keys, Header: b.claims.header, BodySize: len(body),
 	})
 	b.AppendBody(body)

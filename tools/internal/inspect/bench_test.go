@@ -36,7 +36,7 @@ func writeBenchLog(w *logtest.Writer) {
 				properties := amqp.Properties{ContentType: "application/json", DeliveryMode: amqp.Persistent, Headers: headers, MessageID: fmt.Sprint("m", i)}
 				body := fmt.Appendf(nil, `{"tenant":"tenant-%02d","note":"%978s","total":%d}`, i%100, "", 1000+i%1000)
 				header := amqp.AppendHeader(nil, uint64(len(body)), &properties)
-				batch.BeginPublish(segment.PublishHead{
+				batch.BeginPublish(&segment.PublishHead{
 					VHost: 1, Queues: []segment.QueueID{segment.QueueID(1 + i%3)}, Header: header, BodySize: len(body),
 					Keys: amqp.MakeKeys("orders", fmt.Sprintf("order.created.%d", i%50)),
 				})

@@ -127,7 +127,7 @@ func (l *randomLog) publish(b *segment.Batch) {
 		head.Flags, head.Link = head.Flags|segment.FlagDeadLettered, segment.Link{Original: oneOf(l.Rand, l.messages...)}
 	}
 	head.BodySize = len(body)
-	b.BeginPublish(head)
+	b.BeginPublish(&head)
 	b.AppendBody(body)
 	b.EndPublish()
 }

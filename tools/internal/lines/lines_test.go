@@ -23,7 +23,7 @@ import (
 func printed(t testing.TB, header, body []byte, flags segment.Flags, decode bool) string {
 	var batch segment.Batch
 	batch.Reset()
-	batch.BeginPublish(segment.PublishHead{Flags: flags, VHost: 1, Keys: amqp.MakeKeys("shop", "k\xff"), Header: header, BodySize: len(body)})
+	batch.BeginPublish(&segment.PublishHead{Flags: flags, VHost: 1, Keys: amqp.MakeKeys("shop", "k\xff"), Header: header, BodySize: len(body)})
 	batch.AppendBody(body)
 	batch.EndPublish()
 	record, err := segment.RecordAt(batch.Seal(7, 0, 0, 0), segment.BatchHeaderSize)

@@ -204,7 +204,7 @@ func (m *coldMerge) reroute(stored segment.Record, vhost uint32, streams []segme
 	}
 	link, _ := p.Link() // a malformed one is left out
 	m.batch.Reset()
-	m.batch.BeginPublish(segment.PublishHead{
+	m.batch.BeginPublish(&segment.PublishHead{
 		Time: stored.Time(), Flags: stored.Flags(), VHost: vhost, Queues: streams, Streams: streams, Keys: p.Keys, Header: p.Header,
 		BodySize: len(p.Body), Link: link, Due: p.Due(), Bundle: p.Bundle(),
 	})

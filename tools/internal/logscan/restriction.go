@@ -84,7 +84,7 @@ func (x *restriction) clean(r segment.Record, queues []segment.QueueID) error {
 	}
 	link, _ := p.Link() // a malformed one is left out
 	x.batch.Reset()
-	x.batch.BeginPublish(segment.PublishHead{
+	x.batch.BeginPublish(&segment.PublishHead{
 		Time: r.Time(), Flags: r.Flags() &^ segment.FlagBlindCopies, VHost: r.VHost(), Queues: queues, Keys: p.Keys,
 		Header: message.ForReader(p.Header, private), BodySize: len(p.Body), Link: link, Due: p.Due(),
 	})

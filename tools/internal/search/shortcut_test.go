@@ -82,7 +82,7 @@ func sent(r *rand.Rand, text string) *segment.Publish {
 func recordOf(t *testing.T, p *segment.Publish) segment.Record {
 	var batch segment.Batch
 	batch.Reset()
-	batch.BeginPublish(segment.PublishHead{VHost: 1, Keys: p.Keys, Header: p.Header, BodySize: len(p.Body)})
+	batch.BeginPublish(&segment.PublishHead{VHost: 1, Keys: p.Keys, Header: p.Header, BodySize: len(p.Body)})
 	batch.AppendBody(p.Body)
 	batch.EndPublish()
 	record, err := segment.RecordAt(batch.Seal(1, 0, 0, 0), segment.BatchHeaderSize)

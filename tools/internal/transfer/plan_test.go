@@ -19,7 +19,7 @@ func TestPlanOrdersByArrivalHoweverLateTheLogWasWritten(t *testing.T) {
 			turn         int
 		}{{10, 40, 5}, {10, 20, 2}, {11, 20, 3}, {19, 0, 0}, {20, 0, 1}, {21, 0, 4}} {
 			lsn := w.Add(func(b *segment.Batch) {
-				b.BeginPublish(segment.PublishHead{
+				b.BeginPublish(&segment.PublishHead{
 					Time: m.arrival, Due: m.due, VHost: 1, Queues: []segment.QueueID{q}, Keys: amqp.MakeKeys("", "q"),
 					Header: amqp.AppendHeader(nil, 0, &amqp.Properties{}),
 				})

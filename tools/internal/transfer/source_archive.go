@@ -192,7 +192,7 @@ func (s *archiveSource) match(m *archive.Message) bool {
 		s.queues = append(s.queues, segment.QueueID(s.names.number(name)))
 	}
 	s.batch.Reset()
-	s.batch.BeginPublish(segment.PublishHead{
+	s.batch.BeginPublish(&segment.PublishHead{
 		Time: m.Time.UnixMilli(), Flags: m.Flags, VHost: uint32(s.names.number(m.VHost)), Queues: s.queues,
 		Keys: amqp.MakeKeys(m.Exchange, m.Key), Header: m.Header, BodySize: len(m.Body),
 	})
