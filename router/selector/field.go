@@ -89,7 +89,8 @@ type field struct {
 	binaryIsText bool         // a binary value counts as a string
 	path         []step       // into the body
 	pathKey      string       // equal for equal paths
-	variable     func() Value // see [Variables]; header then has its name
+	variable     func() Value // see [Variables]
+	variableName string
 }
 
 // plainField resolves an identifier without a prefix.

@@ -25,7 +25,7 @@ func (p *parser) variable(t token, name string) *field {
 	if err != nil {
 		p.fail(t.from, "%s", err)
 	}
-	return &field{variable: value, header: name}
+	return &field{variable: value, variableName: name}
 }
 
 // TextsComparedWith returns the texts that s tests a variable for, with =, <> or IN.
@@ -35,7 +35,7 @@ func (s *Selector) TextsComparedWith(variable string) []string {
 
 func (n *node) appendCompared(texts []string, variable string) []string {
 	tests := (n.op == opEqual || n.op == opNotEqual || n.op == opIn) && slices.ContainsFunc(n.args, func(arg *node) bool {
-		return arg.field != nil && arg.field.variable != nil && arg.field.header == variable
+		return arg.field != nil && arg.field.variableName == variable
 	})
 	for _, arg := range n.args {
 		if tests && arg.op == opLiteral && arg.value.kind == kindString {

@@ -3,6 +3,7 @@ package republish
 import (
 	"bytes"
 	"path/filepath"
+	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -78,7 +79,7 @@ func TestProgressIsThatOfTheSameReplay(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "progress")
 	replay := Progress{Source: "data", Selection: "--queue q", Target: "amqp://host/"}
 	p, err := LoadProgress(path, replay)
-	if err != nil || p != replay {
+	if err != nil || !reflect.DeepEqual(p, replay) {
 		t.Fatalf("%+v, %v", p, err)
 	}
 	for lsn := range 3 {
@@ -87,7 +88,7 @@ func TestProgressIsThatOfTheSameReplay(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if again, err := LoadProgress(path, replay); err != nil || again != p {
+	if again, err := LoadProgress(path, replay); err != nil || !reflect.DeepEqual(again, p) {
 		t.Errorf("%+v, %v, want %+v", again, err, p)
 	}
 	replay.Target = "amqp://other/"

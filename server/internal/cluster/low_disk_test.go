@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/api"
@@ -229,6 +230,7 @@ func TestLongCopyOutlastsAFullLeaderAndReleasesSentFiles(t *testing.T) {
 		}
 		emptied.Start()
 		s.Await("the copy to begin", func() bool { return links() > 0 })
+		synctest.Wait() // for the other links
 		all, copies := links(), countCopies(s)
 		other.Free.Store(simtest.FreeLimit + 40<<10)
 		simtest.Pass(3 * time.Second)
