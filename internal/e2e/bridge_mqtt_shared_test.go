@@ -84,6 +84,18 @@ func (s *sharingSite) expect(next ...string) {
 	}
 }
 
+// awaitShare waits for the queue of a shared subscription, and for its binding, which comes a moment later.
+func (s *sharingSite) awaitShare() {
+	s.t.Helper()
+	s.awaitQueues("mqtt-shared-", 1)
+	brokertest.Eventually(s.t, "the binding of the shared subscription", func() bool {
+		type binding struct{ Source, Destination string }
+		var bindings []binding
+		check(s.t, s.Request("GET", "/api/bindings", nil, &bindings))
+		return slices.ContainsFunc(bindings, func(b binding) bool { return b.Source != "" && strings.HasPrefix(b.Destination, "mqtt-shared-") })
+	})
+}
+
 // awaitQueues waits until so many queues have a name with the prefix.
 func (s *sharingSite) awaitQueues(prefix string, want int) {
 	s.t.Helper()
@@ -103,8 +115,8 @@ func TestSharedSubscriptionsOfABridgeSurviveKillsAndEndWithIt(t *testing.T) {
 			"uri": "mqtt://" + far.mqtt, "mqtt-client-id": "near", "mqtt-version": version, "reconnect-delay": 1,
 			"mqtt-topics": []string{"$share/g/up/# out 2", "up/# in 2", "$share/g/down/# in 2", "down/# out 2"},
 		})
-		near.awaitQueues("mqtt-shared-", 1)
-		far.awaitQueues("mqtt-shared-", 1)
+		near.awaitShare()
+		far.awaitShare()
 		far.publish("down/first")
 		near.expect("down/first")
 		far.expect("down/first")
