@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"math"
 	"net/http"
@@ -252,7 +253,9 @@ func (e *eraseRequest) search(ctx context.Context, r *request) (found api.EraseS
 			searching.Go(func() { _ = a.LogToolAt(m.Node)(ctx, e.query, into(1+i)) }) // its answer is then missing
 		}
 	}
-	if err := a.runLogTool(ctx, &withCold, into(0)); err != nil {
+	if err := a.runLogTool(ctx, &withCold, into(0)); errors.Is(err, logquery.Usage) {
+		return found, nil, badRequest(err.Error() + "; see 'millrace erase --help'")
+	} else if err != nil {
 		return found, nil, queryFailure(ctx, err)
 	}
 	searching.Wait()

@@ -12,8 +12,11 @@ import (
 func (s *logSource) noteGap() {
 	var gap *api.HistoryGap
 	selected := s.selected
-	if s.held { // past contents need the complete history
-		gap, selected.Queues = s.reader.HeldGap(s.found.streams), nil
+	if s.held {
+		gap = s.reader.HeldGap(s.found.streams)
+	}
+	if s.held && len(s.found.streams) < len(s.found.queues) { // past contents need the complete history, but a stream needs only its messages
+		selected.Queues = nil
 	}
 	if !s.held || s.job.At != "" { // the log has all that queues hold now
 		past := s.reader.Gap(s.filter, &selected)
