@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"github.com/spf13/pflag"
+
+	"github.com/millrace-mq/millrace/internal/units"
 )
 
 // Argument is the parameter that stands for a command's arguments.
@@ -72,13 +74,21 @@ func Parse(view View, parameters url.Values) (*Query, error) {
 			case flags.Lookup(name) == nil:
 				return nil, Usagef("%s does not accept the parameter %.100q", view, name)
 			default:
-				if err := flags.Set(name, value); err != nil {
+				if err := flags.Set(name, respell(flags.Lookup(name), value)); err != nil {
 					return nil, Usagef("%.400s", err)
 				}
 			}
 		}
 	}
 	return q, q.SetArguments(parameters[Argument])
+}
+
+// respell lets a parameter have any spelling of a duration that a command takes, such as 1d.
+func respell(f *pflag.Flag, text string) string {
+	if d, err := units.ParseDuration(text); err == nil && f.Value.Type() == "duration" {
+		return d.String()
+	}
+	return text
 }
 
 // Values reverses [Parse]. It leaves out the parameters that have their defaults.

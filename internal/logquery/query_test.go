@@ -10,6 +10,7 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/spf13/pflag"
 
@@ -74,5 +75,12 @@ func TestAnErrorKeepsItsKindAndItsText(t *testing.T) {
 	}
 	if err := logquery.EndOf(nil).Err(); err != nil {
 		t.Error(err)
+	}
+}
+
+func TestADurationIsSpeltAsInACommand(t *testing.T) {
+	q, err := logquery.Parse(logquery.Queue, url.Values{"argument": {"1d"}, "depth": {"1d"}, "at": {"1d"}})
+	if err != nil || q.Depth != 24*time.Hour || q.At != "1d" {
+		t.Errorf("%+v, %v", q, err)
 	}
 }
