@@ -96,10 +96,14 @@ func TestTopologyOutlivesTheFilesThatToldIt(t *testing.T) {
 					}
 					f.Recycle(c, "noise", f.Broker.Log().Last())
 				}
-				want := f.TopologyEntries()
+				want, before := f.DeclaredEntries(), f.Broker.Internals().Store.State.History()
 				f.Crash(coretest.LoseIndex)
-				if got := f.TopologyEntries(); !slices.Equal(got, want) {
+				if got := f.DeclaredEntries(); !slices.Equal(got, want) {
 					t.Fatalf("round %d: got %d entries\n%q\nwant %d\n%q", round, len(got), got, len(want), want)
+				}
+				// The broker raises the floor in the background.
+				if h := f.Broker.Internals().Store.State.History(); h.Floor < before.Floor || h.SettledFrom != before.SettledFrom {
+					t.Fatalf("round %d: the history is %+v, and was %+v", round, h, before)
 				}
 				c = f.Client()
 			}
