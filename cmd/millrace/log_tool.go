@@ -42,8 +42,8 @@ func logTool(data string) logquery.Runner {
 		running, kill := context.WithCancel(ctx)
 		defer kill()
 		c := exec.CommandContext(running, program, workerArgument)
-		c.Env = append(c.Environ(), "GOMAXPROCS=1") // a scan would use all cores
-		c.Stdin, c.Stderr = &task, os.Stderr // only a crash prints there
+		c.Env = append(c.Environ(), "GOMAXPROCS=1")         // a scan would use all cores
+		c.Stdin, c.Stderr = &task, os.Stderr                // only a crash prints there
 		c.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // a priority belongs to one thread, unless it is set for a process group
 		out, err := c.StdoutPipe()
 		if err == nil {
