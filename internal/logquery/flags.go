@@ -2,6 +2,7 @@ package logquery
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/spf13/pflag"
 
@@ -38,11 +39,7 @@ func (q *Query) Flags() *pflag.FlagSet {
 	case Stat:
 		q.statFlags(f)
 	case Outcomes:
-		q.Selection.Flags().VisitAll(func(flag *pflag.Flag) {
-			if flag.Name != "kind" {
-				f.AddFlag(flag)
-			}
-		})
+		q.selectionFlagsWithout(f, "kind")
 		f.Lookup("limit").Usage = "stop after this `number` of rows"
 		q.Output.jsonFlag(f)
 	case Explain:
@@ -129,8 +126,12 @@ func (q *Query) erasableFlags(f *pflag.FlagSet) {
 	f.StringVar(&q.MessageID, "message-id", q.MessageID, "select messages with this `id`; this is the fastest selection")
 	f.StringVar(&q.Publisher, "publisher", q.Publisher, "select messages published by the user, connection or address with this `name`")
 	f.BoolVar(&q.Partial, "partial", q.Partial, "also match TEXT inside longer numbers")
+	q.selectionFlagsWithout(f, "kind", "limit")
+}
+
+func (q *Query) selectionFlagsWithout(f *pflag.FlagSet, omitted ...string) {
 	q.Selection.Flags().VisitAll(func(flag *pflag.Flag) {
-		if flag.Name != "kind" && flag.Name != "limit" {
+		if !slices.Contains(omitted, flag.Name) {
 			f.AddFlag(flag)
 		}
 	})

@@ -44,10 +44,9 @@ type Frame struct {
 
 // Warning says that an answer may be incomplete or misleading.
 type Warning struct {
-	Kind      WarningKind     `json:"kind"`
-	Text      string          `json:"text"` // for people
-	Gap       *api.HistoryGap `json:"history_gap,omitempty"`
-	Undecoded api.Undecoded   `json:"undecoded,omitzero"`
+	Kind WarningKind     `json:"kind"`
+	Text string          `json:"text"` // for people
+	Gap  *api.HistoryGap `json:"history_gap,omitempty"`
 }
 
 // WarningKind is the cause of a warning.
@@ -56,7 +55,7 @@ type WarningKind string
 // The kinds of warnings.
 const (
 	HistoryGap   WarningKind = "history-gap"   // the range begins before the history; Gap is set
-	Undecoded    WarningKind = "undecoded"     // a filter could not read some bodies; Undecoded is set
+	Undecoded    WarningKind = "undecoded"     // a filter could not read some bodies
 	Damaged      WarningKind = "damaged"       // part of the log could not be read
 	Skipped      WarningKind = "skipped"       // records were left out for another reason
 	AcksUnlogged WarningKind = "acks-unlogged" // messages may have left their queues without a record

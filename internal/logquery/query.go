@@ -130,7 +130,7 @@ func (q *Query) FollowsLog() bool { return q.Follow && q.View != Explain }
 
 // MayNeedOutcomes reports whether the answer may depend on what became of the messages, which is in records after the query's range.
 func (q *Query) MayNeedOutcomes() bool {
-	return q.View == Outcomes || len(q.AckedBy)+len(q.RejectedBy) > 0 || strings.Contains(q.Selector, "outcome") ||
+	return q.View == Outcomes || q.NamesConsumers() || strings.Contains(q.Selector, "outcome") ||
 		slices.ContainsFunc(q.By, func(by string) bool { return !slices.Contains(Groupings(), by) })
 }
 

@@ -32,6 +32,9 @@ type Selection struct {
 	IncludeUndecoded bool
 }
 
+// NamesConsumers reports whether the selection asks who has acked or rejected a message.
+func (s *Selection) NamesConsumers() bool { return len(s.AckedBy)+len(s.RejectedBy) > 0 }
+
 // Flags returns the flags of a selection, which set its fields.
 func (s *Selection) Flags() *pflag.FlagSet {
 	flags := newFlagSet()

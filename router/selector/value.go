@@ -45,6 +45,9 @@ func Float(f float64) Value { return Value{kind: kindFloat, bits: math.Float64bi
 // String returns a string that borrows text.
 func String(text []byte) Value { return Value{kind: kindString, text: borrow(text)} }
 
+// Text is like [String], for a Go string.
+func Text(s string) Value { return Value{kind: kindString, text: s} }
+
 // Binary returns binary data or a UUID, and borrows data. The SQL dialect compares it as a string; otherwise it is like [Opaque].
 func Binary(data []byte) Value { return Value{kind: kindBinary, text: borrow(data)} }
 

@@ -39,7 +39,7 @@ func (n *node) appendCompared(texts []string, variable string) []string {
 	})
 	for _, arg := range n.args {
 		if tests && arg.op == opLiteral && arg.value.kind == kindString {
-			texts = append(texts, string(arg.value.text))
+			texts = append(texts, arg.value.text)
 		}
 		texts = arg.appendCompared(texts, variable)
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/segment"
 )
 
@@ -67,4 +68,14 @@ func (h *Held) Unknown(t *Topology) (n uint64) {
 		}
 	}
 	return n
+}
+
+// IsTransient reports whether a message need not survive a restart. A malformed one counts as transient.
+func IsTransient(r segment.Record) bool {
+	publish, err := r.Publish()
+	if err != nil || r.Flags()&segment.FlagTransient != 0 {
+		return true
+	}
+	header, err := amqp.ParseHeader(publish.Header)
+	return err != nil || header.DeliveryMode != amqp.Persistent
 }

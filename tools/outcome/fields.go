@@ -2,7 +2,6 @@ package outcome
 
 import (
 	"strconv"
-	"unsafe"
 
 	"github.com/millrace-mq/millrace/router/selector"
 	"github.com/millrace-mq/millrace/segment"
@@ -50,12 +49,12 @@ func causeNames() (names []string) {
 	return names
 }
 
-// text returns a value that borrows s, which selectors only read.
+// text returns NULL for an empty string.
 func text(s string) selector.Value {
 	if s == "" {
 		return selector.Value{}
 	}
-	return selector.String(unsafe.Slice(unsafe.StringData(s), len(s)))
+	return selector.Text(s)
 }
 
 func numberIf(ok bool, n int64) selector.Value {

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/message/copies"
-	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/tools/history"
 )
@@ -281,8 +280,5 @@ func (s *stay) isTransient() bool {
 	if s.restore != nil {
 		return s.restore.transient
 	}
-	r := s.message
-	p, _ := r.Publish()
-	header, err := amqp.ParseHeader(p.Header)
-	return r.Flags()&segment.FlagTransient != 0 || err != nil || header.DeliveryMode != amqp.Persistent
+	return history.IsTransient(s.message)
 }

@@ -72,7 +72,7 @@ func NeedsOutcomes(s *logquery.Selection) bool {
 
 // TestsOutcomes is [NeedsOutcomes] for a compiled selection.
 func (f *Filter) TestsOutcomes() bool {
-	return f.outcomes.selector != nil || len(f.source.AckedBy)+len(f.source.RejectedBy) > 0
+	return f.outcomes.selector != nil || f.source.NamesConsumers()
 }
 
 // ErrNoOutcomes refuses a valid selection by outcomes, because its source is no log.
@@ -87,7 +87,7 @@ func (f *Filter) compileOutcomes() error {
 	case f.TestsOutcomes() && f.outcomes.log == nil:
 		return ErrNoOutcomes
 	}
-	f.outcomes.ofEnding = f.outcomes.ofEnding || len(f.source.AckedBy)+len(f.source.RejectedBy) > 0
+	f.outcomes.ofEnding = f.outcomes.ofEnding || f.source.NamesConsumers()
 	return nil
 }
 
@@ -171,7 +171,7 @@ func (f *Filter) matchOutcomes(at Position, only segment.QueueID, p *segment.Pub
 	for i := range t.passing {
 		o := &t.passing[i]
 		t.current = o
-		handled := len(s.AckedBy)+len(s.RejectedBy) == 0 || o.AckedBy(s.AckedBy) || o.RejectedBy(s.RejectedBy)
+		handled := !s.NamesConsumers() || o.AckedBy(s.AckedBy) || o.RejectedBy(s.RejectedBy)
 		if handled && (t.selector == nil || f.satisfies(t.selector, p, r.Flags())) {
 			passing = append(passing, *o)
 		} else {

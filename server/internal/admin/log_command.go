@@ -57,10 +57,7 @@ func showAMQPPorts(r *request) (any, error) {
 }
 
 // logCommand is a response with the frames of a query.
-type logCommand struct {
-	query   *logquery.Query
-	follows bool
-}
+type logCommand struct{ query *logquery.Query }
 
 func callLogCommand(r *request) (any, error) {
 	view, admin := logquery.View(r.names["command"]), r.user.MayAdminister()
@@ -83,7 +80,7 @@ func callLogCommand(r *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &logCommand{query: q, follows: q.FollowsLog()}, nil
+	return &logCommand{q}, nil
 }
 
 // write implements list. A reader that is killed sends no last frame, which tells the caller that the output is incomplete.
@@ -107,7 +104,7 @@ func (c *logCommand) write(w http.ResponseWriter, r *request) error {
 	}
 	var stopped error
 	err = r.api.runLogTool(ctx, c.query, func(f logquery.Frame) error {
-		if stopped = readable.recheck(); stopped == nil && c.follows && r.api.Cluster != nil {
+		if stopped = readable.recheck(); stopped == nil && c.query.FollowsLog() && r.api.Cluster != nil {
 			stopped = r.api.Broker.AwaitAllSafe() // the tail may resume at the next leader, which gives the numbers of unsafe records to others
 		}
 		if stopped == nil {
@@ -145,7 +142,7 @@ func (c *logCommand) showsPresentContents() bool {
 func (c *logCommand) admit(ctx context.Context, r *request) (_ context.Context, release func(), err error) {
 	switch err = r.memory.reserve(streamCost); {
 	case err != nil:
-	case c.follows:
+	case c.query.FollowsLog():
 		release, err = r.api.tails.enter(&r.user)
 	case r.user.MayAdminister():
 		release = func() {}

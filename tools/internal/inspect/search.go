@@ -38,7 +38,7 @@ properties are searched too. The filters of log cat narrow the search. With --se
 
 // searchLog sends the hits of one log, newest first, with its progress and its totals.
 func searchLog(j *logscan.Job) (err error) {
-	hasCondition := j.Selector+j.Where+j.Body+j.BodyLike+j.Publisher != "" || len(j.AckedBy)+len(j.RejectedBy) > 0 // it can take the place of a text
+	hasCondition := j.Selector+j.Where+j.Body+j.BodyLike+j.Publisher != "" || j.NamesConsumers() // it can take the place of a text
 	if j.Text == "" && !hasCondition {
 		return command.Usagef("TEXT is missing; give the text to find, or --selector")
 	}

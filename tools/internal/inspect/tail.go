@@ -180,13 +180,10 @@ func (s *recordPrinter) printNew() error {
 	return s.flush(reader.LSN())
 }
 
-// pollInterval is how often --follow checks the log. Writes to a mapped file cause no notification.
-const pollInterval = 50 * time.Millisecond
-
 // follow prints new records until Ctrl-C, which is its normal end.
 func (s *recordPrinter) follow() error {
 	reader := s.log
-	again := time.NewTicker(pollInterval)
+	again := time.NewTicker(logscan.PollInterval)
 	defer again.Stop()
 	for {
 		for reader.NextMessage() {

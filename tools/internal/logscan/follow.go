@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/chans"
 	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/internal/display"
@@ -17,8 +18,12 @@ import (
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
 
-// resumeAfter is the pause before a tail is resumed.
-const resumeAfter = 500 * time.Millisecond
+const (
+	// PollInterval is how often --follow checks a log. Writes to a mapped file cause no notification.
+	PollInterval = 50 * time.Millisecond
+	// resumeAfter is the pause before a tail is resumed.
+	resumeAfter = 500 * time.Millisecond
+)
 
 // follower follows the logs of several groups at once.
 type follower struct {
@@ -79,10 +84,8 @@ func (f *follower) follow(group int) error {
 		if errors.Is(err, remote.ErrCutOff) {
 			f.Warn(logquery.Advice, "the connection was lost after record %d; reconnecting", q.After)
 		}
-		select {
-		case <-f.Ctx.Done():
+		if !chans.Sleep(f.Ctx, resumeAfter) {
 			return nil
-		case <-time.After(resumeAfter):
 		}
 	}
 }

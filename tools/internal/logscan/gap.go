@@ -12,7 +12,6 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/tools/history"
 	"github.com/millrace-mq/millrace/tools/selection"
-	"github.com/millrace-mq/millrace/tools/terminal"
 )
 
 // Gap says where the history begins if a filter's range begins earlier, and otherwise returns nil. A nil filter stands for the whole
@@ -136,7 +135,7 @@ func (r *Reader) completeEdge() pins.Edge {
 
 // newestTopology is GoToEnd without moving the reader. The result has the deleted queues whose messages are kept.
 func (r *Reader) newestTopology() *history.Topology {
-	other := &Reader{Log: r.Log, job: r.job, progress: new(terminal.Progress)}
+	other := r.sibling()
 	other.GoToEnd()
 	other.cursor.Close()
 	other.addPinnedQueues()

@@ -14,7 +14,6 @@ import (
 	"github.com/millrace-mq/millrace/index"
 	"github.com/millrace-mq/millrace/internal/bundle"
 	"github.com/millrace-mq/millrace/internal/control"
-	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/tools/history"
 )
@@ -95,23 +94,13 @@ func (r *Reader) loadQueue(store *index.Store, id segment.QueueID, contents *his
 			}
 			for cursor, found := range r.Lookup(slices.Values(some)) {
 				if found { // otherwise it has left the queue since the checkpoint
-					contents.Hold(id, cursor.LSN(), len(cursor.Record()), isTransient(cursor.Record()))
+					contents.Hold(id, cursor.LSN(), len(cursor.Record()), history.IsTransient(cursor.Record()))
 					contents.SetBundled(id, cursor.LSN(), bundle.More(cursor.Record()))
 				}
 			}
 		}
 	}
 	return nil
-}
-
-// isTransient reports whether a message need not survive a restart.
-func isTransient(r segment.Record) bool {
-	publish, err := r.Publish()
-	if err != nil || r.Flags()&segment.FlagTransient != 0 {
-		return true
-	}
-	header, err := amqp.ParseHeader(publish.Header)
-	return err != nil || header.DeliveryMode != amqp.Persistent
 }
 
 // openIndex opens a data folder's index, or a copy of it that the running broker makes.

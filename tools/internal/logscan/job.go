@@ -84,7 +84,7 @@ func (j *Job) ReportFilter(filter *selection.Filter) error {
 		j.Warn(logquery.Skipped, "--where failed for %s (skipped); first error: %s", units.Count(n, "record"), first)
 	}
 	if u := filter.Undecoded(); u.Bodies > 0 {
-		j.warn(logquery.Warning{Kind: logquery.Undecoded, Text: "warning: " + u.Warning(), Undecoded: u})
+		j.Warn(logquery.Undecoded, "warning: %s", u.Warning())
 	}
 	if u := filter.Untold(); u.Messages > 0 {
 		j.Warn(logquery.AcksUnlogged, "warning: %s", u.Warning())

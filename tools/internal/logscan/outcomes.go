@@ -9,7 +9,6 @@ import (
 	"github.com/millrace-mq/millrace/tools/history"
 	"github.com/millrace-mq/millrace/tools/outcome"
 	"github.com/millrace-mq/millrace/tools/selection"
-	"github.com/millrace-mq/millrace/tools/terminal"
 	"github.com/millrace-mq/millrace/wal"
 )
 
@@ -18,11 +17,6 @@ type outcomeLog struct {
 	of      *Reader
 	ledgers [2]*outcome.Ledger // without and with publishers; each is nil until it is needed
 	cursor  *wal.Cursor        // of Record
-}
-
-// sibling returns another reader of the same log, without a restriction. The caller closes only its cursor.
-func (r *Reader) sibling() *Reader {
-	return &Reader{Log: r.Log, Topology: history.NewTopology(), job: r.job, progress: new(terminal.Progress)}
 }
 
 // nearby is how many records Record reads past, rather than begin again.

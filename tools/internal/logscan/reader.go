@@ -79,6 +79,11 @@ func Open(j *Job) (_ *Reader, err error) {
 	return r, nil
 }
 
+// sibling returns another reader of the same log, without a restriction. The caller closes only its cursor.
+func (r *Reader) sibling() *Reader {
+	return &Reader{Log: r.Log, Topology: history.NewTopology(), job: r.job, progress: new(terminal.Progress)}
+}
+
 // Close releases the log and erases the progress bar.
 func (r *Reader) Close() {
 	r.endMerge()

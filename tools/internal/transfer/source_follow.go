@@ -30,12 +30,8 @@ type liveSource interface {
 // if the log no longer has it.
 func isMark(m *archive.Message) bool { return len(m.Header) == 0 }
 
-const (
-	// pollInterval is how often a followed log is checked. Writes to a mapped file cause no notification.
-	pollInterval = 50 * time.Millisecond
-	// maxFollowedCopies bounds the links between copies that a follower remembers.
-	maxFollowedCopies = 1 << 20
-)
+// maxFollowedCopies bounds the links between copies that a follower remembers.
+const maxFollowedCopies = 1 << 20
 
 func (s *logSource) follow(ctx context.Context, from segment.LSN, fn func(*archive.Message) error) error {
 	if from != 0 {
@@ -56,7 +52,7 @@ func (s *logSource) follow(ctx context.Context, from segment.LSN, fn func(*archi
 	}
 	f := logFollower{logSource: s, fn: fn, last: from - 1, complete: r.CompleteFrom()}
 	r.Begin(f.last)
-	for polls := time.Tick(pollInterval); ; {
+	for polls := time.Tick(logscan.PollInterval); ; {
 		if err := cmp.Or(f.mark(), ctx.Err()); err != nil {
 			return err
 		}
