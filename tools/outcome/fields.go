@@ -64,12 +64,12 @@ func numberIf(ok bool, n int64) selector.Value {
 	return selector.Int(n)
 }
 
-var nobody Party
+var emptyParty Party
 
 // OrEmpty returns p, or a party without names if p is nil.
 func (p *Party) OrEmpty() *Party {
 	if p == nil {
-		return &nobody
+		return &emptyParty
 	}
 	return p
 }

@@ -143,10 +143,10 @@ func (l *memoryLog) message(lsn segment.LSN) outcome.Message {
 
 // The records that every log begins with.
 const (
-	a, b    segment.QueueID = 3, 4
-	v1, v2  segment.LSN     = 5, 6
-	nobody  segment.LSN     = 0
-	message segment.LSN     = 7 // the first record of a test
+	a, b       segment.QueueID = 3, 4
+	v1, v2     segment.LSN     = 5, 6
+	noConsumer segment.LSN     = 0
+	message    segment.LSN     = 7 // the first record of a test
 )
 
 func newLog() *memoryLog {
@@ -198,21 +198,21 @@ func TestOutcomes(t *testing.T) {
 		}},
 		{name: "a purge spans an acked message", want: "a acked cause=acked consumer=v1 duration=1", write: func(l *memoryLog) {
 			l.settle(a, segment.SettleAck, v1, l.publish(a))
-			l.settleWith(segment.SettleHead{Queue: a, Reason: segment.SettlePurge}, nobody, 1, 1<<40)
+			l.settleWith(segment.SettleHead{Queue: a, Reason: segment.SettlePurge}, noConsumer, 1, 1<<40)
 		}},
 		{name: "another queue's range spans it", want: "a queued", write: func(l *memoryLog) { l.settle(b, segment.SettleAck, v1, l.publish(a)) }},
-		{name: "expired", want: "a expired cause=expired duration=1", write: func(l *memoryLog) { l.remove(a, segment.RemovedExpired, nobody, l.publish(a)) }},
-		{name: "over the limit", want: "a dropped cause=maxlen duration=1", write: func(l *memoryLog) { l.remove(a, segment.RemovedMaxLength, nobody, l.publish(a)) }},
+		{name: "expired", want: "a expired cause=expired duration=1", write: func(l *memoryLog) { l.remove(a, segment.RemovedExpired, noConsumer, l.publish(a)) }},
+		{name: "over the limit", want: "a dropped cause=maxlen duration=1", write: func(l *memoryLog) { l.remove(a, segment.RemovedMaxLength, noConsumer, l.publish(a)) }},
 		{name: "rejected and dead-lettered", want: "a rejected cause=dead_lettered consumer=v1 duration=2 successor=8", write: func(l *memoryLog) {
 			l.transfer(a, v1, m, l.letter(l.publish(a), "rejected", b))
 		}},
 		{name: "expired and dead-lettered", want: "a expired cause=dead_lettered duration=2 successor=8", write: func(l *memoryLog) {
-			l.transfer(a, nobody, m, l.letter(l.publish(a), "expired", b))
+			l.transfer(a, noConsumer, m, l.letter(l.publish(a), "expired", b))
 		}},
 		{name: "dead-lettered after a restart", want: "a rejected cause=dead_lettered consumer=v1 duration=4 successor=10", write: func(l *memoryLog) {
 			l.settleWith(segment.SettleHead{Queue: a, Reason: segment.SettleDead, Mark: 1}, v1, l.publish(a), m)
 			l.start(true)
-			l.transfer(a, nobody, m, l.letter(m, "rejected", b))
+			l.transfer(a, noConsumer, m, l.letter(m, "rejected", b))
 		}},
 		{name: "a dead letter has its original's publisher", of: m + 2, want: "b publisher=shop queued", write: func(l *memoryLog) {
 			l.published("shop", l.publish(a), m)
@@ -225,10 +225,10 @@ func TestOutcomes(t *testing.T) {
 		{name: "parked", want: "a parked consumer=v1 duration=1", write: func(l *memoryLog) { l.wait(a, segment.WaitParked, v1, l.publish(a)) }},
 		{name: "parked and released", want: "a queued", write: func(l *memoryLog) {
 			l.wait(a, segment.WaitParked, v1, l.publish(a))
-			l.wait(a, segment.WaitRetry, nobody, m)
+			l.wait(a, segment.WaitRetry, noConsumer, m)
 		}},
 		{name: "purged and restored", want: "a acked cause=acked consumer=v2 restores=1 duration=3", write: func(l *memoryLog) {
-			l.remove(a, segment.RemovedPurged, nobody, l.publish(a))
+			l.remove(a, segment.RemovedPurged, noConsumer, l.publish(a))
 			l.restore(a, m)
 			l.settle(a, segment.SettleAck, v2, m)
 		}},
@@ -237,7 +237,7 @@ func TestOutcomes(t *testing.T) {
 			l.start(true)
 		}},
 		{name: "acked twice, as with MQTT's QoS 2", want: "a acked cause=acked consumer=v1 duration=1", write: func(l *memoryLog) {
-			l.settle(a, segment.SettleAck, nobody, l.publish(a))
+			l.settle(a, segment.SettleAck, noConsumer, l.publish(a))
 			l.settle(a, segment.SettleAck, v1, m)
 		}},
 		{name: "rescued", want: "b queued restores=1", write: func(l *memoryLog) {
@@ -254,7 +254,7 @@ func TestOutcomes(t *testing.T) {
 			l.settle(a, segment.SettleAck, v1, m)
 		}},
 		{name: "a stream", of: m + 1, want: "s stored", write: func(l *memoryLog) {
-			l.remove(segment.QueueID(m), segment.RemovedToCold, nobody, l.publish(l.declare("s", schema.DeclareStream)))
+			l.remove(segment.QueueID(m), segment.RemovedToCold, noConsumer, l.publish(l.declare("s", schema.DeclareStream)))
 		}},
 		{name: "persistent over a crash", want: "a queued", write: func(l *memoryLog) { l.publish(a); l.start(false) }},
 		{name: "transient", want: "a queued", write: func(l *memoryLog) { l.transient(a) }},
@@ -302,8 +302,8 @@ func TestAConsumerIsFoundByAnyNameAlsoAfterARestore(t *testing.T) {
 
 func TestAnAckWithoutAConsumerIsUntold(t *testing.T) {
 	l := newLog()
-	l.settle(a, segment.SettleAck, nobody, l.publish(a, b))
-	l.settle(b, segment.SettlePurge, nobody, message)
+	l.settle(a, segment.SettleAck, noConsumer, l.publish(a, b))
+	l.settle(b, segment.SettlePurge, noConsumer, message)
 	if all := outcome.NewLedger(l, outcome.Options{}).Of(l.message(message)); !all[0].Untold() || all[1].Untold() {
 		t.Errorf("untold are the ack: %t, and the purge: %t", all[0].Untold(), all[1].Untold())
 	}

@@ -81,7 +81,7 @@ type Result struct {
 	Last       segment.LSN       // all up to this record are confirmed; 0: none
 	Following  int               // how many messages of the record Last are not confirmed, if it is a bundle
 	Ahead      []Arrival         // see [Progress.Ahead]
-	Unbound    []Unbound         // bindings of queues made anew that could not be made
+	Unbound    []Unbound         // bindings that could not be restored when their queues were declared
 }
 
 // Lost is how many messages reached no queue.
@@ -430,8 +430,8 @@ func (s *Sender) Stored(ctx context.Context) func(publish uint64) bool {
 	return confirmed
 }
 
-// Confirm waits until all that was sent is confirmed. Without AllowUnrouted it is an error if anything has reached no queue: whoever deletes a
-// message for which Confirm returned nil loses nothing.
+// Confirm waits until all sent messages are confirmed. Unless AllowUnrouted is set, it fails if one was unroutable, so the caller may delete
+// the originals once it returns nil.
 func (s *Sender) Confirm(ctx context.Context) error {
 	if err := s.publisher.Wait(ctx); err != nil {
 		return s.explain(err)

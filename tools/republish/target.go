@@ -187,7 +187,7 @@ func (t *target) wayTo(queue string) (w way, err error) {
 	return w, err
 }
 
-// Unbound is a binding that a queue had and has not any more: it was made anew, and the binding could not be.
+// Unbound is a binding that could not be restored when its queue was declared at the destination.
 type Unbound struct {
 	Queue string
 	archive.Binding

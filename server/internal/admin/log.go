@@ -97,7 +97,7 @@ func (a *API) prepareQuery(q *logquery.Query) {
 	q.Group = logquery.Optional[int]{Value: a.Group, Given: a.hasGroups()}
 }
 
-// queryFailure returns the answer for a query's error, which only a user who may read the whole log may see, unless it is about usage.
+// queryFailure converts a query's error to a response. It passes on the error's text, so the caller must have checked that the user may see it.
 func queryFailure(ctx context.Context, err error) error {
 	switch _, own := errors.AsType[*failure](err); {
 	case err == nil, own:

@@ -83,7 +83,7 @@ func (c *Connection) EndReplay() {
 	}
 }
 
-// count takes a batch that the log has, with so many routed messages.
+// count adds a committed batch to the totals and the audit entry. messages is the number of its routed messages.
 func (r *republishing) count(batch *state.Batch, messages int) {
 	dropped := min(batch.Duplicates(), messages)
 	r.duplicates += dropped
