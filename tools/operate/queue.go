@@ -3,7 +3,6 @@ package operate
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -121,25 +120,11 @@ func queueDeclare() *cobra.Command {
 
 func queuePurge() *cobra.Command {
 	c := &cobra.Command{Use: "purge NAME", Short: "delete all ready and waiting messages; 'millrace undo' restores them", Args: command.Args("NAME")}
-	vhost, asJSON := vhostFlag(c), jsonFlag(c)
-	dryRunFlag(c)
+	vhost := vhostFlag(c)
+	jsonFlag(c)
+	yesFlag(c)
 	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
-		var q object
-		if err := a.do(ctx, http.MethodGet, path("queues", *vhost, args[0]), nil, &q); err != nil {
-			return err
-		}
-		var answer []byte
-		if err := a.do(ctx, http.MethodDelete, path("queues", *vhost, args[0], "contents")+"?count=true", nil, &answer); err != nil {
-			return err
-		}
-		count := struct{ Purged int }{readyAndWaiting(q)}
-		_ = json.Unmarshal(answer, &count) // a dry run gives no answer
-		n := count.Purged
-		if n > 0 {
-			defer noteShortUndo(c, q)
-			defer noteUndo(c, args[0], "purge")
-		}
-		return printAnswer(c.OutOrStdout(), *asJSON, object{"purged": n, "dry_run": isDryRun(c)}, outcomeLine(c, messages(n), "purged"))
+		return a.act(ctx, c, newAction(http.MethodDelete, path("queues", *vhost, args[0], "contents"), nil))
 	})
 }
 

@@ -102,6 +102,8 @@ type API struct {
 	waitingSearches    atomic.Int32
 	tails              tails
 
+	applies sync.Map // of the running applies that have a token, by applyKey: their context.CancelCauseFunc
+
 	settingGlobal sync.Mutex // makes checking the size of the global parameters and changing one a single step
 
 	streams    context.Context // ends with the server
@@ -156,10 +158,15 @@ type request struct {
 	partBody []byte      // that is sent to each group
 	missing  []int       // the groups that have not answered
 
-	rights   *rights // nil for the operator, and for short requests without a broker
-	memory   *claim  // nil for the operator
-	live     bool    // the answer goes into an event stream
-	bodyRead bool
+	rights       *rights // nil for the operator, and for short requests without a broker
+	memory       *claim  // nil for the operator
+	live         bool    // the answer goes into an event stream
+	bodyRead     bool
+	rawBody      []byte // caches raw
+	bodyAdmitted bool
+
+	stage   stage
+	planRun *planRun // nil unless the request plans or applies
 
 	warnings []string // about its input
 }
@@ -327,8 +334,8 @@ func (a *API) serve(out http.ResponseWriter, r *request) {
 	}()
 	w.Header().Set("Cache-Control", "no-cache")
 	w.Header().Set("Vary", "Accept, Accept-Encoding, Origin")
-	segments, err := split(r.URL.EscapedPath())
-	if err != nil {
+	stage, segments, err := splitStage(r.URL.EscapedPath())
+	if r.stage = stage; err != nil {
 		reply(w, &failure{http.StatusBadRequest, "bad_request", err.Error()})
 		return
 	}
@@ -367,6 +374,11 @@ func (a *API) serve(out http.ResponseWriter, r *request) {
 		}
 		if r.ranges, err = rangesOf(r.URL.Query()); err != nil {
 			a.answer(w, r, nil, err)
+			return
+		}
+		if stage != 0 {
+			answer, err := r.serveStage(e, segments)
+			a.answer(w, r, answer, err)
 			return
 		}
 		answer, err := r.run(e)

@@ -22,6 +22,7 @@ type endpoint struct {
 type route struct {
 	endpoint
 	segments []string
+	action   action // nil unless the endpoint has plans
 }
 
 const (
@@ -40,8 +41,9 @@ const (
 // routes returns all endpoints. If two match a path, the first wins.
 func routes() []route {
 	var all []route
+	actions := actions()
 	for _, e := range endpoints() {
-		all = append(all, route{e, strings.Split(strings.Trim(e.path, "/"), "/")})
+		all = append(all, route{e, strings.Split(strings.Trim(e.path, "/"), "/"), actions[e.method+" "+e.path]})
 	}
 	return all
 }

@@ -63,9 +63,7 @@ func (r *request) handler(e *route) (serve func(*request) (any, error), asks boo
 	if !r.api.hasGroups() {
 		return e.serve, false
 	}
-	names := maps.Clone(r.names)
-	names["vhost"] = r.place
-	switch group := e.scope.groupFor(names, r.URL.Query(), r.api.Broker.Access()); {
+	switch group := r.groupFor(e); {
 	case group == AnyGroup && e.scope.merge != nil && !isPart(r.Request):
 		return e.scope.merge, true
 	case group == AnyGroup || group == r.api.Group || group >= r.api.groupCount():
@@ -74,6 +72,13 @@ func (r *request) handler(e *route) (serve func(*request) (any, error), asks boo
 		return func(r *request) (any, error) { return r.answerOf(group) }, true
 	}
 	return func(*request) (any, error) { return nil, errOtherGroup }, false
+}
+
+// groupFor returns the group that must answer the request, or AnyGroup.
+func (r *request) groupFor(e *route) int {
+	names := maps.Clone(r.names)
+	names["vhost"] = r.place
+	return e.scope.groupFor(names, r.URL.Query(), r.api.Broker.Access())
 }
 
 // errOtherGroup means that the nodes disagree about the group of a virtual host, which they do for a moment after it is created.

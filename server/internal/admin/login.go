@@ -37,7 +37,7 @@ func credentials(r *http.Request) (with access.Credentials, ok bool) {
 
 // vhostInPath returns the existing virtual host that a request's path names, or "". RabbitMQ passes it to the auth backends.
 func (a *API) vhostInPath(r *http.Request, s *access.State) string {
-	segments, _ := split(r.URL.EscapedPath())
+	_, segments, _ := splitStage(r.URL.EscapedPath())
 	for i := range a.routes {
 		names, ok := a.routes[i].match(segments)
 		if !ok {

@@ -28,6 +28,9 @@ func openAPI(r *request) (any, error) {
 				"429":     object{"description": "The user's requests in progress have reached the HTTP API memory limit"},
 			},
 		}
+		if e.action != nil {
+			operation["x-plans"] = true
+		}
 		if e.need == public {
 			operation["security"] = []object{}
 		}

@@ -108,7 +108,7 @@ func NewRouter() *Router { return &Router{routes()} }
 // Group returns the group for a request, or AnyGroup. The group may not exist. directory may be nil. Group may replace r.Body with
 // a reader of the same bytes.
 func (t *Router) Group(r *http.Request, directory *access.State) int {
-	segments, _ := split(r.URL.EscapedPath()) // a malformed path has none
+	_, segments, _ := splitStage(r.URL.EscapedPath()) // a malformed path has none
 	for i := range t.routes {
 		e := &t.routes[i]
 		if e.method != r.Method && (e.method != get || r.Method != http.MethodHead) {

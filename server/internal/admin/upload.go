@@ -58,6 +58,9 @@ func tooLarge(format string, args ...any) *failure {
 
 // raw reads the body and converts it to UTF-8. It fails if the user's rights have ended meanwhile.
 func (r *request) raw() ([]byte, error) {
+	if r.bodyRead {
+		return r.rawBody, r.rights.check()
+	}
 	limit := bodyLimitOf(r.path).bytes
 	var data []byte
 	for size := max(r.ContentLength, 0); ; size = min(max(2*size, 4<<10), limit) {
@@ -73,8 +76,8 @@ func (r *request) raw() ([]byte, error) {
 			n, err := r.Body.Read(data[len(data) : len(data)+room])
 			data, room = data[:len(data)+n], room-n
 			if err == io.EOF && int64(len(data)) <= limit {
-				r.bodyRead = true
-				return textfile.Decode(data), r.rights.check()
+				r.bodyRead, r.rawBody = true, textfile.Decode(data)
+				return r.rawBody, r.rights.check()
 			}
 			if err != nil && err != io.EOF {
 				return nil, badRequest("the body is incomplete: " + err.Error())
@@ -85,6 +88,9 @@ func (r *request) raw() ([]byte, error) {
 
 // admitJSON refuses a text that would take too much memory once it is decoded, and reserves that memory otherwise.
 func (r *request) admitJSON(text []byte) error {
+	if r.bodyAdmitted { // an action reads its body twice
+		return nil
+	}
 	values, depth := measureJSON(text)
 	limit, of := int64(maxValues), "of this endpoint"
 	if bodyLimitOf(r.path).bulk {
@@ -99,7 +105,9 @@ func (r *request) admitJSON(text []byte) error {
 	case depth > maxJSONDepth:
 		return badRequest(fmt.Sprintf("values are nested more than %d deep", maxDepth))
 	}
-	return r.memory.reserve(values * valueCost)
+	err := r.memory.reserve(values * valueCost)
+	r.bodyAdmitted = err == nil && r.stage != 0
+	return err
 }
 
 // measureJSON returns the number of values in a text, counting an empty list or object twice, and their greatest depth.

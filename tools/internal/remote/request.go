@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"net/url"
 	"strings"
@@ -42,7 +43,19 @@ func (b *Broker) Do(ctx context.Context, method, path string, in, out any) error
 }
 
 // Stream is [Broker.Do] for a long answer. The caller must close it.
-func (b *Broker) Stream(ctx context.Context, method, path string, in any) (_ io.ReadCloser, err error) {
+func (b *Broker) Stream(ctx context.Context, method, path string, in any) (io.ReadCloser, error) {
+	response, err := b.send(ctx, method, path, in, nil)
+	if err != nil {
+		return nil, err
+	}
+	if response.StatusCode >= http.StatusMultipleChoices {
+		return nil, b.refusal(response)
+	}
+	return response.Body, nil
+}
+
+// send returns the response, whatever its status.
+func (b *Broker) send(ctx context.Context, method, path string, in any, header http.Header) (_ *http.Response, err error) {
 	body, raw := in.([]byte)
 	if in != nil && !raw {
 		if body, err = json.Marshal(in); err != nil {
@@ -54,6 +67,7 @@ func (b *Broker) Stream(ctx context.Context, method, path string, in any) (_ io.
 	if err != nil {
 		return nil, err
 	}
+	maps.Copy(request.Header, header)
 	request.Header.Set("Content-Type", "application/json")
 	request.Header.Set("X-Requested-With", "millrace") // routing keys may be MQTT topics
 	if user := b.url.User; user != nil {
@@ -67,10 +81,7 @@ func (b *Broker) Stream(ctx context.Context, method, path string, in any) (_ io.
 	if b.Warnings != nil {
 		b.warn(response)
 	}
-	if response.StatusCode >= http.StatusMultipleChoices {
-		return nil, b.refusal(response)
-	}
-	return response.Body, nil
+	return response, nil
 }
 
 // warn passes on the warnings of a response. It reports missing raft groups only when they change.
