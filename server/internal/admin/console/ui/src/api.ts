@@ -19,7 +19,7 @@ export function path(...parts: string[]): string {
   return parts.map((part) => `/${encodeURIComponent(part)}`).join('');
 }
 
-async function refusal(response: Response): Promise<Failure> {
+export async function refusal(response: Response): Promise<Failure> {
   const text = await response.text();
   try {
     const { reason, error } = JSON.parse(text) as { reason?: unknown; error?: string };
@@ -35,12 +35,18 @@ export const warnings = { show: (_text: string) => {} };
 /** fromHeader decodes UTF-8, which fetch returns as one character per byte. */
 const fromHeader = (value: string) => new TextDecoder().decode(Uint8Array.from(value, (byte) => byte.charCodeAt(0)));
 
-/** request throws a Failure unless the status is 2xx. URLs are relative, because the console may be served below a path prefix. */
+export const warningOf = (response: Response): string => fromHeader(response.headers.get('X-Millrace-Warning') ?? '');
+
+/** ask returns any answer. URLs are relative, because the console may be served below a path prefix. */
+export const ask = (method: string, to: string, init: RequestInit): Promise<Response> =>
+  fetch(`.${to}`, { method, cache: 'no-store', ...init, headers: { ...headers, ...init.headers } });
+
+/** request throws a Failure unless the status is 2xx. */
 export async function request(method: string, to: string, init: RequestInit = {}): Promise<Response> {
-  const response = await fetch(`.${to}`, { method, cache: 'no-store', ...init, headers: { ...headers, ...init.headers } });
+  const response = await ask(method, to, init);
   if (!response.ok) throw await refusal(response);
-  const warning = response.headers.get('X-Millrace-Warning');
-  if (warning) warnings.show(fromHeader(warning));
+  const warning = warningOf(response);
+  if (warning) warnings.show(warning);
   return response;
 }
 

@@ -4,6 +4,7 @@ import { Frame } from './frame';
 import { connection, forget, refresh } from './live';
 import { Login } from './login';
 import { Notices } from './parts/notice';
+import { OpenedPlan } from './parts/plan';
 
 /** Who is the logged-in user, null if there is none, or an error text. */
 type Who = { name: string; tags: string[] } | null | string;
@@ -45,6 +46,7 @@ export function Console({ first }: { first: Who }) {
   return (
     <>
       {who ? <Frame user={who.name} tags={who.tags} fault={fault} onLogOut={() => setWho(null)} /> : <Login onLogIn={ask} />}
+      {who && <OpenedPlan />}
       <Notices />
     </>
   );

@@ -16,6 +16,7 @@ import { Messages } from '../parts/messages';
 import { act, type Notice } from '../parts/notice';
 import { Offsets } from '../parts/offsets';
 import { Chip, Empty, type Fact, Facts, Head, Missing, Panel } from '../parts/panel';
+import { PlanDialog } from '../parts/plan';
 import { PublishDialog } from '../parts/publish';
 import { ReplayDialog } from '../parts/replay';
 import { lastLoss, UndoDialog } from '../parts/restore';
@@ -183,10 +184,6 @@ function Actions({ queue, address }: { queue: Queue; address: string }) {
     });
   const undoable = (text: string, loss: string): Notice =>
     readsLog ? { text, action: ['Undo…', () => go(`${href('queues', vhost, name)}?undo=${loss}`)] } : { text };
-  const purge = async () => {
-    await send('DELETE', `${address}/contents`);
-    return undoable('Queue purged.', 'purge');
-  };
   const remove = async () => {
     await send('DELETE', address);
     go(href('queues'));
@@ -212,15 +209,7 @@ function Actions({ queue, address }: { queue: Queue; address: string }) {
       {action === 'replay' && <ReplayDialog vhost={vhost} source={{ queue: name, at: '' }} way="to_queue" onClose={close} />}
       {action === 'seek' && <SeekDialog vhost={vhost} queue={name} at={Date.now() - 600_000} onClose={close} />}
       {action === 'purge' && (
-        <Dialog
-          title={`Purge ${visible(name)}?`}
-          submit={`Purge ${counted(queue.messages_ready + waitingIn(queue), 'message')}`}
-          danger
-          onClose={close}
-          act={purge}
-        >
-          <p>This removes all ready, scheduled, retrying and parked messages. Unacked messages are not affected.</p>
-        </Dialog>
+        <PlanDialog action={{ method: 'DELETE', path: `${address}/contents` }} submit="Purge" onClose={close} />
       )}
       {action === 'delete' && (
         <DeleteDialog name={name} onClose={close} remove={remove}>

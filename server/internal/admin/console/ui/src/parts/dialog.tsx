@@ -20,7 +20,7 @@ interface Props {
   children?: ComponentChildren;
 }
 
-function fieldsOf(form: HTMLFormElement) {
+export function fieldsOf(form: HTMLFormElement) {
   const fields: Record<string, string> = {};
   for (const [name, value] of new FormData(form)) if (typeof value === 'string') fields[name] = value;
   return fields;

@@ -7,7 +7,9 @@ import { visible } from './text';
 export interface Notice {
   text: string;
   bad?: boolean;
+  stays?: boolean; // until it is dismissed
   action?: [label: string, does: () => void];
+  actions?: [label: string, does: () => void][];
 }
 
 let show = (_: Notice) => {};
@@ -28,11 +30,29 @@ export async function act(does: () => Promise<string | Notice>): Promise<void> {
 
 interface Task {
   text: string; // progress
-  stop: () => void;
+  stop: () => unknown;
 }
 
 const tasks = new Set<Task>();
 let tasksChanged = () => {};
+
+/** addTask shows a background task, with a button that stops it. */
+export function addTask(text: string, stop: () => Promise<void>) {
+  const task = { text, stop: () => stop().catch((fault) => notify({ text: `Cannot stop: ${reason(fault)}`, bad: true })) };
+  tasks.add(task);
+  tasksChanged();
+  return {
+    tell(progress: string) {
+      task.text = progress;
+      tasksChanged();
+    },
+    end() {
+      tasks.delete(task);
+      tasksChanged();
+    },
+  };
+}
+
 const soon = 1000; // ms
 
 type Long = (signal: AbortSignal, tell: (text: string) => void) => Promise<Notice>;
@@ -75,6 +95,8 @@ addEventListener('beforeunload', (event) => {
 
 export function Notices() {
   const [notice, change] = useState<Notice>();
+  const actions = notice?.action ? [notice.action] : [...(notice?.actions ?? [])];
+  if (notice?.stays) actions.push(['Dismiss', () => {}]);
   const [warning, setWarning] = useState('');
   const [, redraw] = useReducer((n: number) => n + 1, 0);
   useEffect(() => {
@@ -83,14 +105,15 @@ export function Notices() {
     tasksChanged = () => redraw(undefined);
   }, []);
   useEffect(() => {
-    const timer = setTimeout(() => change(undefined), notice?.action ? 20_000 : notice?.bad ? 12_000 : 5_000);
+    if (notice?.stays) return;
+    const timer = setTimeout(() => change(undefined), actions.length > 0 ? 20_000 : notice?.bad ? 12_000 : 5_000);
     return () => clearTimeout(timer);
   }, [notice]);
   return (
     <div class="notices">
       {[...tasks].map((task, i) => (
         <p key={i} class="notice">
-          {task.text}
+          {visible(task.text)}
           <button type="button" onClick={task.stop}>
             Stop
           </button>
@@ -108,17 +131,18 @@ export function Notices() {
         {notice && (
           <p class={notice.bad ? 'notice bad' : 'notice'}>
             {notice.text}
-            {notice.action && (
+            {actions.map(([label, does]) => (
               <button
+                key={label}
                 type="button"
                 onClick={() => {
-                  notice.action?.[1]();
                   change(undefined);
+                  does();
                 }}
               >
-                {notice.action[0]}
+                {label}
               </button>
-            )}
+            ))}
           </p>
         )}
       </div>
