@@ -2,6 +2,7 @@ package index
 
 import (
 	"fmt"
+	"math"
 	"testing"
 
 	"github.com/millrace-mq/millrace/segment"
@@ -269,7 +270,7 @@ func BenchmarkPurgeBacklog(b *testing.B) {
 		if err != nil {
 			b.Fatal(err)
 		}
-		if n := q.Purge(func(_, _ segment.LSN) {}); n != backlogged {
+		if n := q.Purge(math.MaxUint64, func(_, _ segment.LSN) {}); n != backlogged {
 			b.Fatal(n)
 		}
 	}

@@ -1,6 +1,7 @@
 package index
 
 import (
+	"math"
 	"runtime"
 	"slices"
 	"testing"
@@ -43,7 +44,7 @@ func TestIdleQueuesAreCheap(t *testing.T) {
 					q := s.NewQueue(segment.QueueID(id + 1))
 					fill(q, 1, c.entries)
 					if c.settle {
-						q.Purge(func(_, _ segment.LSN) {})
+						q.Purge(math.MaxUint64, func(_, _ segment.LSN) {})
 					}
 					all = append(all, q)
 				}

@@ -322,7 +322,7 @@ func (m *machine) SettleRange(t *rapid.T) {
 func (m *machine) Purge(t *rapid.T) {
 	i, q, model := m.pick(t)
 	var ranges []segment.Range
-	got := q.Purge(func(from, to segment.LSN) { ranges = append(ranges, segment.Range{From: from, To: to}) })
+	got := q.Purge(math.MaxUint64, func(from, to segment.LSN) { ranges = append(ranges, segment.Range{From: from, To: to}) })
 	covered, r, between := 0, 0, true
 	for _, e := range model.entries {
 		for r < len(ranges) && ranges[r].To < e.lsn {

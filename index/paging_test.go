@@ -257,11 +257,11 @@ func TestPurgeReportsRangesBetweenEntriesInFlight(t *testing.T) {
 	checkpoint(t, s, 1, q)
 	want := []segment.Range{{From: 3, To: 499}, {From: 501, To: far - 1}, {From: far + 1, To: 6 * chunkSlots}}
 	var got []segment.Range
-	n := q.Purge(func(from, to segment.LSN) { got = append(got, segment.Range{From: from, To: to}) })
+	n := q.Purge(math.MaxUint64, func(from, to segment.LSN) { got = append(got, segment.Range{From: from, To: to}) })
 	if n != len(others) || !slices.Equal(got, want) || q.InFlight() != len(inFlight) || q.Ready() != 0 {
 		t.Errorf("purged %d of %v, want %v; %d in flight", n, got, want, q.InFlight())
 	}
-	if n := q.Purge(func(_, _ segment.LSN) { t.Error("an empty purge reports") }); n != 0 {
+	if n := q.Purge(math.MaxUint64, func(_, _ segment.LSN) { t.Error("an empty purge reports") }); n != 0 {
 		t.Errorf("purged %d again", n)
 	}
 }
@@ -281,7 +281,7 @@ func TestPurgeSparesAChunkInFlight(t *testing.T) {
 	checkpoint(t, s, 1, q)
 	want := []segment.Range{{From: 1, To: chunkSlots}, {From: 2*chunkSlots + 1, To: 3 * chunkSlots}}
 	var got []segment.Range
-	q.Purge(func(from, to segment.LSN) { got = append(got, segment.Range{From: from, To: to}) })
+	q.Purge(math.MaxUint64, func(from, to segment.LSN) { got = append(got, segment.Range{From: from, To: to}) })
 	if !slices.Equal(got, want) || q.InFlight() != chunkSlots {
 		t.Errorf("purged %v, want %v; %d in flight", got, want, q.InFlight())
 	}
@@ -356,7 +356,7 @@ func TestPurgeLeavesWhatItCannotRead(t *testing.T) {
 		t.Fatal(err)
 	}
 	var got []segment.Range
-	n := q.Purge(func(from, to segment.LSN) { got = append(got, segment.Range{From: from, To: to}) })
+	n := q.Purge(math.MaxUint64, func(from, to segment.LSN) { got = append(got, segment.Range{From: from, To: to}) })
 	if n != chunkSlots || len(got) != 1 || got[0].From != 2*chunkSlots+1 {
 		t.Errorf("purged %d: %v", n, got)
 	}

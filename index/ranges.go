@@ -56,14 +56,18 @@ func (q *Queue) settleSlotsOf(c *chunk, from, to segment.LSN) {
 	if c.live == 0 || !q.touch(c) {
 		return
 	}
-	end := int(c.n)
-	if to < c.last {
-		end = c.search(to + 1)
-	}
-	begin := c.search(from)
+	begin, end := c.search(from), c.slotsUpTo(to)
 	for w := begin >> 6; w<<6 < end; w++ {
 		q.settleWord(c, w, c.page.live[w]&rangeMask(w, begin, end))
 	}
+}
+
+// slotsUpTo returns the number of slots of a loaded chunk whose LSN is at most lsn.
+func (c *chunk) slotsUpTo(lsn segment.LSN) int {
+	if lsn < c.last {
+		return c.search(lsn + 1)
+	}
+	return int(c.n)
 }
 
 // settleWord settles the given live entries of one word of a loaded chunk. The
@@ -106,11 +110,11 @@ func (q *Queue) settleWord(c *chunk, w int, gone uint64) {
 	q.dirty = true
 }
 
-// Purge settles all ready entries and returns how many there were. It reports
+// Purge settles the ready entries up to an LSN and returns how many there were. It reports
 // ranges of LSNs that cover them and no entry in flight, as few as possible, in
 // ascending order; report must not use the queue. A chunk is paged in only if some
 // of its entries are ready and some are in flight.
-func (q *Queue) Purge(report func(from, to segment.LSN)) int {
+func (q *Queue) Purge(upTo segment.LSN, report func(from, to segment.LSN)) int {
 	q.discardReadySummary()
 	before := q.ready
 	if before == 0 {
@@ -119,37 +123,44 @@ func (q *Queue) Purge(report func(from, to segment.LSN)) int {
 	run := rangeRun{report: report}
 	q.sweep(0, func(c *chunk) (keep, stop bool) {
 		switch {
+		case c.base > upTo:
+			return true, true
 		case c.ready == 0:
 			if c.live > 0 {
 				run.end()
 			}
 			return true, false
-		case c.ready == c.live:
+		case c.ready == c.live && c.last <= upTo:
 			// Settled entries may be covered too: to settle them again changes nothing.
 			run.extend(c.base, c.last)
 			if c != q.open {
 				q.forget(c)
 				return false, false
 			}
-			q.settleReady(c)
+			q.settleReady(c, int(c.n))
 			return true, false
 		}
 		if !q.touch(c) {
 			run.end()
 			return true, false
 		}
-		run.walk(c)
-		q.settleReady(c)
+		end := c.slotsUpTo(upTo)
+		run.walk(c, end)
+		q.settleReady(c, end)
+		if c.live == 0 && c != q.open {
+			q.forget(c)
+			return false, false
+		}
 		return true, false
 	})
 	run.end()
 	return before - q.ready
 }
 
-// settleReady settles all ready entries of a loaded chunk.
-func (q *Queue) settleReady(c *chunk) {
-	for w := range c.page.ready {
-		q.settleWord(c, w, c.page.ready[w])
+// settleReady settles the ready entries of a loaded chunk before the slot end.
+func (q *Queue) settleReady(c *chunk, end int) {
+	for w := range wordsFor(end) {
+		q.settleWord(c, w, c.page.ready[w]&rangeMask(w, 0, end))
 	}
 }
 
@@ -174,10 +185,10 @@ func (r *rangeRun) end() {
 	r.from = 0
 }
 
-// walk passes over the live entries of a loaded chunk.
-func (r *rangeRun) walk(c *chunk) {
-	for w, live := range c.page.live {
-		for rest := live; rest != 0; rest &= rest - 1 {
+// walk passes over the live entries of a loaded chunk before the slot end.
+func (r *rangeRun) walk(c *chunk, end int) {
+	for w := range wordsFor(end) {
+		for rest := c.page.live[w] & rangeMask(w, 0, end); rest != 0; rest &= rest - 1 {
 			slot := w<<6 + bits.TrailingZeros64(rest)
 			if !testBit(c.page.ready, slot) {
 				r.end()

@@ -44,13 +44,21 @@ func (q *Queue) Lookup(lsn segment.LSN) (e Entry, state States) {
 }
 
 // has reports whether the chunk has an entry in one of the states.
-func (c *chunk) has(in States) bool {
-	var wanted, all int
+func (c *chunk) has(in States) bool { return c.countIn(in) > 0 }
+
+func (c *chunk) countIn(in States) (n int) {
+	waiting := 0
 	if held := c.page.held(); held != nil {
-		wanted, _ = held.count(in)
-		all, _ = held.count(StatesAll)
+		n, _ = held.count(in)
+		waiting, _ = held.count(StatesAll)
 	}
-	return wanted > 0 || in&StateReady != 0 && c.ready > 0 || in&StateTaken != 0 && int(c.live-c.ready) > all
+	if in&StateReady != 0 {
+		n += int(c.ready)
+	}
+	if in&StateTaken != 0 {
+		n += int(c.live-c.ready) - waiting
+	}
+	return n
 }
 
 // word returns one word of the bitmap of the entries in some states.
@@ -81,4 +89,22 @@ func (p *page) state(slot int) States {
 		}
 	}
 	return StateTaken
+}
+
+// CountUpTo returns the number of entries up to an LSN that are in one of the given states. It pages in one chunk at most.
+func (q *Queue) CountUpTo(upTo segment.LSN, in States) (n int) {
+	for _, c := range q.chunks {
+		switch {
+		case c.base > upTo:
+			return n
+		case c.last <= upTo || !q.touch(c):
+			n += c.countIn(in)
+		default:
+			end := c.slotsUpTo(upTo)
+			for w := range wordsFor(end) {
+				n += bits.OnesCount64(c.page.word(w, in) & rangeMask(w, 0, end))
+			}
+		}
+	}
+	return n
 }

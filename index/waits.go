@@ -269,8 +269,8 @@ func (q *Queue) forgetHeld(c *chunk) {
 	c.page.optional.held = nil
 }
 
-// UnholdAll makes all entries ready that wait or are due. It reads no page.
-func (q *Queue) UnholdAll() {
+// UnholdAll makes the entries up to an LSN ready that wait or are due. It reads one page at most.
+func (q *Queue) UnholdAll(upTo segment.LSN) {
 	if n, _ := q.Waiting(StatesAll); n == 0 {
 		return
 	}
@@ -278,6 +278,13 @@ func (q *Queue) UnholdAll() {
 		held := c.page.held()
 		if held == nil {
 			continue
+		}
+		if c.last > upTo {
+			for e, state := q.Seek(c.base, StatesWaiting|StateDue); state != 0 && e.LSN <= upTo; e, state = q.Seek(e.LSN+1, StatesWaiting|StateDue) {
+				q.Unhold(e.Position)
+				q.PutBack(e.Position)
+			}
+			break
 		}
 		for w := range c.page.ready {
 			c.page.ready[w] |= held.word(w, StatesAll)

@@ -108,6 +108,8 @@ type Totals struct {
 	Lost    int `json:"lost"`
 	Sent    int `json:"sent"`
 	Skipped int `json:"skipped"`
+	// ByVerb counts the steps themselves.
+	ByVerb map[string]int `json:"steps"`
 }
 
 // Sample is one of the messages that an action affects. A plan has only those that the user may read.

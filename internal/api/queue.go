@@ -86,9 +86,11 @@ type Move struct {
 	Superseded int      `json:"superseded,omitzero"`  // those of Left that would replace a last value in their origin
 }
 
-// QueueMatches is the answer to POST /api/queue-matches/{vhost}.
-type QueueMatches struct {
-	NoDryRun bool     `json:"no_dry_run"`
-	Queues   []string `json:"queues"`
-	Skipped  int      `json:"skipped"` // because the dry run did not show them
+// QueueDeletions is the answer in the plan or the result of a deletion of queues. Unlike the steps, it lists all of them.
+type QueueDeletions []QueueDeletion
+
+// QueueDeletion is a queue that is deleted.
+type QueueDeletion struct {
+	Name     string `json:"name"`
+	Messages int    `json:"messages"`
 }

@@ -68,47 +68,35 @@ func connectionClose() *cobra.Command {
 	}
 	user := c.Flags().String("user", "", "close all connections of this `user`")
 	asJSON := jsonFlag(c)
-	dryRunFlag(c)
+	yesFlag(c)
 	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
 		if (len(args) == 0) == (*user == "") {
 			return command.Usagef("specify either connection names or --user")
 		}
-		closed := len(args)
+		var paths []string
 		if *user != "" {
-			var err error
-			if closed, err = closeConnectionsOf(ctx, a, *user); err != nil {
-				return err
-			}
+			paths = append(paths, path("connections", "username", *user))
 		}
 		for _, name := range args {
-			if err := closeNamedConnection(ctx, a, name); err != nil {
+			conn, err := findConnection(ctx, a, name)
+			if err != nil {
 				return err
 			}
+			paths = append(paths, path("connections", conn.text("name")))
 		}
-		return printAnswer(c.OutOrStdout(), *asJSON, object{"closed": closed, "dry_run": isDryRun(c)}, outcomeLine(c, units.Count(closed, "connection"), "closed"))
+		closed := 0
+		for _, at := range paths {
+			outcome, err := a.perform(ctx, c, newAction(http.MethodDelete, at, nil))
+			if err != nil {
+				return err
+			}
+			closed += outcome.Totals.ByVerb["closed"]
+			if a.dryRun && !*asJSON {
+				printPlan(c.OutOrStdout(), outcome, true)
+			}
+		}
+		return printAnswer(c.OutOrStdout(), *asJSON, object{"closed": closed, "dry_run": a.dryRun}, onlyIf(!a.dryRun, units.Count(closed, "connection")+" closed\n"))
 	})
-}
-
-// closeNamedConnection accepts the same names as [findConnection].
-func closeNamedConnection(ctx context.Context, a *client, name string) error {
-	if err := a.do(ctx, http.MethodDelete, path("connections", name), nil, nil); !isMissing(err) && !a.dryRun {
-		return err
-	}
-	conn, err := findConnection(ctx, a, name)
-	if err != nil {
-		return err
-	}
-	return a.do(ctx, http.MethodDelete, path("connections", conn.text("name")), nil, nil)
-}
-
-// closeConnectionsOf closes a user's connections, and returns how many there were just before.
-func closeConnectionsOf(ctx context.Context, a *client, user string) (int, error) {
-	var open []object
-	at := path("connections", "username", user)
-	if err := a.do(ctx, http.MethodGet, at+"?columns=name", nil, &open); err != nil {
-		return 0, err
-	}
-	return len(open), a.do(ctx, http.MethodDelete, at, nil, nil)
 }
 
 func consumerList() *cobra.Command {

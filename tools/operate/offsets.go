@@ -10,7 +10,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace-mq/millrace/internal/api"
-	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/tools/command"
 )
 
@@ -56,12 +55,13 @@ func offsetSet() *cobra.Command {
 	}
 	vhost := vhostFlag(c)
 	protocol := c.Flags().String("protocol", "", "the consumer's `protocol`, stream or amqp; by default that of the existing offset, or else stream")
-	return run(c, func(ctx context.Context, _ *cobra.Command, a *client, args []string) error {
+	dryRunFlag(c)
+	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
 		offset, err := strconv.ParseUint(args[2], 10, 63)
 		if err != nil {
 			return command.Usagef("the offset must be a number, 0 or more, not %q", args[2])
 		}
-		return a.do(ctx, http.MethodPut, path("stream-offsets", *vhost, args[0]), object{"name": args[1], "offset": offset, "protocol": *protocol}, nil)
+		return a.act(ctx, c, newAction(http.MethodPut, path("stream-offsets", *vhost, args[0]), object{"name": args[1], "offset": offset, "protocol": *protocol}))
 	})
 }
 
@@ -71,7 +71,9 @@ func offsetDelete() *cobra.Command {
 		Long:    "Delete stored offsets. Their consumers then start like new ones. No message is deleted.",
 		Example: "\n  millrace offset delete prices billing\n  millrace offset delete prices --prefix pod- --expired --dry-run",
 	}
-	remove := trackingDeleter(c, "stream-offsets", "offset", "deleted")
+	vhost := vhostFlag(c)
+	jsonFlag(c)
+	dryRunFlag(c)
 	prefix := c.Flags().String("prefix", "", "delete every offset whose name starts with this `text`")
 	all := c.Flags().Bool("all", false, "delete every offset of the stream")
 	expired := c.Flags().Bool("expired", false, "delete only offsets whose next message retention has removed")
@@ -86,7 +88,7 @@ func offsetDelete() *cobra.Command {
 		default:
 			return command.Usagef("specify one of a name, --prefix, --expired or --all")
 		}
-		return remove(ctx, a, args[0], query)
+		return a.act(ctx, c, newAction(http.MethodDelete, path("stream-offsets", *vhost, args[0])+"?"+query.Encode(), nil))
 	})
 }
 
@@ -97,36 +99,14 @@ func offsetForgetPublishers() *cobra.Command {
 			"If such a publisher sends a message again, the stream stores it twice.",
 		Example: "\n  millrace offset forget-publishers readings --keep 50000 --dry-run",
 	}
-	remove := trackingDeleter(c, "stream-sequences", "publisher", "forgotten")
+	vhost := vhostFlag(c)
+	jsonFlag(c)
+	dryRunFlag(c)
 	keep := c.Flags().Int("keep", 0, "keep this `number` of publishers, those that have published last; required")
 	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
 		if !c.Flags().Changed("keep") || *keep < 0 {
 			return command.Usagef("specify with --keep how many publishers to keep")
 		}
-		return remove(ctx, a, args[0], url.Values{"keep": {fmt.Sprint(*keep)}})
+		return a.act(ctx, c, newAction(http.MethodDelete, fmt.Sprintf("%s?keep=%d", path("stream-sequences", *vhost, args[0]), *keep), nil))
 	})
-}
-
-// trackingDeleter gives c the flags of a deletion, and returns a function that deletes items of a stream's list and prints the result.
-func trackingDeleter(c *cobra.Command, list, item, outcome string) func(ctx context.Context, a *client, stream string, query url.Values) error {
-	vhost, asJSON := vhostFlag(c), jsonFlag(c)
-	dryRun := c.Flags().Bool("dry-run", false, "count the matches without deleting them")
-	return func(ctx context.Context, a *client, stream string, query url.Values) error {
-		query.Set("dry_run", fmt.Sprint(*dryRun))
-		var answer object
-		if err := a.send(ctx, !*dryRun, http.MethodDelete, path(list, *vhost, stream)+"?"+query.Encode(), nil, &answer); err != nil {
-			return err
-		}
-		d := api.As[api.TrackingDeletion](answer)
-		if !*asJSON {
-			fmt.Fprintf(c.OutOrStdout(), "%s %s%s\n", units.Count(d.Deleted, item), onlyIf(*dryRun, "would be "), outcome)
-			noteSkipped(c, d.Skipped, item)
-		} else if err := printJSON(c.OutOrStdout(), answer); err != nil {
-			return err
-		}
-		if d.InUse > 0 {
-			return fmt.Errorf("%s still in use; stop the consumers first", units.Count(d.InUse, item))
-		}
-		return nil
-	}
 }

@@ -3,9 +3,11 @@ package operate
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
+	"net/url"
 	"regexp"
 	"slices"
 
@@ -33,77 +35,81 @@ func queueDelete() *cobra.Command {
 	}
 	d := &queueDeletion{vhost: vhostFlag(c), asJSON: jsonFlag(c)}
 	c.Flags().StringVar(&d.match, "match", "", "select all queues whose name matches this regular `expression`")
-	c.Flags().BoolVarP(&d.yes, "yes", "y", false, "delete the queues that --match selects")
+	c.Flags().BoolVarP(&d.yes, "yes", "y", false, "delete the queues that --match selects; do not ask about a loss that is a side effect, or that cannot be undone")
 	c.Flags().BoolVar(&d.ifEmpty, "if-empty", false, "delete a queue only if it has no messages")
 	c.Flags().BoolVar(&d.ifUnused, "if-unused", false, "delete a queue only if it has no consumers")
 	return run(c, d.run)
 }
 
 func (d *queueDeletion) run(ctx context.Context, c *cobra.Command, a *client, names []string) error {
-	switch {
-	case (len(names) == 0) == (d.match == ""):
+	if (len(names) == 0) == (d.match == "") {
 		return command.Usagef("specify either queue names or --match")
-	case len(names) > 0:
-		return d.deleteAll(ctx, c, a, names)
 	}
-	queues, err := d.matching(ctx, a)
-	if err != nil {
-		return err
+	if _, err := regexp.Compile(d.match); err != nil {
+		return command.Usagef("invalid --match: %v", err)
 	}
-	if names, err = d.keepToDryRun(ctx, c, a, queues); err != nil {
-		return err
+	query := url.Values{"if-empty": {fmt.Sprint(d.ifEmpty)}, "if-unused": {fmt.Sprint(d.ifUnused)}}
+	var actions []*api.Action
+	for _, name := range names {
+		actions = append(actions, newAction(http.MethodDelete, path("queues", *d.vhost, name)+"?"+query.Encode(), nil))
 	}
-	if d.yes {
-		return d.deleteAll(ctx, c, a, names)
+	if d.match != "" {
+		query.Set("match", d.match)
+		actions, a.dryRun = append(actions, newAction(http.MethodDelete, path("queues", *d.vhost)+"?"+query.Encode(), nil)), !d.yes
 	}
-	if *d.asJSON {
-		return d.report(c, queues, true)
-	}
-	if len(queues) == 0 {
-		note(c, "No queue in vhost %q matches.", *d.vhost)
-		return nil
-	}
-	if err := printTable(c.OutOrStdout(), queues, text("NAME", "name"), number("MESSAGES", "messages"), number("CONSUMERS", "consumers")); err != nil {
-		return err
-	}
-	_, err = fmt.Fprintf(c.OutOrStdout(), "Dry run: nothing was changed. Add --yes to delete %s.\n", units.Count(len(queues), "queue"))
-	return err
-}
-
-// matching returns the queues that the flags select.
-func (d *queueDeletion) matching(ctx context.Context, a *client) ([]object, error) {
-	pattern, err := regexp.Compile(d.match)
-	if err != nil {
-		return nil, command.Usagef("invalid --match: %v", err)
-	}
-	var all []object
-	err = a.do(ctx, http.MethodGet, path("queues", *d.vhost)+"?columns=name,messages,consumers&sort=name", nil, &all)
-	return slices.DeleteFunc(all, func(q object) bool {
-		return !pattern.MatchString(q.text("name")) || d.ifEmpty && q.number("messages") > 0 || d.ifUnused && q.number("consumers") > 0
-	}), err
-}
-
-// keepToDryRun has the broker remember the queues of a dry run. With --yes it returns those that the dry run showed, or all if there was none.
-func (d *queueDeletion) keepToDryRun(ctx context.Context, c *cobra.Command, a *client, queues []object) (names []string, err error) {
-	for _, q := range queues {
-		names = append(names, q.text("name"))
-	}
-	var answer api.QueueMatches
-	err = a.send(ctx, false, http.MethodPost, path("queue-matches", *d.vhost), object{"match": d.match, "queues": names, "dry_run": !d.yes}, &answer)
-	if r, ok := errors.AsType[*refused](err); ok {
-		switch r.status {
-		case http.StatusUnauthorized: // a user who may only list
-			return names, nil
-		case http.StatusRequestEntityTooLarge:
-			note(c, "Too many queues match for the broker to remember a dry run; --yes deletes all matches.")
-			return names, nil
+	var outcomes []*api.Plan
+	var failed error
+	for i, action := range actions {
+		outcome, err := a.perform(ctx, c, action)
+		if outcome != nil {
+			outcomes = append(outcomes, outcome)
+		}
+		if _, isRefusal := errors.AsType[*refused](err); isRefusal && len(actions) > 1 {
+			command.Undone(c, "queue %q was not deleted: %v", names[i], a.explain(ctx, err))
+		} else if failed = err; err != nil {
+			break
 		}
 	}
-	if answer.NoDryRun && len(answer.Queues) > 0 {
-		noteNoDryRun(c)
+	if len(outcomes) == 0 {
+		return failed
 	}
-	noteSkipped(c, answer.Skipped, "queue")
-	return answer.Queues, err
+	return cmp.Or(failed, d.report(c, outcomes, a.dryRun))
+}
+
+// report prints the plans, or else the totals of the results. With --json it prints a line for each queue.
+func (d *queueDeletion) report(c *cobra.Command, outcomes []*api.Plan, dryRun bool) (err error) {
+	var total api.QueueDeletions
+	for _, p := range outcomes {
+		var deleted api.QueueDeletions
+		err = cmp.Or(err, json.Unmarshal(p.Answer, &deleted))
+		total = append(total, deleted...)
+		if !dryRun { // the totals stand for the queues
+			p.Steps, p.Unlisted = slices.DeleteFunc(p.Steps, func(s api.Step) bool { return s.Kind == api.Loses && !s.SideEffect }), 0
+		}
+		out := c.OutOrStdout()
+		if *d.asJSON || !dryRun {
+			out = c.ErrOrStderr()
+		}
+		if !*d.asJSON || !dryRun {
+			printPlan(out, p, dryRun)
+		}
+		err = cmp.Or(err, finish(c, p))
+	}
+	lost := 0
+	for _, q := range total {
+		lost += q.Messages
+		if *d.asJSON {
+			err = cmp.Or(err, printJSON(c.OutOrStdout(), object{"name": q.Name, "vhost": *d.vhost, "messages": q.Messages, "dry_run": dryRun}))
+		}
+	}
+	switch {
+	case *d.asJSON:
+	case !dryRun:
+		fmt.Fprintf(c.OutOrStdout(), "%s deleted\n%s deleted\n", units.Count(len(total), "queue"), messages(lost))
+	case d.match != "" && len(total) > 0:
+		fmt.Fprintf(c.OutOrStdout(), "Dry run: nothing was changed. Add --yes to delete %s.\n", units.Count(len(total), "queue"))
+	}
+	return err
 }
 
 // noteSkipped reports the matches that a deletion leaves out.
@@ -111,66 +117,4 @@ func noteSkipped(c *cobra.Command, n int, item string) {
 	if n > 0 {
 		note(c, "Skipped %s that the dry run did not show. Repeat the command to delete all matches.", units.Count(n, item))
 	}
-}
-
-// deleteOne returns the queue as it was just before its deletion. A queue that cannot be read is still deleted.
-func (d *queueDeletion) deleteOne(ctx context.Context, a *client, name string) (object, error) {
-	q, at := object{"name": name}, path("queues", *d.vhost, name)
-	err := a.do(ctx, http.MethodGet, at, nil, &q)
-	switch {
-	case !a.dryRun:
-		err = a.do(ctx, http.MethodDelete, fmt.Sprintf("%s?if-empty=%t&if-unused=%t", at, d.ifEmpty, d.ifUnused), nil, nil)
-	case d.ifUnused && q.number("consumers") > 0:
-		err = &refused{reason: "the queue is in use", names: []string{"queues"}}
-	case d.ifEmpty && readyAndWaiting(q) > 0:
-		err = &refused{reason: "the queue is not empty", names: []string{"queues"}}
-	}
-	return q, err
-}
-
-// deleteAll continues after a queue that the broker refuses to delete, and stops if the broker cannot be reached.
-func (d *queueDeletion) deleteAll(ctx context.Context, c *cobra.Command, a *client, names []string) (result error) {
-	var deleted []object
-	for _, name := range names {
-		q, err := d.deleteOne(ctx, a, name)
-		if err != nil && len(names) == 1 && d.match == "" {
-			return err
-		}
-		if _, isRefusal := errors.AsType[*refused](err); isRefusal {
-			note(c, "Queue %q was not deleted: %v", name, a.explain(ctx, err))
-			result = command.ErrFaults
-			continue
-		}
-		if err != nil {
-			result = err
-			break
-		}
-		deleted = append(deleted, q)
-	}
-	err := d.report(c, deleted, a.dryRun)
-	if i := slices.IndexFunc(deleted, func(q object) bool { return q.number("messages") > 0 }); i >= 0 {
-		noteShortUndo(c, deleted[i])
-	}
-	for _, q := range deleted {
-		if !q.flag("exclusive") {
-			noteUndo(c, q.text("name"), "delete")
-		}
-	}
-	return cmp.Or(result, err)
-}
-
-// report prints the totals, or a line of JSON for each queue.
-func (d *queueDeletion) report(c *cobra.Command, queues []object, dryRun bool) error {
-	var lines []object
-	total := 0
-	for _, q := range queues {
-		total += int(q.number("messages"))
-		lines = append(lines, object{"name": q["name"], "vhost": *d.vhost, "messages": q["messages"], "dry_run": dryRun})
-	}
-	if *d.asJSON {
-		return printJSON(c.OutOrStdout(), lines...)
-	}
-	atLeast := onlyIf(slices.ContainsFunc(queues, func(q object) bool { return q["messages"] == nil }), "at least ")
-	_, err := fmt.Fprint(c.OutOrStdout(), outcomeLine(c, units.Count(len(queues), "queue"), "deleted"), outcomeLine(c, atLeast+messages(total), "deleted"))
-	return err
 }

@@ -34,14 +34,9 @@ func exchangeCommands() []*cobra.Command {
 	remove := &cobra.Command{Use: "delete NAME", Short: "delete an exchange and its bindings", Args: command.Args("NAME")}
 	removeHost := vhostFlag(remove)
 	unused := remove.Flags().Bool("if-unused", false, "delete the exchange only if it has no bindings")
-	dryRunFlag(remove)
+	yesFlag(remove)
 	run(remove, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
-		at := path("exchanges", *removeHost, args[0])
-		var bindings []object
-		if *unused && isDryRun(c) && a.do(ctx, http.MethodGet, at+"/bindings/source", nil, &bindings) == nil && len(bindings) > 0 {
-			return fmt.Errorf("exchange %q in vhost %q is in use", args[0], *removeHost)
-		}
-		return deleteObject(ctx, c, a, fmt.Sprintf("%s?if-unused=%t", at, *unused), "exchange", args[0])
+		return a.act(ctx, c, newAction(http.MethodDelete, fmt.Sprintf("%s?if-unused=%t", path("exchanges", *removeHost, args[0]), *unused), nil))
 	})
 	return []*cobra.Command{
 		lister("ls", "list exchanges", "exchanges", text("NAME", "name"), text("VHOST", "vhost"), text("TYPE", "type"), text("DURABLE", "durable"),
@@ -60,7 +55,7 @@ func bindingCommands() []*cobra.Command {
 		given := argumentFlag(c)
 		toExchange := c.Flags().Bool("to-exchange", false, "the destination is an exchange, not a queue")
 		if method == http.MethodDelete {
-			dryRunFlag(c)
+			yesFlag(c)
 		}
 		return run(c, func(ctx context.Context, _ *cobra.Command, a *client, args []string) error {
 			with, err := bindingArguments(*given)
@@ -84,7 +79,7 @@ func bindingCommands() []*cobra.Command {
 			}
 			for _, b := range all {
 				if b.text("routing_key") == key && compact(b.at("arguments")) == compact(with) {
-					return deleteObject(ctx, c, a, at+"/"+url.PathEscape(b.text("properties_key")), "binding with routing key", key)
+					return a.act(ctx, c, newAction(method, at+"/"+url.PathEscape(b.text("properties_key")), nil))
 				}
 			}
 			return fmt.Errorf("binding from %q to %q with routing key %q not found", args[0], args[1], key)

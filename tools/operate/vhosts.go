@@ -8,7 +8,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace-mq/millrace/internal/api"
-	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/tools/command"
 )
 
@@ -140,31 +139,8 @@ func vhostIgnoreHeader() *cobra.Command {
 
 func vhostDelete() *cobra.Command {
 	c := &cobra.Command{Use: "delete NAME", Short: "delete a virtual host and everything in it", Args: command.Args("NAME")}
-	dryRunFlag(c)
+	yesFlag(c)
 	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
-		if err := deleteObject(ctx, c, a, path("vhosts", args[0]), "virtual host", args[0]); err != nil {
-			return err
-		}
-		if isDryRun(c) {
-			return printHiddenMessages(ctx, c, a, args[0])
-		}
-		note(c, "To see what an undo brings back: %s", command.Suggest(c, "undo", "--vhost", args[0]))
-		return nil
+		return a.act(ctx, c, newAction(http.MethodDelete, path("vhosts", args[0]), nil))
 	})
-}
-
-// printHiddenMessages ends the dry run of a host's deletion with the messages that are in no queue.
-func printHiddenMessages(ctx context.Context, c *cobra.Command, a *client, vhost string) error {
-	var exchanges, retained []object
-	err := a.do(ctx, http.MethodGet, path("exchanges", vhost)+"?columns=messages_delayed", nil, &exchanges)
-	if err == nil {
-		err = a.do(ctx, http.MethodGet, path("mqtt-retained", vhost)+"?columns=record", nil, &retained)
-	}
-	delayed := 0
-	for _, x := range exchanges {
-		delayed += int(x.number("messages_delayed"))
-	}
-	fmt.Fprint(c.OutOrStdout(), onlyIf(delayed > 0, outcomeLine(c, messages(delayed)+" in delayed exchanges", "deleted")),
-		onlyIf(len(retained) > 0, outcomeLine(c, units.Count(len(retained), "retained message"), "deleted")))
-	return err
 }

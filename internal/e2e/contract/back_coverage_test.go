@@ -14,7 +14,7 @@ var noWayBack = map[string][]string{
 		"log bindings", "log cat", "log explain", "log ls", "log outcomes", "log queue", "log search", "log stat", "log tail",
 		"queue browse", "queue download", "queue get", "queue groups", "queue ls", "queue messages", "queue show", "queue waiting",
 		"/policies", "/operator-policies",
-		"/backup", "/queue-matches", "/queues/*/*/get", "/queues/*/*/messages/list", "/queues/*/*/messages/groups", "/queues/*/*/messages/download",
+		"/backup", "/queues/*/*/get", "/queues/*/*/messages/list", "/queues/*/*/messages/groups", "/queues/*/*/messages/download",
 	},
 	"it adds no message to a queue": {
 		"cluster", "connection", "context", "definitions", "erase", "exchange", "limits", "mqtt", "offset", "permission", "policy", "serve", "target",

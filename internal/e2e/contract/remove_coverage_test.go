@@ -19,7 +19,7 @@ var notRemoving = map[string][]string{
 		"queue browse", "queue declare", "queue download", "queue groups", "queue ls", "queue messages", "queue pause", "queue publish", "queue release",
 		"queue resume", "queue show", "queue waiting",
 		"/auth", "/backup", "/bindings", "/bridges", "/cluster", "/cluster-name", "/connections", "/feature-flags", "/federation-links", "/global-parameters", "/login",
-		"/permissions", "/queue-matches", "/rebalance", "/replay", "/rescue", "/reset", "/shovels", "/stream/connections", "/stream-offsets", "/stream-sequences",
+		"/permissions", "/rebalance", "/replay", "/rescue", "/reset", "/shovels", "/stream/connections", "/stream-offsets", "/stream-sequences",
 		"/topic-permissions", "/undo", "/user-limits", "/users", "/vhost-limits", "/vhosts/*/deletion", "/vhosts/*/start", "/vhosts/*/undo", "PUT /vhosts/*",
 		"PUT /exchanges/*/*", "/exchanges/*/*/publish", "/exchanges/*/*/republish", "PUT /stream/super-streams/*/*",
 		"PUT /queues/*/*", "/queues/*/*/actions", "/queues/*/*/pause", "/queues/*/*/resume", "/queues/*/*/waiting/release",

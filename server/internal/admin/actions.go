@@ -60,11 +60,44 @@ func inGroups(first, each action) action {
 		if !r.api.hasGroups() {
 			return each(r, p)
 		}
-		return r.gatherPlans(p)
+		return r.gatherPlans(p, api.PlanPrefix)
 	}
 }
 
-func (r *request) gatherPlans(p *plan.Plan) (err error) {
+// byGroups makes an action that every group of the path's virtual host performs for its own objects. The groups are not atomic: the
+// result has the steps of those that have acted. A group that has none of the objects may return notFound.
+func byGroups(each action) action {
+	return func(r *request, p *plan.Plan) error {
+		switch {
+		case isPart(r.Request) || !r.api.hasGroups():
+			return each(r, p)
+		case p.DryRun:
+			return r.gatherPlans(p, api.PlanPrefix)
+		}
+		return r.gatherPlans(p, api.ApplyPrefix)
+	}
+}
+
+// atOnce is the handler of a route that only applies its action. It answers with the result.
+func atOnce(act action) func(*request) (any, error) {
+	return func(r *request) (any, error) {
+		p := &plan.Plan{UpTo: r.api.Broker.Log().Barrier()}
+		err := act(r, p)
+		return api.PlanLine{Result: p.Shown()}, err
+	}
+}
+
+// answerOfAction is the handler of a route whose action sets the answer. The parameter dry_run asks for the plan's.
+func answerOfAction(act action) func(*request) (any, error) {
+	return func(r *request) (any, error) {
+		p := &plan.Plan{DryRun: isTrue(r.URL.Query(), "dry_run")}
+		err := act(r, p)
+		return encoded(p.Answer), err
+	}
+}
+
+// gatherPlans adds the plans or the results of the groups, as the prefix says.
+func (r *request) gatherPlans(p *plan.Plan, prefix string) (err error) {
 	asker := *r
 	asker.Request, asker.parts = r.Clone(r.Context()), nil
 	defer func() { r.parts = append(r.parts, asker.parts...) }()
@@ -72,16 +105,20 @@ func (r *request) gatherPlans(p *plan.Plan) (err error) {
 		return err
 	}
 	action := api.Action{Path: r.URL.EscapedPath()}
-	setPath(asker.URL, action.PathAt(api.PlanPrefix))
+	setPath(asker.URL, action.PathAt(prefix))
+	asker.Header.Set(api.TokenHeader, api.AnyPlan)
 	lines, err := gather[api.PlanLine](&asker, asker.queryWithout())
 	if len(asker.missing) > 0 {
-		return asker.errMissing()
+		err = asker.errMissing()
 	}
-	for _, line := range lines {
-		if line.body.Plan == nil {
-			return &failure{http.StatusServiceUnavailable, line.body.Error, cmp.Or(line.body.Reason, "a group has sent no plan")}
+	for _, answer := range lines {
+		line := answer.body
+		if part := cmp.Or(line.Plan, line.Result); part != nil {
+			p.Merge(part)
 		}
-		p.Merge(line.body.Plan)
+		if line.Error != "" {
+			err = &failure{http.StatusServiceUnavailable, line.Error, line.Reason}
+		}
 	}
 	return err
 }

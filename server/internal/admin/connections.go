@@ -183,17 +183,22 @@ func (r *request) closeText() string {
 	return cmp.Or(strings.ToValidUTF8(r.Header.Get("X-Reason"), "?"), "Closed via management plugin")
 }
 
-func closeConnection(r *request) (any, error) {
-	var c monitor.Connection
-	err := r.memory.inTurn(func() (err error) { // finding one collects all
+// closableConnection returns the connection in the path, if the user may close it.
+func (r *request) closableConnection() (c monitor.Connection, err error) {
+	err = r.memory.inTurn(func() (err error) { // finding one collects all
 		c, err = r.connection()
 		return err
 	})
+	if err == nil && !r.user.MayAdminister() && !r.ownsConnection(&c) {
+		err = &failure{http.StatusUnauthorized, "not_authorised", "User not authorised to access object"}
+	}
+	return c, err
+}
+
+func closeConnection(r *request) (any, error) {
+	c, err := r.closableConnection()
 	if err != nil {
 		return nil, err
-	}
-	if !r.user.MayAdminister() && !r.ownsConnection(&c) {
-		return nil, &failure{http.StatusUnauthorized, "not_authorised", "User not authorised to access object"}
 	}
 	c.End(r.closeText())
 	return done{}, nil

@@ -218,13 +218,18 @@ func (r *request) namedHost() (access.VHost, error) {
 	return v, nil
 }
 
-func deleteHost(r *request) (any, error) {
+func (r *request) deletableHost() (access.VHost, error) {
 	v, err := r.namedHost()
+	if err == nil && v.Protected {
+		err = &failure{http.StatusPreconditionFailed, "precondition_failed", "Refusing to delete virtual host '" + v.Name + "' because it is protected from deletion"}
+	}
+	return v, err
+}
+
+func deleteHost(r *request) (any, error) {
+	v, err := r.deletableHost()
 	if err != nil {
 		return nil, err
-	}
-	if v.Protected {
-		return nil, &failure{http.StatusPreconditionFailed, "precondition_failed", "Refusing to delete virtual host '" + v.Name + "' because it is protected from deletion"}
 	}
 	return done{}, r.change(access.DeleteVHost{Name: v.Name})
 }

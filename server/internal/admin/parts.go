@@ -29,7 +29,7 @@ const (
 )
 
 // passedHeaders are those of a client that its parts need.
-var passedHeaders = []string{"Authorization", "Cookie", "X-Reason", "X-Requested-With"}
+var passedHeaders = []string{"Authorization", "Cookie", "X-Reason", "X-Requested-With", api.TokenHeader}
 
 // part is the answer of one group's leader. It is read as it is written, so a long one takes no memory here.
 type part struct {

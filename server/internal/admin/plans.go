@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/base64"
@@ -112,13 +113,10 @@ func (run *planRun) write(w http.ResponseWriter, r *request) error {
 	return out.send(line)
 }
 
-// call runs the action once. Its record and its choice are those of terms, if that is not nil.
-func (run *planRun) call(dryRun bool, terms *plan.Terms) (*plan.Plan, error) {
+// call runs the action once for an empty plan, whose UpTo may be 0.
+func (run *planRun) call(p *plan.Plan) (*plan.Plan, error) {
 	r := run.r
-	p := &plan.Plan{DryRun: dryRun, UpTo: r.api.Broker.Log().Barrier()}
-	if terms != nil {
-		p.UpTo, p.Choice = terms.UpTo, terms.Choice
-	}
+	p.UpTo = cmp.Or(p.UpTo, r.api.Broker.Log().Barrier())
 	if vhost, ok := r.names["vhost"]; ok {
 		p.VHosts = []string{vhost}
 	}
@@ -135,7 +133,7 @@ func (run *planRun) call(dryRun bool, terms *plan.Terms) (*plan.Plan, error) {
 }
 
 func (run *planRun) plan() (api.PlanLine, error) {
-	p, err := run.call(true, nil)
+	p, err := run.call(&plan.Plan{DryRun: true})
 	switch {
 	case err != nil:
 		return api.PlanLine{}, err
@@ -170,7 +168,7 @@ func (run *planRun) digest() ([]byte, error) {
 // apply acts if the client has consented to what the action does now.
 func (run *planRun) apply(stop context.CancelCauseFunc) (api.PlanLine, error) {
 	r := run.r
-	var terms *plan.Terms
+	p := new(plan.Plan)
 	if given := r.Header.Get(api.TokenHeader); given != api.AnyPlan {
 		if given != "" {
 			if _, running := r.api.applies.LoadOrStore(r.applyKey(), stop); running {
@@ -178,14 +176,19 @@ func (run *planRun) apply(stop context.CancelCauseFunc) (api.PlanLine, error) {
 			}
 			defer r.api.applies.Delete(r.applyKey())
 		}
-		p, refusal, err := run.check(given)
-		if p == nil {
+		checked, refusal, err := run.check(given)
+		if checked == nil {
 			return refusal, err
 		}
-		terms = &plan.Terms{UpTo: p.UpTo, Choice: p.Choice}
+		if p.UpTo, p.Choice = checked.UpTo, checked.Choice; given != "" && !r.allowsGrowth() {
+			p.Checked = checked
+		}
 		r.header.Del(api.WarningHeader) // the next call repeats them
 	}
-	p, err := run.call(false, terms)
+	_, err := run.call(p)
+	if errors.Is(err, plan.ErrExceeded) {
+		return run.offerAgain(err.Error())
+	}
 	if err != nil && len(p.Steps) == 0 {
 		return api.PlanLine{}, err
 	}
@@ -193,14 +196,19 @@ func (run *planRun) apply(stop context.CancelCauseFunc) (api.PlanLine, error) {
 	if !run.out.begun {
 		r.warnOfReverts(r.header)
 	}
+	if isPart(r.Request) {
+		return api.PlanLine{Result: &p.Plan}, err
+	}
 	return api.PlanLine{Result: p.Shown()}, err
 }
+
+func (r *request) allowsGrowth() bool { return r.Header.Get(api.GrowthHeader) == "true" }
 
 // check plans again. It returns that plan if the action may go ahead, and otherwise the refusal.
 func (run *planRun) check(given string) (_ *plan.Plan, refusal api.PlanLine, err error) {
 	r := run.r
 	if given == "" {
-		p, err := run.call(true, nil)
+		p, err := run.call(&plan.Plan{DryRun: true})
 		if err != nil {
 			return nil, refusal, err
 		}
@@ -212,7 +220,7 @@ func (run *planRun) check(given string) (_ *plan.Plan, refusal api.PlanLine, err
 	}
 	why := "the token has expired, or is not from this broker"
 	if t := r.openToken(given); t != nil {
-		p, err := run.call(true, &t.Terms)
+		p, err := run.call(&plan.Plan{DryRun: true, UpTo: t.UpTo, Choice: t.Choice})
 		if err != nil {
 			return nil, refusal, err
 		}
@@ -223,15 +231,21 @@ func (run *planRun) check(given string) (_ *plan.Plan, refusal api.PlanLine, err
 		if !slices.Equal(digest, t.Request) {
 			return nil, refusal, badRequest("the token is for another request or user")
 		}
-		if why = t.Exceeded(p, r.Header.Get(api.GrowthHeader) == "true"); why == "" {
+		if why = t.Exceeded(p, r.allowsGrowth()); why == "" {
 			return p, refusal, nil
 		}
 	}
-	p, err := run.call(true, nil)
-	if err == nil {
-		refusal, err = run.offer(p, api.PlanChanged, "nothing was changed, because the plan no longer holds: "+why)
-	}
+	refusal, err = run.offerAgain(why)
 	return nil, refusal, err
+}
+
+// offerAgain refuses an apply with a new plan.
+func (run *planRun) offerAgain(why string) (api.PlanLine, error) {
+	p, err := run.call(&plan.Plan{DryRun: true})
+	if err != nil {
+		return api.PlanLine{}, err
+	}
+	return run.offer(p, api.PlanChanged, "nothing was changed, because the plan no longer holds: "+why)
 }
 
 // openToken returns nil unless a token is valid.

@@ -273,21 +273,6 @@ func deleteQueue(r *request) (any, error) {
 	return done{}, err
 }
 
-// matchQueues holds 'millrace queue delete --match' to its dry run. It deletes nothing.
-func matchQueues(r *request) (any, error) {
-	c, b, err := r.callerAndBody()
-	if err != nil {
-		return nil, err
-	}
-	bulk, names := c.BeginBulkDeletion("queues "+b.text("match"), b.flag("dry_run", false)), b.list("queues")
-	if b.fault != nil {
-		return nil, b.fault
-	}
-	names = slices.DeleteFunc(names, func(name string) bool { return c.Host.QueueNamed(name) == nil || !bulk.Includes(name) })
-	bulk.Finish()
-	return api.QueueMatches{Queues: listOf(names), Skipped: bulk.Skipped, NoDryRun: bulk.NoDryRun()}, nil
-}
-
 func isTrue(query url.Values, name string) bool { return query.Get(name) == "true" }
 
 func purgeQueue(r *request) (any, error) {

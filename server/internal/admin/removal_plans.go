@@ -10,33 +10,42 @@ import (
 
 func removalActions() actionTable {
 	return actionTable{
-		"DELETE /api/queues/{vhost}/{queue}/contents": described(describePurge, purgeQueue),
-	}
-}
+		"DELETE /api/queues/{vhost}/{queue}/contents": purge,
+		"DELETE /api/queues/{vhost}/{queue}":          deleteNamedQueue,
+		"DELETE /api/queues/{vhost}":                  deleteMatches,
 
-func describePurge(r *request, p *plan.Plan) error {
-	if err := r.mayReadQueue(); err != nil {
-		return err
+		"DELETE /api/exchanges/{vhost}/{exchange}":                                 described(describeExchangeDeletion, deleteExchange),
+		"DELETE /api/bindings/{vhost}/e/{exchange}/{kind}/{destination}/{binding}": described(describeUnbind, unbind),
+		"DELETE /api/stream/super-streams/{vhost}/{exchange}":                      described(inGroups(describeSuperStream, describePartitions), deleteSuperStream),
+		"DELETE /api/vhosts/{name}":                                                described(inGroups(describeHostAccess, describeHostContents), deleteHost),
+
+		"PUT /api/stream-offsets/{vhost}/{queue}":      moveOffset,
+		"DELETE /api/stream-offsets/{vhost}/{queue}":   removeOffsets,
+		"DELETE /api/stream-sequences/{vhost}/{queue}": removePublishers,
+
+		"DELETE /api/connections/{connection}":                byGroups(described(describeClose, closeConnection)),
+		"DELETE /api/stream/connections/{vhost}/{connection}": byGroups(described(describeClose, closeConnection)),
+		"DELETE /api/connections/username/{user}":             byGroups(described(describeCloseAll, closeConnections)),
 	}
-	q, err := r.queue()
-	if err != nil {
-		return err
-	}
-	p.Title = fmt.Sprintf("Purge queue %q", q.Name)
-	n := q.Ready + q.Waiting.Total()
-	p.Add(api.Step{Kind: api.Loses, Subject: units.Count(n, "message"), Verb: "purged", VHost: r.names["vhost"], Object: q.Name, ID: fmt.Sprint(q.ID), Messages: n})
-	r.undoOfMessages(p, true)
-	return nil
 }
 
 // undoOfMessages says how long the messages that an action removes can be restored. undoable is false if their queue keeps no history.
 func (r *request) undoOfMessages(p *plan.Plan, undoable bool) {
-	switch reach := r.api.Broker.HistoryReach(); {
+	reach := r.api.Broker.HistoryReach()
+	lasts := reach.Undo.Wanted
+	if bound := r.api.MaxHistoryTime; bound > 0 {
+		lasts = min(lasts, bound)
+	}
+	switch {
 	case !undoable:
-		p.LimitUndo(api.NoUndo, "The messages cannot be restored.")
+		p.LimitUndo(api.NoUndo, "The messages of a temporary queue cannot be restored.")
+	case !reach.KeepsHistory:
+		p.LimitUndo(api.NoUndo, "There is no reliable undo, because the broker keeps no history.")
 	case reach.Lacks > 0:
 		p.LimitUndo(api.PartialUndo, fmt.Sprintf("An undo may be partial: publishers need %s of the space that history and undo take.", units.RoundSize(reach.Lacks)))
+	case lasts == 0:
+		p.LimitUndo(api.FullUndo, "It can be undone while the history has it.")
 	default:
-		p.LimitUndo(api.FullUndo, "It can be undone.")
+		p.LimitUndo(api.FullUndo, fmt.Sprintf("It can be undone for %s.", units.RoundDuration(lasts)))
 	}
 }

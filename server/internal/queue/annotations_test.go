@@ -36,7 +36,7 @@ func TestAnnotationsEndWithTheirMessage(t *testing.T) {
 			f.settle(s, 2, false, queue.Acked)
 		},
 		"no-ack":   func(f *fixture, q *queue.Queue, s *queue.Session) { f.get(q, s, true) },
-		"purge":    func(_ *fixture, q *queue.Queue, _ *queue.Session) { q.Purge() },
+		"purge":    func(_ *fixture, q *queue.Queue, _ *queue.Session) { q.Purge(queue.EveryRecord) },
 		"deletion": func(_ *fixture, q *queue.Queue, _ *queue.Session) { q.Delete() },
 		"seek":     func(_ *fixture, q *queue.Queue, _ *queue.Session) { q.Settled(1, 100) },
 	} {

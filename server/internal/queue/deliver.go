@@ -59,7 +59,7 @@ func (q *Queue) handOut(now int64) (waits bool) {
 	if q.gated {
 		expiry, q.gated = 0, false // messages that waited for a gate do not expire before its consumer has had its turn
 	}
-	reserved := lastLSN
+	reserved := EveryRecord
 	switch {
 	case q.paused.Load() || q.seeking != NotSeeking:
 	case q.line != nil && !q.rules.Groups:
@@ -87,7 +87,7 @@ func (q *Queue) handOut(now int64) (waits bool) {
 	if q.grace != nil && waits && q.scheduled { // the hand-out goes on in this dispatch
 		reserved = min(reserved, q.grace.oldest())
 	}
-	if reserved != lastLSN || q.grace != nil {
+	if reserved != EveryRecord || q.grace != nil {
 		q.setGrace(reserved, now)
 	}
 	if held && q.measuring { // the consumer's wait began before the measuring
@@ -96,7 +96,7 @@ func (q *Queue) handOut(now int64) (waits bool) {
 	return waits
 }
 
-// firstAwaitingSync returns the message for whose sync a consumer waits, or lastLSN if no deadline makes that wait matter.
+// firstAwaitingSync returns the message for whose sync a consumer waits, or EveryRecord if no deadline makes that wait matter.
 func (q *Queue) firstAwaitingSync() segment.LSN {
 	if _, expires := q.lanes.nextDeadline(); expires && q.consumers.anyCanTake(q.rules) {
 		if l := q.lanes.first(); l != nil {
@@ -104,7 +104,7 @@ func (q *Queue) firstAwaitingSync() segment.LSN {
 			return e.LSN
 		}
 	}
-	return lastLSN
+	return EveryRecord
 }
 
 // handOutAny is handOut for consumers without selectors.

@@ -67,7 +67,7 @@ func TestOnlyManyUnwantedMessagesCrowdAQueue(t *testing.T) {
 	expect("with an unwanted message", true)
 	f.push(q, 999)
 	expect("with many", false)
-	q.Purge()
+	q.Purge(queue.EveryRecord)
 	expect("after a purge", true)
 	f.push(q, 1000)
 	expect("with many again", false)

@@ -26,10 +26,10 @@ const (
 	graceBytes    = 64 << 20
 )
 
-// setGrace follows a hand-out. from is the oldest message that a consumer may yet take, or lastLSN.
+// setGrace follows a hand-out. from is the oldest message that a consumer may yet take, or EveryRecord.
 func (q *Queue) setGrace(from segment.LSN, now int64) {
 	switch g := q.grace; {
-	case from == lastLSN:
+	case from == EveryRecord:
 		q.grace = nil
 	case g == nil:
 		q.grace = &grace{from, now, q.lanes.lastPushed(), now}

@@ -58,7 +58,7 @@ func TestQueuesThatEndWithTheBrokerHaveNoHorizon(t *testing.T) {
 	c.Cancel()
 	q.Rest()
 	f.push(q, 1)
-	want(t, "purged", q.Purge(), 1)
+	want(t, "purged", q.Purge(queue.EveryRecord), 1)
 	want(t, "journal", f.takeWritten(q), "ack 1-1, reject 2-2, purge 1-3")
 	if to, ok := q.Horizon().Next(); ok {
 		t.Errorf("horizon %d", to)

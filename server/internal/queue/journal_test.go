@@ -97,9 +97,9 @@ func TestLoggedPurgeOmitsUnackedMessages(t *testing.T) {
 		}
 	}
 	f.settle(s, 2, false, queue.Returned)
-	want(t, "purged", q.Purge(), 4)
+	want(t, "purged", q.Purge(queue.EveryRecord), 4)
 	want(t, "journal", f.takeWritten(q), "purge 2-2, purge 4-6")
-	want(t, "purge of nothing", q.Purge(), 0)
+	want(t, "purge of nothing", q.Purge(queue.EveryRecord), 0)
 	want(t, "journal", f.takeWritten(q), "")
 }
 

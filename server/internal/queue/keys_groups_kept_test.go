@@ -108,7 +108,7 @@ func TestGroupsMatchAModelUnderOwnersBrowsersAndRescans(t *testing.T) {
 					}
 				}
 			default:
-				q.PreparePurge() // makes the queue scan its groups again
+				q.PreparePurge(queue.EveryRecord) // makes the queue scan its groups again
 			}
 		}
 	}

@@ -26,7 +26,7 @@ type line struct {
 	reserved  []reservedFrom // during a walk, for each lane in order
 }
 
-// reservedFrom has the first messages of a lane that are reserved, or lastLSN for none. All later messages are reserved too.
+// reservedFrom has the first messages of a lane that are reserved, or EveryRecord for none. All later messages are reserved too.
 type reservedFrom struct {
 	lane   *lane
 	higher segment.LSN // by consumers of a higher priority
@@ -72,7 +72,7 @@ func (n *line) leave(c *Consumer) {
 	n.q.agenda.schedule(n.q)
 }
 
-// handOut delivers messages in the order of the line. reserved is the oldest message that a consumer may yet take, or lastLSN.
+// handOut delivers messages in the order of the line. reserved is the oldest message that a consumer may yet take, or EveryRecord.
 func (n *line) handOut(now, expiry int64) (reserved segment.LSN, waits bool) {
 	messages, bytes := 0, 0
 	for {
@@ -101,7 +101,7 @@ func (n *line) handOut(now, expiry int64) (reserved segment.LSN, waits bool) {
 	for _, c := range n.selecting {
 		c.selection.fresh = false
 	}
-	reserved = lastLSN
+	reserved = EveryRecord
 	for _, r := range n.reserved {
 		reserved = min(reserved, r.anyone)
 	}
@@ -112,7 +112,7 @@ func (n *line) handOut(now, expiry int64) (reserved segment.LSN, waits bool) {
 func (n *line) next(now int64) (*Consumer, *lane, index.Entry) {
 	n.reserved = n.reserved[:0]
 	for l := range n.q.lanes.each {
-		n.reserved = append(n.reserved, reservedFrom{l, lastLSN, lastLSN, lastLSN})
+		n.reserved = append(n.reserved, reservedFrom{l, EveryRecord, EveryRecord, EveryRecord})
 	}
 	n.q.stalled = true
 	for i, c := range n.consumers {
@@ -167,7 +167,7 @@ func (n *line) isReserved(c *Consumer, l *lane, lsn segment.LSN) bool {
 func (n *line) reserve(c *Consumer) {
 	s := c.selection
 	for i := range n.reserved {
-		r, from := &n.reserved[i], lastLSN
+		r, from := &n.reserved[i], EveryRecord
 		if r.lane.Ready() == 0 || r.lane.Err() != nil {
 			continue
 		}
@@ -179,7 +179,7 @@ func (n *line) reserve(c *Consumer) {
 		if r.anyone = min(r.anyone, from); s == nil || !s.costly {
 			r.ahead = min(r.ahead, from)
 		}
-		c.reserves = c.reserves || from != lastLSN
+		c.reserves = c.reserves || from != EveryRecord
 	}
 }
 

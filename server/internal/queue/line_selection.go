@@ -61,9 +61,9 @@ func (n *line) offer(e entry) {
 	}
 }
 
-// oldest returns the oldest message that has matched or must be tested again, or lastLSN.
+// oldest returns the oldest message that has matched or must be tested again, or EveryRecord.
 func (p *place) oldest() segment.LSN {
-	first := lastLSN
+	first := EveryRecord
 	if len(p.retest) > 0 {
 		first = p.retest[0].lsn
 	}
@@ -76,9 +76,9 @@ func (p *place) oldest() segment.LSN {
 	return first
 }
 
-// firstOpen returns the oldest message of the lane that has matched or must be tested, or lastLSN. It need not be ready any more.
+// firstOpen returns the oldest message of the lane that has matched or must be tested, or EveryRecord. It need not be ready any more.
 func (p *place) firstOpen(l *lane) segment.LSN {
-	first := cmp.Or(p.testing, lastLSN)
+	first := cmp.Or(p.testing, EveryRecord)
 	if p.next <= l.Last() {
 		first = min(first, p.next)
 	}

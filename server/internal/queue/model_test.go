@@ -428,7 +428,7 @@ func TestQueuesAgainstAModel(t *testing.T) {
 				if q.gone {
 					return
 				}
-				if got, want := q.real.Purge(), q.ready(); got != want {
+				if got, want := q.real.Purge(queue.EveryRecord), q.ready(); got != want {
 					t.Fatalf("purged %d, want %d", got, want)
 				}
 				for _, message := range slices.Clone(q.messages) {

@@ -102,7 +102,7 @@ func TestRangesNeverReachOverAMessageOfAnotherPriority(t *testing.T) {
 			f.settle(s, 3, true, queue.Acked) // 2, 4, 5
 		}, "ack 2-2, ack 4-5"},
 		{"purged beside one in flight", func(_ *fixture, q *queue.Queue, _ *queue.Session) {
-			want(t, "purged", q.Purge(), 2)
+			want(t, "purged", q.Purge(queue.EveryRecord), 2)
 		}, "purge 1-1, purge 3-3"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
@@ -120,7 +120,7 @@ func TestRangesNeverReachOverAMessageOfAnotherPriority(t *testing.T) {
 	f := newFixture(t)
 	q := f.prioritized(nil)
 	f.pushPriorities(q, 1, 5, 1, 5)
-	want(t, "purged with nothing in flight", q.Purge(), 4)
+	want(t, "purged with nothing in flight", q.Purge(queue.EveryRecord), 4)
 	want(t, "journal", f.takeWritten(q), "purge 2-4, purge 1-3")
 }
 

@@ -32,25 +32,32 @@ type removedLane struct {
 // maxRemovalBytes bounds a record, and the time to make it with the state lock held: two million runs.
 const maxRemovalBytes = 4 << 20
 
-// Removal encodes the messages that are ready after PreparePurge, or all messages if unsettled is set. applied is the last applied record.
-// It returns nil if the messages are too scattered, or the index cannot be read. docs/spec/format.md has the layout.
-func (q *Queue) Removal(unsettled bool, applied segment.LSN) (encoded []byte) {
+// Removal encodes all messages, for a deletion. applied is the last applied record. It returns nil if the messages are too scattered, or
+// the index cannot be read. docs/spec/format.md has the layout.
+func (q *Queue) Removal(applied segment.LSN) []byte {
+	return q.removal(true, q.Ready()+q.Unsettled()+q.Waiting().Total(), EveryRecord, applied)
+}
+
+// PurgeRemoval is Removal for the messages up to a record that are ready after PreparePurge.
+func (q *Queue) PurgeRemoval(upTo segment.LSN) []byte {
+	return q.removal(false, q.Purgeable(upTo), upTo, 0)
+}
+
+func (q *Queue) removal(unsettled bool, n int, upTo, applied segment.LSN) (encoded []byte) {
 	put := func(numbers ...uint64) {
 		for _, n := range numbers {
 			encoded = binary.AppendUvarint(encoded, n)
 		}
-	}
-	n := q.Ready()
-	if unsettled {
-		n += q.Unsettled() + q.Waiting().Total()
 	}
 	put(uint64(n), uint64(max(applied, q.lanes.lastPushed())), uint64(q.restores.Last()), uint64(q.rules.MaxPriority), uint64(q.normalPriority()))
 	for l := range q.lanes.each {
 		put(uint64(l.Level()), uint64(l.reached))
 		var last segment.LSN
 		if !l.Runs(unsettled, q.restores.Last(), func(r segment.Range) bool {
-			put(uint64(r.From-last), uint64(r.To-r.From))
-			last = r.To
+			if r.To = min(r.To, upTo); r.From <= r.To {
+				put(uint64(r.From-last), uint64(r.To-r.From))
+				last = r.To
+			}
 			return len(encoded) < maxRemovalBytes
 		}) {
 			return nil

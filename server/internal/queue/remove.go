@@ -3,14 +3,15 @@ package queue
 import (
 	"slices"
 
+	"github.com/millrace-mq/millrace/index"
 	"github.com/millrace-mq/millrace/segment"
 )
 
 // Every message leaves its queue through this file, and countRemoved sees each with its cause. A part of the queue that remembers
 // messages must be notified in both removed and removedRange, and checked in checkInvariants.
 
-// lastLSN ends a range that has all records.
-const lastLSN = ^segment.LSN(0) - 1
+// EveryRecord ends a range that has all records.
+const EveryRecord = ^segment.LSN(0) - 1
 
 // removalOf returns the settlement that logs a removal.
 func removalOf(cause segment.RemovalCause) Settlement {
@@ -77,21 +78,22 @@ func (q *Queue) Settled(from, to segment.LSN) {
 	q.removedRange(from, to)
 }
 
-// removeReady removes all ready messages for a purge, and notes that for the log.
-func (q *Queue) removeReady() {
+// removeReady removes the ready messages up to a record for a purge, and notes that for the log.
+func (q *Queue) removeReady(upTo segment.LSN) {
 	held, ok := q.inFlightLSNs()
 	for l := range q.lanes.each {
 		if !ok || q.restores.isRunning() {
-			for e, more := l.Next(); more; e, more = l.Next() {
+			for e, state := l.Seek(0, index.StateReady); state != 0 && e.LSN <= upTo; e, state = l.Seek(e.LSN+1, index.StateReady) {
+				l.Take(e.Position)
 				q.remove(l.entry(&e), segment.RemovedPurged, nil)
 			}
 			continue
 		}
 		before := l.Ready()
-		l.Purge(func(from, to segment.LSN) { q.notePurged(from, to, held) })
+		l.Purge(upTo, func(from, to segment.LSN) { q.notePurged(from, to, held) })
 		q.stats.countRemoved(before-l.Ready(), segment.RemovedPurged)
 	}
-	q.removedRange(1, lastLSN)
+	q.removedRange(1, upTo)
 }
 
 // removeAll forgets the messages of a queue that has been deleted.
@@ -99,7 +101,7 @@ func (q *Queue) removeAll() {
 	if q.agenda.dispatched != 0 { // a replay never dispatches
 		q.stats.countRemoved(q.lanes.live()+q.stream.bundled()+q.stream.ColdMessages(), segment.RemovedWithQueue)
 	}
-	q.removedRange(1, lastLSN)
+	q.removedRange(1, EveryRecord)
 	if !q.allowsScheduling() { // the last settlements of other queues follow the deletion in the log
 		q.journal = journal{}
 	}
@@ -176,11 +178,21 @@ func eachKey[V any](of map[segment.LSN]V, from, to segment.LSN, visit func(segme
 	}
 }
 
-// Purge removes every message that is ready or waits, and returns how many there were (QUEUE-14).
-func (q *Queue) Purge() int {
-	q.PreparePurge()
+// Purgeable counts the messages up to a record that a purge would remove.
+func (q *Queue) Purgeable(upTo segment.LSN) int {
+	all := q.Ready() + q.Waiting().Total()
+	for l := range q.lanes.each {
+		const free = index.StateReady | index.StateDue | index.StatesWaiting
+		all -= l.CountUpTo(EveryRecord, free) - l.CountUpTo(upTo, free)
+	}
+	return all
+}
+
+// Purge removes the messages up to a record that are ready or wait, and returns how many there were (QUEUE-14).
+func (q *Queue) Purge(upTo segment.LSN) int {
+	q.PreparePurge(upTo)
 	before := q.lanes.ready()
-	q.removeReady()
+	q.removeReady(upTo)
 	n := before - q.lanes.ready()
 	q.stats.changing().Purged += uint64(n)
 	return n

@@ -20,7 +20,7 @@ func (q *Queue) keepsTransient(lsn segment.LSN) bool {
 // DropTransient removes the messages that do not outlast a restart. None may be in flight.
 func (q *Queue) DropTransient() {
 	if !q.Durable {
-		q.Settled(1, lastLSN)
+		q.Settled(1, EveryRecord)
 	}
 	for l := range q.lanes.each {
 		l.Recover(true)

@@ -50,7 +50,7 @@ func TestPurgeOfPrioritiesTakesNoMemoryForEachMessage(t *testing.T) {
 		f.pushPriorities(q, n%5)
 	}
 	f.get(q, queue.NewSession(1, out), false)
-	want(t, "purged", q.Purge(), messages-1)
+	want(t, "purged", q.Purge(queue.EveryRecord), messages-1)
 	ranges := 0
 	q.TakeJournal(nil, func(_ *queue.ConsumerRef, _ queue.Settlement, some []segment.Range) { ranges += len(some) })
 	if ranges > 10 {

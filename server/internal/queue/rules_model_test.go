@@ -422,7 +422,7 @@ func TestRulesAgainstAModel(t *testing.T) {
 				if rapid.IntRange(0, 4).Draw(t, "really") > 0 {
 					return
 				}
-				if got, want := m.q.Purge(), m.ready(); got != want {
+				if got, want := m.q.Purge(queue.EveryRecord), m.ready(); got != want {
 					t.Fatalf("purged %d, want %d", got, want)
 				}
 				m.messages = slices.DeleteFunc(m.messages, func(message *ruledMessage) bool { return message.holder == nil })

@@ -48,15 +48,15 @@ func (c *Consumer) requestSize(lsn segment.LSN) {
 
 func (c *Consumer) awaitsSize() bool { return c.sizes != nil && c.sizes.awaited != 0 }
 
-// oldestUnmeasured returns the oldest message for whose size a consumer waits, or lastLSN.
+// oldestUnmeasured returns the oldest message for whose size a consumer waits, or EveryRecord.
 func (q *Queue) oldestUnmeasured() segment.LSN {
-	oldest := lastLSN
+	oldest := EveryRecord
 	for c := range q.consumers.each {
 		if c.awaitsSize() {
 			oldest = min(oldest, c.sizes.awaited)
 		}
 	}
-	q.measuring = oldest != lastLSN
+	q.measuring = oldest != EveryRecord
 	return oldest
 }
 

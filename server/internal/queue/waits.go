@@ -184,15 +184,17 @@ func (ws *Waits) endDue(now int64) {
 	ws.expireIDs(now)
 }
 
-// PreparePurge readies the messages that a purge must also remove: those that wait, and those that all consumers have declined. The purge
-// must follow before the state lock is released.
-func (q *Queue) PreparePurge() {
+// PreparePurge readies the messages that a purge up to a record must also remove: those that wait, and those that all consumers have
+// declined. The purge must follow before the state lock is released.
+func (q *Queue) PreparePurge(upTo segment.LSN) {
 	q.declines.restoreAside()
 	q.waits.discardIDs()
 	if q.waits.inUse() {
 		for l := range q.lanes.each {
-			l.UnholdAll()
-			l.due = nil
+			l.UnholdAll(upTo)
+			if upTo >= q.lanes.lastPushed() {
+				l.due = nil
+			}
 		}
 	}
 	q.rescan()

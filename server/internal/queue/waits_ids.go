@@ -42,14 +42,14 @@ type WaiterNames struct {
 // to NoteIDs. The caller continues the search from reached, even if nothing was appended.
 func (ws *Waits) Candidates(dst []Waiter, names WaiterNames, in WaitStates, after segment.LSN, limit int) (_ []Waiter, reached segment.LSN, _ error) {
 	if n, _ := ws.count(in & index.StatesWaiting); n == 0 || ws.q.deleted {
-		return dst, lastLSN, ws.q.Err()
+		return dst, EveryRecord, ws.q.Err()
 	}
 	x := ws.useIDs()
 	defer ws.q.agenda.setTimer(ws.q)
 	if after >= x.covered && !ws.extendIDs(limit) {
 		all, err := ws.List(dst, in, after, limit)
 		if len(all) == len(dst) {
-			return all, lastLSN, err
+			return all, EveryRecord, err
 		}
 		return all, all[len(all)-1].LSN, err
 	}

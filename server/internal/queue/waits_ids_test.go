@@ -81,7 +81,7 @@ func TestIDIndexIsBoundedAndFreed(t *testing.T) {
 	for name, end := range map[string]func(*fixture, *queue.Queue){
 		"unused":  func(f *fixture, q *queue.Queue) { f.pass(q, dayMillis/12) },
 		"due":     func(f *fixture, q *queue.Queue) { f.pass(q, 100) },
-		"purged":  func(_ *fixture, q *queue.Queue) { q.Purge() },
+		"purged":  func(_ *fixture, q *queue.Queue) { q.Purge(queue.EveryRecord) },
 		"deleted": func(_ *fixture, q *queue.Queue) { q.Delete() },
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -99,7 +99,7 @@ func (m *workModel) step() (what string) {
 		what = "purge"
 		before := len(m.jobs)
 		m.jobs = slices.DeleteFunc(m.jobs, func(j *job) bool { return j.tag == 0 })
-		want(m, "purged", m.q.Purge(), before-len(m.jobs))
+		want(m, "purged", m.q.Purge(queue.EveryRecord), before-len(m.jobs))
 	}
 	m.advance()
 	m.compare()

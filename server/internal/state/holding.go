@@ -183,11 +183,11 @@ func (h *Host) delayPurges(changes []*Change) (purges []*Change) {
 	if len(h.Topology.Holding) == 0 || !slices.ContainsFunc(changes, (*Change).mayDeleteExchanges) {
 		return nil
 	}
-	for _, name := range h.exchangesDeletedBy(changes) {
+	for _, name := range h.ExchangesDeletedBy(changes) {
 		if q := h.Topology.Holding[HoldingKey{name, queue.ForLater}]; q != nil {
 			applied := h.of.Applied()
 			h.LockQueues()
-			purge := &Change{Op: schema.PurgeQueue, By: changes[0].By, Messages: q.Ready() + q.Unsettled(), Removal: q.Removal(true, applied)}
+			purge := &Change{Op: schema.PurgeQueue, By: changes[0].By, Messages: q.Ready() + q.Unsettled(), Removal: q.Removal(applied)}
 			h.UnlockQuiet()
 			purge.Queue.ID, purge.Exchange.Name = q.ID, name
 			purges = append(purges, purge)
@@ -200,8 +200,8 @@ func (c *Change) mayDeleteExchanges() bool {
 	return c.Op == schema.DeleteExchange || c.Op == schema.DeleteQueue || c.Op == schema.Unbind
 }
 
-// exchangesDeletedBy includes auto-delete exchanges. It relies on no batch both adding and removing bindings.
-func (h *Host) exchangesDeletedBy(changes []*Change) []string {
+// ExchangesDeletedBy includes auto-delete exchanges. It relies on no batch both adding and removing bindings. The caller must hold the topology lock.
+func (h *Host) ExchangesDeletedBy(changes []*Change) []string {
 	preview := RouterOf(h).Preview()
 	for _, c := range changes {
 		switch c.Op {

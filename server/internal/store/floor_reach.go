@@ -24,6 +24,8 @@ type HistoryReach struct {
 	ShortVoters []ShortVoter
 	// Lacks is the bytes that history and pins must give up for publishers at present.
 	Lacks int64
+	// KeepsHistory is false if the broker is configured to keep none.
+	KeepsHistory bool
 
 	pins     pins.Set
 	complete pins.Edge
@@ -39,7 +41,7 @@ func (h *HistoryFloor) Reach() *HistoryReach {
 	}
 	r.Messages = r.kept(pins.Edge{Short: h.cfg.RetainTime > 0 && r.complete.Record > 1 && limitsHistory(d)}, h.cfg.RetainTime)
 	r.Undo, r.Audit = r.kept(r.pins.Undo, 0), r.kept(r.pins.Audit, AuditTime)
-	if h.cfg.RetainBytes > 0 || h.cfg.RetainTime > 0 {
+	if r.KeepsHistory = h.cfg.RetainBytes > 0 || h.cfg.RetainTime > 0; r.KeepsHistory {
 		r.Undo = r.kept(r.pins.Undo, h.cfg.UndoTime)
 		if r.pins.UndoCut != 0 && r.now-r.pins.UndoCut < h.cfg.UndoTime.Milliseconds() {
 			r.Undo.Short = r.Undo.Short || r.pins.HasCuts()

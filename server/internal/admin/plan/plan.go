@@ -1,7 +1,9 @@
 package plan
 
 import (
+	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -27,7 +29,13 @@ type Plan struct {
 	UpTo segment.LSN
 	// Choice lets an action fix what could mean something else later, such as "the latest loss". An apply gets the plan's value back.
 	Choice string
+	// Checked is the dry run that was just found within its terms, or nil if the action is not held to its counts. An action that can
+	// compare with it under its own lock returns [ErrExceeded] if it would now do more.
+	Checked *Plan
 }
+
+// ErrExceeded means that an action has changed nothing, because it would have done more than its plan.
+var ErrExceeded = errors.New("it has just grown")
 
 // Add adds steps.
 func (p *Plan) Add(steps ...api.Step) { p.Steps = append(p.Steps, steps...) }
@@ -67,6 +75,10 @@ func (p *Plan) SetAnswer(answer any) (err error) {
 // Merge adds the plan of one group.
 func (p *Plan) Merge(part *api.Plan) {
 	p.Add(part.Steps...)
+	p.Title, p.Incomplete = cmp.Or(p.Title, part.Title), p.Incomplete || part.Incomplete
+	if p.Filters == nil {
+		p.Filters = part.Filters
+	}
 	p.VHosts = append(p.VHosts, part.VHosts...)
 	p.Samples = append(p.Samples, part.Samples...)
 	p.LimitUndo(part.Undo.Reach, part.Undo.Text)
@@ -85,12 +97,13 @@ func (p *Plan) needsConsent() bool {
 // Shown returns the plan for a client, with its totals and the texts of its first steps.
 func (p *Plan) Shown() *api.Plan {
 	shown := p.Plan
-	shown.NeedsConsent, shown.Totals = p.DryRun && p.needsConsent(), api.Totals{}
+	shown.NeedsConsent, shown.Totals = p.DryRun && p.needsConsent(), api.Totals{ByVerb: map[string]int{}}
 	shown.Samples = p.Samples[:min(len(p.Samples), MaxSamples)]
 	vhosts := slices.Clone(p.VHosts)
 	var byUrgency [4][]api.Step
 	for i := range p.Steps {
 		s := &p.Steps[i]
+		shown.Totals.ByVerb[s.Verb]++
 		switch s.Kind {
 		case api.Loses:
 			shown.Totals.Lost += s.Messages

@@ -67,10 +67,9 @@ func (c *Caller) declareExchangeLocked(x router.Exchange, passive bool) (segment
 	return h.commit(append([]*state.Change{declaration}, state.HoldingChanges(&x)...)...)
 }
 
-// DeleteExchange deletes an exchange with its bindings; a missing one is no error (EXCH-11).
-func (c *Caller) DeleteExchange(name string, ifUnused bool) error {
+// MayDeleteExchange refuses what DeleteExchange would, except for an exchange that is in use.
+func (c *Caller) MayDeleteExchange(name string) error {
 	h := c.Host
-	name = router.CleanName(name)
 	if name == "" {
 		return h.exchangeError(router.ErrDefaultExchange, name)
 	}
@@ -83,6 +82,21 @@ func (c *Caller) DeleteExchange(name string, ifUnused bool) error {
 	if h.sharedSuperStream(name) != nil {
 		return partOfSuperStream("exchange", name)
 	}
+	return nil
+}
+
+// ExchangeInUse is the refusal to delete an exchange that has bindings.
+func (h *Host) ExchangeInUse(name string) error {
+	return refusal.Errorf(refusal.Precondition, "exchange '%s' in vhost '%s' in use", name, h.Name)
+}
+
+// DeleteExchange deletes an exchange with its bindings; a missing one is no error (EXCH-11).
+func (c *Caller) DeleteExchange(name string, ifUnused bool) error {
+	h := c.Host
+	name = router.CleanName(name)
+	if err := c.MayDeleteExchange(name); err != nil {
+		return err
+	}
 	h.Topology.Lock()
 	x, ok := h.Topology.Router.Exchange(name)
 	if !ok {
@@ -94,7 +108,7 @@ func (c *Caller) DeleteExchange(name string, ifUnused bool) error {
 	inUse, _ := h.Topology.Router.InUse(name)
 	switch {
 	case ifUnused && inUse:
-		err = refusal.Errorf(refusal.Precondition, "exchange '%s' in vhost '%s' in use", name, h.Name)
+		err = h.ExchangeInUse(name)
 	default:
 		lsn, err = h.commit(&state.Change{Op: schema.DeleteExchange, Exchange: router.Exchange{Name: name}, By: c.author()})
 		h.sweep()
@@ -192,12 +206,7 @@ func (c *Caller) unbind(b router.Binding) error {
 	h.Topology.Lock()
 	durable := h.durable(&b)
 	var lsn segment.LSN
-	var err error
-	if b.DestinationKind == router.ToQueue {
-		if err = c.checkExclusive(b.Destination); err == nil && h.sharedSuperStream(b.Source) != nil {
-			err = h.keepPartition(b.Destination)
-		}
-	}
+	err := c.checkUnbindLocked(&b)
 	if err == nil && h.Topology.Router.HasBinding(b) {
 		lsn, err = h.commit(&state.Change{Op: schema.Unbind, Binding: b, By: c.author()})
 	}
@@ -206,6 +215,25 @@ func (c *Caller) unbind(b router.Binding) error {
 		return err
 	}
 	return c.settle(durable, lsn)
+}
+
+// MayUnbind refuses what the removal of a binding would.
+func (c *Caller) MayUnbind(b *router.Binding) error {
+	if err := c.mayBind(b); err != nil {
+		return err
+	}
+	c.Host.Topology.RLock()
+	defer c.Host.Topology.RUnlock()
+	return c.checkUnbindLocked(b)
+}
+
+func (c *Caller) checkUnbindLocked(b *router.Binding) (err error) {
+	if b.DestinationKind == router.ToQueue {
+		if err = c.checkExclusive(b.Destination); err == nil && c.Host.sharedSuperStream(b.Source) != nil {
+			err = c.Host.keepPartition(b.Destination)
+		}
+	}
+	return err
 }
 
 // lasts reports whether an exchange survives a start. In a cluster all do, because each change of leader is a start.

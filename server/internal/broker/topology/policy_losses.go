@@ -103,7 +103,7 @@ func (h *Host) noteLimitsLocked(changes []*state.Change) error {
 				if q.Stream {
 					note.Before = new(state.RetentionOf(q.Rules()))
 				}
-				notes = append(notes, &state.Change{Op: schema.NoteRemoval, Note: note, Queue: q.Declaration, Removal: q.Removal(true, applied), By: by})
+				notes = append(notes, &state.Change{Op: schema.NoteRemoval, Note: note, Queue: q.Declaration, Removal: q.Removal(applied), By: by})
 			}
 			h.UnlockQuiet()
 		}

@@ -234,6 +234,11 @@ func (c *Caller) UnbindQueue(exchange, queue, key string, args amqp.Table) error
 
 // Purge removes the ready and the waiting messages of a queue and returns how many there were (QUEUE-14).
 func (c *Caller) Purge(name string) (int, error) {
+	return c.PurgeWithin(name, Bound{UpTo: queue.EveryRecord})
+}
+
+// PurgeWithin is Purge within a bound.
+func (c *Caller) PurgeWithin(name string, b Bound) (int, error) {
 	h := c.Host
 	name = router.CleanName(name)
 	if err := c.MayUse(access.Read, access.Queue(name)); err != nil {
@@ -249,10 +254,15 @@ func (c *Caller) Purge(name string) (int, error) {
 		return 0, err
 	}
 	h.lockSettled(q)
-	q.PreparePurge()
-	removal := q.Removal(false, 0)
+	if n := q.Purgeable(b.UpTo); b.DryRun || b.exceededBy(q, n) {
+		h.UnlockQuiet()
+		h.Topology.RUnlock()
+		return n, b.check(q, n)
+	}
+	q.PreparePurge(b.UpTo)
+	removal := q.PurgeRemoval(b.UpTo)
 	defer h.BeginPurge(removal)()
-	n := q.Purge()
+	n := q.Purge(b.UpTo)
 	h.UnlockUnchecked() // the dispatch comes below, so that in a quiet broker the purge's record precedes its settle records
 	h.Topology.RUnlock()
 	if n > 0 {
@@ -298,9 +308,35 @@ func (c *Caller) PauseQueue(name string, paused bool) error {
 // DeleteQueue deletes a queue and returns how many messages were ready or waiting; a missing one counts none
 // (QUEUE-12).
 func (c *Caller) DeleteQueue(name string, ifUnused, ifEmpty bool) (int, error) {
+	return c.DeleteQueueWithin(name, Conditions{Unused: ifUnused, Empty: ifEmpty}, Bound{})
+}
+
+// Conditions are those under which a queue is deleted.
+type Conditions struct{ Unused, Empty bool }
+
+// checkLocked refuses a deletion, or returns the number of ready and waiting messages. The caller must hold the state lock.
+func (only Conditions) checkLocked(h *Host, q *queue.Queue) (n int, err error) {
+	n = q.Ready() + q.AsStream().ColdMessages() + q.Waiting().Total()
+	switch {
+	case only.Unused && q.Consumers() > 0:
+		err = h.queueInUse(q.Name)
+	case only.Empty && n > 0:
+		err = refusal.Errorf(refusal.Precondition, "queue '%s' in vhost '%s' not empty", q.Name, h.Name)
+	case only.Empty && q.Limits().Promised() > 0:
+		err = refusal.Errorf(refusal.Precondition, "queue '%s' in vhost '%s' not empty: open transactions hold messages for it", q.Name, h.Name)
+	}
+	return n, err
+}
+
+func (c *Caller) mayDeleteQueue(name string) error {
+	return cmp.Or(c.MayUse(access.Configure, access.Queue(name)), c.Host.keepPartition(name))
+}
+
+// DeleteQueueWithin is DeleteQueue within a bound, which counts unacked messages too. [Caller.PredictQueueDeletion] is its dry run.
+func (c *Caller) DeleteQueueWithin(name string, only Conditions, b Bound) (int, error) {
 	h := c.Host
 	name = router.CleanName(name)
-	if err := cmp.Or(c.MayUse(access.Configure, access.Queue(name)), h.keepPartition(name)); err != nil {
+	if err := c.mayDeleteQueue(name); err != nil {
 		return 0, err
 	}
 	h.Topology.Lock()
@@ -315,27 +351,20 @@ func (c *Caller) DeleteQueue(name string, ifUnused, ifEmpty bool) (int, error) {
 		// Asked under the append lock: whatever was published before the deletion has been counted.
 		h.lockSettled(q)
 		h.UnlockQuiet()
-		lsn, err = h.commitIf(func() error {
+		lsn, err = h.commitIf(func() (err error) {
 			h.LockQueues()
 			defer h.UnlockQuiet()
-			n = q.Ready() + q.AsStream().ColdMessages() + q.Waiting().Total()
-			switch {
-			case ifUnused && q.Consumers() > 0:
-				return h.queueInUse(name)
-			case ifEmpty && n > 0:
-				return refusal.Errorf(refusal.Precondition, "queue '%s' in vhost '%s' not empty", name, h.Name)
-			case ifEmpty && q.Limits().Promised() > 0:
-				return refusal.Errorf(refusal.Precondition, "queue '%s' in vhost '%s' not empty: open transactions hold messages for it", name, h.Name)
-			case q.NeedsEvacuation():
+			n, err = only.checkLocked(h, q)
+			if err = cmp.Or(err, b.check(q, n+q.Unsettled())); err == nil && q.NeedsEvacuation() {
 				return errNeedsEvacuation
 			}
-			return nil
+			return err
 		}, h.deletion(q, c.author()))
 	}
 	h.sweep()
 	h.Topology.Unlock()
 	if errors.Is(err, errNeedsEvacuation) {
-		lsn, err = c.awaitEvacuation(q, func() bool { return !ifUnused || q.Consumers() == 0 })
+		lsn, err = c.awaitEvacuation(q, func() bool { return !only.Unused || q.Consumers() == 0 })
 	}
 	if err != nil {
 		return 0, err

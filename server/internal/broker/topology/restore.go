@@ -152,7 +152,7 @@ func (h *Host) deletion(q *queue.Queue, by access.Author) *state.Change {
 	if !q.Exclusive {
 		applied := h.of.cfg.Log().Barrier()
 		h.LockQueues()
-		c.Removal = q.Removal(true, applied)
+		c.Removal = q.Removal(applied)
 		h.UnlockQuiet()
 	}
 	return c

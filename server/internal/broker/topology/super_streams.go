@@ -206,29 +206,33 @@ func byPartitionOrder(a, b router.Binding) int {
 	return cmp.Or(cmp.Compare(first, second), cmp.Compare(a.Destination, b.Destination), cmp.Compare(a.Key, b.Key))
 }
 
-// DeleteSuperStream deletes a super stream and its partitions. Like its creation, that is atomic.
-func (c *Caller) DeleteSuperStream(name string) error {
+// PartitionsToDelete returns the partitions of a super stream, and refuses what DeleteSuperStream would.
+func (c *Caller) PartitionsToDelete(name string) ([]Partition, error) {
 	if err := cmp.Or(checkStreamName(name), c.MayUse(access.Configure, access.Exchange(name))); err != nil {
-		return err
-	}
-	if c.Host.Sharded() { // or a new partition could bring the super stream back
-		c.Host.of.partitioning.Lock()
-		defer c.Host.of.partitioning.Unlock()
+		return nil, err
 	}
 	partitions, err := c.Host.Partitions(name)
 	for i := 0; i < len(partitions) && err == nil; i++ {
 		err = c.MayUse(access.Configure, access.Queue(partitions[i].Stream))
 	}
+	for i := 0; i < len(partitions) && err == nil && c.Host.sharedSuperStream(name) == nil; i++ {
+		err = c.Host.keepPartition(partitions[i].Stream)
+	}
+	return partitions, err
+}
+
+// DeleteSuperStream deletes a super stream and its partitions. Like its creation, that is atomic.
+func (c *Caller) DeleteSuperStream(name string) error {
+	if c.Host.Sharded() { // or a new partition could bring the super stream back
+		c.Host.of.partitioning.Lock()
+		defer c.Host.of.partitioning.Unlock()
+	}
+	partitions, err := c.PartitionsToDelete(name)
 	if err != nil {
 		return err
 	}
 	if shared := c.Host.sharedSuperStream(name); shared != nil {
 		return c.Host.share(c.author(), access.DeleteShared{SharedID: shared.SharedID})
-	}
-	for _, p := range partitions {
-		if err := c.Host.keepPartition(p.Stream); err != nil {
-			return err
-		}
 	}
 	lsn, err := c.Host.deleteSuperStream(name, partitions, c.author())
 	if err != nil {

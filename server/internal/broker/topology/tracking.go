@@ -1,7 +1,6 @@
 package topology
 
 import (
-	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -92,7 +91,7 @@ func (t Tracking) edit(change func(*queue.Stream) error) (err error) {
 }
 
 // SetOffset creates or changes a consumer's position. It needs the read permission, with which a client could do the same.
-func (t Tracking) SetOffset(p queue.Position) error {
+func (t Tracking) SetOffset(p queue.Position, dryRun bool) error {
 	if err := t.check(access.Read); err != nil {
 		return err
 	}
@@ -106,8 +105,12 @@ func (t Tracking) SetOffset(p queue.Position) error {
 	detail := fmt.Sprintf("%q to %d", p.Name, p.Offset)
 	if before, exists := known[p.Name]; exists {
 		detail += fmt.Sprintf(", was %d", before)
-	} else if err := cmp.Or(t.Caller.Host.Memory.CheckStoredOffset(t.Stream, p.Name), t.Extend()); err != nil {
+	} else if err := t.Caller.Host.Memory.CheckStoredOffset(t.Stream, p.Name); err != nil {
 		return err
+	} else if !dryRun {
+		if err := t.Extend(); err != nil {
+			return err
+		}
 	}
 	err := t.edit(func(stream *queue.Stream) error {
 		switch {
@@ -116,12 +119,12 @@ func (t Tracking) SetOffset(p queue.Position) error {
 				p.Offset, t.Stream.Name, stream.End())
 		case stream.PositionInUse(p):
 			return refusal.Errorf(refusal.Precondition, "consumer '%s' is subscribed, and would overwrite its offset; stop it first", p.Name)
-		case !stream.SetPosition(p):
+		case !dryRun && !stream.SetPosition(p):
 			return refusal.AtLimit(refusal.Precondition, "stream '%s' has the maximum of %d stored offsets; delete some first", t.Stream.Name, queue.MaxStoredOffsets)
 		}
 		return nil
 	})
-	if err == nil {
+	if err == nil && !dryRun {
 		t.Caller.LogRemoval(state.RemovalNote{How: schema.SetOffset, Name: t.Stream.Name, Count: 1, To: []string{detail}})
 	}
 	return err
@@ -139,8 +142,11 @@ func (s *OffsetSelection) matches(p queue.Position, first uint64) bool {
 	return (p.Name == s.Name || s.IsPrefix && strings.HasPrefix(p.Name, s.Name)) && (p.IsTag && s.Tags || !p.IsTag && s.Stored) && (!s.Expired || p.Expired(first))
 }
 
-// DeletedOffsets counts the positions that were deleted, that stay because their tags are subscribed, and that the dry run did not show.
-type DeletedOffsets struct{ Deleted, InUse, Skipped int }
+// DeletedOffsets has the deleted positions. It counts those that stay because their tags are subscribed, or the dry run did not show them.
+type DeletedOffsets struct {
+	Deleted        []queue.Position
+	InUse, Skipped int
+}
 
 // DeleteOffsets deletes positions.
 func (t Tracking) DeleteOffsets(s OffsetSelection, dryRun bool) (result DeletedOffsets, err error) {
@@ -168,5 +174,5 @@ func (t Tracking) DeleteOffsets(s OffsetSelection, dryRun bool) (result DeletedO
 		}
 		t.Caller.LogRemoval(note)
 	}
-	return DeletedOffsets{len(all), matches - len(all), bulk.Skipped}, nil
+	return DeletedOffsets{all, matches - len(all), bulk.Skipped}, nil
 }

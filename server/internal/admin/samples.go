@@ -1,0 +1,72 @@
+package admin
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/message"
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/admin/plan"
+	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/wal"
+)
+
+const sampleBytes = 80
+
+// sampleQueue adds the oldest messages of a queue in the path's virtual host to a dry run, if the user may read them. A plan holds
+// without its samples, so this does not fail.
+func (r *request) sampleQueue(p *plan.Plan, name string) {
+	if !p.DryRun || r.stage != planning || r.mayUse(access.Read, access.Queue(name)) != nil {
+		return
+	}
+	_ = r.connected(func(c *connection) error {
+		next, err := c.Browse(name, queue.BrowsingIn(segment.Range{From: 1, To: p.UpTo}))
+		if err != nil {
+			return err
+		}
+		records, err := next(nil)
+		if err == nil {
+			r.sampleRecords(p, name, records)
+		}
+		return err
+	})
+}
+
+// sampleRecords adds the first of some records to a dry run. The user must have the right to read them.
+func (r *request) sampleRecords(p *plan.Plan, queue string, records []segment.LSN) {
+	view := r.api.Broker.NewView()
+	defer view.Release()
+	var bundles message.Unbundler
+	for i := 0; i < len(records) && len(p.Samples) < plan.MaxSamples && p.DryRun; i++ {
+		err := view.Read(records[i], func(record segment.Record) error {
+			if record.Kind() == segment.KindErased {
+				return nil
+			}
+			return bundles.Each(record, func(one segment.Record) bool {
+				if m, err := message.Stored(one); err == nil {
+					p.Samples = append(p.Samples, api.Sample{Record: uint64(records[i]), Queue: queue, Key: string(m.Keys.RoutingKey()), Body: sampleText(m.Body[0])})
+				}
+				return len(p.Samples) < plan.MaxSamples
+			})
+		})
+		if err != nil && !errors.Is(err, wal.ErrGone) {
+			return
+		}
+	}
+}
+
+func sampleText(body []byte) string {
+	start := body[:min(len(body), sampleBytes)]
+	text := strings.ToValidUTF8(string(start), "")
+	switch {
+	case len(start)-len(text) >= utf8.UTFMax: // more than the character that was cut
+		return fmt.Sprintf("(%d bytes, not text)", len(body))
+	case len(start) < len(body):
+		return text + "…"
+	}
+	return text
+}
