@@ -2,6 +2,7 @@ package admin
 
 import (
 	"cmp"
+	"fmt"
 	"net"
 	"net/http"
 	"slices"
@@ -81,7 +82,8 @@ func traffic(name string) func(*request, *monitor.Connection) any {
 }
 
 var connectionColumns = columns[monitor.Connection]{
-	"name": func(_ *request, c *monitor.Connection) any { return c.Name },
+	"name":                   func(_ *request, c *monitor.Connection) any { return c.Name },
+	sortOnly + "client_name": func(_ *request, c *monitor.Connection) any { return cmp.Or(clientName(c), c.Name) },
 	"user_provided_name": func(_ *request, c *monitor.Connection) any {
 		name, ok := c.Properties["connection_name"].(string)
 		return orAbsent(strings.ToValidUTF8(name, "�"), ok)
@@ -243,8 +245,11 @@ var channelColumns = columns[monitor.Channel]{
 		return r.over(messageRates, "channel "+c.Name(), o)
 	},
 	"user_who_performed_action": func(_ *request, c *monitor.Channel) any { return c.Of.User },
-	"pending_raft_commands":     func(*request, *monitor.Channel) any { return 0 },
-	"reductions":                func(*request, *monitor.Channel) any { return 0 },
+	sortOnly + "client_name": func(_ *request, c *monitor.Channel) any {
+		return fmt.Sprintf("%s\x00%05d", cmp.Or(clientName(c.Of), c.Of.Identity.Peer), c.Number)
+	},
+	"pending_raft_commands": func(*request, *monitor.Channel) any { return 0 },
+	"reductions":            func(*request, *monitor.Channel) any { return 0 },
 }
 
 func (r *request) channels() ([]monitor.Channel, error) {

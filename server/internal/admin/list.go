@@ -18,6 +18,9 @@ import (
 // columns are the fields of one kind of object. Each is computed only if the request wants it (API-09).
 type columns[T any] map[string]func(*request, *T) any
 
+// sortOnly begins the name of a column that exists for the parameter sort. A whole object does not have it.
+const sortOnly = "by_"
+
 // absent is the value of a field that is left out.
 type absent struct{}
 
@@ -34,6 +37,9 @@ func (c columns[T]) object(r *request, of *T, wanted []string) object {
 	o := make(object, len(c))
 	if len(wanted) == 0 {
 		for name, get := range c {
+			if strings.HasPrefix(name, sortOnly) {
+				continue
+			}
 			if v := get(r, of); v != (absent{}) {
 				o[name] = v
 			}

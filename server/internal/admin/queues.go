@@ -87,6 +87,10 @@ var queueColumns = columns[monitor.Queue]{
 		addCounts(o, q.Activity.Total, before, q.Activity.Span)
 		return r.overQueue(messageRates, q, o)
 	},
+	sortOnly + "out_rate": func(_ *request, q *monitor.Queue) any {
+		n := &q.Activity.Lately
+		return monitor.Rate(n.Acked+n.DeliveredSettled+n.GotSettled, 0, q.Activity.Span)
+	},
 	"backing_queue_status": func(*request, *monitor.Queue) any { return object{} },
 	"garbage_collection":   func(*request, *monitor.Queue) any { return noGarbageCollection },
 	"reductions":           func(*request, *monitor.Queue) any { return 0 },

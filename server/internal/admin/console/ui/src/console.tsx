@@ -3,6 +3,7 @@ import { Failure, reason, send } from './api';
 import { Frame } from './frame';
 import { connection, forget, refresh } from './live';
 import { Login } from './login';
+import { Boundary } from './parts/boundary';
 import { Notices } from './parts/notice';
 import { OpenedPlan } from './parts/plan';
 
@@ -44,10 +45,10 @@ export function Console({ first }: { first: Who }) {
     );
   }
   return (
-    <>
+    <Boundary>
       {who ? <Frame user={who.name} tags={who.tags} fault={fault} onLogOut={() => setWho(null)} /> : <Login onLogIn={ask} />}
       {who && <OpenedPlan />}
       <Notices />
-    </>
+    </Boundary>
   );
 }

@@ -6,7 +6,7 @@ const short = new Intl.NumberFormat('en', { notation: 'compact', maximumFraction
 
 /** count formats a number in full. */
 export function count(n: number | undefined): string {
-  return n === undefined ? '–' : whole.format(n);
+  return n === undefined ? '–' : whole.format(`${n}`); // as a text, an integer above 2^53 stays exact
 }
 
 /** brief abbreviates large numbers: 1.92M. */

@@ -21,6 +21,7 @@ import { Queues } from './pages/queues';
 import { SearchPage } from './pages/search';
 import { Transactions } from './pages/transactions';
 import { Users } from './pages/users';
+import { Boundary } from './parts/boundary';
 import { ClusterPanel } from './parts/cluster';
 import { notify, stopAll } from './parts/notice';
 import { Empty, Head } from './parts/panel';
@@ -181,7 +182,11 @@ export function Frame({ user, tags, fault, onLogOut }: Props) {
               <p class="dim">
                 The contents of this page are unknown until the broker answers. This does not mean that messages are lost.
               </p>
-              {mayMonitor(scope) && <ClusterPanel />}
+              {mayMonitor(scope) && (
+                <Boundary>
+                  <ClusterPanel />
+                </Boundary>
+              )}
             </>
           )}
           {!fault && missing && (
@@ -198,7 +203,7 @@ export function Frame({ user, tags, fault, onLogOut }: Props) {
               (place.may?.(scope) === false ? (
                 <Empty>You do not have permission to view this page.</Empty>
               ) : (
-                place.page(route.parts.slice(1))
+                <Boundary key={place.name}>{place.page(route.parts.slice(1))}</Boundary>
               ))}
           </div>
         </main>

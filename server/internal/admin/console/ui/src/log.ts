@@ -87,7 +87,7 @@ export async function readOwn<T>(
     if (reason) throw new Error(reason);
     if (!end) continue;
     const text = new TextDecoder().decode(Uint8Array.from(output, (byte) => byte.charCodeAt(0)));
-    return { lines: text.split('\n').flatMap((line) => (line ? [JSON.parse(line) as T] : [])), warnings };
+    return { lines: text.split('\n').flatMap((line) => (line ? [parseAnswer(line) as T] : [])), warnings };
   }
   throw new Error('The answer was cut off.');
 }

@@ -1,16 +1,30 @@
 import { useState } from 'preact/hooks';
-import { logIn, reason } from './api';
+import { Failure, logIn, logOut, reason, send } from './api';
 import { Logo } from './logo';
+
+/** checkSession says why the console cannot be used after a login with the right password. */
+async function checkSession(): Promise<void> {
+  try {
+    await send('GET', '/api/whoami');
+  } catch (failed) {
+    if (!(failed instanceof Failure) || failed.status !== 401) throw failed;
+    if (failed.message !== 'Not management user')
+      throw new Error(`The session was not accepted: ${failed.message}. The console needs cookies.`);
+    await logOut();
+    throw new Error('This user needs one of the tags management, policymaker, monitoring or administrator.');
+  }
+}
 
 export function Login({ onLogIn }: { onLogIn: () => Promise<void> }) {
   const [fault, setFault] = useState('');
   const [busy, setBusy] = useState(false);
-  const send = async (event: SubmitEvent) => {
+  const submit = async (event: SubmitEvent) => {
     event.preventDefault();
     const form = new FormData(event.target as HTMLFormElement);
     setBusy(true);
     try {
       await logIn(`${form.get('username')}`, `${form.get('password')}`);
+      await checkSession();
       await onLogIn();
     } catch (failed) {
       setFault(reason(failed));
@@ -19,7 +33,7 @@ export function Login({ onLogIn }: { onLogIn: () => Promise<void> }) {
   };
   return (
     <main class="login">
-      <form class="panel" onSubmit={send}>
+      <form class="panel" onSubmit={submit}>
         <h1>
           <Logo /> Millrace
         </h1>

@@ -32,6 +32,7 @@ const all = [
     'erase',
   ],
   ['names', 'forms', 'past'], // without the extreme names of the steps above
+  ['login', 'values', 'failures'],
 ];
 
 const [program, ...chosen] = process.argv.slice(2);

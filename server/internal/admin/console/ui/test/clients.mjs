@@ -77,12 +77,12 @@ export async function amqpClient(address, name, { user = 'guest', password = 'gu
     /** declareTemporaryQueue declares an exclusive queue that the broker names. */
     declareTemporaryQueue: () => call(method(queueClass, 10, u16(0), shortString(''), [4], u32(0))),
     /** consume acks or rejects each message at once, or perSecond messages per second. */
-    async consume(queue, { tag = '', prefetch = 100, perSecond, rejects = false } = {}) {
+    async consume(queue, { tag = '', prefetch = 100, perSecond, rejects = false, autoAck = false } = {}) {
       rejectAll = rejects;
-      ackAll = perSecond === undefined;
+      ackAll = perSecond === undefined && !autoAck;
       if (perSecond) acker = setInterval(() => unacked.splice(0, perSecond / 10).forEach(ack), 100);
       await call(method(basic, 10, u32(0), u16(prefetch), [0]));
-      await call(method(basic, 20, u16(0), shortString(queue), shortString(tag), [0], u32(0)));
+      await call(method(basic, 20, u16(0), shortString(queue), shortString(tag), [autoAck ? 2 : 0], u32(0)));
     },
     close() {
       clearInterval(acker);

@@ -7,6 +7,7 @@ import { Input } from '../parts/input';
 import { Empty, Head, Panel } from '../parts/panel';
 import { setQuery, useRoute } from '../route';
 import { mayAdminister, useScope } from '../scope';
+import { withZone } from '../zone';
 import '../triage.css';
 
 /** AuditPage lists who changed what. A user who is no administrator sees only their own changes. */
@@ -15,7 +16,7 @@ export function AuditPage() {
   const { query } = useRoute();
   const [version, setVersion] = useState(0);
   const [by = '', name = '', since = ''] = ['by', 'name', 'since'].map((field) => query.get(field) ?? '');
-  const filter = { by: mayAdminister(scope) ? by : '', name, since, vhost: scope.vhost };
+  const filter = { by: mayAdminister(scope) ? by : '', name, since: withZone(since), vhost: scope.vhost };
   const apply = (event: SubmitEvent) => {
     event.preventDefault();
     setQuery(Object.fromEntries(new FormData(event.target as HTMLFormElement)) as Record<string, string>);
@@ -28,7 +29,7 @@ export function AuditPage() {
         <form class="query" onSubmit={apply}>
           <Input label="Name" placeholder="Exact name of a queue or another object" name="name" value={name} />
           {mayAdminister(scope) && <Input label="User" placeholder="Changed by user" name="by" value={by} />}
-          <Input label="Since" placeholder="Since: 2h, 7d or a date" name="since" value={since} />
+          <Input label="Since" placeholder="Since: 2h, 14:30 or 2027-01-31" name="since" value={since} />
           <button type="submit" class="btn primary">
             Show
           </button>
@@ -78,7 +79,7 @@ function Changes({ filter }: { filter: Record<string, string> }) {
   const fault = answer.fault || page?.fault;
   return (
     <Panel title={mayAdminister(useScope()) ? 'Changes' : 'Your changes'} note={!answer.body && !fault && 'Reading the log…'}>
-      {fault && <p class="fault">{fault}</p>}
+      {fault && <p class="fault">{fault.replace(/^--since /, 'Since: ')}</p>}
       <GapWarning of={page?.gap} />
       {page?.changes.length === 0 && <Empty>No change matches.</Empty>}
       {!!page?.changes.length && <ChangeRows of={page.changes} onUndone={() => setUndos(undos + 1)} />}

@@ -51,7 +51,7 @@ const countColumn = (
 const columns: Column<Channel>[] = [
   {
     title: 'Channel',
-    sort: 'name',
+    sort: 'by_client_name',
     cell: (channel) => (
       <span class="named">
         <a class="name" href={href('channels', channel.name)}>

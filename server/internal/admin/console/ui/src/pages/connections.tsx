@@ -46,7 +46,7 @@ const trafficColumn = (title: string, field: 'recv_oct_details' | 'send_oct_deta
 const columns: Column<Connection>[] = [
   {
     title: 'Name or client ID',
-    sort: 'name',
+    sort: 'by_client_name',
     cell: (connection) => (
       <span class="named">
         <a class="name" href={href('connections', connection.name)}>
@@ -67,7 +67,7 @@ const columns: Column<Connection>[] = [
     width: 84,
     rank: 6,
     sort: 'channels',
-    cell: (connection) => (isMQTT(connection) ? '' : count(connection.channels)),
+    cell: (connection) => count(connection.channels),
   },
   trafficColumn('In', 'recv_oct_details'),
   trafficColumn('Out', 'send_oct_details'),
@@ -77,6 +77,7 @@ const columns: Column<Connection>[] = [
     width: 100,
     rank: 5,
     sort: 'connected_at',
+    inverse: true,
     cell: (connection) => duration((Date.now() - connection.connected_at) / 1000),
   },
 ];

@@ -1,8 +1,9 @@
 import { useState } from 'preact/hooks';
 import { create, path } from '../api';
+import { parseObject } from '../exact';
 import { perSecond } from '../format';
 import { type Column, vhostColumn } from '../parts/columns';
-import { Dialog, Field, HostField, table } from '../parts/dialog';
+import { Dialog, Field, HostField } from '../parts/dialog';
 import { ExchangeFeatures } from '../parts/features';
 import { Head } from '../parts/panel';
 import { Filter, LiveTable } from '../parts/table';
@@ -68,7 +69,7 @@ function NewExchange({ onClose }: { onClose: () => void }) {
     await create(`/api/exchanges${path(vhost, name)}`, `Exchange "${name}"`, {
       type,
       durable: true,
-      arguments: { ...table(more, 'Arguments'), ...(alternate && { 'alternate-exchange': alternate }) },
+      arguments: { ...parseObject(more, 'Arguments'), ...(alternate && { 'alternate-exchange': alternate }) },
     });
     go(href('exchanges', vhost, name));
     return 'Exchange created.';

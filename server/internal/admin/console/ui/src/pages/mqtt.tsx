@@ -72,7 +72,7 @@ const lists: Record<string, List> = {
     columns: [
       client,
       vhostColumn,
-      { title: 'State', width: 92, sort: 'connected', cell: (row) => <SessionState of={row} /> },
+      { title: 'State', width: 92, sort: 'connected', inverse: true, cell: (row) => <SessionState of={row} /> },
       {
         title: 'Subscriptions',
         num: true,

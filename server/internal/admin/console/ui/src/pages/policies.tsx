@@ -1,7 +1,8 @@
 import { useState } from 'preact/hooks';
 import { create, path, send } from '../api';
+import { exactNumber, parseObject } from '../exact';
 import { useLive } from '../live';
-import { DeleteDialog, Dialog, Field, HostField, table } from '../parts/dialog';
+import { DeleteDialog, Dialog, Field, HostField } from '../parts/dialog';
 import { useLossCheck } from '../parts/losses';
 import { Head, None, Panel } from '../parts/panel';
 import { Action, Rows } from '../parts/rows';
@@ -89,7 +90,7 @@ function PolicyList({ kind, editable }: { kind: Kind; editable: boolean }) {
             { title: 'Pattern', wraps: true, cell: ({ pattern }) => <Name of={pattern} mono /> },
             { title: 'Apply to', cell: (policy) => policy['apply-to'] },
             { title: 'Definition', class: 'mono', wraps: true, cell: (policy) => <Definition of={policy} /> },
-            { title: 'Priority', num: true, cell: ({ priority }) => priority },
+            { title: 'Priority', num: true, cell: ({ priority }) => `${priority}` },
             { title: 'Actions', untitled: true, num: true, cell: (policy) => editable && actions(policy) },
           ]}
         />
@@ -124,9 +125,14 @@ const Definition = ({ of }: { of: Policy }) => (
 /** PolicyDialog edits a policy, or creates one if none is given. */
 function PolicyDialog({ kind, of, onClose }: { kind: Kind; of?: Policy; onClose: () => void }) {
   const checkLosses = useLossCheck();
-  const save = async ({ name = '', vhost = '/', pattern, target, priority, definition }: Record<string, string>) => {
+  const save = async ({ name = '', vhost = '/', pattern, target, priority = '', definition }: Record<string, string>) => {
     const address = `/api/${kind.list}${path(of?.vhost ?? vhost, of?.name ?? name)}`;
-    const policy = { pattern, 'apply-to': target, priority: Number(priority), definition: table(definition, 'Definition') };
+    const policy = {
+      pattern,
+      'apply-to': target,
+      priority: exactNumber(priority),
+      definition: parseObject(definition, 'Definition'),
+    };
     await checkLosses([address, policy]);
     await (of ? send('PUT', address, policy) : create(address, `${kind.noun} "${name}"`, policy));
     return `${kind.noun} ${of ? 'saved' : 'created'}.`;

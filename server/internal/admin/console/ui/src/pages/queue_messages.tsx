@@ -113,7 +113,7 @@ const rangeOf = (query: URLSearchParams): Choice =>
   Object.fromEntries(
     bounds.flatMap(([field]) => {
       const text = query.get(field);
-      return text ? [[field, Date.parse(text) || text]] : [];
+      return text ? [[field, Date.parse(text.replace(/^\d{4}-\d\d-\d\d$/, '$&T00:00')) || text]] : [];
     }),
   );
 

@@ -1,9 +1,10 @@
 import { useState } from 'preact/hooks';
 import { create, path } from '../api';
+import { exactNumber, parseObject } from '../exact';
 import { count, outRate, perSecond } from '../format';
 import { parseDuration, parseSize } from '../parse';
 import { type Column, vhostColumn } from '../parts/columns';
-import { Checkbox, Dialog, Field, HostField, table } from '../parts/dialog';
+import { Checkbox, Dialog, Field, HostField } from '../parts/dialog';
 import { QueueFeatures, StateChip } from '../parts/features';
 import { Head } from '../parts/panel';
 import { Spark } from '../parts/spark';
@@ -74,14 +75,13 @@ const columns: Column<QueueRow>[] = [
     num: true,
     width: 74,
     rank: 4,
-    sort: 'message_stats.ack_details.rate',
+    sort: 'by_out_rate',
     cell: (queue) => perSecond(outRate(queue.message_stats)),
   },
   { title: 'Consumers', num: true, width: 108, rank: 2, sort: 'consumers', cell: (queue) => count(queue.consumers) },
 ];
 
 const orders: [order: string, text: string][] = [
-  ['', 'Sort by name'],
   ['messages_details.rate', 'Fastest growing'],
   ['messages_ready', 'Most ready'],
   ['messages_unacknowledged', 'Most unacked'],
@@ -91,27 +91,42 @@ const orders: [order: string, text: string][] = [
   ['message_stats.publish_details.rate', 'Highest publish rate'],
 ];
 
+/** OrderMenu offers the usual orders. It also names one that was chosen in the table's header. */
+function OrderMenu() {
+  const { vhost, hosts } = useScope();
+  const { query } = useRoute();
+  const sort = query.get('sort') ?? '';
+  const offered = !sort || (!!query.get('reverse') && orders.some(([order]) => order === sort));
+  return (
+    <select
+      class="pick"
+      aria-label="Sort order"
+      value={offered ? sort : 'other'}
+      onChange={(event) => setQuery({ sort: event.currentTarget.value, reverse: event.currentTarget.value && 'true' })}
+    >
+      <option value="">{!vhost && hosts.length > 1 ? 'Sort by virtual host' : 'Sort by name'}</option>
+      {orders.map(([order, text]) => (
+        <option key={order} value={order}>
+          {text}
+        </option>
+      ))}
+      {!offered && (
+        <option value="other" disabled>
+          Sorted by {columns.find((column) => column.sort === sort)?.title ?? sort}
+        </option>
+      )}
+    </select>
+  );
+}
+
 export function Queues() {
   const scope = useScope();
-  const { query } = useRoute();
   const [creating, setCreating] = useState(false);
-  const sort = query.get('sort') ?? '';
   return (
     <>
       <Head title="Queues">
         <Filter label="Filter queues by name" />
-        <select
-          class="pick"
-          aria-label="Sort order"
-          value={query.get('reverse') && orders.some(([order]) => order === sort) ? sort : ''}
-          onChange={(event) => setQuery({ sort: event.currentTarget.value, reverse: event.currentTarget.value && 'true' })}
-        >
-          {orders.map(([order, text]) => (
-            <option key={order} value={order}>
-              {text}
-            </option>
-          ))}
-        </select>
+        <OrderMenu />
         <button type="button" class="btn primary" onClick={() => setCreating(true)}>
           New queue
         </button>
@@ -140,10 +155,10 @@ const maxAgeOf = (text: string) => (/^\d+[YMDhms]$/.test(text) ? text : `${Math.
 function argumentsOf(fields: Record<string, string>) {
   const { type, ttl, maxLength, overflow, deadLetter, retryDelays, lastValue, ids, groups, maxAge, maxBytes, more } = fields;
   return {
-    ...table(more, 'Arguments'),
+    ...parseObject(more, 'Arguments'),
     ...(type && { 'x-queue-type': type }),
     ...(ttl && { 'x-message-ttl': parseDuration(ttl) }),
-    ...(maxLength && { 'x-max-length': Number(maxLength) }),
+    ...(maxLength && { 'x-max-length': exactNumber(maxLength) }),
     ...(deadLetter && { 'x-dead-letter-exchange': deadLetter }),
     ...(overflow && { 'x-overflow': overflow }),
     ...(retryDelays && { 'x-retry-delays': retryDelays }),

@@ -6,6 +6,7 @@ import { shortened, visible } from '../parts/text';
 import { readings, readingsOf, recordIn } from '../reading';
 import { go, queryOf, type Route, searchFor, useRoute } from '../route';
 import { mayReadLog, type Scope, useScope } from '../scope';
+import { withZone } from '../zone';
 import { Groups } from './search_groups';
 import { LogRecords } from './search_records';
 import { Results } from './search_results';
@@ -82,7 +83,15 @@ function planOf(route: Route, scope: Scope) {
   } else if (record) {
     Object.assign(asked, { from: record.number, to: record.number, selector: lists ? '' : 'TRUE' }); // a search needs a term
   } else {
-    Object.assign(asked, handlers, { selector, queue, exchange, key, body, where, since: since === 'all' ? '' : since });
+    Object.assign(asked, handlers, {
+      selector,
+      queue,
+      exchange,
+      key,
+      body,
+      where,
+      since: since === 'all' ? '' : withZone(since),
+    });
     if (kind === 'unroutable') asked.unroutable = 'true';
     if (!lists) Object.assign(asked, { text, publisher, partial });
     else if (kind !== 'all') asked.kind = asked.unroutable ? 'publish' : kind;

@@ -1,4 +1,5 @@
 import { request } from '../api';
+import { parseAnswer } from '../exact';
 import { counted } from '../format';
 import { useAnswer } from '../log';
 import { type Gap, GapWarning } from '../parts/gap';
@@ -36,7 +37,10 @@ const recordOf = ({ group, lsn, offset }: Entry) =>
 /** Timeline shows what happened to all messages with one correlation id or trace id, oldest first. */
 export function Timeline({ asked }: { asked: Record<string, string> }) {
   const address = `/api/timeline?${queryOf(asked)}`;
-  const { body, fault } = useAnswer<Answer>(address, async (signal) => (await request('GET', address, { signal })).json());
+  const { body, fault } = useAnswer<Answer>(
+    address,
+    async (signal) => parseAnswer(await (await request('GET', address, { signal })).text()) as Answer,
+  );
   return (
     <div class="grid">
       <Panel title="Timeline" note={<span role="status">{body && counted(body.messages, 'related message')}</span>}>

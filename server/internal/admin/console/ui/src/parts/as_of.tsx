@@ -1,8 +1,9 @@
 import { setQuery, useRoute } from '../route';
 import { mayReadLog, useScope } from '../scope';
+import { withZone } from '../zone';
 
 /** useMoment returns the time or record number in the URL that the page shows, or an empty string for now. */
-export const useMoment = (): string => useRoute().query.get('at') ?? '';
+export const useMoment = (): string => withZone(useRoute().query.get('at') ?? '');
 
 /** openMoment shows the page as of a time, in ms since 1970. */
 export const openMoment = (at: number) => setQuery({ at: new Date(at).toISOString() });

@@ -1,12 +1,13 @@
 import { useState } from 'preact/hooks';
 import { path, send } from '../api';
+import { parseObject } from '../exact';
 import { count } from '../format';
 import { useLive } from '../live';
 import { useLog } from '../log';
 import { href } from '../route';
 import { bindingKeyOf, topicHint } from '../topic';
 import type { Binding, Page } from '../types';
-import { Dialog, Field, table } from './dialog';
+import { Dialog, Field } from './dialog';
 import { type Gap, gapText } from './gap';
 import { act } from './notice';
 import { Empty, Panel } from './panel';
@@ -133,7 +134,7 @@ export function BindDialog({ vhost, exchange: given = '', queue = '', onClose }:
   const bind = async ({ kind = 'q', to = queue, key = '', more }: Record<string, string>) => {
     await send('POST', `/api/bindings${path(vhost, 'e', exchange, kind, to)}`, {
       routing_key: key,
-      arguments: table(more, 'Arguments'),
+      arguments: parseObject(more, 'Arguments'),
     });
     return 'Binding added.';
   };

@@ -1,7 +1,8 @@
 import { useState } from 'preact/hooks';
 import { create, Failure, path, reason, send } from '../api';
+import { parseObject } from '../exact';
 import type { Bridge, Policy } from '../types';
-import { Dialog, Field, HostField, table } from './dialog';
+import { Dialog, Field, HostField } from './dialog';
 
 type Fields = Record<string, string>;
 
@@ -72,7 +73,7 @@ function endOf(fields: Fields, prefix: string) {
 export function ShovelDialog({ onClose }: { onClose: () => void }) {
   const save = async (fields: Fields) => {
     const { name = '', vhost = '/', settings } = fields;
-    const value = { ...endOf(fields, 'src'), ...endOf(fields, 'dest'), ...table(settings, 'Other settings') };
+    const value = { ...endOf(fields, 'src'), ...endOf(fields, 'dest'), ...parseObject(settings, 'Other settings') };
     await create(parameter('shovel', vhost, name), `Shovel "${name}"`, { value });
     return 'Shovel created.';
   };
@@ -109,7 +110,7 @@ export function UpstreamDialog({ onClose }: { onClose: () => void }) {
   const save = async (fields: Fields) => {
     const { name = '', vhost = '/', settings } = fields;
     const uri = withPassword(fields['upstream-uri'] ?? '', fields['upstream-password']);
-    const value = { uri, ...table(settings, 'Other settings') };
+    const value = { uri, ...parseObject(settings, 'Other settings') };
     await create(parameter('upstream', vhost, name), `Upstream "${name}"`, { value });
     try {
       for (const target of targets) {

@@ -6,6 +6,7 @@ export interface Column<T> {
   title: string;
   cell: (row: T) => ComponentChildren;
   sort?: string; // the field that the broker sorts by
+  inverse?: boolean; // the shown value falls as that field rises, as an age does with its start
   num?: boolean;
   width?: number; // in pixels; the first column has none
   grows?: boolean; // shares spare room with the name

@@ -169,17 +169,3 @@ export const Checkbox = ({ name, initially, onChange, children }: CheckboxProps)
     <span>{children}</span>
   </label>
 );
-
-/** table parses a field that holds a JSON object. An empty field gives an empty object. */
-export function table(text: string | undefined, what: string, parse = JSON.parse): Record<string, unknown> {
-  if (!text?.trim()) return {};
-  let value: unknown;
-  try {
-    value = parse(text);
-  } catch (fault) {
-    throw new Error(`${what}: ${(fault as Error).message}`);
-  }
-  if (typeof value !== 'object' || value === null || Array.isArray(value))
-    throw new Error(`${what} must be a JSON object, for example {"name": "value"}`);
-  return value as Record<string, unknown>;
-}

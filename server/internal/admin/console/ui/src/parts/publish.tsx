@@ -1,7 +1,7 @@
 import { path, send } from '../api';
-import { parseExactly } from '../exact';
+import { exactNumber, parseObject } from '../exact';
 import { topicHint } from '../topic';
-import { Dialog, Field, table } from './dialog';
+import { Dialog, Field } from './dialog';
 
 interface Props {
   vhost: string;
@@ -9,9 +9,6 @@ interface Props {
   routingKey: string;
   onClose: () => void;
 }
-
-/** exactTable is like table, but keeps numbers as they were typed. */
-export const exactTable = (text: string | undefined, what: string) => table(text, what, parseExactly);
 
 /** publishTo sends a message and returns the notice to show. It throws if no queue gets the message. shard selects one in a sharded host. */
 export async function publishTo(
@@ -47,9 +44,9 @@ const moreProperties: { name: string; label: string; hint?: string; type?: 'numb
 
 export function PublishDialog({ vhost, exchange, routingKey, onClose }: Props) {
   const publish = async ({ key = '', body, encoding, content_type, headers, mode, ...more }: Record<string, string>) => {
-    const properties: Record<string, unknown> = { delivery_mode: Number(mode), headers: exactTable(headers, 'Headers') };
+    const properties: Record<string, unknown> = { delivery_mode: Number(mode), headers: parseObject(headers, 'Headers') };
     if (content_type) properties.content_type = content_type;
-    for (const { name, type } of moreProperties) if (more[name]) properties[name] = type ? Number(more[name]) : more[name];
+    for (const { name, type } of moreProperties) if (more[name]) properties[name] = type ? exactNumber(more[name]) : more[name];
     return publishTo(
       vhost,
       exchange,

@@ -1,8 +1,9 @@
+import { parseObject } from '../exact';
 import { type LogRecord, messageOf, useLog } from '../log';
 import type { Message } from '../types';
 import { Dialog, Field } from './dialog';
 import { maxBodyBytes } from './messages';
-import { exactTable, publishTo } from './publish';
+import { publishTo } from './publish';
 
 type Table = Record<string, unknown>;
 
@@ -32,8 +33,8 @@ function editable({ properties: { headers: shown, ...properties } }: Message) {
 /** editOf returns only what the user has changed in EditFields. The broker takes the rest from the log, byte for byte. */
 export function editOf(message: Message, { body, ...fields }: Record<string, string>) {
   const before = editable(message);
-  const [properties, remove_properties] = changes(before.properties, exactTable(fields.properties, 'Properties'));
-  const [headers, remove_headers] = changes(before.headers, exactTable(fields.headers, 'Headers'));
+  const [properties, remove_properties] = changes(before.properties, parseObject(fields.properties, 'Properties'));
+  const [headers, remove_headers] = changes(before.headers, parseObject(fields.headers, 'Headers'));
   if (Object.keys(headers).length > 0) properties.headers = headers;
   const edited = body !== undefined && asTyped(body) !== asTyped(message.payload);
   return {

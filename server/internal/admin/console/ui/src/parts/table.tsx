@@ -124,7 +124,8 @@ export function LiveTable<T extends object>(props: Props<T>) {
   if (arrived && length === 0) return <None missing={answers[0]?.missing}>{name ? `No matches for “${name}”.` : empty}</None>;
 
   const order = (column: Column<T>) => {
-    if (column.sort !== sort) return setQuery({ sort: column.sort ?? '', reverse: column.num ? 'true' : '' });
+    if (column.sort !== sort)
+      return setQuery({ sort: column.sort ?? '', reverse: !!column.num !== !!column.inverse ? 'true' : '' });
     return setQuery({ reverse: reverse ? '' : 'true' });
   };
   const drawn = Array.from({ length: Math.max(0, Math.min(end, length) - first) }, (_, i) => first + i);
@@ -145,7 +146,9 @@ export function LiveTable<T extends object>(props: Props<T>) {
               role="columnheader"
               scope="col"
               class={column.num ? 'num' : ''}
-              aria-sort={column.sort && column.sort === sort ? (reverse ? 'descending' : 'ascending') : undefined}
+              aria-sort={
+                column.sort && column.sort === sort ? (!!reverse !== !!column.inverse ? 'descending' : 'ascending') : undefined
+              }
             >
               {column.sort ? (
                 <button type="button" onClick={() => order(column)}>
