@@ -14,9 +14,7 @@ func (s *Set) EffectiveQueue(name string, arguments Settings) (Settings, Applied
 		arguments.MaxLengthBytes = arguments.fileRoom()
 		return arguments, Applied{}
 	}
-	applied := s.apply(name, func(p *Policy) bool {
-		return p.ApplyTo.queues(arguments.Type) && (fits(p.Definition, arguments.Type) || p.CoversJMS && fitsJMS(p.Definition, &arguments))
-	})
+	applied := s.ForQueue(name, &arguments).merged()
 	granted := Defaults(arguments.Type)
 	for key, value := range applied.Definition {
 		if k, ok := keys[key]; ok {
@@ -123,7 +121,7 @@ func (s *Set) EffectiveExchange(name string, arguments amqp.Table) (ExchangeSett
 	if name == "" {
 		return ExchangeSettings{}, Applied{}
 	}
-	applied := s.apply(name, func(p *Policy) bool { return p.ApplyTo.exchanges() })
+	applied := s.ForExchange(name).merged()
 	var settings ExchangeSettings
 	if alternate, ok := arguments[keyAlternateExchange].(string); ok { // the argument wins (ROUTE-03)
 		settings.AlternateExchange = some(alternate)

@@ -107,9 +107,28 @@ type Applied struct {
 	Definition amqp.Table
 }
 
-// apply finds the policies that cover an object and merges their definitions.
-func (s *Set) apply(name string, covers func(*Policy) bool) Applied {
-	user, operator := first(s.user, name, covers), first(s.operator, name, covers)
+// Winners are the policy and the operator policy that apply to an object. Either may be nil. They are read only.
+type Winners [2]*Policy
+
+// ForQueue returns the policies that apply to a queue with the given arguments.
+func (s *Set) ForQueue(name string, arguments *Settings) Winners {
+	return s.winners(name, func(p *Policy) bool {
+		return arguments.FilePieces == 0 && p.ApplyTo.queues(arguments.Type) &&
+			(fits(p.Definition, arguments.Type) || p.CoversJMS && fitsJMS(p.Definition, arguments))
+	})
+}
+
+// ForExchange returns the policies that apply to an exchange.
+func (s *Set) ForExchange(name string) Winners {
+	return s.winners(name, func(p *Policy) bool { return name != "" && p.ApplyTo.exchanges() })
+}
+
+func (s *Set) winners(name string, covers func(*Policy) bool) Winners {
+	return Winners{first(s.user, name, covers), first(s.operator, name, covers)}
+}
+
+func (w Winners) merged() Applied {
+	user, operator := w[0], w[1]
 	switch {
 	case user == nil && operator == nil:
 		return Applied{}

@@ -118,12 +118,13 @@ func addBridgeFlags(c *cobra.Command, keys string) bridgeFlags {
 		pairs:   c.Flags().StringArray("set", nil, "any other setting as `KEY=VALUE`; can be repeated"),
 		replace: c.Flags().Bool("replace", false, "replace a bridge of this kind and name; its settings are not kept"),
 	}
+	yesFlag(c)
 	command.Prefixes(c, "set", strings.Fields(keys)...)
 	return f
 }
 
 // put adds the settings of --set to a definition, and stores it.
-func (f bridgeFlags) put(ctx context.Context, a *client, kind, name string, value object) error {
+func (f bridgeFlags) put(ctx context.Context, c *cobra.Command, a *client, kind, name string, value object) error {
 	given, err := settings(*f.pairs)
 	if err != nil {
 		return err
@@ -135,7 +136,7 @@ func (f bridgeFlags) put(ctx context.Context, a *client, kind, name string, valu
 	} else if previous != nil && !*f.replace {
 		return fmt.Errorf("%s %q already exists; add --replace to change it", kind, name)
 	}
-	return a.do(ctx, http.MethodPut, at, object{"value": value}, nil)
+	return a.set(ctx, c, newAction(http.MethodPut, at, object{"value": value}))
 }
 
 func shovelAdd() *cobra.Command {
@@ -163,7 +164,7 @@ func shovelAdd() *cobra.Command {
 				return err
 			}
 		}
-		return flags.put(ctx, a, api.Shovel, args[0], value)
+		return flags.put(ctx, c, a, api.Shovel, args[0], value)
 	})
 }
 
@@ -193,7 +194,7 @@ func mqttBridgeAdd() *cobra.Command {
 		if !exists {
 			id = fmt.Sprintf("%.50s-%.8s", args[0], strings.ToLower(rand.Text()))
 		}
-		return flags.put(ctx, a, api.Shovel, args[0], object{"uri": uri, "mqtt-topics": args[2:], "mqtt-client-id": id})
+		return flags.put(ctx, c, a, api.Shovel, args[0], object{"uri": uri, "mqtt-topics": args[2:], "mqtt-client-id": id})
 	})
 }
 
@@ -222,7 +223,7 @@ func upstreamAdd() *cobra.Command {
 	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
 		uri, err := withPassword(c, args[1], *passwordFile)
 		if err == nil {
-			err = flags.put(ctx, a, api.Upstream, args[0], object{"uri": uri})
+			err = flags.put(ctx, c, a, api.Upstream, args[0], object{"uri": uri})
 		}
 		for _, target := range federated {
 			switch {
@@ -230,7 +231,7 @@ func upstreamAdd() *cobra.Command {
 			case c.Flags().Changed(target):
 				err = a.federate(ctx, c, *flags.vhost, args[0], target)
 			case *flags.replace && (c.Flags().Changed("exchanges") || c.Flags().Changed("queues")):
-				err = a.dropFederationPolicy(ctx, *flags.vhost, args[0], target)
+				err = a.dropFederationPolicy(ctx, c, *flags.vhost, args[0], target)
 			}
 		}
 		return err
@@ -252,7 +253,7 @@ func (a *client) federate(ctx context.Context, c *cobra.Command, vhost, name, ta
 		}
 		return fmt.Errorf("the upstream was added, but policy %q has other settings; change it with 'millrace policy set'", policyName)
 	}
-	err = a.do(ctx, http.MethodPut, at, next, nil)
+	err = a.set(ctx, c, newAction(http.MethodPut, at, next))
 	if answer, ok := errors.AsType[*refused](err); ok {
 		return fmt.Errorf("the upstream was added, but not its policy; repeat the command with --replace: %s", plainReason(answer.reason, "policy"))
 	}
@@ -276,11 +277,11 @@ func onlyFederates(p object, upstream string) bool {
 }
 
 // dropFederationPolicy deletes a policy that federate has set, unless it has been given other settings since.
-func (a *client) dropFederationPolicy(ctx context.Context, vhost, name, target string) error {
+func (a *client) dropFederationPolicy(ctx context.Context, c *cobra.Command, vhost, name, target string) error {
 	at := path("policies", vhost, federationPolicy(name, target))
 	p, err := a.find(ctx, at)
 	if err != nil || !onlyFederates(p, name) {
 		return err
 	}
-	return a.do(ctx, http.MethodDelete, at, nil, nil)
+	return a.act(ctx, c, newAction(http.MethodDelete, at, nil))
 }

@@ -86,17 +86,18 @@ func bridgeResume() *cobra.Command {
 func bridgeDelete() *cobra.Command {
 	c := &cobra.Command{
 		Use: "delete NAME", Short: "delete a shovel or an upstream",
-		Long: "Delete a shovel, or an upstream with the policies that 'millrace bridge add upstream' made for it. Messages that a shovel\n" +
-			"has not forwarded stay in its source queue. Those that wait at an upstream for a federated exchange stay in the link's\n" +
-			"queue there, until you add the upstream again or delete that queue.",
+		Long: "Delete a shovel, or an upstream with the policies that 'millrace bridge add upstream' made for it. A source queue keeps its\n" +
+			"messages, but a shovel from an exchange has a queue of its own, which is deleted with its backlog. The backlog of a\n" +
+			"federated exchange stays in the link's queue at the upstream, until you add the upstream again or delete that queue.\n\n" +
+			"If there is such a backlog, or it cannot be counted, the command asks first; a script needs --yes.",
 		Example: "\n  millrace bridge delete orders-to-cloud",
 	}
-	dryRunFlag(c)
+	yesFlag(c)
 	return onBridge(c, func(ctx context.Context, a *client, kind, vhost, name string) error {
-		err := deleteObject(ctx, c, a, bridgePath(kind, vhost, name), kind, name)
+		err := a.act(ctx, c, newAction(http.MethodDelete, bridgePath(kind, vhost, name), nil))
 		for _, target := range federated {
 			if err == nil && kind == api.Upstream {
-				err = a.dropFederationPolicy(ctx, vhost, name, target)
+				err = a.dropFederationPolicy(ctx, c, vhost, name, target)
 			}
 		}
 		return err

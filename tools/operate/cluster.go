@@ -205,13 +205,18 @@ func removeNodeCommand() *cobra.Command {
 		Example: "\n  millrace cluster remove mq-2",
 	}
 	asJSON := jsonFlag(c)
+	dryRunFlag(c)
 	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
-		var unfinished []byte
-		if err := a.do(ctx, http.MethodDelete, path("cluster", "members", args[0]), nil, &unfinished); err != nil {
+		action := newAction(http.MethodDelete, path("cluster", "members", args[0]), nil)
+		if a.dryRun {
+			return a.act(ctx, c, action)
+		}
+		result, err := a.perform(ctx, c, action)
+		if err != nil {
 			return err
 		}
 		field, message := "removed", "Node %s was removed. Remove it from --cluster-peers on the other nodes.\n"
-		if len(unfinished) > 0 {
+		if result.Answer != nil {
 			field = "leaving"
 			message = "Node %s is leaving, and exits when its replicas have been copied. Then remove it from --cluster-peers on the other nodes.\n"
 		}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -99,21 +98,6 @@ func argumentFlag(c *cobra.Command) *[]string {
 // note prints a line to stderr.
 func note(c *cobra.Command, format string, args ...any) {
 	fmt.Fprintln(c.ErrOrStderr(), terminal.Safe(fmt.Sprintf(format, args...)))
-}
-
-// reportReplaced prints the previous values of an object's fields if the command has changed any. previous is nil for a new object.
-func reportReplaced(c *cobra.Command, name string, previous, next object, fields ...string) {
-	if previous == nil || !slices.ContainsFunc(fields, func(f string) bool { return compact(previous[f]) != compact(next[f]) }) {
-		return
-	}
-	values := make([]string, len(fields))
-	for i, f := range fields {
-		values[i] = f + " " + compact(previous[f])
-		if s, ok := previous[f].(string); ok { // as it would be typed in a shell, without JSON's backslashes
-			values[i] = f + " '" + s + "'"
-		}
-	}
-	note(c, "Replaced %s. Previously: %s", name, strings.Join(values, ", "))
 }
 
 // arguments parses the KEY=VALUE pairs of a queue or an exchange.

@@ -38,20 +38,17 @@ func definitionsCommands(check FileCheck) []*cobra.Command {
 	load := &cobra.Command{
 		Use: "import [FILE]", Short: "import definitions from a file or from stdin", Args: command.Args("[FILE]"),
 		Long: "Import definitions from a file or from stdin. They replace those with the same names. Nothing is deleted, but a stricter policy\n" +
-			"removes messages; --dry-run names the queues that would lose some.",
+			"removes messages. The command asks before such a side effect; a script needs --yes. It lists what it has replaced or skipped.",
 		Example: "\n  millrace definitions import definitions.json",
 	}
 	into := load.Flags().StringP("vhost", "p", "", "import into this virtual `host`")
-	dryRunFlag(load)
+	yesFlag(load)
 	run(load, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
 		data, err := readDefinitions(args, c.InOrStdin())
 		if err != nil {
 			return err
 		}
-		if isDryRun(c) {
-			return predictImport(ctx, c, a, data, *into)
-		}
-		return a.do(ctx, http.MethodPost, pathIn("definitions", *into), data, nil)
+		return a.set(ctx, c, newAction(http.MethodPost, pathIn("definitions", *into), data))
 	})
 	return []*cobra.Command{export, load, mosquittoCommand(check)}
 }

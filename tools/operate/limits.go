@@ -55,6 +55,7 @@ func limitChange(use, about string, names ...string) *cobra.Command {
 	c := &cobra.Command{Use: use, Short: about, Args: command.Args(names...), ValidArgsFunction: completeLimit}
 	vhost := c.Flags().StringP("vhost", "p", "", "the virtual `host` that the limit applies to")
 	user := c.Flags().String("user", "", "the `user` that the limit applies to")
+	dryRunFlag(c)
 	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
 		if (*vhost == "") == (*user == "") {
 			return command.Usagef("specify either --vhost or --user")
@@ -64,10 +65,10 @@ func limitChange(use, about string, names ...string) *cobra.Command {
 			at = path("user-limits", *user, args[0])
 		}
 		if len(args) == 1 {
-			return a.do(ctx, http.MethodDelete, at, nil, nil)
+			return a.act(ctx, c, newAction(http.MethodDelete, at, nil))
 		}
 		warnOfMissingUnit(c, args[0], args[1])
-		return a.do(ctx, http.MethodPut, at, object{"value": parseValue(args[1])}, nil)
+		return a.set(ctx, c, newAction(http.MethodPut, at, object{"value": parseValue(args[1])}))
 	})
 }
 

@@ -2,9 +2,7 @@ package operate
 
 import (
 	"context"
-	"fmt"
 	"net/http"
-	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -27,28 +25,22 @@ func permissionSet() *cobra.Command {
 		Example: "\n  millrace permission set ann\n  millrace permission set ann '^$' '^orders' '^$' --vhost shop",
 	}
 	vhost := vhostFlag(c)
+	yesFlag(c)
 	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
 		p := []string{".*", ".*", ".*"}
 		if n := copy(p, args[1:]); n != 0 && n != len(p) {
 			return command.Usagef("specify all three patterns (CONFIGURE, WRITE and READ), or none")
 		}
-		at, next := path("permissions", *vhost, args[0]), object{"configure": p[0], "write": p[1], "read": p[2]}
-		previous, err := a.find(ctx, at)
-		if err == nil {
-			err = a.do(ctx, http.MethodPut, at, next, nil)
-		}
-		if err == nil {
-			reportReplaced(c, fmt.Sprintf("the permissions of user %q", args[0]), previous, next, "configure", "write", "read")
-		}
-		return err
+		return a.set(ctx, c, newAction(http.MethodPut, path("permissions", *vhost, args[0]), object{"configure": p[0], "write": p[1], "read": p[2]}))
 	})
 }
 
 func permissionClear() *cobra.Command {
 	c := &cobra.Command{Use: "clear USER", Short: "revoke a user's access to a virtual host", Args: command.Args("USER")}
 	vhost := vhostFlag(c)
-	return run(c, func(ctx context.Context, _ *cobra.Command, a *client, args []string) error {
-		return a.do(ctx, http.MethodDelete, path("permissions", *vhost, args[0]), nil, nil)
+	yesFlag(c)
+	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
+		return a.act(ctx, c, newAction(http.MethodDelete, path("permissions", *vhost, args[0]), nil))
 	})
 }
 
@@ -69,19 +61,10 @@ func topicPermissionSet() *cobra.Command {
 		Example: "\n  millrace topic-permission set sensor amq.topic '^plant\\.{client_id}\\.' '^$'",
 	}
 	vhost := vhostFlag(c)
+	yesFlag(c)
 	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
-		at, next := path("topic-permissions", *vhost, args[0]), object{"exchange": args[1], "write": args[2], "read": args[3]}
-		var all []object
-		if err := a.do(ctx, http.MethodGet, at, nil, &all); err != nil && !isMissing(err) {
-			return err
-		}
-		if err := a.do(ctx, http.MethodPut, at, next, nil); err != nil {
-			return err
-		}
-		if i := slices.IndexFunc(all, func(p object) bool { return p.text("exchange") == args[1] }); i >= 0 {
-			reportReplaced(c, fmt.Sprintf("the topic permissions of user %q", args[0]), all[i], next, "write", "read")
-		}
-		return nil
+		next := object{"exchange": args[1], "write": args[2], "read": args[3]}
+		return a.set(ctx, c, newAction(http.MethodPut, path("topic-permissions", *vhost, args[0]), next))
 	})
 }
 
@@ -91,7 +74,8 @@ func topicPermissionClear() *cobra.Command {
 		Long: "Remove a user's topic restrictions on one exchange, or on all exchanges of the virtual host. The user may then use any\nrouting key.",
 	}
 	vhost := vhostFlag(c)
-	return run(c, func(ctx context.Context, _ *cobra.Command, a *client, args []string) error {
-		return a.do(ctx, http.MethodDelete, path(append([]string{"topic-permissions", *vhost}, args...)...), nil, nil)
+	yesFlag(c)
+	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
+		return a.act(ctx, c, newAction(http.MethodDelete, path(append([]string{"topic-permissions", *vhost}, args...)...), nil))
 	})
 }

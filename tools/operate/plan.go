@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -188,4 +189,15 @@ func finish(c *cobra.Command, result *api.Plan) error {
 		return command.ErrFaults
 	}
 	return nil
+}
+
+// set is act for an action that sets something. It prints nothing if that has only added settings.
+func (a *client) set(ctx context.Context, c *cobra.Command, action *api.Action) error {
+	outcome, err := a.perform(ctx, c, action)
+	if outcome == nil || !a.dryRun && outcome.Notes == nil &&
+		!slices.ContainsFunc(outcome.Steps, func(s api.Step) bool { return s.Kind != api.Sets }) {
+		return err
+	}
+	printPlan(c.OutOrStdout(), outcome, a.dryRun)
+	return errors.Join(err, finish(c, outcome))
 }

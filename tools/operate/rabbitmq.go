@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -325,7 +326,16 @@ func ctlHelp(program string) string {
 }
 
 // ask sends a request with c's context.
-func (c *ctl) ask(method, path string, in, out any) error { return c.do(c, method, path, in, out) }
+func (c *ctl) ask(method, path string, in, out any) error {
+	if method == http.MethodGet || !withSideEffects.MatchString(path) {
+		return c.do(c, method, path, in, out)
+	}
+	_, err := c.applyAtOnce(c, c.streams.Err, newAction(method, path, in))
+	return err
+}
+
+// withSideEffects matches the paths of the settings whose changes may lose more than they name. Those changes have no answer.
+var withSideEffects = regexp.MustCompile(`^/api/((operator-)?policies|parameters|definitions|users|(topic-)?permissions)(/|$)`)
 
 func (c *ctl) get(out any, names ...string) error {
 	return c.ask(http.MethodGet, path(names...), nil, out)

@@ -102,26 +102,20 @@ func userTags() *cobra.Command {
 		Long:    "Replace a user's tags. With no TAG, all tags are removed.",
 		Example: "\n  millrace user tags ann monitoring policymaker",
 	}
+	yesFlag(c)
 	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
-		var user struct{ Tags []string }
-		if err := a.do(ctx, http.MethodGet, path("users", args[0]), nil, &user); err != nil {
+		if err := a.do(ctx, http.MethodGet, path("users", args[0]), nil, nil); err != nil { // the PUT would create the user
 			return err
 		}
-		if err := a.do(ctx, http.MethodPut, path("users", args[0]), object{"tags": strings.Join(args[1:], ",")}, nil); err != nil {
-			return err
-		}
-		if removed := slices.DeleteFunc(user.Tags, func(tag string) bool { return slices.Contains(args[1:], tag) }); len(removed) > 0 {
-			note(c, "removed tags: %s", strings.Join(removed, ", "))
-		}
-		return nil
+		return a.set(ctx, c, newAction(http.MethodPut, path("users", args[0]), object{"tags": strings.Join(args[1:], ",")}))
 	})
 }
 
 func userDelete() *cobra.Command {
 	c := &cobra.Command{Use: "delete NAME", Short: "delete a user and close the user's connections", Args: command.Args("NAME")}
-	dryRunFlag(c)
+	yesFlag(c)
 	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
-		return deleteObject(ctx, c, a, path("users", args[0]), "user", args[0])
+		return a.act(ctx, c, newAction(http.MethodDelete, path("users", args[0]), nil))
 	})
 }
 

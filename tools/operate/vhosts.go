@@ -38,6 +38,7 @@ func vhostAdd() *cobra.Command {
 	description := c.Flags().String("description", "", "description shown in lists")
 	group := c.Flags().Int("group", 0, "`number` of the raft group that keeps the virtual host for good; by default the emptiest")
 	shards := c.Flags().Int("shards", 1, "spread the partitions of its super streams over this `number` of raft groups; it cannot change")
+	dryRunFlag(c)
 	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
 		at, next := path("vhosts", args[0]), object{}
 		previous, err := a.find(ctx, at)
@@ -53,13 +54,11 @@ func vhostAdd() *cobra.Command {
 		if c.Flags().Changed("shards") {
 			next["shards"] = *shards
 		}
-		if err := a.do(ctx, http.MethodPut, at, next, nil); err != nil {
+		if err := a.set(ctx, c, newAction(http.MethodPut, at, next)); err != nil {
 			return err
 		}
 		if previous != nil && next["description"] == nil {
 			note(c, "Virtual host %q already exists.", args[0])
-		} else {
-			reportReplaced(c, fmt.Sprintf("the description of virtual host %q", args[0]), previous, next, "description")
 		}
 		return nil
 	})

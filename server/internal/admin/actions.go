@@ -24,6 +24,7 @@ func actions() actionTable {
 	all := actionTable{}
 	for _, table := range []actionTable{
 		removalActions(),
+		settingActions(),
 	} {
 		maps.Copy(all, table)
 	}

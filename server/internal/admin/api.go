@@ -44,6 +44,8 @@ type Config struct {
 	Group  int
 	// RestartBridge restarts one of the links that Monitor shows, and reports whether it still exists.
 	RestartBridge func(bridge.Key) bool
+	// Backlogs is [bridge.Supervisor.Backlogs]. It is nil if no bridges run.
+	Backlogs func(context.Context, *broker.VHost, *bridge.Future) ([]bridge.Backlog, error)
 	// ResumeBridges ends the pause that follows a restore, and returns the number of virtual hosts that were paused.
 	ResumeBridges func() (int, error)
 	// SessionKeys returns the secrets from which the keys of the console's cookies are derived, so that all nodes of a cluster accept
@@ -167,6 +169,9 @@ type request struct {
 
 	stage   stage
 	planRun *planRun // nil unless the request plans or applies
+	// proposal, unless it is nil, takes the changes of settings, which are then not made.
+	proposal *proposal
+	unlock   func() // releases the settings; nil unless they are locked
 
 	warnings []string // about its input
 }

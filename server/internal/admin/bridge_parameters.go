@@ -12,10 +12,14 @@ import (
 
 // shownValue returns the value of a bridge's parameter. Only its owner and administrators see the passwords.
 func (r *request) shownValue(p access.VHostParameter) json.RawMessage {
-	if r.user.MayAdminister() || p.Owner.Identity == r.user.Identity() {
+	if r.seesPasswords(p) {
 		return json.RawMessage(p.Value)
 	}
 	return json.RawMessage(spec.Redact(p.Value))
+}
+
+func (r *request) seesPasswords(p access.VHostParameter) bool {
+	return r.user.MayAdminister() || p.Owner.Identity == r.user.Identity()
 }
 
 // putBridgeParameter sets a shovel, an upstream or a set of upstreams. The user becomes its owner.
@@ -35,10 +39,14 @@ func (r *request) putBridgeParameter() (any, error) {
 	p := access.VHostParameter{
 		VHost: r.names["vhost"], Component: r.names["component"], Name: r.names["parameter"], Value: string(value), Owner: r.user.AsOwner(),
 	}
+	// Another user would become the owner, and could then read the passwords, or use them for other queues.
+	present, existed := r.api.Broker.Access().VHostParameter(p.VHost, p.Component, p.Name)
+	if existed && r.seesPasswords(present) {
+		p.Value = spec.KeepPasswords(p.Value, present.Value)
+	}
 	if err := r.checkBridge(p); err != nil {
 		return nil, err
 	}
-	_, existed := r.api.Broker.Access().VHostParameter(p.VHost, p.Component, p.Name)
 	return done{created: !existed}, r.changeChecked(access.SetVHostParameter{Parameter: p})
 }
 

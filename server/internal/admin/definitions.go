@@ -237,9 +237,14 @@ func (r *request) importInto(vhost string) (any, error) {
 	if err == nil {
 		err = r.api.checkImportedBridges(d)
 	}
-	if err == nil {
+	switch registry := r.api.Broker.Registry(); {
+	case err != nil:
+	case r.proposal != nil:
+		r.proposal.Proposal, err = registry.ProposeDefinitions(d, !isPart(r.Request))
+		r.proposal.file = d
+	default:
 		d.Warn = func(lines []string) { r.skipped = slices.Concat(d.Skipped.Lines(), lines) }
-		r.changed, err = accessChanges(d), r.api.Broker.ApplyDefinitions(d, nil)
+		r.changed, err = accessChanges(d), registry.ApplyDefinitions(d, nil)
 	}
 	if faults, ok := errors.AsType[*definitions.Faults](err); ok {
 		return nil, badRequest(faults.Error())

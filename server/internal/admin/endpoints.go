@@ -43,7 +43,7 @@ func routes() []route {
 	var all []route
 	actions := actions()
 	for _, e := range endpoints() {
-		all = append(all, route{e, strings.Split(strings.Trim(e.path, "/"), "/"), actions[e.method+" "+e.path]})
+		all = append(all, route{guarded(e), strings.Split(strings.Trim(e.path, "/"), "/"), actions[e.method+" "+e.path]})
 	}
 	return all
 }

@@ -168,6 +168,7 @@ func (run *planRun) digest() ([]byte, error) {
 // apply acts if the client has consented to what the action does now.
 func (run *planRun) apply(stop context.CancelCauseFunc) (api.PlanLine, error) {
 	r := run.r
+	defer r.unlockSettings()
 	p := new(plan.Plan)
 	if given := r.Header.Get(api.TokenHeader); given != api.AnyPlan {
 		if given != "" {

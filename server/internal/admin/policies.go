@@ -10,6 +10,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/policy"
 	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/server/internal/broker/topology"
+	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
 func policyObject(p policy.Policy) object {
@@ -85,6 +86,9 @@ func (r *request) setPolicyOf(b *body, name string, operator bool) error {
 	if bound := r.api.MaxHistoryTime; bound > 0 && policy.HistoryTimeIn(p.Definition) > bound {
 		r.warnings = append(r.warnings, fmt.Sprintf("the broker's --max-history-time %s overrules this history-time", units.RoundDuration(bound)))
 	}
+	if r.proposal != nil {
+		return r.proposal.addPolicy(c.Host, p, false)
+	}
 	return c.SetPolicy(p)
 }
 
@@ -98,6 +102,9 @@ func (r *request) dropPolicy(operator bool) (any, error) {
 	c, err := r.caller()
 	if err != nil {
 		return nil, err
+	}
+	if r.proposal != nil {
+		return done{}, r.proposal.addPolicy(c.Host, policy.Policy{Name: r.names["policy"], Operator: operator}, true)
 	}
 	return done{}, c.DeletePolicy(r.names["policy"], operator)
 }
@@ -126,7 +133,13 @@ func (r *request) policyLosses(operator bool) (any, error) {
 	if err = cmp.Or(b.fault, err); err != nil {
 		return nil, err
 	}
-	losses, err := c.Host.PredictPolicies(deletes, policies...)
+	changes := make([]*state.Change, len(policies))
+	for i, p := range policies {
+		if changes[i], err = c.Host.PolicyChange(p, deletes); err != nil {
+			return nil, err
+		}
+	}
+	losses := c.Host.PredictPolicies(changes...)
 	all := []api.PolicyLoss{}
 	for i := range losses {
 		l := &losses[i]
@@ -135,7 +148,7 @@ func (r *request) policyLosses(operator bool) (any, error) {
 			Cold: l.Cold,
 		})
 	}
-	return all, err
+	return all, nil
 }
 
 // mergePolicyLosses asks all shards of a virtual host. A list that lacks one would mislead, so they must all answer.
@@ -164,7 +177,9 @@ func lossText(l *topology.PolicyLoss) string {
 		subject = fmt.Sprintf("Stream %q", l.Queue.Name)
 	}
 	unused := units.RoundDuration(time.Duration(l.Rules.Expires) * time.Millisecond)
-	if lost == 0 {
+	if lost == 0 && !l.Expires {
+		return fmt.Sprintf("%s keeps only the newest of its %s for each last-value key.", subject, all)
+	} else if lost == 0 {
 		return fmt.Sprintf("%s is deleted with its %s unless it is used within %s.", subject, all, unused)
 	}
 	verb := "loses"

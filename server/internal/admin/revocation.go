@@ -39,6 +39,7 @@ type rights struct {
 		authenticated time.Time
 		vhosts        map[string]struct{}
 		revoked       bool
+		settled       bool // they no longer end
 	}
 }
 
@@ -85,11 +86,22 @@ func (g *rights) check() error {
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.mu.revoked = g.mu.revoked || !g.validLocked(time.Now()); g.mu.revoked {
+	if g.mu.revoked = g.mu.revoked || !g.mu.settled && !g.validLocked(time.Now()); g.mu.revoked {
 		g.cancel(errRevoked)
 		return errRevoked
 	}
 	return nil
+}
+
+// settle is a last check, for a request that may take its own user's rights away and must still send its result.
+func (g *rights) settle() error {
+	err := g.check()
+	if g != nil {
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		g.mu.settled = true
+	}
+	return err
 }
 
 func (g *rights) validLocked(now time.Time) bool {

@@ -120,6 +120,10 @@ func permissionOf(b *body, user, vhost string) access.Permission {
 
 // change changes users, permissions and virtual hosts.
 func (r *request) change(changes ...access.Change) error {
+	if r.proposal != nil {
+		r.proposal.Access = append(r.proposal.Access, changes...)
+		return nil
+	}
 	r.changed = append(r.changed, changes...)
 	return r.api.Broker.ChangeAccessBy(r.author(), changes...)
 }

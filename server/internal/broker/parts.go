@@ -39,13 +39,15 @@ func (b *Broker) ChangeAccessBy(author access.Author, c ...access.Change) error 
 	return b.registry.ChangeAccessBy(author, c...)
 }
 
-// ApplyDefinitions calls [topology.Registry.ApplyDefinitions].
+// ApplyDefinitions calls [topology.Registry.ApplyDefinitions] with the settings locked.
 func (b *Broker) ApplyDefinitions(d, previous *definitions.Definitions) error {
+	defer b.registry.LockSettings("", false)()
 	return b.registry.ApplyDefinitions(d, previous)
 }
 
-// DefinePart calls [topology.Registry.DefinePart].
+// DefinePart calls [topology.Registry.DefinePart] with the settings locked.
 func (b *Broker) DefinePart(p *definitions.Part) (definitions.Outcome, error) {
+	defer b.registry.LockSettings("", false)()
 	return b.registry.DefinePart(p)
 }
 

@@ -116,6 +116,27 @@ func (l exchangeLink) mayReturn() bool {
 	return ok
 }
 
+// Abandons implements [bridge.Collector]. The queue at the upstream is deleted only if it is empty.
+func (l exchangeLink) Abandons(_ *broker.VHost, key bridge.Key, next *bridge.Future) ([]bridge.Backlog, error) {
+	left, upstreams, policies := l.upstream.URIs, readUpstreams(next.Access, l.VHost), &next.Inventory.Policies
+	_, applied := policies.EffectiveExchange(l.Local, nil)
+	for _, name := range append(policies.AdditiveForExchange(l.Local), applied.Policy) {
+		p, _ := policies.Policy(name, false) // a missing one chooses nothing
+		for _, c := range upstreams.chosenBy(p) {
+			if c.remoteName(l.Kind, l.Local) == l.Remote { // under any name, that upstream leads to the same queue
+				left = spec.Without(left, c.upstream.URIs)
+			}
+		}
+	}
+	if len(left) < len(l.upstream.URIs) {
+		return nil, nil
+	}
+	if err := l.loadQueueName(); err != nil || *l.declared == "" { // the link has never reached its upstream
+		return nil, err
+	}
+	return []bridge.Backlog{bridge.BacklogAt(key, *l.declared, left...)}, nil
+}
+
 // Leaves implements [bridge.Leaver].
 func (l exchangeLink) Leaves(next bridge.Link) []spec.URI {
 	successor, ok := next.(exchangeLink)

@@ -34,8 +34,9 @@ func TestDryRunOfAPolicyNamesOnlyTheQueuesThatLose(t *testing.T) {
 	c.Send(c.Durable("long"), "a", "b", "c", "d")
 	c.Send(c.Durable("short"), "a")
 	last := c.F.Broker.Log().Last()
-	losses, err := c.VHost().PredictPolicies(false, policy.Policy{Name: "cap", Pattern: ".*", Definition: amqp.Table{"max-length": int64(1)}})
+	change, err := c.VHost().PolicyChange(policy.Policy{Name: "cap", Pattern: ".*", Definition: amqp.Table{"max-length": int64(1)}}, false)
 	c.F.Succeeds(err)
+	losses := c.VHost().PredictPolicies(change)
 	if len(losses) != 1 || losses[0].Queue.Name != "long" || losses[0].Dropped != 3 {
 		t.Errorf("losses %+v", losses)
 	}

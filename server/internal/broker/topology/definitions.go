@@ -30,43 +30,14 @@ func (r *Registry) ApplyDefinitions(d, previous *definitions.Definitions) error 
 	r.write.Lock()
 	before, firstUsers := r.Access(), !r.cfg.State.Used.Users
 	r.write.Unlock()
-	var found findings
-	faults, skipped := &found.faults, &found.skipped
-	var applied map[access.Fingerprint]bool
-	if d.Configured {
-		applied = before.Applied()
+	draft, err := r.draftDefinitions(d, previous, before)
+	if err == nil {
+		err = r.checkDefinitions(d, previous, draft)
 	}
-	changes, next, err := r.planAccess(d, previous, applied, &found)
 	if err != nil {
 		return err
 	}
-	checkNames(faults, d, next)
-	hosts := hostsOf(d, previous)
-	for _, defs := range hosts {
-		for _, p := range defs.policies {
-			if err := r.checkPolicyLevel(p.Definition); err != nil {
-				faults.Add(p.Where, "%v", err)
-			}
-		}
-		if _, ok := next.VHost(defs.name); ok && !isRemote(before, defs.name) {
-			r.dryRun(&found, defs, r.cfg.State.DefaultTypeIn(next, defs.name))
-		}
-	}
-	if err := r.checkRemote(&found, r.remoteParts(d, previous, hosts, before, next)); err != nil {
-		return err
-	}
-	checkBridges(faults, d, previous, next)
-	if d.Strict {
-		faults.Join(skipped)
-	}
-	if applied[d.Print()] {
-		skipped.Join(&found.differing)
-	} else {
-		faults.Join(&found.differing)
-	}
-	if err := faults.Err(); err != nil {
-		return err
-	}
+	changes, next, hosts, skipped := draft.changes, draft.next, draft.hosts, &draft.skipped
 	for _, line := range skipped.Lines() {
 		r.cfg.Logger.Warn("definitions: skipped: " + line)
 	}
@@ -94,6 +65,55 @@ func (r *Registry) ApplyDefinitions(d, previous *definitions.Definitions) error 
 	}
 	r.cfg.Logger.Info("definitions applied", "changes", len(changes)+done+bridges)
 	return nil
+}
+
+// definitionsDraft holds the changes that definitions require, without those that are skipped.
+type definitionsDraft struct {
+	findings
+	before, next *access.State
+	applied      map[access.Fingerprint]bool
+	changes      []access.Change
+	hosts        []*hostDefinitions
+}
+
+// draftDefinitions asks no other group.
+func (r *Registry) draftDefinitions(d, previous *definitions.Definitions, before *access.State) (_ *definitionsDraft, err error) {
+	draft := &definitionsDraft{before: before, hosts: hostsOf(d, previous)}
+	if d.Configured {
+		draft.applied = before.Applied()
+	}
+	if draft.changes, draft.next, err = r.planAccess(d, previous, draft.applied, &draft.findings); err != nil {
+		return nil, err
+	}
+	checkNames(&draft.faults, d, draft.next)
+	for _, defs := range draft.hosts {
+		for _, p := range defs.policies {
+			if err := r.checkPolicyLevel(p.Definition); err != nil {
+				draft.faults.Add(p.Where, "%v", err)
+			}
+		}
+		if _, ok := draft.next.VHost(defs.name); ok && !isRemote(before, defs.name) {
+			r.dryRun(&draft.findings, defs, r.cfg.State.DefaultTypeIn(draft.next, defs.name))
+		}
+	}
+	return draft, nil
+}
+
+// checkDefinitions adds the findings of the other groups to a draft, and returns its faults.
+func (r *Registry) checkDefinitions(d, previous *definitions.Definitions, draft *definitionsDraft) error {
+	if err := r.checkRemote(&draft.findings, r.remoteParts(d, previous, draft.hosts, draft.before, draft.next)); err != nil {
+		return err
+	}
+	checkBridges(&draft.faults, d, previous, draft.next)
+	if d.Strict {
+		draft.faults.Join(&draft.skipped)
+	}
+	if draft.applied[d.Print()] {
+		draft.skipped.Join(&draft.differing)
+	} else {
+		draft.faults.Join(&draft.differing)
+	}
+	return draft.faults.Err()
 }
 
 // findings are the result of checking definitions.
@@ -363,6 +383,7 @@ func (h *Host) defineAll(defs *hostDefinitions) (done int, last segment.LSN, bou
 		return err
 	}
 	if changes := h.policyChangesLocked(defs); len(changes) > 0 {
+		h.logDefinedPolicies(changes)
 		if err := h.noteLimitsLocked(changes); err != nil {
 			return 0, 0, nil, err
 		}
@@ -398,24 +419,35 @@ func (h *Host) defineAll(defs *hostDefinitions) (done int, last segment.LSN, bou
 }
 
 func (h *Host) policyChangesLocked(defs *hostDefinitions) []*state.Change {
-	var changes []*state.Change
+	return defs.policyChanges(h.of.Access(), &h.Topology.Policies)
+}
+
+func (defs *hostDefinitions) policyChanges(s *access.State, policies *policy.Set) (changes []*state.Change) {
 	for i := range defs.policies {
 		defined := &defs.policies[i]
-		present, _ := h.Topology.Policies.Policy(defined.Name, defined.Operator)
-		if p, differs := defined.In(h.of.Access(), present); differs {
+		present, _ := policies.Policy(defined.Name, defined.Operator)
+		if p, differs := defined.In(s, present); differs {
 			p.CoverJMS()
 			changes = append(changes, &state.Change{Op: schema.PutPolicy, Policy: p})
-			h.of.cfg.Logger.Info("definitions: policy set", "policy", p.Name, "vhost", h.Name, "operator", p.Operator)
 		}
 	}
 	for i := range defs.dropped {
 		p := &defs.dropped[i]
-		if _, ok := h.Topology.Policies.Policy(p.Name, p.Operator); ok {
+		if _, ok := policies.Policy(p.Name, p.Operator); ok {
 			changes = append(changes, &state.Change{Op: schema.DeletePolicy, Policy: policy.Policy{Name: p.Name, Operator: p.Operator}})
-			h.of.cfg.Logger.Info("definitions: policy deleted", "policy", p.Name, "vhost", h.Name, "operator", p.Operator)
 		}
 	}
 	return changes
+}
+
+func (h *Host) logDefinedPolicies(changes []*state.Change) {
+	for _, c := range changes {
+		text := "definitions: policy set"
+		if c.Op == schema.DeletePolicy {
+			text = "definitions: policy deleted"
+		}
+		h.of.cfg.Logger.Info(text, "policy", c.Policy.Name, "vhost", h.Name, "operator", c.Policy.Operator)
+	}
 }
 
 func (h *Host) missingExchangesLocked(defs []definitions.Exchange) []*state.Change {

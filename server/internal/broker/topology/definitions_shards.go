@@ -23,6 +23,7 @@ func (h *Host) defineShared(defs *hostDefinitions) (int, error) {
 	}
 	h.Topology.Lock()
 	local := h.policyChangesLocked(defs)
+	h.logDefinedPolicies(local)
 	var changes []access.Change
 	for _, c := range local {
 		if c.Op == schema.PutPolicy {

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/millrace-mq/millrace/internal/policy"
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
@@ -19,47 +18,29 @@ import (
 
 // PolicyLoss is what a change of the policies takes from one queue.
 type PolicyLoss struct {
-	Queue *queue.Queue
-	Rules queue.Rules // after the change
+	Queue    *queue.Queue
+	Rules    queue.Rules // after the change
+	Undoable bool
+	// Replaces says that the queue gets another last-value key, and so may drop all messages but the newest of each value.
+	Replaces bool
 	queue.Excess
 }
 
-// PredictPolicies returns the queues that would lose messages if some policies were set, or with remove if they were deleted. It refuses what
-// SetPolicy would.
-func (h *Host) PredictPolicies(remove bool, policies ...policy.Policy) ([]PolicyLoss, error) {
-	var changes []*state.Change
-	for _, p := range policies {
-		op := schema.DeletePolicy
-		if !remove {
-			op = schema.PutPolicy
-			if err := h.completePolicy(&p); err != nil {
-				return nil, err
-			}
-		}
-		changes = append(changes, &state.Change{Op: op, Policy: p})
-	}
-	h.Topology.Lock()
-	defer h.Topology.Unlock()
-	losses := slices.DeleteFunc(h.policyLossesLocked(changes...), func(l PolicyLoss) bool { return l.Expired+l.Dropped == 0 && !l.Expires })
+// PredictPolicies returns the queues that would lose messages by some changes of the policies, in the order of their names.
+func (h *Host) PredictPolicies(changes ...*state.Change) []PolicyLoss {
+	losses := slices.DeleteFunc(h.policyLosses(changes, func() {}), func(l PolicyLoss) bool { return l.Expired+l.Dropped == 0 && !l.Expires && !l.Replaces })
 	slices.SortFunc(losses, func(a, b PolicyLoss) int { return cmp.Compare(a.Queue.Name, b.Queue.Name) })
-	return losses, nil
+	return losses
 }
 
-// policyLossesLocked returns the queues with messages whose limits some changes make stricter. It releases the topology lock from time to time.
-func (h *Host) policyLossesLocked(changes ...*state.Change) (losses []PolicyLoss) {
+// policyLosses returns the queues with messages whose limits some changes make stricter. It calls pause from time to time.
+func (h *Host) policyLosses(changes []*state.Change, pause func()) (losses []PolicyLoss) {
 	const queuesAtOnce = 64
-	all, now := h.Inventory(), h.of.cfg.Now()
-	for _, c := range changes {
-		if c.Op == schema.DeletePolicy {
-			all.Policies.Delete(c.Policy.Name, c.Policy.Operator)
-		} else {
-			_, _ = all.Policies.Put(c.Policy) // the commit refuses an invalid one
-		}
-	}
+	all, now := h.InventoryAfter(changes), h.of.cfg.Now()
 	firstYounger, visited := make(map[int64]segment.LSN), 0
 	for _, q := range all.Queues() {
 		if visited++; visited%queuesAtOnce == 0 {
-			h.pause()
+			pause()
 		}
 		h.LockQueues()
 		empty := q.Deleted() || q.Ready()+q.AsStream().ColdMessages()+q.Waiting().Total() == 0
@@ -74,10 +55,11 @@ func (h *Host) policyLossesLocked(changes ...*state.Change) (losses []PolicyLoss
 		}
 		h.LockQueues()
 		if !q.Deleted() {
-			l.Excess = q.Limits().ExcessUnder(&l.Rules, firstYounger[age], now)
+			l.Excess, l.Undoable = q.Limits().ExcessUnder(&l.Rules, firstYounger[age], now), q.Undoable()
+			l.Replaces = l.Messages > 1 && !l.Rules.Groups && l.Rules.KeyHeader != "" && (l.Rules.KeyHeader != q.Rules().KeyHeader || q.Rules().Groups)
 		}
 		h.UnlockQuiet()
-		if l.Limits || l.Expires {
+		if l.Limits || l.Expires || l.Replaces {
 			losses = append(losses, l)
 		}
 	}
@@ -93,7 +75,7 @@ func (h *Host) noteLimitsLocked(changes []*state.Change) error {
 	if by.User == "" { // the definitions or the directory have made the change
 		by = access.Author{User: "(policy)"}
 	}
-	for losses := range slices.Chunk(h.policyLossesLocked(changes...), changesAtOnce) {
+	for losses := range slices.Chunk(h.policyLosses(changes, h.pause), changesAtOnce) {
 		var notes []*state.Change
 		applied := h.of.cfg.Log().Barrier()
 		for _, l := range losses {

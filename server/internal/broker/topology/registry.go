@@ -60,6 +60,7 @@ type Config struct {
 // Registry is what can be declared in a broker, and by whom. Safe for concurrent use.
 type Registry struct {
 	cfg          Config
+	settings     settingLocks
 	write        accessWrite
 	searches     searches
 	dryRuns      dryRuns

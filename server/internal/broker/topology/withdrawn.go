@@ -39,7 +39,19 @@ func (h *Host) unbindWithdrawn(before *access.State) error {
 	}
 	h.Topology.Lock()
 	defer h.Topology.Unlock()
-	return h.unbindLeakingLocked(slices.DeleteFunc(suspects, func(b router.Binding) bool {
+	return h.unbindLeakingLocked(h.leakingLocked(suspects, before, now))
+}
+
+// PredictUnbinding returns the bindings that a change of access would remove.
+func (h *Host) PredictUnbinding(before, after *access.State) []router.Binding {
+	suspects := h.suspects(before, after)
+	h.Topology.RLock()
+	defer h.Topology.RUnlock()
+	return h.leakingLocked(suspects, before, after)
+}
+
+func (h *Host) leakingLocked(suspects []router.Binding, before, now *access.State) []router.Binding {
+	return slices.DeleteFunc(suspects, func(b router.Binding) bool {
 		maker := h.MakerLocked(&b)
 		if !h.Topology.Router.HasBinding(b) || !h.leaksLocked(now, maker, &b) {
 			return true
@@ -47,7 +59,7 @@ func (h *Host) unbindWithdrawn(before *access.State) error {
 		// If the maker is only presumed, an operator may have bound the queue. Then only this change counts, and only the loss of a topic.
 		return b.Maker == "" && (!before.MayEnter(maker, h.Name) || h.leaksLocked(before, maker, &b) ||
 			now.Check(access.Subject{User: maker, VHost: h.Name}, access.Read, access.Exchange(b.Source)) != nil)
-	}))
+	})
 }
 
 // suspects returns the bindings that may leak. It reads a snapshot, so that publishers do not wait for a search of a large topology.

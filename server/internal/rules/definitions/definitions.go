@@ -2,6 +2,7 @@ package definitions
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 
 	"github.com/millrace-mq/millrace/internal/policy"
@@ -31,6 +32,8 @@ type Definitions struct {
 	Notes []string
 	// Skipped lists the harmless definitions that will not be applied.
 	Skipped Faults
+	// Ignored names the lists of the file that [ParseInto] has left out, because they are outside virtual hosts.
+	Ignored []string
 	// Strict, set by the caller, turns skipped definitions into errors.
 	Strict bool
 	// Configured, set by the caller, marks the broker's configured file as opposed to an import. Its objects are created even if they
@@ -214,7 +217,11 @@ func ParseInto(vhost, file string, data []byte) (*Definitions, error) {
 		defs.readPermissions(r)
 		defs.readGlobalParameters(r)
 	}
-	r.markKnown("vhosts", "users", "permissions", "topic_permissions", "global_parameters")
+	for _, name := range []string{"vhosts", "users", "permissions", "topic_permissions", "global_parameters"} {
+		if m, ok := r.field(name); ok && vhost != "" && m.value != nil && len(m.value.list) > 0 {
+			defs.Ignored = append(defs.Ignored, name)
+		}
+	}
 	defs.readPolicies(r)
 	defs.readParameters(r)
 	defs.readExchanges(r)
@@ -260,4 +267,31 @@ func each(r *record, name string) func(yield func(*record) bool) {
 			item.reportUnknown()
 		}
 	}
+}
+
+// Targets returns the virtual hosts that the definitions create or go into, in order.
+func (d *Definitions) Targets() []string {
+	names := make(map[string]bool)
+	for i := range d.VHosts {
+		names[d.VHosts[i].Name] = true
+	}
+	for i := range d.VHostLimits {
+		names[d.VHostLimits[i].VHost] = true
+	}
+	for i := range d.Bridges {
+		names[d.Bridges[i].VHost] = true
+	}
+	for i := range d.Policies {
+		names[d.Policies[i].VHost] = true
+	}
+	for i := range d.Exchanges {
+		names[d.Exchanges[i].VHost] = true
+	}
+	for i := range d.Queues {
+		names[d.Queues[i].VHost] = true
+	}
+	for i := range d.Bindings {
+		names[d.Bindings[i].VHost] = true
+	}
+	return slices.Sorted(maps.Keys(names))
 }
