@@ -322,17 +322,23 @@ func (m *machine) SettleRange(t *rapid.T) {
 func (m *machine) Purge(t *rapid.T) {
 	i, q, model := m.pick(t)
 	var ranges []segment.Range
-	got := q.Purge(math.MaxUint64, func(from, to segment.LSN) { ranges = append(ranges, segment.Range{From: from, To: to}) })
+	upTo := segment.LSN(math.MaxUint64)
+	if rapid.Bool().Draw(t, "bounded") {
+		upTo = m.last - min(m.last, segment.LSN(rapid.IntRange(0, 300).Draw(t, "behind")))
+	}
+	stays := func(e modelEntry) bool { return e.inFlight || e.lsn > upTo }
+	counted := q.CountUpTo(upTo, StateReady)
+	got := q.Purge(upTo, func(from, to segment.LSN) { ranges = append(ranges, segment.Range{From: from, To: to}) })
 	covered, r, between := 0, 0, true
 	for _, e := range model.entries {
 		for r < len(ranges) && ranges[r].To < e.lsn {
 			if r++; r < len(ranges) && (ranges[r].From <= ranges[r-1].To || !between && ranges[r].From <= e.lsn) {
 				t.Fatalf("ranges %v and %v out of order, or nothing in flight between them", ranges[r-1], ranges[r])
 			}
-			between = e.inFlight
+			between = stays(e)
 		}
 		inside := r < len(ranges) && ranges[r].From <= e.lsn
-		if inside == e.inFlight {
+		if inside == stays(e) {
 			t.Fatalf("entry %+v within a purged range: %t", e, inside)
 		}
 		if inside {
@@ -341,10 +347,10 @@ func (m *machine) Purge(t *rapid.T) {
 			between = true
 		}
 	}
-	if got != covered {
-		t.Fatalf("purged %d, model has %d", got, covered)
+	if got != covered || counted != covered {
+		t.Fatalf("counted %d and purged %d, model has %d", counted, got, covered)
 	}
-	model.remove(func(e modelEntry) bool { return !e.inFlight })
+	model.remove(func(e modelEntry) bool { return !stays(e) })
 	for _, r := range ranges {
 		m.record(logRecord{queue: i, settled: r})
 	}

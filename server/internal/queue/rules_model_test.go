@@ -422,10 +422,11 @@ func TestRulesAgainstAModel(t *testing.T) {
 				if rapid.IntRange(0, 4).Draw(t, "really") > 0 {
 					return
 				}
-				if got, want := m.q.Purge(queue.EveryRecord), m.ready(); got != want {
-					t.Fatalf("purged %d, want %d", got, want)
+				before, upTo := len(m.messages), m.last-min(m.last, segment.LSN(rapid.IntRange(0, 5).Draw(t, "behind")))
+				m.messages = slices.DeleteFunc(m.messages, func(message *ruledMessage) bool { return message.holder == nil && message.lsn <= upTo })
+				if counted, got, want := m.q.Purgeable(upTo), m.q.Purge(upTo), before-len(m.messages); counted != want || got != want {
+					t.Fatalf("counted %d and purged %d, want %d", counted, got, want)
 				}
-				m.messages = slices.DeleteFunc(m.messages, func(message *ruledMessage) bool { return message.holder == nil })
 				m.catchUp(t)
 			},
 			"sync": func(t *rapid.T) {

@@ -97,9 +97,10 @@ func (m *workModel) step() (what string) {
 		m.restart(m.rand.IntN(2) == 0)
 	default:
 		what = "purge"
-		before := len(m.jobs)
-		m.jobs = slices.DeleteFunc(m.jobs, func(j *job) bool { return j.tag == 0 })
-		want(m, "purged", m.q.Purge(queue.EveryRecord), before-len(m.jobs))
+		before, upTo := len(m.jobs), m.last-min(m.last, segment.LSN(m.rand.IntN(2)*m.rand.IntN(12)))
+		m.jobs = slices.DeleteFunc(m.jobs, func(j *job) bool { return j.tag == 0 && j.lsn <= upTo })
+		want(m, "purgeable", m.q.Purgeable(upTo), before-len(m.jobs))
+		want(m, "purged", m.q.Purge(upTo), before-len(m.jobs))
 	}
 	m.advance()
 	m.compare()

@@ -19,8 +19,14 @@ import (
 // fetch sends a request as the cell's user and records the answer. authorize adds the credentials.
 func (c *cell) fetch(listener, line, body string, authorize func(*http.Request)) *http.Response {
 	c.t.Helper()
+	staged := c.row.stage != "" && c.begun
+	if staged {
+		line = strings.Replace(line, "/api", c.row.stage, 1)
+	}
 	r := c.request(c.t, listener, line, body)
-	authorize(r)
+	if authorize(r); staged {
+		r.Header.Set(api.TokenHeader, api.AnyPlan)
+	}
 	var response *http.Response
 	var answer []byte
 	if do := func() { response, answer = c.do(c.t, r) }; c.row.slow {

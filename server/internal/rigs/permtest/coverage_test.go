@@ -20,11 +20,16 @@ import (
 // covered returns the methods, packets, listeners and routes that have a row.
 func covered() map[string]bool {
 	subjects := map[string]bool{}
-	end := regexp.MustCompile(`: | \(|\?`)
 	for _, r := range allRows() {
-		subjects[placeholder.ReplaceAllString(end.Split(r.name, 2)[0], "{$1}")] = true
+		subjects[subjectOf(&r)] = true
 	}
 	return subjects
+}
+
+var endOfSubject = regexp.MustCompile(`: | \(|\?`)
+
+func subjectOf(r *row) string {
+	return placeholder.ReplaceAllString(endOfSubject.Split(r.name, 2)[0], "{$1}")
 }
 
 func TestEveryRouteAndListenerHasARow(t *testing.T) {

@@ -17,6 +17,8 @@
 //	route("DELETE /api/queues/{vhost}/{queue}/contents", use|read, changes),
 //	method("queue.purge", read, changes, &amqp.QueuePurge{Queue: "orders"}),
 //
+// A route that has plans needs no further rows: rows_plans_test.go derives those of its plan and its apply.
+//
 // shards_test.go and cold_test.go play further rows with some of the columns, because they need a server of another kind.
 //
 // Run with -matrix.relay if you change the relay, and with -matrix.groups if you change how requests find their group or how answers are

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/dev/testsize"
 )
@@ -28,6 +29,7 @@ type row struct {
 	slow     bool   // it waits for real time
 	vhost    string // the tenant must have this name
 	public   rights // rights that it gives to everybody by design
+	stage    string // the prefix below which its request is sent, such as [api.PlanPrefix]
 }
 
 // effect is how the test tells that a row has worked.
@@ -57,6 +59,7 @@ func allRows() []row {
 
 func TestMatrix(t *testing.T) {
 	rows := allRows()
+	rows = append(rows, stageRows(t, rows)...)
 	if *throughRelay || *onGroups {
 		rows = slices.DeleteFunc(rows, staysOnItsNode)
 	}
@@ -300,6 +303,10 @@ func (c *cell) checkWorked() {
 	switch {
 	case c.refusal != "":
 		c.t.Errorf("allowed, but refused: %s", c.refusal)
+	case c.row.stage == api.PlanPrefix:
+		if lines := c.changesSoFar(); lines != nil || !c.saw(`"token":`) {
+			c.t.Errorf("the plan is %.300q, and has changed:\n%s", c.received, strings.Join(lines, "\n"))
+		}
 	case e.shows != "" && !c.saw(e.shows):
 		c.t.Errorf("allowed, but %q is not in the answer: %.300q", e.shows, c.received)
 	case e.changes && !c.sawChanges:

@@ -179,7 +179,7 @@ func routeRows() []row {
 		route("POST /api/queues/{vhost}/{queue=mine}/messages/retry", use|own|write, changes, `{"to_queue": "orders"}`),
 		route("POST /api/queues/{vhost}/{queue}/messages/undo", use|read|write, changes, `{}`).
 			after(asRoot("POST /api/queues/{vhost}/orders/messages/discard", `{}`)),
-		route("DELETE /api/queues/{vhost}?match=^none$", use, answers, ""),
+		route("DELETE /api/queues/{vhost}?match=^orders$", use|configure, changesSilently),
 		route("POST /api/queues/{vhost}/{queue}/actions", use, answers, `{"action": "sync"}`),
 		route("GET /api/queues/quorum/{vhost}/{queue=replicated}/status", seeHost, answers).
 			after(asRoot("PUT /api/queues/{vhost}/replicated", `{"arguments": {"x-queue-type": "quorum"}}`)),
