@@ -88,7 +88,8 @@ func offsetDelete() *cobra.Command {
 		default:
 			return command.Usagef("specify one of a name, --prefix, --expired or --all")
 		}
-		return a.act(ctx, c, newAction(http.MethodDelete, path("stream-offsets", *vhost, args[0])+"?"+query.Encode(), nil))
+		action := newAction(http.MethodDelete, path("stream-offsets", *vhost, args[0])+"?"+query.Encode(), nil)
+		return a.actAndCount(ctx, c, action, "offset", "deleted")
 	})
 }
 

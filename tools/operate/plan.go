@@ -37,9 +37,18 @@ func newAction(method, at string, body any) *api.Action {
 
 // act performs an action, or plans it in a dry run, and prints the outcome. With --json it prints the answer of the action's route.
 func (a *client) act(ctx context.Context, c *cobra.Command, action *api.Action) error {
+	return a.actAndCount(ctx, c, action, "", "")
+}
+
+// actAndCount is act, but prints the result's steps that have a verb as one line, such as "2 offsets deleted".
+func (a *client) actAndCount(ctx context.Context, c *cobra.Command, action *api.Action, noun, verb string) error {
 	outcome, err := a.perform(ctx, c, action)
 	if outcome == nil {
 		return err
+	}
+	if verb != "" && !a.dryRun {
+		others := slices.DeleteFunc(outcome.Steps, func(s api.Step) bool { return s.Verb == verb })
+		outcome.Steps, outcome.Unlisted = append(others, api.Step{Text: units.Count(outcome.Totals.ByVerb[verb], noun) + " " + verb}), 0
 	}
 	asJSON, _ := c.Flags().GetBool("json") // false if there is no such flag
 	switch {

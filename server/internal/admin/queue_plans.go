@@ -162,7 +162,7 @@ func deleteMatchesInGroup(r *request, p *plan.Plan) error {
 	if err != nil || match == "" {
 		return badRequest(fmt.Sprintf("match must be a regular expression that is not empty, not %.100q", match))
 	}
-	p.Title, p.Filters = "Delete queues", []string{fmt.Sprintf("names that match %q", match)}
+	p.Title, p.Filters = "Delete queues", []string{"names that match '" + match + "'"}
 	if only.Empty {
 		p.Filters = append(p.Filters, "queues without messages")
 	}
