@@ -26,5 +26,6 @@
 // # Adding a route
 //
 // Add it to endpoints.go with the tag that it needs, and add a row to rigs/permtest/rows_http_test.go. Declare an answer of our own in
-// internal/api.
+// internal/api. If the route removes, moves or sends messages, or takes a setting or a right away, it needs an action (actions.go), and a row
+// in the contract table "remove". plans.go then serves its plans.
 package admin
