@@ -100,6 +100,10 @@ type Erase struct {
 	Erasures []Erasure `json:"erasures"` // one for each group; none in a dry run
 	// BackupExpires is when a continuous backup has deleted the last object with the messages, if the erasure ends now.
 	BackupExpires time.Time `json:"backup_expires,omitzero"`
+
+	// Only nodes tell each other these two, for a plan. Digest is the sum of the hashes of the selected records.
+	Digest  uint64   `json:"digest,omitzero"`
+	Samples []Sample `json:"samples,omitzero"`
 }
 
 // Erasure is an erasure in one group. [ErasuresPath] lists those that are not finished.

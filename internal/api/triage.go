@@ -46,6 +46,7 @@ type TriageLine struct {
 // Effect is what an operation would do to one queue. The counts are of messages.
 type Effect struct {
 	Queue       string `json:"queue"`
+	ID          uint64 `json:"-"`                     // of the queue
 	Text        string `json:"text"`                  // all of it as a sentence
 	Gets        int    `json:"gets,omitzero"`         // dead letters of other queues too
 	Refuses     int    `json:"refuses,omitzero"`      // they stay in their source

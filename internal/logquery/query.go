@@ -84,6 +84,7 @@ type Replay struct {
 	ToOrigin bool   // dead letters go to the queue that dead-lettered them
 	Missing  bool   // skip the messages that ToQueue has now
 	Created  uint64 // skip the messages before this record, which created the virtual host
+	Now      int64  // in ms; relative times count from here, unless it is 0
 }
 
 // Output says how an answer is rendered.

@@ -85,4 +85,6 @@ type Planned struct {
 	Gap     *api.HistoryGap `json:"history_gap,omitzero"`
 
 	Undecoded api.Undecoded `json:"undecoded,omitzero"`
+	// Untold counts the messages that were left out because the log does not have their outcomes or consumers.
+	Untold uint64 `json:"unknown_outcomes,omitzero"`
 }

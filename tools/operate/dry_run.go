@@ -65,20 +65,20 @@ func upToFlag(c *cobra.Command) *uint64 {
 	return c.Flags().Uint64("up-to", 0, "leave out the messages after this `record`")
 }
 
-// postOrPredict posts a request, or in a dry run asks the route below it.
-func postOrPredict(ctx context.Context, a *client, at string, ask object) (answer object, err error) {
-	err = a.send(ctx, !a.dryRun, http.MethodPost, at+onlyIf(a.dryRun, "/dry-run"), ask, &answer)
-	return answer, err
-}
-
-func printQueueEffects(c *cobra.Command, effects []api.Effect) {
-	for _, e := range effects {
-		fmt.Fprintln(c.OutOrStdout(), terminal.Safe(e.Text))
+// reportUpTo is report for an action with --up-to. It ends a dry run with the command that applies it, with --yes if yes or the plan
+// asks for that.
+func (a *client) reportUpTo(c *cobra.Command, args []string, yes bool, outcome *api.Plan, err error) error {
+	if err := a.report(c, outcome, err); err != nil || !a.dryRun || c.Flag("json").Value.String() == "true" {
+		return err
 	}
+	if outcome.Totals.Lost+outcome.Totals.Sent > 0 {
+		printApply(c, args, api.As[api.Forecast](outcome.Answer).UpTo, yes || outcome.NeedsConsent)
+	}
+	return nil
 }
 
 // printApply prints the command that does what the dry run c has shown. upTo may be 0.
-func printApply(c *cobra.Command, args []string, upTo uint64) {
+func printApply(c *cobra.Command, args []string, upTo uint64, yes bool) {
 	words := strings.Fields(c.CommandPath())[1:]
 	names := ""
 	if slices.ContainsFunc(args, func(arg string) bool { return strings.HasPrefix(arg, "-") }) {
@@ -106,17 +106,8 @@ func printApply(c *cobra.Command, args []string, upTo uint64) {
 	if upTo != 0 {
 		words = append(words, "--up-to", fmt.Sprint(upTo))
 	}
-	if c.Flag("yes") != nil {
+	if yes {
 		words = append(words, "--yes")
 	}
 	fmt.Fprintf(c.OutOrStdout(), "To apply: %s%s\n", command.Suggest(c, words...), names)
-}
-
-// printForecast ends the dry run of a move, a release or a cancel of n messages.
-func printForecast(c *cobra.Command, args []string, answer object, n int) {
-	f := api.As[api.Forecast](answer)
-	printQueueEffects(c, f.Effects)
-	if n > 0 {
-		printApply(c, args, f.UpTo)
-	}
 }

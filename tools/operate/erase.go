@@ -76,14 +76,16 @@ func (e *eraser) run(ctx context.Context, c *cobra.Command, a *client, words []s
 	case ask == nil:
 		return command.Usagef("the selection is empty; give TEXT, --message-id or a filter")
 	}
-	var answer api.Erase
-	if err := a.send(ctx, *e.yes, http.MethodPost, api.ErasePath+e.groupQuery(), ask, &answer); isMissing(err) {
-		return errors.New("this broker cannot erase messages; upgrade it")
-	} else if err != nil {
+	a.dryRun = !*e.yes
+	outcome, err := a.perform(ctx, c, newAction(http.MethodPost, api.ErasePath+e.groupQuery(), ask))
+	if err != nil {
 		return err
 	}
+	answer := api.As[api.Erase](outcome.Answer)
 	if !*e.asJSON {
-		e.print(describeErasable(&answer.Erasable)...)
+		outcome.Samples = nil // the terminal and its log must not keep what is erased
+		printPlan(c.OutOrStdout(), outcome, a.dryRun)
+		e.print(describeRecords(&answer.Erasable)...)
 	}
 	if !answer.DryRun {
 		return e.finish(ctx, a, &answer)
@@ -111,7 +113,7 @@ func (e *eraser) request(words []string) (object, error) {
 		return nil, nil
 	}
 	err := remote.Portable(filters, e.query.Decoding, time.Now())
-	ask := object{"select": filters, "dry_run": !*e.yes}
+	ask := object{"select": filters}
 	if e.command.Flag("count").Changed {
 		ask["count"] = e.count
 	}
@@ -131,15 +133,7 @@ func (e *eraser) print(lines ...string) {
 	}
 }
 
-func describeErasable(found *api.Erasable) []string {
-	if found.Messages == 0 {
-		return append([]string{"No message matches."}, describeDoubts(found)...)
-	}
-	lines := appendCounts([]string{messages(found.Messages) + " to erase"}, []tally{
-		{found.Copies, "of them copies or originals of the selected ones"},
-		{found.Batched, "of them not selected, but in a client's compressed batch that can only go as a whole"},
-		{found.Elsewhere, "of them left only in the history of other nodes than the leader"},
-	})
+func describeRecords(found *api.Erasable) (lines []string) {
 	shown := found.Elsewhere
 	for _, r := range found.Shown {
 		line := fmt.Sprintf("  record %d%s  %s  %s", r.LSN, onlyIf(r.Group > 0, fmt.Sprint(" of group ", r.Group)), r.Time, cmp.Or(strings.Join(r.Queues, ", "), "(no queue)"))
@@ -150,16 +144,6 @@ func describeErasable(found *api.Erasable) []string {
 	}
 	if shown < found.Messages {
 		lines = append(lines, fmt.Sprintf("  … and %d more", found.Messages-shown))
-	}
-	for _, p := range found.Places {
-		lines = append(lines, fmt.Sprintf("Routed to %s in virtual host %s: %d", cmp.Or(p.Queue, "no queue"), cmp.Or(p.VHost, "(deleted)"), p.Messages))
-	}
-	return append(lines, describeDoubts(found)...)
-}
-
-func describeDoubts(found *api.Erasable) (lines []string) {
-	for _, doubt := range found.Doubts {
-		lines = append(lines, "Warning: "+doubt)
 	}
 	return lines
 }

@@ -12,7 +12,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace-mq/millrace/internal/api"
-	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
@@ -170,12 +169,13 @@ func mqttDeleteRetained() *cobra.Command {
 
 // mqttDeleter makes c delete items of a list. The command's argument becomes the given query parameter; name is what it selects items by.
 func mqttDeleter(c *cobra.Command, list, parameter, item, name string) *cobra.Command {
-	vhost, asJSON := vhostFlag(c), jsonFlag(c)
+	vhost := vhostFlag(c)
+	jsonFlag(c)
+	yesFlag(c)
 	prefix := c.Flags().String("prefix", "", "delete every "+item+" whose "+name+" starts with this `text`")
 	all := c.Flags().Bool("all", false, "delete every "+item+" in the virtual host")
-	dryRun := c.Flags().Bool("dry-run", false, "count the matches without deleting them")
 	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
-		query := url.Values{"dry_run": {fmt.Sprint(*dryRun)}}
+		query := url.Values{}
 		switch {
 		case len(args) == 1 && *prefix == "" && !*all:
 			query.Set(parameter, args[0])
@@ -184,26 +184,10 @@ func mqttDeleter(c *cobra.Command, list, parameter, item, name string) *cobra.Co
 		default:
 			return command.Usagef("specify exactly one of a %s, --prefix or --all", name)
 		}
-		var answer object
-		if err := a.send(ctx, !*dryRun, http.MethodDelete, path(list, *vhost)+"?"+query.Encode(), nil, &answer); err != nil {
-			return err
+		outcome, err := a.perform(ctx, c, newAction(http.MethodDelete, path(list, *vhost)+"?"+query.Encode(), nil))
+		if outcome != nil && api.As[api.MQTTDeletion](outcome.Answer) == (api.MQTTDeletion{}) {
+			note(c, "nothing matches in virtual host %q; use --vhost to select another", *vhost)
 		}
-		if *asJSON {
-			return printJSON(c.OutOrStdout(), answer)
-		}
-		d := api.As[api.MQTTDeletion](answer)
-		fmt.Fprintf(c.OutOrStdout(), "%s %sdeleted%s\n", units.Count(d.Deleted, item), onlyIf(*dryRun, "would be "),
-			onlyIf(d.Messages > 0, ", with "+messages(d.Messages)))
-		if d.Record != 0 {
-			note(c, "To undo: %s", command.Suggest(c, "undo", fmt.Sprint(d.Record), "--yes"))
-		}
-		noteSkipped(c, d.Skipped, item)
-		if d.Refused > 0 {
-			return fmt.Errorf("no permission to delete %d more", d.Refused)
-		}
-		if d.Deleted+d.Skipped == 0 {
-			fmt.Fprintf(c.ErrOrStderr(), "nothing matches in virtual host %q; use --vhost to select another\n", *vhost)
-		}
-		return nil
+		return a.report(c, outcome, err)
 	})
 }

@@ -43,6 +43,11 @@ func (a *client) act(ctx context.Context, c *cobra.Command, action *api.Action) 
 // actAndCount is act, but prints the result's steps that have a verb as one line, such as "2 offsets deleted".
 func (a *client) actAndCount(ctx context.Context, c *cobra.Command, action *api.Action, noun, verb string) error {
 	outcome, err := a.perform(ctx, c, action)
+	return a.report(c, outcome, err)
+}
+
+// report is the second half of act. outcome may be nil.
+func (a *client) report(c *cobra.Command, outcome *api.Plan, err error) error {
 	if outcome == nil {
 		return err
 	}

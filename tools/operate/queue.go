@@ -327,13 +327,14 @@ func queueMove() *cobra.Command {
 			"queue has no room, stays where it is, and the exit code is 1.",
 		Example: "\n  millrace queue move dead --to-origin\n  millrace queue move billing billing.old -n 1000\n  millrace queue move billing --to-exchange shop",
 	}
-	vhost, asJSON := vhostFlag(c), jsonFlag(c)
+	vhost := vhostFlag(c)
+	jsonFlag(c)
 	origin := c.Flags().Bool("to-origin", false, "return dead letters to the queue that dead-lettered them")
 	exchange := c.Flags().String("to-exchange", "", "publish to this `exchange`")
 	key := c.Flags().String("key", "", "with --to-exchange: use this routing `key`; by default messages keep their own")
 	limit := c.Flags().IntP("limit", "n", 0, "maximum number of messages; 0 moves all")
 	upTo := upToFlag(c)
-	dryRunFlag(c)
+	yesFlag(c)
 	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
 		ask := object{}
 		if len(args) == 2 {
@@ -359,51 +360,7 @@ func queueMove() *cobra.Command {
 		if len(args) < 2 && !*origin && !c.Flags().Changed("to-exchange") {
 			return command.Usagef("specify a destination: QUEUE, --to-exchange or --to-origin")
 		}
-		answer, err := postOrPredict(ctx, a, path("queues", *vhost, args[0], "move"), ask)
-		if err != nil {
-			return err
-		}
-		done := api.As[api.Move](answer)
-		if err := printAnswer(c.OutOrStdout(), *asJSON, answer, outcomeLine(c, messages(done.Moved), "moved")); err != nil {
-			return err
-		}
-		if isDryRun(c) && !*asJSON {
-			printForecast(c, args, answer, done.Moved)
-		}
-		return noteMove(c, &done)
+		outcome, err := a.perform(ctx, c, newAction(http.MethodPost, path("queues", *vhost, args[0], "move"), ask))
+		return a.reportUpTo(c, args, false, outcome, err)
 	})
-}
-
-// noteMove names the side effects of a move, and the messages that stay. It returns an error if a real move has left any.
-func noteMove(c *cobra.Command, done *api.Move) error {
-	stay := func(n int) string {
-		if done.DryRun {
-			return messages(n) + " would stay"
-		}
-		return messages(n) + " not moved"
-	}
-	for _, name := range done.Overflowed {
-		note(c, "Queue %s is full, and has passed messages on to its dead-letter exchange.", name)
-	}
-	if done.Left > 0 {
-		if refused := done.Left - done.HeldBack - done.Superseded; refused > 0 {
-			fmt.Fprintf(c.ErrOrStderr(), "%s: not accepted by any queue\n", stay(refused))
-		}
-		if done.Superseded > 0 {
-			fmt.Fprintf(c.ErrOrStderr(), "%s: the origin has another value for the same last-value key; "+
-				"to replace that value, name the queue instead of --to-origin\n", stay(done.Superseded))
-		}
-		if done.HeldBack > 0 {
-			fmt.Fprintf(c.ErrOrStderr(), "%s: an earlier message of the same group is unacked, retrying or not accepted; "+
-				"move again later, or after 'millrace queue release'\n", stay(done.HeldBack))
-		}
-		if done.DryRun {
-			return nil
-		}
-		for _, name := range done.Full {
-			fmt.Fprintf(c.ErrOrStderr(), "queue %s is full\n", terminal.Safe(name))
-		}
-		return command.ErrFaults
-	}
-	return nil
 }

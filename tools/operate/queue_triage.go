@@ -269,7 +269,7 @@ func queueRetry() *cobra.Command {
 	edit := c.Flags().String("edit", "", "with one --record: `JSON` with properties, remove_properties or remove_headers")
 	limit := c.Flags().IntP("limit", "n", 0, "maximum number of messages, oldest first; 0 retries all")
 	rate := c.Flags().Int("rate", 0, "retry at most this many `messages` per second; 0 is unlimited")
-	return triaging(c, "retried", func(ask object) (err error) {
+	return triaging(c, func(ask object) (err error) {
 		for name, n := range map[string]int{"limit": *limit, "rate": *rate} {
 			if n < 0 {
 				return command.Usagef("--%s must not be negative", name)
@@ -311,68 +311,37 @@ func queueDiscard() *cobra.Command {
 		Use: "discard NAME", Short: "delete chosen messages; 'millrace undo' reverses it",
 		Long:    "Delete all ready messages, or those that the flags choose. They are not dead-lettered.\nWithout --yes, this is a dry run.",
 		Example: "\n  millrace queue discard dead --header tenant --value test --yes",
-	}, "discarded", func(object) error { return nil })
+	}, func(object) error { return nil })
 }
 
 // triaging makes c act on the chosen messages. complete adds the command's own flags to the request.
-func triaging(c *cobra.Command, participle string, complete func(ask object) error) *cobra.Command {
+func triaging(c *cobra.Command, complete func(ask object) error) *cobra.Command {
 	f, asJSON, yes := filterFlags(c), jsonFlag(c), applyFlag(c)
 	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
-		ask, out := f.request(), c.OutOrStdout()
+		ask := f.request()
 		if ask["header"] != nil && ask["value"] == nil {
 			return command.Usagef("--header needs --value")
 		}
 		if ask["text"] == "" || ask["selector"] == "" { // as from an unset variable
 			return command.Usagef("an empty --text or --selector would choose all messages")
 		}
-		if err := complete(ask); err != nil {
+		if err := cmp.Or(complete(ask), f.addTimes(ask, time.Now()), askToDecode(f.decoding, ask.setText)); err != nil {
 			return err
 		}
-		ask["dry_run"] = !*yes
-		end, err := f.scan(ctx, a, args[0], c.Name(), ask, nil)
-		if err != nil && end.Done == 0 {
+		a.dryRun = !*yes
+		outcome, err := a.perform(ctx, c, newAction(http.MethodPost, path("queues", *f.vhost, args[0], "messages", c.Name()), ask))
+		if outcome == nil {
 			return err
 		}
+		end := api.As[api.TriageLine](outcome.Answer)
+		f.warn(end.Warnings)
 		if end.Undecoded.Bodies > 0 && ask["selector"] != nil && ask["include_undecoded"] == nil {
 			note(c, "Messages that could not be decoded are left alone; --%s takes their fields for NULL.", api.IncludeUndecodedFlag)
 		}
-		skipped := onlyIf(end.Gone > 0, fmt.Sprintf("; %d skipped: already consumed, unacked or waiting", end.Gone))
-		outcome := participle + onlyIf(end.Edited != "", " with edited "+terminal.Safe(end.Edited))
-		switch {
-		case *asJSON:
-			err = cmp.Or(err, json.NewEncoder(out).Encode(end))
-		case !*yes:
-			err = printGroups(c, &end)
-			printQueueEffects(c, end.Effects)
-			skipped += onlyIf(end.Left > 0, fmt.Sprintf("; %d would stay", end.Left))
-			fmt.Fprintf(out, "Dry run: %s would be %s%s.\n", messages(end.Matched-end.Left), outcome, skipped)
-			if end.Matched > end.Left {
-				printApply(c, args, end.UpTo)
-			}
-		default:
-			fmt.Fprintf(out, "%s%s %s%s\n", onlyIf(end.Kind == "progress", "at least "), messages(end.Done), outcome, skipped)
+		if !*asJSON && len(end.Groups) > 0 {
+			err = cmp.Or(err, printGroups(c, &end))
 		}
-		if !*yes {
-			return err
-		}
-		return cmp.Or(err, noteTriage(c, a, args[0], &end))
+		outcome.Notes = slices.DeleteFunc(outcome.Notes, func(text string) bool { return strings.HasPrefix(text, "Warning: ") }) // they are on stderr
+		return a.reportUpTo(c, args, true, outcome, err)
 	})
-}
-
-// noteTriage says how to undo an action, and returns an error if messages had to stay.
-func noteTriage(c *cobra.Command, a *client, queue string, end *api.TriageLine) error {
-	if end.Undo != 0 {
-		a.changed.Store(true)
-		note(c, "To undo: %s", command.Suggest(c, "undo", fmt.Sprint(end.Undo), "--queue", queue))
-	}
-	if len(end.Overflowed) > 0 {
-		note(c, "Now over the length limit: %s", strings.Join(end.Overflowed, ", "))
-	}
-	switch {
-	case len(end.Full) > 0:
-		return fmt.Errorf("%s stayed; no room in %s", messages(end.Left), strings.Join(end.Full, ", "))
-	case end.Left > 0:
-		return fmt.Errorf("%s stayed; a dry run shows which cannot return, and --to names a queue for them", messages(end.Left))
-	}
-	return nil
 }

@@ -166,7 +166,7 @@ func (s *waitingSelection) list(ctx context.Context, a *client, queue string, li
 }
 
 func queueRelease() *cobra.Command {
-	return changingWaiting(api.Released, &cobra.Command{
+	return changingWaiting(&cobra.Command{
 		Use: "release NAME", Short: "make scheduled, retrying or parked messages ready now",
 		Long: "Make waiting messages ready now. A parked message starts its retries again. The exit code is 1 if --message-id or\n" +
 			"--record matches no waiting message.",
@@ -175,7 +175,7 @@ func queueRelease() *cobra.Command {
 }
 
 func queueCancel() *cobra.Command {
-	return changingWaiting(api.Cancelled, &cobra.Command{
+	return changingWaiting(&cobra.Command{
 		Use: "cancel NAME", Aliases: []string{"drop"}, Short: "delete scheduled, retrying or parked messages",
 		Long: "Delete waiting messages, without dead-lettering them. The exit code is 1 if --message-id or --record matches no\n" +
 			"waiting message.",
@@ -183,13 +183,13 @@ func queueCancel() *cobra.Command {
 	})
 }
 
-// changingWaiting makes c call the endpoint of its name. outcome is the field of the response that counts the messages.
-func changingWaiting(outcome string, c *cobra.Command) *cobra.Command {
+// changingWaiting makes c call the endpoint of its name.
+func changingWaiting(c *cobra.Command) *cobra.Command {
 	c.Args = command.Args("NAME")
 	s := waitingFlags(c)
 	all := c.Flags().Bool("all", false, "select all waiting messages, or all in --state")
 	upTo := upToFlag(c)
-	dryRunFlag(c)
+	yesFlag(c)
 	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
 		if err := s.check(c); err != nil {
 			return err
@@ -201,19 +201,8 @@ func changingWaiting(outcome string, c *cobra.Command) *cobra.Command {
 		if c.Flags().Changed("up-to") {
 			ask["up_to"] = *upTo
 		}
-		answer, err := postOrPredict(ctx, a, path("queues", *s.vhost, args[0], "waiting", c.Name()), ask)
-		if err != nil {
-			return err
-		}
-		n := int(answer.number(outcome))
-		err = printAnswer(c.OutOrStdout(), *s.asJSON, answer, outcomeLine(c, messages(n), outcome))
-		if isDryRun(c) && !*s.asJSON {
-			printForecast(c, args, answer, n)
-		}
-		if n > 0 && outcome == api.Cancelled {
-			noteUndo(c, args[0], "cancel")
-		}
-		if err == nil && n == 0 && !*all {
+		outcome, err := a.perform(ctx, c, newAction(http.MethodPost, path("queues", *s.vhost, args[0], "waiting", c.Name()), ask))
+		if err = a.reportUpTo(c, args, false, outcome, err); err == nil && !*all && outcome.Totals.Lost+outcome.Totals.Sent == 0 {
 			return command.ErrFaults
 		}
 		return err

@@ -124,32 +124,47 @@ func transactionShow() *cobra.Command {
 		Example: "\n  millrace transaction show order-17\n  millrace transaction show --record 4711 --json",
 	}
 	command.OnlyLooks(c)
-	return onTransaction(c, http.MethodGet, describeTransaction)
+	return onTransaction(c, func(ctx context.Context, a *client, at string) error {
+		var t object
+		if err := a.do(ctx, http.MethodGet, at, nil, &t); err != nil {
+			return err
+		}
+		return printAnswer(c.OutOrStdout(), c.Flag("json").Value.String() == "true", t, describeTransaction(api.As[api.Transaction](t)))
+	})
 }
 
 const decisionHelp = "Find out first what the producer or the transaction manager has decided: the broker cannot know, and a decision cannot be\n" +
 	"changed. Repeating it is harmless. It needs the administrator tag, and 'millrace audit' lists it."
 
 func transactionCommit() *cobra.Command {
-	return onTransaction(&cobra.Command{
+	return deciding(&cobra.Command{
 		Use: "commit [ID]", Short: "commit a prepared transaction",
 		Long:    "Commit a prepared transaction: its messages enter their queues, and the messages that it has acked are removed.\n\n" + decisionHelp,
 		Example: "\n  millrace transaction commit order-17\n  millrace transaction commit --record 4711",
-	}, http.MethodPost, describeDecision, "commit")
+	})
 }
 
 func transactionRollback() *cobra.Command {
-	return onTransaction(&cobra.Command{
+	return deciding(&cobra.Command{
 		Use: "rollback [ID]", Short: "roll back a prepared transaction",
 		Long:    "Roll back a prepared transaction: its messages are dropped, and the messages that it has acked are requeued.\n\n" + decisionHelp,
-		Example: "\n  millrace transaction rollback order-17 --user shop\n  millrace transaction rollback --record 4711",
-	}, http.MethodPost, describeDecision, "rollback")
+		Example: "\n  millrace transaction rollback order-17 --user shop\n  millrace transaction rollback --record 4711 --yes",
+	})
 }
 
-// onTransaction makes c send one request about the transaction that its arguments name, and print the answer.
-func onTransaction(c *cobra.Command, method string, describe func(api.Transaction) string, action ...string) *cobra.Command {
+// deciding makes c call the route of its name.
+func deciding(c *cobra.Command) *cobra.Command {
+	yesFlag(c)
+	return onTransaction(c, func(ctx context.Context, a *client, at string) error {
+		return a.act(ctx, c, newAction(http.MethodPost, at+"/"+c.Name(), nil))
+	})
+}
+
+// onTransaction makes c call do with the path of the transaction that its arguments name.
+func onTransaction(c *cobra.Command, do func(ctx context.Context, a *client, at string) error) *cobra.Command {
 	c.Args, c.ValidArgsFunction = command.Args("[ID]"), completeTransaction
-	vhost, asJSON := vhostFlag(c), jsonFlag(c)
+	vhost := vhostFlag(c)
+	jsonFlag(c)
 	c.Flags().String("user", "", "the `user` who owns the transaction, if several use this ID")
 	record := c.Flags().Uint64("record", 0, "select the transaction by its record `number` instead of its ID")
 	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
@@ -166,11 +181,7 @@ func onTransaction(c *cobra.Command, method string, describe func(api.Transactio
 		if err != nil {
 			return err
 		}
-		var t object
-		if err := a.do(ctx, method, path(append([]string{"transactions", *vhost, fmt.Sprint(*record)}, action...)...), nil, &t); err != nil {
-			return err
-		}
-		return printAnswer(c.OutOrStdout(), *asJSON, t, describe(api.As[api.Transaction](t)))
+		return do(ctx, a, path("transactions", *vhost, fmt.Sprint(*record)))
 	})
 }
 
@@ -219,10 +230,6 @@ func transactionTitle(t api.Transaction) string {
 		kind = "XA branch"
 	}
 	return terminal.Safe(fmt.Sprintf("%s %s in vhost %s", kind, t.ID, t.VHost))
-}
-
-func describeDecision(t api.Transaction) string {
-	return fmt.Sprintf("%s is %s\n", transactionTitle(t), terminal.Safe(strings.ReplaceAll(t.State, "-", " ")))
 }
 
 func describeTransaction(t api.Transaction) string {

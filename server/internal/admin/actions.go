@@ -25,6 +25,7 @@ func actions() actionTable {
 	for _, table := range []actionTable{
 		removalActions(),
 		settingActions(),
+		messageActions(),
 	} {
 		maps.Copy(all, table)
 	}
@@ -91,7 +92,7 @@ func atOnce(act action) func(*request) (any, error) {
 // answerOfAction is the handler of a route whose action sets the answer. The parameter dry_run asks for the plan's.
 func answerOfAction(act action) func(*request) (any, error) {
 	return func(r *request) (any, error) {
-		p := &plan.Plan{DryRun: isTrue(r.URL.Query(), "dry_run")}
+		p := &plan.Plan{DryRun: isTrue(r.URL.Query(), "dry_run"), UpTo: r.api.Broker.Log().Barrier()}
 		err := act(r, p)
 		return encoded(p.Answer), err
 	}

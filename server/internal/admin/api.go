@@ -106,6 +106,9 @@ type API struct {
 
 	applies sync.Map // of the running applies that have a token, by applyKey: their context.CancelCauseFunc
 
+	// replayedTo is a record after which the API has replayed no message. It spares most replays a look for their own copies.
+	replayedTo atomic.Uint64
+
 	settingGlobal sync.Mutex // makes checking the size of the global parameters and changing one a single step
 
 	streams    context.Context // ends with the server
@@ -123,6 +126,7 @@ type users interface {
 func New(cfg Config) *API {
 	a := newAPI(cfg, cfg.Broker, cfg.Broker.Alarms().MemoryLimit)
 	a.directory, a.control = cfg.Broker.Access, cfg.Broker.Control
+	a.noteReplayed() // an earlier leader may have
 	return a
 }
 

@@ -15,7 +15,6 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/api"
-	"github.com/millrace-mq/millrace/internal/bodies"
 	"github.com/millrace-mq/millrace/internal/erasure"
 	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/internal/units"
@@ -30,7 +29,8 @@ type eraseRequest struct {
 	DryRun bool       `json:"dry_run"`
 
 	query  *logquery.Query
-	groups []int // to ask; nil is this one
+	groups []int  // to ask; nil is this one
+	agreed string // the digest that a plan has shown, which replaces Count; or empty
 }
 
 // onlyModifiers are the filters that select nothing by themselves.
@@ -41,7 +41,7 @@ func (r *request) readErase() (*eraseRequest, error) {
 	if r.api.LogTool == nil {
 		return nil, notFound
 	}
-	_, err := r.groupOfLog()
+	query, err := r.groupOfLog()
 	if err != nil {
 		return nil, err
 	}
@@ -49,7 +49,7 @@ func (r *request) readErase() (*eraseRequest, error) {
 	if err != nil {
 		return nil, err
 	}
-	e := &eraseRequest{Text: b.text("text"), Select: url.Values{}, DryRun: b.flag("dry_run", true)}
+	e := &eraseRequest{Text: b.text("text"), Select: url.Values{}, DryRun: b.flag("dry_run", r.stage == 0)}
 	if unknown := b.unknown("text", "select", "count", "dry_run"); len(unknown) > 0 {
 		return nil, badRequest(fmt.Sprintf("unknown field %.100q", unknown[0]))
 	} else if _, given := b.fields["text"]; given && (strings.TrimSpace(e.Text) == "" || strings.ContainsRune(e.Text, 0)) {
@@ -81,6 +81,9 @@ func (r *request) readErase() (*eraseRequest, error) {
 	} else if !selects {
 		return nil, badRequest("the selection is empty; give a text, a message id or a filter")
 	}
+	if hosts := query["vhost"]; len(hosts) > 0 && e.Select["vhost"] == nil {
+		e.Select["vhost"] = hosts
+	}
 	if e.query, err = parseQuery(logquery.Erasable, e.Select); err != nil {
 		return nil, err
 	}
@@ -102,6 +105,10 @@ func mergeErase(r *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	return e, e.findGroups(r)
+}
+
+func (e *eraseRequest) findGroups(r *request) error {
 	e.groups = r.groupsOf("")
 	if hosts := e.Select["vhost"]; len(hosts) == 1 {
 		if v, ok := r.api.Broker.Access().VHost(hosts[0]); ok {
@@ -110,9 +117,9 @@ func mergeErase(r *request) (any, error) {
 	}
 	isRecord := func(text string) bool { return strings.Trim(text, "0123456789") == "" }
 	if len(e.groups) > 1 && slices.ContainsFunc(slices.Concat(e.Select["from"], e.Select["to"]), isRecord) {
-		return nil, badRequest("a record number in from or to needs a group")
+		return badRequest("a record number in from or to needs a group")
 	}
-	return e, nil
+	return nil
 }
 
 // write implements list.
@@ -120,23 +127,39 @@ func (e *eraseRequest) write(w http.ResponseWriter, r *request) error {
 	ctx, out, end := r.streamLines(w)
 	defer end()
 	_ = out.control.SetWriteDeadline(time.Time{}) // the search may outlast the server's
-	answer := api.Erase{Erasable: api.Erasable{Shown: []api.ErasedRecord{}, Places: []api.ErasedPlace{}, Doubts: []string{}}, DryRun: e.DryRun, Erasures: []api.Erasure{}}
-	run := e.here
-	if e.groups != nil {
-		run = e.inGroups
-	}
-	if err := run(ctx, r, &answer); err != nil {
+	answer, err := e.run(ctx, r)
+	if err != nil {
 		return err
 	}
-	if r.api.ErasedExpires != nil {
-		answer.BackupExpires = r.api.ErasedExpires(time.Now()).UTC().Truncate(time.Second)
+	if !isPart(r.Request) {
+		answer.Digest, answer.Samples = 0, nil
 	}
 	return out.send(answer)
 }
 
-func (e *eraseRequest) checkCount(found int) error {
+func (e *eraseRequest) run(ctx context.Context, r *request) (*api.Erase, error) {
+	answer := &api.Erase{Erasable: api.Erasable{Shown: []api.ErasedRecord{}, Places: []api.ErasedPlace{}, Doubts: []string{}}, DryRun: e.DryRun, Erasures: []api.Erasure{}}
+	run := e.here
+	if e.groups != nil {
+		run = e.inGroups
+	}
+	if err := run(ctx, r, answer); err != nil {
+		return nil, err
+	}
+	if r.api.ErasedExpires != nil {
+		answer.BackupExpires = r.api.ErasedExpires(time.Now()).UTC().Truncate(time.Second)
+	}
+	return answer, nil
+}
+
+// check refuses to erase other messages than the user has agreed to.
+func (e *eraseRequest) check(found int, digest uint64) error {
 	switch {
-	case e.DryRun || e.Count != nil && *e.Count == int64(found) || e.Count == nil && found <= api.EraseWithoutCount:
+	case e.DryRun:
+		return nil
+	case e.agreed != "" && e.agreed != fmt.Sprint(digest):
+		return badRequest("the selection has just changed, so no message is erased; make a new plan")
+	case e.Count != nil && *e.Count == int64(found) || e.Count == nil && (found <= api.EraseWithoutCount || e.agreed != ""):
 		return nil
 	case e.Count == nil:
 		return badRequest(fmt.Sprintf("the selection has %d messages, and there is no undo; give that number as the count", found))
@@ -179,7 +202,7 @@ func (e *eraseRequest) inGroups(_ context.Context, r *request, answer *api.Erase
 		if err != nil {
 			return err
 		}
-		if e.Count != nil { // otherwise the selection is small, and may still grow
+		if e.Count != nil || e.agreed != "" { // otherwise the selection is small, and may still grow
 			counts[i] = new(int64(found.Messages))
 		}
 		if i == 0 {
@@ -187,15 +210,16 @@ func (e *eraseRequest) inGroups(_ context.Context, r *request, answer *api.Erase
 		} else {
 			unknown = unknownToBoth(unknown, found.Unknown)
 		}
-		elsewhere += found.Elsewhere
+		elsewhere, answer.Digest = elsewhere+found.Elsewhere, answer.Digest+found.Digest
 		if total += found.Messages; e.DryRun {
 			answer.Add(&found.Erasable)
+			answer.Samples = append(answer.Samples, found.Samples...)
 		}
 	}
 	if err := checkNames(unknown, elsewhere); err != nil {
 		return err
 	}
-	if err := e.checkCount(total); err != nil || e.DryRun {
+	if err := e.check(total, answer.Digest); err != nil || e.DryRun {
 		return err
 	}
 	for i, group := range e.groups {
@@ -223,7 +247,11 @@ func (e *eraseRequest) here(ctx context.Context, r *request, answer *api.Erase) 
 		return err
 	}
 	answer.Add(&found.Erasable)
-	if err := cmp.Or(e.checkCount(found.Messages), r.rights.check()); err != nil || e.DryRun {
+	answer.Digest = digestOf(listed.All())
+	if e.DryRun {
+		answer.Samples = r.samplesOfErased(found.Shown)
+	}
+	if err := cmp.Or(e.check(found.Messages, answer.Digest), r.rights.check()); err != nil || e.DryRun {
 		return err
 	}
 	record, err := r.api.Broker.Eraser.EraseWithCold(ctx, listed.All(), found.ColdHosts, segment.LSN(found.Last), r.author())
@@ -237,6 +265,9 @@ func (e *eraseRequest) search(ctx context.Context, r *request) (found api.EraseS
 	answers := make([]*api.EraseSearch, 1+len(others)) // nil for a node that has not answered
 	into := func(i int) logquery.Emit {
 		return func(f logquery.Frame) error {
+			if i == 0 {
+				r.progress("Searching the log")
+			}
 			answers[i] = cmp.Or(f.Erasable, answers[i])
 			return nil
 		}
@@ -247,13 +278,13 @@ func (e *eraseRequest) search(ctx context.Context, r *request) (found api.EraseS
 	defer cancel()
 	a.prepareQuery(e.query)
 	withCold := *e.query
-	withCold.Cold, withCold.Decoding = true, &bodies.Options{As: e.query.Decoding.As, Packed: e.query.Decoding.Packed}
+	withCold.Cold = true
 	for i, m := range others {
 		if m.Up {
 			searching.Go(func() { _ = a.LogToolAt(m.Node)(ctx, e.query, into(1+i)) }) // its answer is then missing
 		}
 	}
-	if err := a.runLogTool(ctx, &withCold, into(0)); errors.Is(err, logquery.Usage) {
+	if err := a.runPrepared(ctx, &withCold, into(0)); errors.Is(err, logquery.Usage) {
 		return found, nil, badRequest(err.Error() + "; see 'millrace erase --help'")
 	} else if err != nil {
 		return found, nil, queryFailure(ctx, err)

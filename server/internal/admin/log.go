@@ -7,6 +7,7 @@ import (
 	"errors"
 	"net/http"
 	"net/url"
+	"strings"
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/api"
@@ -64,6 +65,12 @@ func parseQuery(view logquery.View, parameters url.Values) (*logquery.Query, err
 
 // runLogTool answers a query as soon as fewer than mostLogTools are running. One that follows the log does not count.
 func (a *API) runLogTool(ctx context.Context, q *logquery.Query, emit logquery.Emit) error {
+	a.prepareQuery(q)
+	return a.runPrepared(ctx, q, emit)
+}
+
+// runPrepared is runLogTool after prepareQuery.
+func (a *API) runPrepared(ctx context.Context, q *logquery.Query, emit logquery.Emit) error {
 	if !q.FollowsLog() {
 		select {
 		case a.logTools <- struct{}{}:
@@ -72,11 +79,10 @@ func (a *API) runLogTool(ctx context.Context, q *logquery.Query, emit logquery.E
 		}
 		defer func() { <-a.logTools }()
 	}
-	a.prepareQuery(q)
 	var damage string
 	err := a.LogTool(ctx, q, func(f logquery.Frame) error {
 		if w := f.Warning; w != nil && w.Kind != logquery.HistoryGap {
-			damage = cmp.Or(damage, w.Text)
+			damage = cmp.Or(damage, strings.TrimPrefix(w.Text, "warning: "))
 		}
 		return emit(f)
 	})

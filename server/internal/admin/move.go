@@ -3,9 +3,10 @@ package admin
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"math"
+	"runtime"
+	"strings"
 
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/message"
@@ -13,6 +14,8 @@ import (
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/admin/monitor"
+	"github.com/millrace-mq/millrace/server/internal/admin/plan"
 	"github.com/millrace-mq/millrace/server/internal/alarm"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/broker/topology"
@@ -33,8 +36,9 @@ func (r *request) pause(paused bool) (any, error) {
 // destination is where messages are moved or replayed to.
 type destination struct {
 	broker.Address
-	keepKey bool // each message keeps its routing key
-	origin  bool // each goes to the queue in which it died
+	keepKey bool            // each message keeps its routing key
+	origin  bool            // each goes to the queue in which it died
+	id      segment.QueueID // of Queue
 }
 
 // destination reads where messages are to go.
@@ -49,8 +53,8 @@ func (r *request) destination(b *body) (to destination, err error) {
 			ways++
 		}
 	}
-	_, isQueue := r.api.Monitor.Queue(r.names["vhost"], to.Queue)
-	switch {
+	q, isQueue := r.api.Monitor.Queue(r.names["vhost"], to.Queue)
+	switch to.id = q.ID; {
 	case b.fault != nil:
 		return to, b.fault
 	case b.has("to_queue") && !isQueue:
@@ -63,67 +67,147 @@ func (r *request) destination(b *body) (to destination, err error) {
 	return to, nil
 }
 
-// moveMessages moves the messages that are ready when it is called, or count of them: see [broker.Session.Move].
-func moveMessages(r *request) (any, error) {
-	q, err := r.queue()
-	if err != nil {
-		return nil, err
+// String completes "to".
+func (to *destination) String() string {
+	switch {
+	case to.origin:
+		return "the queues that they came from"
+	case to.Queue != "":
+		return fmt.Sprintf("queue %q", to.Queue)
+	case to.keepKey:
+		return fmt.Sprintf("exchange %q", to.Exchange)
+	}
+	return fmt.Sprintf("exchange %q with key %q", to.Exchange, to.Key)
+}
+
+// addSent adds the steps for the messages that go from a source to a destination. A replay has no source.
+func (r *request) addSent(p *plan.Plan, n int, verb string, source segment.QueueID, to *destination, o observation) {
+	effects := o.effects()
+	p.Add(r.messageStep(api.Sends, n, verb, r.names["queue"], fmt.Sprint(source, ">", to.id)))
+	if to.Queue == "" {
+		r.addRoutes(p, effects)
+	}
+	r.addSideEffects(p, effects)
+}
+
+// move is a request to move the messages that are ready, or count of them: see [broker.Session.Move].
+type move struct {
+	r      *request
+	body   *body
+	source monitor.Queue
+	to     destination
+	limits broker.MoveLimits
+}
+
+func (r *request) readMove(p *plan.Plan) (m move, err error) {
+	m.r = r
+	if m.source, err = r.queue(); err != nil {
+		return m, err
 	}
 	b, err := r.body()
 	if err != nil {
-		return nil, err
+		return m, err
 	}
-	to, err := r.destination(b)
-	if err != nil {
-		return nil, err
+	if m.to, err = r.destination(b); err != nil {
+		return m, err
 	}
 	count := min(b.number("count", math.MaxInt), math.MaxInt)
-	limits, dryRun := broker.MoveLimits{Most: int(count), UpTo: b.record("up_to", math.MaxInt64)}, r.isDryRun(b)
+	m.body, m.limits = b, broker.MoveLimits{Most: int(count), UpTo: min(b.record("up_to", math.MaxInt64), p.UpTo), ToQueue: m.to.Queue}
+	b.fail(r.noteDryRun(p, r.isDryRun(b)))
 	r.warnings = b.ignored("to_queue", "to_exchange", "routing_key", "to_origin", "count", "up_to", "dry_run")
 	if b.has("routing_key") && !b.has("to_exchange") {
 		r.warnings = append(r.warnings, "the routing key is ignored, because the destination is no exchange")
 	}
-	if dryRun && r.api.Broker.Alarms().Active()&alarm.Disk != 0 {
+	if p.DryRun && r.api.Broker.Alarms().Active()&alarm.Disk != 0 {
 		r.warnings = append(r.warnings, diskAlarmWarning)
 	}
 	switch {
 	case b.fault != nil:
-		return nil, b.fault
-	case to.Queue == q.Name:
-		return nil, badRequest(fmt.Sprintf("to_queue: %q is the source queue or does not exist", to.Queue))
+		return m, b.fault
+	case m.to.Queue == m.source.Name:
+		return m, badRequest(fmt.Sprintf("to_queue: %q is the source queue or does not exist", m.to.Queue))
 	case count < 0:
-		return nil, badRequest("count must not be negative")
+		return m, badRequest("count must not be negative")
 	}
-	var result broker.MoveResult
-	err = r.connected(func(c *connection) (err error) {
-		address, err := r.addresser(c, &to)
-		if err != nil {
+	return m, nil
+}
+
+func moveMessages(r *request, p *plan.Plan) error {
+	m, err := r.readMove(p)
+	if err != nil {
+		return err
+	}
+	p.Title, p.Filters = fmt.Sprintf("Move messages from queue %q to %s", m.source.Name, &m.to), m.body.filters("up_to")
+	if m.body.has("count") {
+		p.Filters = append(p.Filters, "the first "+units.Count(m.limits.Most, "message"))
+	}
+	return r.connected(func(c *connection) error {
+		o := observe(c, p)
+		m.limits.DryRun = o.dry
+		result, err := m.run(c)
+		if err != nil && (p.DryRun || result.Moved == 0) {
 			return err
 		}
-		defer address.close()
-		if dryRun {
-			limits.DryRun, limits.UpTo = broker.NewDryRun(c.Connection), min(limits.UpTo, r.api.Broker.Log().Barrier())
+		if err := m.describe(p, c, &result, o, err != nil); err != nil {
+			return err
 		}
-		result, err = c.session.Move(q.Name, limits, address.of, func() error {
-			if active := r.api.Broker.Alarms().Active(); active&alarm.Disk != 0 && !dryRun { // a move writes each message again
-				return blocked(active)
-			}
-			return cmp.Or(address.err, context.Cause(r.Context()))
-		})
-		return cmp.Or(err, address.err)
-	})
-	if err != nil && !errors.Is(err, context.Canceled) {
+		if err == nil || r.stage != 0 {
+			return err
+		}
 		f := *r.api.failureOf(r, err)
-		if result.Moved > 0 && !dryRun {
-			f.reason = fmt.Sprintf("%v; %s already moved", f.reason, units.Count(result.Moved, "message"))
-		}
-		return nil, &f
+		f.reason = fmt.Sprintf("%v; %s already moved", f.reason, units.Count(result.Moved, "message"))
+		return &f
+	})
+}
+
+func (m *move) run(c *connection) (broker.MoveResult, error) {
+	r := m.r
+	address, err := r.addresser(c, &m.to)
+	defer address.close()
+	if err != nil {
+		return broker.MoveResult{}, err
 	}
-	left := result.Unrouted + result.Refused + result.HeldBack
-	return api.Move{
-		Forecast: forecastOf(limits.DryRun, limits.UpTo),
+	result, err := c.session.Move(m.source.Name, m.limits, address.of, func() error {
+		if m.limits.DryRun != nil {
+			runtime.Gosched() // it waits for no sync, so a client could wait 10 ms for this processor
+		} else if active := r.api.Broker.Alarms().Active(); active&alarm.Disk != 0 { // a move writes each message again
+			return blocked(active)
+		}
+		r.progress("%d of %s read", address.asked, units.Count(min(m.source.Ready, m.limits.Most), "message"))
+		return cmp.Or(address.err, context.Cause(r.Context()))
+	})
+	return result, cmp.Or(err, address.err)
+}
+
+func (m *move) describe(p *plan.Plan, c *connection, result *broker.MoveResult, o observation, cut bool) error {
+	r, left := m.r, result.Unrouted+result.Refused+result.HeldBack
+	if m.source.Oldest != 0 && m.source.Oldest < r.api.Broker.HistoryFloor() {
+		p.LimitUndo(api.PartialUndo, "An undo may lack the messages that are older than the history; move those back instead.")
+	}
+	r.undoOfMessages(p, true)
+	r.addSent(p, result.Moved, "moved", m.source.ID, &m.to, o)
+	r.leave(p, o.unplanned(), leftInPlace, broker.Unplanned)
+	r.leave(p, result.Refused-o.unplanned(), leftInPlace, "no room in queue "+strings.Join(result.Full, ", "))
+	r.leave(p, result.Unrouted-result.Superseded, leftInPlace, "not accepted by any queue")
+	r.leave(p, result.Superseded, leftInPlace, "the origin has another value for the same last-value key; to replace that value, name the queue as the destination")
+	r.leave(p, result.HeldBack, leftInPlace, "an earlier message of the same group is unacked, retrying or not accepted; move again later, or after a release")
+	switch q := c.VHost().QueueWithID(m.source.ID); {
+	case q != nil && p.DryRun:
+		r.sampleRecords(p, q.Name, c.VHost().FirstReady(q, m.limits.UpTo, min(m.limits.Most, plan.MaxSamples)))
+	case q != nil && cut:
+		ready, _ := c.VHost().CountReady(q, m.limits.UpTo) // the move's own error says more
+		r.leave(p, min(ready, m.limits.Most-result.Moved)-left, leftInPlace, endedEarly)
+	}
+	rest := object{"up_to": m.limits.UpTo}
+	if m.body.has("count") {
+		rest["count"] = m.limits.Most - result.Moved
+	}
+	r.offerRest(p, m.body, rest)
+	r.offerUndo(p, o)
+	return p.SetAnswer(api.Move{
+		Forecast: forecastOf(o.dry, m.limits.UpTo),
 		Moved:    result.Moved, Left: left, HeldBack: result.HeldBack, Superseded: result.Superseded, Overflowed: result.Overflowed, Full: result.Full,
-	}, nil
+	})
 }
 
 // forecastOf returns the fields that a dry run adds to an answer. d may be nil.
@@ -146,6 +230,7 @@ type addresser struct {
 	reserve func(bytes int) error
 	typed   bool  // a person has typed the routing key
 	edits   bool  // the messages are changed on their way
+	asked   int   // how many messages it has been asked about
 	largest int   // the size of the largest message so far
 	err     error // why a message got no address; the operation must end
 }
@@ -172,7 +257,7 @@ func (a *addresser) fits(m *message.Message) bool {
 // of is a [broker.Addresser].
 func (a *addresser) of(m *message.Message) (to broker.Address, ok bool) {
 	death := triage.DeathOf(m)
-	if a.fits(m) {
+	if a.asked++; a.fits(m) {
 		to, ok, a.err = a.find(m, &death)
 	}
 	if ok && a.err == nil && to.Queue != "" {

@@ -4,17 +4,26 @@ import (
 	"cmp"
 	"encoding/binary"
 	"fmt"
+	"strings"
+
+	"github.com/RoaringBitmap/roaring/v2/roaring64"
 
 	"github.com/millrace-mq/millrace/internal/cold"
 	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/admin/plan"
 )
 
 // replayPlan has the messages of a replay, in order.
 type replayPlan struct {
-	fragments []plannedFragment // those that have yet to be read, in order
-	passed    int               // bytes of steps that were taken
-	skipTo    replayPlace       // messages are skipped up to and including this one; zero from then on
+	fragments []plannedFragment         // those that have yet to be read, in order
+	passed    int                       // bytes of steps that were taken
+	skipTo    replayPlace               // messages are skipped up to and including this one; zero from then on
+	upTo      segment.LSN               // later messages are left out
+	sent      messageSet                // and so are these
+	repeated  int                       // how many of them were selected
+	first     []logquery.PlannedMessage // for samples
+	doubts    []string
 	found     replayFound
 	shown     []byte // JSON lines, for a dry run
 
@@ -54,6 +63,36 @@ type replayFound struct {
 	logquery.Planned
 }
 
+// isComplete reports whether the search could judge every message in its range.
+func (f *replayFound) isComplete() bool { return f.Gap == nil && f.Undecoded.Bodies+f.Untold == 0 }
+
+// messageSet has messages of the log. The zero value is empty.
+type messageSet struct {
+	records roaring64.Bitmap
+	bundles map[uint64]*roaring64.Bitmap // offsets, by record
+}
+
+// add adds the original that a link names.
+func (s *messageSet) add(link segment.Link) {
+	lsn := uint64(link.Original)
+	if !link.InBundle {
+		s.records.Add(lsn)
+		return
+	}
+	if s.bundles == nil {
+		s.bundles = make(map[uint64]*roaring64.Bitmap)
+	}
+	if s.bundles[lsn] == nil {
+		s.bundles[lsn] = roaring64.New()
+	}
+	s.bundles[lsn].Add(link.Offset)
+}
+
+func (s *messageSet) has(m logquery.PlannedMessage) bool {
+	offsets := s.bundles[m.LSN]
+	return s.records.Contains(m.LSN) || offsets != nil && offsets.Contains(m.Offset)
+}
+
 // read takes the plan's next frame.
 func (p *replayPlan) read(frame logquery.Frame) error {
 	p.shown = append(p.shown, frame.Out...)
@@ -64,6 +103,9 @@ func (p *replayPlan) read(frame logquery.Frame) error {
 		}
 		p.fragments = append(p.fragments, plannedFragment{o, len(p.steps)})
 	}
+	if w := frame.Warning; w != nil && len(p.doubts) < maxWarnings {
+		p.doubts = append(p.doubts, strings.TrimPrefix(w.Text, "warning: "))
+	}
 	f := &p.found
 	for _, m := range frame.Send {
 		if p.skipTo != (replayPlace{}) {
@@ -71,6 +113,16 @@ func (p *replayPlan) read(frame logquery.Frame) error {
 				p.skipTo = replayPlace{}
 			}
 			continue
+		}
+		if segment.LSN(m.LSN) > p.upTo {
+			continue
+		}
+		if p.sent.has(m) {
+			p.repeated++
+			continue
+		}
+		if len(p.first) < plan.MaxSamples {
+			p.first = append(p.first, m)
 		}
 		f.Messages, f.Bytes = f.Messages+1, f.Bytes+m.Size
 		f.First, f.Last = min(cmp.Or(f.First, m.LSN), m.LSN), max(f.Last, m.LSN)

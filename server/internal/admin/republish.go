@@ -7,11 +7,13 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/admin/plan"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/broker/past"
 	"github.com/millrace-mq/millrace/wal"
@@ -19,40 +21,71 @@ import (
 
 // republishMessage publishes one message of the log again from its stored bytes, since JSON cannot carry AMQP's types. Unchanged, it is a
 // copy like that of a replay. Edited, it is a new message and passes every check of a publish.
-func republishMessage(r *request) (any, error) {
+func republishMessage(r *request, p *plan.Plan) error {
 	b, err := r.publishBody()
 	if err != nil {
-		return nil, err
+		return err
 	}
 	b.need("record")
 	r.warnings = b.ignored(append([]string{"record", "offset", "routing_key"}, editFields...)...)
 	lsn, key, edit := segment.LSN(b.number("record", 0)), b.routingKey(), b.edit()
 	offset := uint64(b.number("offset", -1))
 	if b.fault != nil {
-		return nil, b.fault
+		return b.fault
 	}
 	stored, err := r.readableMessage(lsn, offset)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	if !b.has("routing_key") {
 		key = string(stored.Keys.RoutingKey())
 	}
-	var routed bool
-	err = r.connected(func(c *connection) (err error) {
-		exchange := r.exchangeName("exchange")
+	to := &destination{Address: broker.Address{Exchange: r.exchangeName("exchange"), Key: key}}
+	p.Title = fmt.Sprintf("Publish the message of record %d again, to %s", lsn, to)
+	p.LimitUndo(api.NoUndo, "A publish cannot be undone.")
+	r.sampleMessage(p, "", lsn, offset)
+	return r.connected(func(c *connection) (err error) {
+		o, routed := observe(c, p), false
 		if edit.Body == nil && !edit.ChangesProperties() {
-			routed, err = c.publishCopy(r, lsn, offset, broker.Address{Exchange: exchange, Key: key})
+			routed, err = r.publishCopy(c, &replayBatch{lsns: []segment.LSN{lsn}, offsets: []uint64{offset}, dry: o.dry}, to)
+		} else {
+			p.Notef("The copy has edited %s.", edit.Parts())
+			routed, err = r.publishEdited(c, &stored, &edit, to, o)
+		}
+		if err != nil {
 			return err
 		}
-		var m message.Message
-		if err := r.memory.inTurn(func() (err error) { m, err = edit.Apply(&stored, amqp.MakeKeys(exchange, key)); return err }); err != nil {
-			return err
+		if routed {
+			r.addSent(p, 1, "published", 0, to, o)
+		} else {
+			r.leave(p, 1, "left out", "not accepted by any queue")
 		}
-		routed, err = c.send(r, &m)
-		return err
+		return p.SetAnswer(object{"routed": routed})
 	})
-	return object{"routed": routed}, err
+}
+
+func (r *request) publishEdited(c *connection, stored *message.Message, edit *message.Edit, to *destination, o observation) (routed bool, err error) {
+	var m message.Message
+	if err := r.memory.inTurn(func() (err error) { m, err = edit.Apply(stored, amqp.MakeKeys(to.Exchange, to.Key)); return err }); err != nil {
+		return false, err
+	}
+	m.KeyMayBeTopic = r.typesTopics()
+	queues, err := c.QueuesFor(m)
+	if err != nil {
+		return false, err
+	}
+	if o.dry == nil {
+		defer o.tally.Watch(slices.Values(queues))()
+		return c.send(r, &m)
+	}
+	o.dry.Publish(&m, queues)
+	err = o.dry.EndBatch()
+	for _, e := range o.effects() {
+		if e.Refuses > 0 {
+			err = badRequest(fmt.Sprintf("queue %q is full", e.Queue))
+		}
+	}
+	return len(queues) > 0, cmp.Or(r.checkMessageSize(m.Header.BodySize), err)
 }
 
 // edit reads the changes to a message.
@@ -135,18 +168,18 @@ func noMessage(lsn segment.LSN) error {
 }
 
 // publishCopy replays one record.
-func (c *connection) publishCopy(r *request, lsn segment.LSN, offset uint64, to broker.Address) (routed bool, err error) {
+func (r *request) publishCopy(c *connection, one *replayBatch, to *destination) (routed bool, err error) {
 	if active := r.api.Broker.Alarms().Active(); active != 0 {
 		return false, blocked(active)
 	}
-	address, err := r.addresser(c, &destination{Address: to})
+	address, err := r.addresser(c, to)
 	defer address.close()
 	if err != nil {
 		return false, err
 	}
 	var n replayed
-	if err = c.republish(address, nil, []segment.LSN{lsn}, []uint64{offset}, nil, &n); n.Gone > 0 {
-		err = noMessage(lsn)
+	if err = r.republish(c, address, one, &n); n.Gone > 0 {
+		err = noMessage(one.lsns[0])
 	}
 	return n.Unrouted == 0, err
 }

@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"errors"
 	"fmt"
 	"strings"
 	"unicode/utf8"
@@ -12,7 +11,6 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/admin/plan"
 	"github.com/millrace-mq/millrace/server/internal/queue"
-	"github.com/millrace-mq/millrace/wal"
 )
 
 const sampleBytes = 80
@@ -38,25 +36,44 @@ func (r *request) sampleQueue(p *plan.Plan, name string) {
 
 // sampleRecords adds the first of some records to a dry run. The user must have the right to read them.
 func (r *request) sampleRecords(p *plan.Plan, queue string, records []segment.LSN) {
+	for _, lsn := range records {
+		r.sample(p, queue, lsn, func(record segment.Record, add func(segment.Record) bool) error {
+			return new(message.Unbundler).Each(record, add)
+		})
+	}
+}
+
+// sampleMessage is sampleRecords for one message. offset matters only for a bundle.
+func (r *request) sampleMessage(p *plan.Plan, queue string, lsn segment.LSN, offset uint64) {
+	r.sample(p, queue, lsn, func(record segment.Record, add func(segment.Record) bool) (err error) {
+		if record.IsBundle() {
+			record, _, err = unbundle(new(message.Unbundler), record, func(uint64) uint64 { return offset })
+		}
+		if err == nil {
+			add(record)
+		}
+		return err
+	})
+}
+
+// sample adds the messages that choose finds in a record.
+func (r *request) sample(p *plan.Plan, queue string, lsn segment.LSN, choose func(record segment.Record, add func(segment.Record) bool) error) {
+	if !p.DryRun || len(p.Samples) >= plan.MaxSamples {
+		return
+	}
 	view := r.api.Broker.NewView()
 	defer view.Release()
-	var bundles message.Unbundler
-	for i := 0; i < len(records) && len(p.Samples) < plan.MaxSamples && p.DryRun; i++ {
-		err := view.Read(records[i], func(record segment.Record) error {
-			if record.Kind() == segment.KindErased {
-				return nil
-			}
-			return bundles.Each(record, func(one segment.Record) bool {
-				if m, err := message.Stored(one); err == nil {
-					p.Samples = append(p.Samples, api.Sample{Record: uint64(records[i]), Queue: queue, Key: string(m.Keys.RoutingKey()), Body: sampleText(m.Body[0])})
-				}
-				return len(p.Samples) < plan.MaxSamples
-			})
-		})
-		if err != nil && !errors.Is(err, wal.ErrGone) {
-			return
+	_ = view.Read(lsn, func(record segment.Record) error { // the plan holds without it
+		if record.Kind() == segment.KindErased {
+			return nil
 		}
-	}
+		return choose(record, func(one segment.Record) bool {
+			if m, err := message.Stored(one); err == nil {
+				p.Samples = append(p.Samples, api.Sample{Record: uint64(lsn), Queue: queue, Key: string(m.Keys.RoutingKey()), Body: sampleText(m.Body[0])})
+			}
+			return len(p.Samples) < plan.MaxSamples
+		})
+	})
 }
 
 func sampleText(body []byte) string {

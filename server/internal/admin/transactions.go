@@ -12,8 +12,11 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/admin/monitor"
+	"github.com/millrace-mq/millrace/server/internal/admin/plan"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
@@ -130,30 +133,102 @@ func showTransaction(r *request) (any, error) {
 	return r.transactionFields(r.api.Monitor.Describe(h.Name, info)), nil
 }
 
-func commitTransaction(r *request) (any, error) { return r.decideTransaction(true) }
+func commitTransaction(r *request, p *plan.Plan) error { return r.decideTransaction(p, true) }
 
-func rollBackTransaction(r *request) (any, error) { return r.decideTransaction(false) }
+func rollBackTransaction(r *request, p *plan.Plan) error { return r.decideTransaction(p, false) }
 
 // decideTransaction answers when the outcome is safe: see [broker.VHost.Decide].
-func (r *request) decideTransaction(commit bool) (any, error) {
+func (r *request) decideTransaction(p *plan.Plan, commit bool) error {
 	vh, err := r.decidingHost()
 	if err != nil {
-		return nil, err
+		return err
 	}
 	h, before, err := r.transaction()
 	if err != nil {
-		return nil, err
+		return err
 	}
-	info, err := vh.Decide(before.ID, commit, broker.Decider{Operator: r.user.Name, Peer: r.client.Peer, Record: before.Record})
-	if err != nil && info.Record == before.Record && info.Outcome != broker.Undecided {
-		return nil, &failure{http.StatusConflict, "conflict", fmt.Sprintf("transaction %s has already been %s", info.ID.Text(), info.Outcome)}
+	info, outcome := before, broker.Committed
+	if p.Title = "Commit transaction " + info.ID.Text(); !commit {
+		p.Title, outcome = "Roll back transaction "+info.ID.Text(), broker.RolledBack
+	}
+	p.LimitUndo(api.NoUndo, "A decision cannot be changed.")
+	held := vh.Branches.Held(info.ID)
+	r.sampleHeld(p, held)
+	if !commit {
+		held = nil
+	}
+	effects, err := r.observeCommit(p, held, func() (err error) {
+		info, err = vh.Decide(before.ID, commit, broker.Decider{Operator: r.user.Name, Peer: r.client.Peer, Record: before.Record})
+		return err
+	})
+	if info.Record == before.Record && info.Outcome != broker.Undecided && info.Outcome != outcome {
+		return &failure{http.StatusConflict, "conflict", fmt.Sprintf("transaction %s has already been %s", info.ID.Text(), info.Outcome)}
 	} else if err != nil {
-		return nil, err
+		return err
 	}
-	if before.Outcome == broker.Undecided {
+	step := api.Step{Kind: api.Sets, Subject: "transaction " + info.ID.Text(), Verb: outcome.String(), VHost: h.Name, ID: fmt.Sprint(info.Record)}
+	if before.Outcome != broker.Undecided {
+		step.Kind, step.Verb, step.Detail = api.Skips, "left as it is", ": it is already "+outcome.String()
+		before = broker.BranchInfo{}
+	} else if !p.DryRun {
 		r.api.Logger.Info("transaction "+info.Outcome.String(), "vhost", h.Name, "transaction", info.ID.Text(), "record", info.Record, "user", r.user.Name)
 	}
-	return r.transactionFields(r.api.Monitor.Describe(h.Name, info)), nil
+	p.Add(step)
+	r.addDecided(p, &before, commit)
+	r.addRoutes(p, effects)
+	r.addSideEffects(p, effects)
+	return p.SetAnswer(r.transactionFields(r.api.Monitor.Describe(h.Name, info)))
+}
+
+// addDecided adds the steps for the messages that a transaction has published or acked.
+func (r *request) addDecided(p *plan.Plan, t *broker.BranchInfo, commit bool) {
+	published := r.messageStep(api.Loses, t.Messages, "dropped", "", "")
+	acked := r.messageStep(api.Sets, t.Acks, "requeued", "", "")
+	if commit {
+		published.Kind, published.Verb, acked.Verb = api.Sends, "published", "acked"
+	}
+	for _, s := range []api.Step{published, acked} {
+		if s.Messages > 0 {
+			p.Add(s)
+		}
+	}
+}
+
+// sampleHeld shows the first messages of a transaction that the user may read in one of their queues.
+func (r *request) sampleHeld(p *plan.Plan, held []state.Held) {
+	for _, m := range held[:min(len(held), plan.MaxSamples)] {
+		if i := slices.IndexFunc(m.Queues, func(q *queue.Queue) bool { return r.mayUse(access.Read, access.Queue(q.Name)) == nil }); i >= 0 {
+			r.sampleMessage(p, m.Queues[i].Name, m.LSN, 0)
+		}
+	}
+}
+
+// observeCommit returns what some held messages do to their queues. It calls decide unless p is a dry run.
+func (r *request) observeCommit(p *plan.Plan, held []state.Held, decide func() error) (effects []api.Effect, _ error) {
+	if r.stage == 0 {
+		return nil, decide()
+	}
+	err := r.connected(func(c *connection) (err error) {
+		o := observe(c, p)
+		if p.DryRun {
+			for _, m := range held {
+				o.dry.Commit(m.LSN, m.Queues)
+			}
+			err = o.dry.EndBatch()
+		} else {
+			var queues []*queue.Queue
+			for _, m := range held {
+				queues = append(queues, m.Queues...)
+			}
+			count := o.tally.Watch(slices.Values(queues))
+			if err = decide(); err == nil {
+				count()
+			}
+		}
+		effects = o.effects()
+		return err
+	})
+	return effects, err
 }
 
 // decidingHost returns the virtual host in the path, if the user may decide its transactions.
@@ -172,14 +247,32 @@ func (r *request) decidingHost() (*broker.VHost, error) {
 	return vh, nil
 }
 
-func releaseUnchecked(r *request) (any, error) {
+func releaseUnchecked(r *request, p *plan.Plan) error {
 	vh, err := r.decidingHost()
 	if err != nil {
-		return nil, err
+		return err
 	}
-	n, err := vh.ReleaseUnchecked(broker.Decider{Operator: r.user.Name, Peer: r.client.Peer})
-	if n > 0 {
-		r.api.Logger.Info("held messages released", "vhost", vh.Name, "messages", n, "user", r.user.Name)
+	p.Title = "Commit the transactional messages that have no check queue"
+	p.LimitUndo(api.NoUndo, "A decision cannot be changed.")
+	open := vh.Unchecked(p.UpTo)
+	var held []state.Held
+	for _, t := range open {
+		held = append(held, vh.Branches.Held(t.ID)...)
 	}
-	return api.UncheckedRelease{Messages: n}, err
+	r.sampleHeld(p, held)
+	n := len(held)
+	effects, err := r.observeCommit(p, held, func() (err error) {
+		if n, err = vh.ReleaseUnchecked(open, broker.Decider{Operator: r.user.Name, Peer: r.client.Peer}); n > 0 {
+			r.api.Logger.Info("held messages released", "vhost", vh.Name, "messages", n, "user", r.user.Name)
+		}
+		return err
+	})
+	if err != nil && (p.DryRun || n == 0) {
+		return err
+	}
+	p.Add(r.messageStep(api.Sends, n, "released", "", ""))
+	r.addRoutes(p, effects)
+	r.addSideEffects(p, effects)
+	r.skip(p, len(held)-n, "skipped", "decided by the producer meanwhile, or refused")
+	return cmp.Or(err, p.SetAnswer(api.UncheckedRelease{Messages: n}))
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/admin/plan"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/rules/triage"
@@ -120,6 +121,7 @@ func (s *queueScan) group() error {
 				continue
 			}
 			s.line.Matched++
+			s.noteFirst(m.lsn)
 			groups.Add(m.Key, m.time, "")
 		}
 		return nil
@@ -139,26 +141,100 @@ func (s *queueScan) setGroups(groups *triage.Groups) {
 	}
 }
 
-func discardMessages(r *request) (any, error) {
-	s, b, err := r.newScan("dry_run")
-	if err != nil {
-		return nil, err
+// scanner reads a request that acts on the chosen messages of a queue.
+type scanner func(*request) (*queueScan, *body, describer, error)
+
+// describer adds the steps of a scan that has ended. cut says that it has failed.
+type describer func(p *plan.Plan, cut bool)
+
+func scanHandler(read scanner) func(*request) (any, error) {
+	return func(r *request) (any, error) {
+		s, _, _, err := read(r)
+		return s, err
 	}
-	s.line.DryRun = b.flag("dry_run", false)
-	s.work = func() error {
-		t, err := s.client.session.Discarding(s.queue.Name)
+}
+
+func scanAction(read scanner) action {
+	return func(r *request, p *plan.Plan) error {
+		s, b, describe, err := read(r)
+		if err == nil {
+			err = r.noteDryRun(p, s.line.DryRun)
+		}
 		if err != nil {
 			return err
 		}
-		if s.line.DryRun {
-			return s.group()
+		s.plan, s.line.DryRun, s.within.To = p, p.DryRun, min(s.within.To, p.UpTo)
+		if err = s.run(r.Context()); err != nil && s.line.Done == 0 {
+			return err
+		} else if err != nil {
+			s.fail(err)
 		}
-		if err = s.each(func(found []match) error { return s.act(t, found) }); err == nil {
-			s.countMissing()
+		p.Filters = b.filters("cause", "source", "header", "value", "text", "selector", "since", "until", "records", "up_to")
+		r.undoOfMessages(p, true)
+		p.Incomplete = err != nil
+		describe(p, err != nil)
+		r.skip(p, s.line.Gone, "skipped", "already consumed, unacked or waiting")
+		for _, warning := range s.line.Warnings {
+			p.Notef("Warning: %s.", warning)
 		}
-		return err
+		r.sampleRecords(p, s.queue.Name, s.first)
+		r.offerUndo(p, s.observation)
+		return cmp.Or(err, p.SetAnswer(s.line))
 	}
-	return s, b.fault
+}
+
+// addUnread adds the messages that a failed action has not got to, whether the filter would choose them or not.
+func (s *queueScan) addUnread(p *plan.Plan) {
+	s.r.leave(p, s.line.Total-s.line.Done-s.line.Left-s.line.Gone, leftInPlace, endedEarly+", or the filter does not choose them")
+}
+
+// noteFirst keeps a message as a sample of a dry run.
+func (s *queueScan) noteFirst(lsn segment.LSN) {
+	if s.line.DryRun && len(s.first) < plan.MaxSamples {
+		s.first = append(s.first, lsn)
+	}
+}
+
+// maxGrouped is the longest queue that the plan of a discard reads although it has no filter, to show the groups.
+const maxGrouped = 10_000
+
+func newDiscard(r *request) (*queueScan, *body, describer, error) {
+	s, b, err := r.newScan("dry_run")
+	if err != nil {
+		return nil, nil, nil, err
+	}
+	s.line.DryRun, s.work = b.flag("dry_run", false), s.discard
+	return s, b, func(p *plan.Plan, cut bool) {
+		n := s.line.Done
+		if p.DryRun {
+			n = s.line.Matched
+		}
+		p.Title = fmt.Sprintf("Discard messages of queue %q", s.queue.Name)
+		p.Add(r.messageStep(api.Loses, n, "discarded", s.queue.Name, fmt.Sprint(s.queue.ID)))
+		r.leave(p, s.unplanned(), leftInPlace, broker.Unplanned)
+		if cut {
+			s.addUnread(p)
+		}
+		r.offerRest(p, b, object{"up_to": s.within.To})
+	}, b.fault
+}
+
+func (s *queueScan) discard() error {
+	t, err := s.client.session.Discarding(s.queue.Name)
+	switch {
+	case err != nil:
+		return err
+	case s.line.DryRun && s.plan != nil && s.line.Total > maxGrouped && s.records == nil && s.filter.ChoosesAll():
+		s.line.Matched, err = s.client.VHost().CountReady(s.queue, s.within.To)
+		s.first = s.client.VHost().FirstReady(s.queue, s.within.To, plan.MaxSamples)
+		return err
+	case s.line.DryRun:
+		return s.group()
+	}
+	if err = s.each(func(found []match) error { return s.act(t, found) }); err == nil {
+		s.countMissing()
+	}
+	return err
 }
 
 // act gives messages to t, and counts the result.

@@ -4,14 +4,17 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/chans"
 	"github.com/millrace-mq/millrace/internal/message"
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/admin/plan"
 	"github.com/millrace-mq/millrace/server/internal/alarm"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/rules/triage"
@@ -23,6 +26,7 @@ var editFields = []string{"properties", "remove_properties", "remove_headers", "
 // retry returns the messages that a scan chooses. Its dry run takes the same steps.
 type retry struct {
 	*queueScan
+	body        *body
 	to          destination
 	edit        *message.Edit
 	limit, rate int // messages, and messages per second; 0 is unlimited
@@ -31,16 +35,17 @@ type retry struct {
 	triage  broker.Triage
 	due     time.Time              // of the next batch
 	stays   map[segment.LSN]string // why messages of the current batch stay
+	reasons map[string]int         // how many messages stay, for the first reasons
 	groups  triage.Groups          // of a dry run
 	denied  error                  // the first refusal of a message's origin
 }
 
-func retryMessages(r *request) (any, error) {
+func newRetry(r *request) (*queueScan, *body, describer, error) {
 	s, b, err := r.newScan("dry_run", "to_queue", "edit", "limit", "rate")
 	if err != nil {
-		return nil, err
+		return nil, nil, nil, err
 	}
-	t := &retry{queueScan: s, to: destination{origin: true}, limit: int(b.number("limit", 0)), rate: int(b.number("rate", 0))}
+	t := &retry{queueScan: s, body: b, reasons: make(map[string]int), to: destination{origin: true}, limit: int(b.number("limit", 0)), rate: int(b.number("rate", 0))}
 	s.line.DryRun, s.work = b.flag("dry_run", false), t.run
 	if t.limit < 0 || t.rate < 0 {
 		b.fail(badRequest("limit and rate must not be negative"))
@@ -64,7 +69,35 @@ func retryMessages(r *request) (any, error) {
 	if b.has("to_queue") {
 		t.to, err = r.destination(b)
 	}
-	return s, cmp.Or(b.fault, err)
+	return s, b, t.describe, cmp.Or(b.fault, err)
+}
+
+func (t *retry) describe(p *plan.Plan, cut bool) {
+	r := t.r
+	result, _ := t.triage.Result()
+	p.Title = fmt.Sprintf("Retry messages of queue %q in %s", t.queue.Name, &t.to)
+	r.addSent(p, result.Moved, "retried", t.queue.ID, &t.to, t.observation)
+	if t.edit != nil {
+		p.Steps[0].Detail = "with edited " + t.line.Edited
+	}
+	left := t.line.Left
+	for _, why := range slices.Sorted(maps.Keys(t.reasons)) {
+		n := min(t.reasons[why], left) // a batch that was staged twice may have had more
+		r.leave(p, n, leftInPlace, why)
+		left -= n
+	}
+	r.leave(p, left, leftInPlace, "not accepted by any queue")
+	if cut {
+		t.addUnread(p)
+	}
+	rest := object{"up_to": t.within.To}
+	if t.limit > 0 {
+		p.Filters = append(p.Filters, "the first "+units.Count(t.limit, "message"))
+		rest["limit"] = t.limit - result.Moved
+	}
+	if t.limit == 0 || result.Moved < t.limit {
+		r.offerRest(p, t.body, rest)
+	}
 }
 
 func (t *retry) run() (err error) {
@@ -74,10 +107,7 @@ func (t *retry) run() (err error) {
 		return err
 	}
 	t.stays, t.address.edits = make(map[segment.LSN]string), t.edit != nil
-	how := broker.MoveOptions{Edit: t.edit, Stays: t.stay}
-	if t.line.DryRun {
-		how.DryRun = broker.NewDryRun(t.client.Connection)
-	}
+	how := broker.MoveOptions{Edit: t.edit, Stays: t.stay, DryRun: t.dry}
 	if t.triage, err = t.client.session.Retrying(t.queue.Name, t.addressOf, how); err != nil {
 		return err
 	}
@@ -139,11 +169,17 @@ func (t *retry) take(found []match) error {
 		t.warn(diskAlarmWarning)
 	}
 	err := t.act(t.triage, found)
+	for _, why := range t.stays {
+		if t.reasons[why] > 0 || len(t.reasons) < plan.MaxSteps {
+			t.reasons[why]++
+		}
+	}
 	if l := &t.line; l.DryRun {
 		l.Matched, l.Done = l.Done+l.Left, 0
 		for _, m := range found {
 			if t.client.VHost().IsReady(t.queue, m.lsn) {
 				t.groups.Add(m.Key, m.time, t.stays[m.lsn])
+				t.noteFirst(m.lsn)
 			}
 		}
 	}

@@ -15,9 +15,11 @@ import (
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/bodies"
 	"github.com/millrace-mq/millrace/internal/message"
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/router/selector"
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/admin/plan"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/rules/triage"
@@ -51,12 +53,16 @@ type queueScan struct {
 	ctx      context.Context
 	client   *connection
 	queue    *queue.Queue
-	out      *lines
+	out      *lines // nil for a plan or an apply
 	line     api.TriageLine
 	reported time.Time
 	stopped  bool // a page or a limit is full
 	bundles  message.Unbundler
 	view     *wal.View
+
+	plan *plan.Plan // nil for the action's own route
+	observation
+	first []segment.LSN // the first chosen messages that an action can take
 }
 
 // match is a message that the filter has chosen.
@@ -169,7 +175,23 @@ func (s *queueScan) warn(text string) {
 func (s *queueScan) write(w http.ResponseWriter, r *request) error {
 	ctx, out, end := r.streamLines(w)
 	defer end()
-	s.ctx, s.out, s.reported, s.line.UpTo, out.timeout = ctx, out, time.Now(), uint64(s.within.To), commandWrites
+	s.out, s.reported, out.timeout = out, time.Now(), commandWrites
+	if err := s.run(ctx); err != nil && (!out.begun && s.line.Done == 0 || ctx.Err() != nil) {
+		return err
+	} else if err != nil {
+		s.fail(err)
+	}
+	return out.send(s.line)
+}
+
+func (s *queueScan) fail(err error) {
+	s.line.Kind, s.line.Reason = "error", fmt.Sprint(s.r.api.failureOf(s.r, err).reason)
+}
+
+// run does the scan's work, and completes its last line.
+func (s *queueScan) run(ctx context.Context) error {
+	r := s.r
+	s.ctx, s.line.UpTo = ctx, uint64(s.within.To)
 	err := r.connected(func(c *connection) error {
 		s.client, s.queue = c, c.VHost().QueueNamed(router.CleanName(r.names["queue"]))
 		shown, exists := r.api.Monitor.Queue(r.names["vhost"], r.names["queue"])
@@ -182,19 +204,15 @@ func (s *queueScan) write(w http.ResponseWriter, r *request) error {
 			s.warn(shown.StreamParts().LeftOut())
 		}
 		s.line.Total, s.filter.Origins = shown.Messages()-cold, broker.FailureOrigins(c.VHost().Host.Host, s.queue)
+		s.observation = observe(c, cmp.Or(s.plan, &plan.Plan{DryRun: s.line.DryRun}))
 		return s.work()
 	})
 	s.line.Warnings = append(s.line.Warnings, s.filter.Doubts()...)
 	if s.line.Undecoded.Bodies > 0 {
 		s.line.Warnings = append(s.line.Warnings, s.line.Undecoded.Warning())
 	}
-	if s.line.Kind = "end"; err != nil {
-		if !out.begun && s.line.Done == 0 || ctx.Err() != nil {
-			return err
-		}
-		s.line.Kind, s.line.Reason = "error", fmt.Sprint(r.api.failureOf(r, err).reason)
-	}
-	return out.send(s.line)
+	s.line.Kind = "end"
+	return err
 }
 
 // each calls visit with the chosen messages, some at a time, until it fails or has stopped the scan.
@@ -276,7 +294,8 @@ func (s *queueScan) appendMatchesIn(found []match, lsn segment.LSN, now int64) (
 
 // report sends the progress now and then, and returns an error if the request has ended.
 func (s *queueScan) report() error {
-	if s.ctx.Err() != nil || s.quiet || time.Since(s.reported) < scanReportEvery {
+	s.r.progress("%d of %s read", s.line.Scanned, units.Count(s.line.Total, "message"))
+	if s.ctx.Err() != nil || s.out == nil || s.quiet || time.Since(s.reported) < scanReportEvery {
 		return context.Cause(s.ctx)
 	}
 	s.reported, s.line.Kind = time.Now(), "progress"

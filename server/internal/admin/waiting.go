@@ -11,8 +11,10 @@ import (
 	"strings"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/admin/plan"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 )
 
@@ -140,49 +142,87 @@ type waitingChanger interface {
 	DropWaiting(context.Context, string, broker.WaitingQuery) (int, error)
 }
 
-func releaseWaiting(r *request) (any, error) {
-	return r.changeWaiting(api.Released, waitingChanger.ReleaseWaiting)
+// waitingChange is what a release or a cancel does.
+type waitingChange struct {
+	command, outcome string
+	kind             api.StepKind
+	apply            func(waitingChanger, context.Context, string, broker.WaitingQuery) (int, error)
 }
 
-func cancelWaiting(r *request) (any, error) {
-	return r.changeWaiting(api.Cancelled, waitingChanger.DropWaiting)
+func releaseWaiting(r *request, p *plan.Plan) error {
+	p.LimitUndo(api.NoUndo, "A release cannot be undone.")
+	return r.changeWaiting(p, waitingChange{"Release", api.Released, api.Sends, waitingChanger.ReleaseWaiting})
 }
 
-// changeWaiting applies change to the messages that the body selects. The body must ask for all of them explicitly, so that a misspelt
-// field or an empty list selects none.
-func (r *request) changeWaiting(outcome string, change func(waitingChanger, context.Context, string, broker.WaitingQuery) (int, error)) (any, error) {
+func cancelWaiting(r *request, p *plan.Plan) error {
+	r.undoOfMessages(p, true)
+	return r.changeWaiting(p, waitingChange{"Cancel", api.Cancelled, api.Loses, waitingChanger.DropWaiting})
+}
+
+// readWaiting returns the messages that the body selects. The body must ask for all of them explicitly, so that a misspelt field or an empty
+// list selects none.
+func (r *request) readWaiting(p *plan.Plan) (b *body, query broker.WaitingQuery, err error) {
 	if err := r.mayReadQueue(); err != nil {
-		return nil, err
+		return nil, query, err
 	}
-	b, err := r.body()
-	if err != nil {
-		return nil, err
+	if b, err = r.body(); err != nil {
+		return nil, query, err
 	}
 	ids, records, all := b.list("message_ids"), b.list("records"), b.flag("all", false)
-	query, err := waitingQuery(b.text("state"), ids, records)
-	dryRun := r.isDryRun(b)
-	query.UpTo, r.warnings = b.record("up_to", math.MaxInt64), b.ignored("message_ids", "records", "all", "state", "up_to", "dry_run")
-	if err := cmp.Or(b.fault, err); err != nil {
-		return nil, err
+	query, err = waitingQuery(b.text("state"), ids, records)
+	b.fail(r.noteDryRun(p, r.isDryRun(b)))
+	query.UpTo, r.warnings = min(b.record("up_to", math.MaxInt64), p.UpTo), b.ignored("message_ids", "records", "all", "state", "up_to", "dry_run")
+	if err = cmp.Or(b.fault, err); err == nil && all == (len(ids)+len(records) > 0) {
+		err = badRequest("specify exactly one of message_ids, records and all")
 	}
-	if all == (len(ids)+len(records) > 0) {
-		return nil, badRequest("specify exactly one of message_ids, records and all")
-	}
-	var n int
-	var dry *broker.DryRun
-	err = r.connected(func(c *connection) (err error) {
-		var by waitingChanger = c.Connection
-		if dryRun {
-			dry, query.UpTo = broker.NewDryRun(c.Connection), min(query.UpTo, r.api.Broker.Log().Barrier())
-			by = dry
-		}
-		n, err = change(by, r.Context(), r.names["queue"], query)
+	query.Progress = func(n int) { r.progress("%s selected", units.Count(n, "message")) }
+	return b, query, err
+}
+
+func (r *request) changeWaiting(p *plan.Plan, change waitingChange) error {
+	b, query, err := r.readWaiting(p)
+	if err != nil {
 		return err
-	})
-	if n > 0 && !dryRun {
-		r.api.Logger.Info("waiting messages "+outcome, "count", n, "vhost", r.names["vhost"], "queue", r.names["queue"], "user", r.user.Name)
 	}
-	answer := objectOf(forecastOf(dry, query.UpTo))
-	answer[outcome] = n
-	return answer, err
+	q, err := r.queue()
+	if err != nil {
+		return err
+	}
+	p.Title, p.Filters = fmt.Sprintf("%s waiting messages of queue %q", change.command, q.Name), b.filters("message_ids", "records", "up_to")
+	if b.text("state") != "" {
+		p.Filters = append(p.Filters, b.filters("state")...)
+	}
+	return r.connected(func(c *connection) error {
+		o := observe(c, p)
+		var by waitingChanger = c.Connection
+		if p.DryRun {
+			by = o.dry
+		}
+		n, err := change.apply(by, r.Context(), q.Name, query)
+		if err != nil && (p.DryRun || n == 0) {
+			return err
+		}
+		if n > 0 && !p.DryRun {
+			r.api.Logger.Info("waiting messages "+change.outcome, "count", n, "vhost", r.names["vhost"], "queue", q.Name, "user", r.user.Name)
+		}
+		p.Add(r.messageStep(change.kind, n, change.outcome, q.Name, fmt.Sprint(q.ID)))
+		r.addSideEffects(p, o.effects())
+		if change.kind == api.Loses {
+			r.offerUndo(p, o)
+		}
+		r.leave(p, o.unplanned(), leftInPlace, broker.Unplanned)
+		if query.Progress = nil; err != nil {
+			left, _ := broker.NewDryRun(c.Connection).DropWaiting(context.WithoutCancel(r.Context()), q.Name, query) // err says more
+			r.leave(p, left-o.unplanned(), leftInPlace, endedEarly)
+		} else if p.DryRun && r.stage != 0 && n > 0 {
+			first, _ := c.ListWaiting(r.Context(), q.Name, query, plan.MaxSamples) // the plan holds without them
+			for _, m := range first {
+				r.sampleMessage(p, q.Name, m.LSN, 0)
+			}
+		}
+		r.offerRest(p, b, object{"up_to": query.UpTo})
+		answer := objectOf(forecastOf(o.dry, query.UpTo))
+		answer[change.outcome] = n
+		return cmp.Or(err, p.SetAnswer(answer))
+	})
 }

@@ -103,6 +103,7 @@ type Connection struct {
 	sweep     int                     // length of exclusive at which deleted queues are pruned
 	noLocal   func(*queue.Queue) bool // see SkipLocal; usually nil
 	replay    *republishing           // see BeginReplay; usually nil
+	tally     *Tally                  // usually nil
 
 	awaitedConfirms bool // AwaitLastConfirms has waited
 }

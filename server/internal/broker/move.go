@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/millrace-mq/millrace/internal/cold"
@@ -123,9 +124,11 @@ type mover struct {
 	staying stayingGroups
 	values  LastValues // from the addresses; usually nil
 
-	batch  state.Batch
-	claims []queue.Claim // of the batch's messages, if there is a source
-	record []byte        // the message being staged
+	batch     state.Batch
+	claims    []queue.Claim  // of the batch's messages, if there is a source
+	record    []byte         // the message being staged
+	unplanned int            // messages of the batch that the tally has not allowed; they count as refused
+	passedOn  []*queue.Queue // one for each dead letter that a full queue makes of the batch's messages
 
 	// Only a replay meets bundles.
 	offsets  []uint64 // beside the records of the current step
@@ -144,6 +147,8 @@ type MoveLimits struct {
 	Most   int         // how many messages it tries
 	UpTo   segment.LSN // it leaves out later records, unless this is 0
 	DryRun *DryRun     // nil for a real move
+	// ToQueue, unless empty, is the queue of every address. A dry run then reads no message, if counting them suffices.
+	ToQueue string
 }
 
 // Move moves a queue's ready messages in order. A message leaves the queue and enters all
@@ -159,6 +164,11 @@ func (s *Session) Move(name string, limits MoveLimits, to Addresser, proceed fun
 	vh, source, most := s.connection.vhost, m.source, limits.Most
 	if err := m.findHeldGroups(); err != nil {
 		return m.result, err
+	}
+	if m.DryRun != nil && limits.ToQueue != "" && m.staying.keys == nil {
+		if n, ok, err := m.DryRun.moveAll(source, limits); ok || err != nil {
+			return MoveResult{Moved: n}, err
+		}
 	}
 	var browsing queue.Browsing
 	var found, rest []segment.LSN
@@ -212,10 +222,12 @@ func (vh *VHost) streamStays(q *queue.Queue) error {
 
 // Replay publishes messages of the log again, as [Session.Move] does, but removes them from no queue. It ends before the first message
 // that a queue has no room for. For each record that is a bundle, offsets says which of its messages is meant. f has those that are in the
-// cold part of a stream, or is nil.
-func (s *Session) Replay(f *cold.Fragment, lsns []segment.LSN, offsets []uint64, to Addresser) (MoveResult, error) {
+// cold part of a stream, or is nil. So may dry be.
+func (s *Session) Replay(f *cold.Fragment, lsns []segment.LSN, offsets []uint64, to Addresser, dry *DryRun) (MoveResult, error) {
 	m := mover{session: s, address: to, offsets: offsets, fragment: f}
-	s.connection.noteReplayBegun()
+	if m.DryRun = dry; dry == nil {
+		s.connection.noteReplayBegun()
+	}
 	for len(lsns) > 0 && !m.isRefusedReplay(&m.result) {
 		done, err := m.step(lsns)
 		if err != nil {
@@ -254,6 +266,7 @@ func (m *mover) step(lsns []segment.LSN) (done int, err error) {
 			return 0, err
 		}
 	}
+	count := c.tally.Watch(m.batch.Queues)
 	last, err := m.commit(&staged)
 	m.values.endBatch(last)
 	if errors.Is(err, errDestinationChanged) {
@@ -265,10 +278,13 @@ func (m *mover) step(lsns []segment.LSN) (done int, err error) {
 	if err != nil {
 		return 0, err
 	}
+	c.tally.noteTaken(staged.Moved-m.result.Moved, m.unplanned)
 	if m.result = staged; last == 0 {
 		return done, nil
 	}
 	unlock()
+	defer count()
+	c.tally.notePassedOn(m.passedOn)
 	// The count of moved messages is a promise like a confirm: it relies on the sync of the batch.
 	return done, c.vhost.broker.term.AwaitSafe(last)
 }
@@ -346,7 +362,9 @@ func (m *mover) stageRouted(view *wal.View, lsn segment.LSN, p *message.Message,
 	c := m.session.connection
 	switch a := m.admit(p, route, r); {
 	case a.Refused:
-		m.stay(&r.Refused, "a queue is full")
+		m.stay(&r.Refused, "no room in queue "+strings.Join(r.Full, ", "))
+	case m.isUnplanned(r):
+		m.stay(&r.Refused, Unplanned)
 	case !m.claim(lsn, p.Time):
 		r.Gone++
 		return m.passOver(view, lsn)
@@ -360,9 +378,22 @@ func (m *mover) stageRouted(view *wal.View, lsn segment.LSN, p *message.Message,
 		for _, q := range a.Full {
 			r.noteOverflow(q)
 		}
+		m.passedOn = append(m.passedOn, a.Full...)
 		r.Moved++
 	}
 	return nil
+}
+
+// Unplanned is why a message stays if a [Tally] allows no more.
+const Unplanned = "not in the plan"
+
+// isUnplanned reports whether the batch, whose counts are r, must leave the current message alone, and counts it if so.
+func (m *mover) isUnplanned(r *MoveResult) bool {
+	if m.session.connection.tally.allows(r.Moved - m.result.Moved + 1) {
+		return false
+	}
+	m.unplanned++
+	return true
 }
 
 // read copies a message out of the log, so that a disk fault cannot happen under a lock. found is false if the message is not ready in
@@ -452,6 +483,7 @@ func (m *mover) commit(r *MoveResult) (last segment.LSN, err error) {
 	}
 	now := c.vhost.broker.Now()
 	m.batch.Stamp(now)
+	note := m.batch.Count()
 	m.noteMove(now) // first, so that an undo knows where a command begins
 	m.logClaims(now)
 	stored, err := m.batch.Commit(m, c.host)
@@ -467,6 +499,9 @@ func (m *mover) commit(r *MoveResult) (last segment.LSN, err error) {
 	}
 	if m.first = cmp.Or(m.first, stored.Last); m.Edit != nil || m.source == nil {
 		c.notePublisherLocked(&m.batch, stored)
+	}
+	if m.audit != nil {
+		c.tally.noteRecord(stored.First + segment.LSN(note))
 	}
 	if c.replay != nil {
 		c.replay.count(&m.batch, m.batch.Messages())
@@ -539,6 +574,7 @@ func (m *mover) checkQueues() error {
 // reset empties the batch, and returns messages that were claimed but not moved.
 func (m *mover) reset() {
 	m.batch.Reset()
+	m.passedOn, m.unplanned = m.passedOn[:0], 0
 	if len(m.claims) == 0 {
 		return
 	}

@@ -89,6 +89,9 @@ func (b *Broker) CompactionStats() store.CompactionStats { return b.store.Compac
 // HistoryReach says how far back the log reaches.
 func (b *Broker) HistoryReach() *store.HistoryReach { return b.store.Floor.Reach() }
 
+// HistoryFloor returns the record from which on the log keeps consumed messages too.
+func (b *Broker) HistoryFloor() segment.LSN { return b.state.History().Floor }
+
 // DiskUse says what takes the space of the log.
 func (b *Broker) DiskUse() store.DiskUse { return b.store.DiskUse() }
 

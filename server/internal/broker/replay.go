@@ -1,6 +1,8 @@
 package broker
 
 import (
+	"cmp"
+	"context"
 	"fmt"
 	"slices"
 
@@ -8,7 +10,9 @@ import (
 	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
+	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/state"
+	"github.com/millrace-mq/millrace/wal"
 )
 
 // republishing is the state of a connection with which an operator sends past messages again. The connection's reader owns it.
@@ -89,6 +93,41 @@ func (r *republishing) count(batch *state.Batch, messages int) {
 	r.duplicates += dropped
 	r.note.Count += messages - dropped
 	r.note.To = appendNotedQueues(r.note.To, batch)
+}
+
+// EachReplayed calls visit with each message of the virtual host that was replayed in some records, its link and its queues. They are valid
+// during the call. It returns wal.ErrGone if the log lacks one of the records.
+func (vh *VHost) EachReplayed(ctx context.Context, within segment.Range, visit func(*message.Message, segment.Link, []segment.QueueID)) error {
+	cursor := vh.broker.log.Cursor(within.From)
+	defer cursor.Close()
+	var queues []segment.QueueID
+	one := func(record segment.Record) error {
+		if record.Kind() != segment.KindPublish || record.VHost() != vh.ID {
+			return nil
+		}
+		stored, _ := record.Publish() // a malformed one has no link
+		link, _ := stored.Link()
+		if link.Kind != segment.LinkReplay {
+			return nil
+		}
+		m, err := message.Stored(record)
+		if err == nil {
+			queues, err = cursor.Queues(queues[:0])
+		}
+		if err == nil {
+			visit(&m, link, queues)
+		}
+		return err
+	}
+	for next := within.From; next <= within.To; next++ {
+		if !cursor.Next() || cursor.LSN() != next {
+			return cmp.Or(cursor.Err(), wal.ErrGone)
+		}
+		if err := cmp.Or(context.Cause(ctx), cursor.Use(one)); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // appendNotedQueues adds the queues of a batch to those that an audit entry names.

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/millrace-mq/millrace/internal/message"
+	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
@@ -33,11 +34,16 @@ func (vh *VHost) warnOfTracing() {
 	}
 }
 
-// ReleaseUnchecked commits the transactional messages that have no check queue, oldest first and with their ids as headers. It returns how many
-// there were, once that is safe. A transaction that cannot be committed does not stop the others. Errors are those of [VHost.Decide].
-func (vh *VHost) ReleaseUnchecked(by Decider) (messages int, err error) {
-	open := slices.DeleteFunc(slices.Collect(vh.Branches.List(OpenMessages)), func(info BranchInfo) bool { return info.CheckQueue != "" })
+// Unchecked returns the open transactional messages up to a record that have no check queue, oldest first.
+func (vh *VHost) Unchecked(upTo segment.LSN) []BranchInfo {
+	open := slices.DeleteFunc(slices.Collect(vh.Branches.List(OpenMessages)), func(info BranchInfo) bool { return info.CheckQueue != "" || info.Record > upTo })
 	slices.SortFunc(open, func(a, b BranchInfo) int { return cmp.Compare(a.Record, b.Record) })
+	return open
+}
+
+// ReleaseUnchecked commits the transactions that [VHost.Unchecked] has returned, with their ids as headers. It returns how many
+// there were, once that is safe. A transaction that cannot be committed does not stop the others. Errors are those of [VHost.Decide].
+func (vh *VHost) ReleaseUnchecked(open []BranchInfo, by Decider) (messages int, err error) {
 	store := vh.newHeldStore()
 	var batch state.Batch
 	for _, info := range open {

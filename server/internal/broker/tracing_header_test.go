@@ -2,6 +2,7 @@ package broker_test
 
 import (
 	"log/slog"
+	"math"
 	"strings"
 	"testing"
 	"time"
@@ -25,7 +26,7 @@ func TestTracingHeaderIsLoggedAndItsMessagesAreReleased(t *testing.T) {
 		coretest.Elapse(9 * time.Second)
 		coretest.Want(t, "warnings", strings.Count(log.String(), "ignore-header --release / x-transaction-id"), 1)
 		f.Succeeds(ignoreHeaders(f, access.HeaderUses{TransactionID: access.HeaderOff}))
-		n, err := c.VHost().ReleaseUnchecked(coretest.AnOperator)
+		n, err := c.VHost().ReleaseUnchecked(c.VHost().Unchecked(math.MaxInt64), coretest.AnOperator)
 		coretest.Want(t, "released", []any{n, err}, []any{2, nil})
 		f.Crash(coretest.LoseIndex)
 		c = f.Client()

@@ -60,9 +60,14 @@ func (vh *VHost) IsReady(q *queue.Queue, lsn segment.LSN) bool {
 }
 
 func (m *mover) stageDiscard(lsn segment.LSN, r *MoveResult) {
-	if m.claim(lsn, m.session.connection.vhost.broker.Now()) {
+	switch vh := m.session.connection.vhost; {
+	case !vh.IsReady(m.source, lsn):
+		r.Gone++
+	case m.isUnplanned(r):
+		r.Refused++
+	case m.claim(lsn, vh.broker.Now()):
 		r.Moved++
-	} else {
+	default: // a consumer was faster
 		r.Gone++
 	}
 }

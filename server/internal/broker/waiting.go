@@ -44,6 +44,8 @@ type WaitingQuery struct {
 	Records    []segment.LSN
 	After      segment.LSN
 	UpTo       segment.LSN // the last record, unless it is 0
+	// Progress, unless nil, is called after each batch, with the number of messages that were selected so far.
+	Progress func(selected int)
 }
 
 // waitersAtOnce is how many waiting messages are handled before others get the state lock.
@@ -76,7 +78,7 @@ func (c *Connection) DropWaiting(ctx context.Context, name string, query Waiting
 	vh := c.vhost
 	var from *queue.Queue
 	err = c.eachWaiting(ctx, name, query, func(q *queue.Queue, some []queue.Waiter) (bool, error) {
-		from = q
+		from, some = q, c.tally.take(some)
 		vh.LockQueues()
 		defer vh.UnlockAndDispatch()
 		for _, w := range some {
@@ -88,7 +90,7 @@ func (c *Connection) DropWaiting(ctx context.Context, name string, query Waiting
 	})
 	if n > 0 {
 		err = cmp.Or(err, vh.broker.awaitSafeSettlements()) // an undo takes the audit record as the end of this cancel
-		c.LogWaiting(schema.CancelWaiting, from, n)
+		c.tally.noteRecord(c.LogWaiting(schema.CancelWaiting, from, n))
 	}
 	if err != nil {
 		return n, err
@@ -102,7 +104,7 @@ func (c *Connection) ReleaseWaiting(ctx context.Context, name string, query Wait
 	now := b.Now()
 	var from *queue.Queue
 	err = c.eachWaiting(ctx, name, query, func(q *queue.Queue, some []queue.Waiter) (bool, error) {
-		from = q
+		from, some = q, c.tally.take(some)
 		vh.LockQueues()
 		for i := range some {
 			if q.Waits().BeginRelease(&some[i], now) {
@@ -111,6 +113,7 @@ func (c *Connection) ReleaseWaiting(ctx context.Context, name string, query Wait
 		}
 		vh.UnlockAndDispatch()
 		err := b.awaitSafeSettlements()
+		defer c.tally.Watch(slices.Values([]*queue.Queue{q}))()
 		vh.LockQueues()
 		defer vh.UnlockAndDispatch()
 		for _, w := range some {
@@ -154,7 +157,7 @@ func (c *Connection) eachWaiting(ctx context.Context, name string, query Waiting
 		after, last = max(after, max(slices.Min(query.Records), 1)-1), min(last, slices.Max(query.Records))
 	}
 	var some []queue.Waiter
-	for more := true; more && after < last; {
+	for more, selected := true, 0; more && after < last; {
 		if len(query.MessageIDs) > 0 {
 			some, after, err = filter.nextByID(vh, q, some[:0], after)
 		} else {
@@ -171,6 +174,9 @@ func (c *Connection) eachWaiting(ctx context.Context, name string, query Waiting
 			if more, err = do(q, some); err != nil {
 				return err
 			}
+		}
+		if selected += len(some); query.Progress != nil {
+			query.Progress(selected)
 		}
 	}
 	return nil

@@ -49,3 +49,28 @@ func (q *Queue) Preview(lsn segment.LSN) (Previewed, bool) {
 func (q *Queue) LevelOf(m *Message) byte {
 	return levelOf(m, q.rules.MinPriority, q.rules.MaxPriority, q.normalPriority())
 }
+
+// Ready stands for the messages that do not wait, where a function takes [WaitStates].
+const Ready WaitStates = readyStates
+
+// Count returns the number of ready messages, or of those that wait for one of some reasons.
+func (q *Queue) Count(in WaitStates) int {
+	if in == Ready {
+		return q.Ready()
+	}
+	n, _ := q.waits.count(in)
+	return n
+}
+
+// CountAfter is Count for a batch of the messages after a record. reached is the batch's last record, or 0 if no batch follows.
+func (q *Queue) CountAfter(after segment.LSN, in WaitStates) (n int, reached segment.LSN) {
+	if q.deleted {
+		return 0, 0
+	}
+	for e := range q.lanes.scan(after+1, in, scanBatch) {
+		if n++; n == scanBatch {
+			reached = e.LSN
+		}
+	}
+	return n, reached
+}

@@ -160,7 +160,19 @@ func (r *Removed) All(yield func(cause string, messages uint64) bool) {
 // removals is a compact Removed. Most queues see only acknowledgements, and a broker can have a million queues.
 type removals struct {
 	acked, autoAcked uint64
-	others           *Removed // nil until there is one
+	others           *rareRemovals // nil until there is one
+}
+
+type rareRemovals struct {
+	Removed
+	overflowed uint64 // have died of a length limit; dead letters and parked messages too
+}
+
+func (r *removals) rare() *rareRemovals {
+	if r.others == nil {
+		r.others = new(rareRemovals)
+	}
+	return r.others
 }
 
 func (st *Stats) countRemoved(messages int, cause segment.RemovalCause) {
@@ -175,10 +187,7 @@ func (st *Stats) countRemoved(messages int, cause segment.RemovalCause) {
 	case segment.RemovedAutoAcked:
 		r.autoAcked += n
 	default:
-		if r.others == nil {
-			r.others = new(Removed)
-		}
-		r.others[cause] += n
+		r.rare().Removed[cause] += n
 	}
 }
 
@@ -186,10 +195,18 @@ func (st *Stats) countRemoved(messages int, cause segment.RemovalCause) {
 func (st *Stats) Removed() (all Removed) {
 	r := &st.removals
 	if r.others != nil {
-		all = *r.others
+		all = r.others.Removed
 	}
 	all[segment.RemovedAcked], all[segment.RemovedAutoAcked] = r.acked, r.autoAcked
 	return all
+}
+
+// Displaced returns how many messages have died of a length limit, and how many newer values have replaced, since the broker started.
+func (st *Stats) Displaced() (overflowed, replaced int) {
+	if r := st.removals.others; r != nil {
+		return int(r.overflowed), int(r.Removed[segment.RemovedReplaced])
+	}
+	return 0, 0
 }
 
 // Source counts the messages that clients have published to a queue through one exchange.

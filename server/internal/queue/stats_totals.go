@@ -189,6 +189,9 @@ func (st *Stats) countDead(cause Cause) {
 		fate = SentOnce
 	}
 	st.totals.Died[cause][fate]++
+	if cause == CauseMaxLength {
+		st.removals.rare().overflowed++
+	}
 }
 
 // Counts returns the channel's delivery and ack counters. The state lock is held.

@@ -252,6 +252,35 @@ func (t *Branches) Find(id BranchID) (BranchInfo, bool) {
 	return info, true
 }
 
+// Held is a message that a branch holds, with the clients' queues that a commit gives it to.
+type Held struct {
+	LSN    segment.LSN
+	Queues []*queue.Queue
+}
+
+// Held returns the messages of an undecided branch.
+func (t *Branches) Held(id BranchID) (all []Held) {
+	t.host.LockQueues()
+	defer t.host.UnlockQuiet()
+	br := t.find(id)
+	if br == nil {
+		return nil
+	}
+	var queues []*queue.Queue
+	for i, m := range br.held {
+		if i == 0 || m.route != br.held[i-1].route {
+			queues = nil
+			for _, q := range m.route.Clients() {
+				if q = t.host.Successors.ofLocked(q); !q.Deleted() {
+					queues = append(queues, q)
+				}
+			}
+		}
+		all = append(all, Held{m.lsn, queues})
+	}
+	return all
+}
+
 // Accepting returns an undecided branch that has acknowledged a message of a queue, which may have been deleted.
 func (t *Branches) Accepting(id segment.QueueID) (BranchID, bool) {
 	t.host.LockQueues()

@@ -2,6 +2,7 @@ package transfer
 
 import (
 	"cmp"
+	"time"
 
 	"github.com/millrace-mq/millrace/internal/cold"
 	"github.com/millrace-mq/millrace/internal/logquery"
@@ -33,10 +34,13 @@ type planListing struct {
 
 // Plan sends the messages of a replay through the API, in order. It also prints the oldest [logquery.Query.Top] as 'log cat --json' does.
 func Plan(j *logscan.Job) error {
+	if j.Replay.Now != 0 {
+		j.Now = time.UnixMilli(j.Replay.Now)
+	}
 	// The API never sends messages as they were published.
 	config := &republish.Config{Route: republish.Route{Exchange: new(""), Queue: j.Replay.ToQueue}}
 	l := &planListing{job: j, source: newLogSource(j), planner: newPlanner(config), show: j.Top}
-	l.planner.toOrigin = j.Replay.ToOrigin
+	l.planner.toOrigin, l.source.countsUntold = j.Replay.ToOrigin, true
 	if err := l.source.check(); err != nil {
 		return err
 	}
@@ -48,6 +52,7 @@ func (l *planListing) send() error {
 		return err
 	}
 	end := &logquery.Planned{Letters: l.skipped.letters, Moved: l.skipped.moved, Gap: l.source.gap, Undecoded: undecodedOf(l.source)}
+	end.Untold = l.source.filter.Untold().Messages
 	if held := l.source.found; held != nil {
 		end.Time = display.Time(held.time)
 	}

@@ -34,6 +34,7 @@ type logSource struct {
 	now      time.Time
 	// A replay needs the newest names of a backup, unless it names the virtual host to which it sends.
 	replays, namesHost bool
+	countsUntold       bool // the caller reports the messages with unknown outcomes, so they are no fault
 
 	// The first call of open sets these three, so that each yields the same messages every time.
 	restores *logscan.Restores
@@ -385,7 +386,7 @@ func (s *logSource) finish() error {
 		s.job.Warn(logquery.Skipped, "%s skipped: removed by the broker in the meantime", units.Count(missed, "record"))
 		return cmp.Or(s.reader.Finish(), command.ErrFaults)
 	}
-	if s.filter.Untold().Messages > 0 { // they may belong to the selection
+	if s.filter.Untold().Messages > 0 && !s.countsUntold { // they may belong to the selection
 		return cmp.Or(s.reader.Finish(), command.ErrFaults)
 	}
 	return s.reader.Finish()

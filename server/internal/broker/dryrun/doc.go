@@ -1,4 +1,4 @@
-// Package dryrun predicts what a move, a retry or a release would do to queues: which messages their length limits would refuse or drop,
+// Package dryrun predicts what a move, a replay, a commit or a release would do to queues: which messages their length limits would refuse or drop,
 // which last values would be replaced, and where the dead letters would go. It changes nothing.
 //
 //	f := dryrun.New(host, read, reserve)

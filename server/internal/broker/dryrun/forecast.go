@@ -66,7 +66,7 @@ func (f *Forecast) allowEntry() bool {
 	return true
 }
 
-// Move moves a stored message from a source to the queues on a route, or returns the queues that refuse it.
+// Move moves a stored message from a source to the queues on a route, or returns the queues that refuse it. A replay has no source.
 func (f *Forecast) Move(m *message.Message, route *state.Route, source *queue.Queue) (full []*queue.Queue) {
 	f.letters = 0
 	for _, q := range route.Clients() {
@@ -80,19 +80,54 @@ func (f *Forecast) Move(m *message.Message, route *state.Route, source *queue.Qu
 		return full
 	}
 	f.letters = 0
-	f.target(source).leave(m.Link.Original)
+	if source != nil {
+		f.target(source).leave(m.Link.Original)
+	}
 	for _, q := range route.Clients() {
 		f.send(f.target(q), m, nil, true)
 	}
 	return nil
 }
 
+// TakeAll gives a queue some messages, unless it would depend on their contents what becomes of them. It reports whether it did.
+func (f *Forecast) TakeAll(q *queue.Queue, all queue.Load) bool {
+	t := f.target(q)
+	if t.lastValues || t.bounded && !t.room.FitsLater(all) {
+		return false
+	}
+	t.Gets += all.Messages
+	return true
+}
+
+// Publish gives queues a new message. Each of them decides for itself.
+func (f *Forecast) Publish(m *message.Message, queues []*queue.Queue) {
+	f.letters = 0
+	for _, q := range queues {
+		if t := f.target(q); t.fits(m) || t.rules.LettersRejected {
+			f.send(t, m, nil, true)
+		} else {
+			t.Refuses++
+		}
+	}
+}
+
+// Commit gives queues a message that a transaction holds. They have promised it room, unless they drop messages instead.
+func (f *Forecast) Commit(lsn segment.LSN, queues []*queue.Queue) {
+	for _, q := range queues {
+		if t := f.target(q); t.isPlain() {
+			t.Gets++
+		} else if m, ok := f.stored(lsn); ok {
+			t.arrive(&m, nil, true)
+		}
+	}
+}
+
 // accepts reports whether a queue takes a moved message, or passes it on without a loss: see [intake.Moved].
 func (f *Forecast) accepts(t *target, m *message.Message, path *hop, source *queue.Queue) bool {
-	if t.fits(m) && (source == nil || !t.queue.Bounded() || t.room.Fits(t.arrival(m), queue.Load{})) { // see state.Batch.Spares
+	if t.fits(m) && (!t.queue.Bounded() || t.room.Fits(t.arrival(m), queue.Load{})) { // see state.Batch.Spares
 		return true
 	}
-	if reason, _ := message.DeathIn(&m.Header, t.Queue); !t.rules.LettersRejected || path == nil && reason == queue.CauseMaxLength.String() {
+	if reason, _ := message.DeathIn(&m.Header, t.Queue); source == nil || !t.rules.LettersRejected || path == nil && reason == queue.CauseMaxLength.String() {
 		return false
 	}
 	letter, to, path := f.letterOf(t, m, path)
@@ -170,6 +205,12 @@ func (f *Forecast) stored(lsn segment.LSN) (m message.Message, ok bool) {
 
 // Release makes a waiting message ready.
 func (f *Forecast) Release(q *queue.Queue, w queue.Waiter) { f.target(q).release(w) }
+
+// ReleaseDisplaces reports whether a release may remove other messages of a queue.
+func (f *Forecast) ReleaseDisplaces(q *queue.Queue) bool {
+	t := f.target(q)
+	return t.drops() || t.lastValues
+}
 
 // Cancel removes a waiting message.
 func (f *Forecast) Cancel(q *queue.Queue, w queue.Waiter) {

@@ -49,7 +49,7 @@ type entry struct {
 
 func newTarget(f *Forecast, q *queue.Queue) *target {
 	t := &target{f: f, queue: q, rules: f.host.QueueRules(q), next: 1, newest: make(map[queue.Key]*entry)}
-	t.Queue = q.Name
+	t.Queue, t.ID = q.Name, uint64(q.ID)
 	f.host.LockQueues()
 	defer f.host.UnlockQuiet()
 	if q.Stream || q.Deleted() {
@@ -62,6 +62,9 @@ func newTarget(f *Forecast, q *queue.Queue) *target {
 }
 
 func (t *target) drops() bool { return t.bounded && !t.rules.Rejects }
+
+// isPlain reports whether an arrival displaces no message, and is never refused.
+func (t *target) isPlain() bool { return !t.bounded && !t.lastValues }
 
 func (t *target) countLoss(count *int, selected bool) {
 	if *count++; !selected {
@@ -93,7 +96,7 @@ func (t *target) grow(m queue.Previewed, n int) {
 
 // leave makes room in the source, to which dead letters may return.
 func (t *target) leave(lsn segment.LSN) {
-	if !t.bounded && !t.lastValues {
+	if t.isPlain() {
 		return
 	}
 	if m, ok := t.find(lsn); ok {
@@ -108,7 +111,7 @@ func (t *target) isGone(e *entry) bool {
 
 // arrive appends a copy of a message.
 func (t *target) arrive(m *message.Message, path *hop, selected bool) {
-	if t.Gets++; !t.bounded && !t.lastValues || t.room.Deliver(t.arrival(m)) {
+	if t.Gets++; t.isPlain() || t.room.Deliver(t.arrival(m)) {
 		return
 	}
 	e := &entry{routingKey: string(m.Keys.RoutingKey()), path: path, selected: selected, copied: true, added: true}

@@ -23,9 +23,9 @@ func (c *Caller) audit(change *state.Change, name, warning string) segment.LSN {
 	return lsn
 }
 
-// LogWaiting records who released or cancelled n waiting messages; op says which.
-func (c *Caller) LogWaiting(op string, q *queue.Queue, n int) {
-	c.audit(&state.Change{Op: op, Queue: q.Declaration, Messages: n}, q.Name, op+" not recorded in the audit trail")
+// LogWaiting records who released or cancelled n waiting messages; op says which. It returns the record, or 0.
+func (c *Caller) LogWaiting(op string, q *queue.Queue, n int) segment.LSN {
+	return c.audit(&state.Change{Op: op, Queue: q.Declaration, Messages: n}, q.Name, op+" not recorded in the audit trail")
 }
 
 // RemovalChange returns the change that records a removal by the caller.

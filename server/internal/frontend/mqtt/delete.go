@@ -24,8 +24,9 @@ type Deletion struct {
 	Permits *access.Cache
 	// DryRun only counts.
 	DryRun bool
-	// Includes, if set, is asked about each permitted match, and can leave it out.
-	Includes func(name string) bool
+	// Includes, if set, is asked about each permitted match, and can leave it out. record has the retained message, or has declared the
+	// session's queue. It is 0 for a session without one.
+	Includes func(name string, record segment.LSN) bool
 	// By is the operator, for the audit trail.
 	By access.Author
 	// Keep, if set, is called with the records of the retained messages before they are deleted.
@@ -80,7 +81,7 @@ func (s *Server) DeleteRetained(h *state.Host, d Deletion) (result Deleted, err 
 			if restricted && !result.allowed(d.Permits.CheckTopic(access.Write, s.cfg.Exchange, message.BindingKey(m.Topic))) {
 				continue
 			}
-			if d.includes(m.Topic) {
+			if d.includes(m.Topic, m.Record) {
 				topics, records = append(topics, m.Topic), append(records, m.Record)
 			}
 		}
@@ -102,7 +103,9 @@ func (d *Deletion) selects(name string) bool {
 	return name == d.Name || d.Prefix && strings.HasPrefix(name, d.Name)
 }
 
-func (d *Deletion) includes(name string) bool { return d.Includes == nil || d.Includes(name) }
+func (d *Deletion) includes(name string, record segment.LSN) bool {
+	return d.Includes == nil || d.Includes(name, record)
+}
 
 var deletedByOperator = &ending{code: mqtt.AdministrativeAction, text: "the session was deleted by an operator"}
 
@@ -120,9 +123,10 @@ func (s *Server) DeleteSessions(h *state.Host, d Deletion) (result Deleted, err 
 			selected = append(selected, one.key.name)
 		}
 	})
+	slices.Sort(selected)
 	for _, id := range selected {
-		if result.allowed(mayDeleteSession(d.Permits, vh, id)) && d.includes(id) {
-			ids, result.Messages = append(ids, id), result.Messages+messagesOf(vh, id)
+		if messages, declared := queuesOf(vh, id); result.allowed(mayDeleteSession(d.Permits, vh, id)) && d.includes(id, declared) {
+			ids, result.Messages = append(ids, id), result.Messages+messages
 		}
 	}
 	if d.DryRun {
@@ -141,13 +145,14 @@ func (s *Server) DeleteSessions(h *state.Host, d Deletion) (result Deleted, err 
 	return result, s.broker.AwaitAllSafe()
 }
 
-func messagesOf(vh *broker.VHost, id string) (n int) {
+// queuesOf counts the messages in a session's queues, and returns the record that has declared the first queue.
+func queuesOf(vh *broker.VHost, id string) (messages int, declared segment.LSN) {
 	for _, suffix := range queueSuffixes {
 		if q := storedQueue(vh, queueName(id, suffix)); q != nil {
-			n += vh.Host.Host.MessagesIn(q)
+			messages, declared = messages+vh.Host.Host.MessagesIn(q), cmp.Or(declared, segment.LSN(q.ID))
 		}
 	}
-	return n
+	return messages, declared
 }
 
 func mayDeleteSession(permits *access.Cache, vh *broker.VHost, id string) error {

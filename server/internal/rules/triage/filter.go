@@ -32,6 +32,11 @@ type Filter struct {
 	evidence evidence
 }
 
+// ChoosesAll reports whether the filter has no condition.
+func (f *Filter) ChoosesAll() bool {
+	return f.Selector == nil && len(f.Text) == 0 && f.Cause == nil && f.Source == nil && f.Value == nil && f.Since == 0 && f.Before == 0
+}
+
 // Match reports whether the filter chooses a message, and returns its key. now is in ms. body may be nil unless the filter [Filter.ReadsBodies];
 // afterwards it says whether the choice needed a body that could not be read.
 func (f *Filter) Match(record segment.Record, now int64, body *bodies.Matcher) (Key, bool) {

@@ -1,0 +1,90 @@
+package admin
+
+import (
+	"cmp"
+	"fmt"
+	"hash/fnv"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/units"
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/admin/plan"
+)
+
+// eraseAction holds an apply to exactly the messages of its plan. It does not leave later ones, as other actions do: they may be copies.
+func eraseAction(r *request, p *plan.Plan) error {
+	e, err := r.readErase()
+	if err == nil {
+		err = r.noteDryRun(p, e.DryRun)
+	}
+	if err == nil && r.api.hasGroups() && r.scope.groupFor(r.names, r.URL.Query(), r.api.Broker.Access()) == AnyGroup {
+		err = e.findGroups(r)
+	}
+	if err != nil {
+		return err
+	}
+	e.DryRun, e.agreed = p.DryRun, p.Choice
+	answer, err := e.run(r.Context(), r)
+	if err != nil {
+		return err
+	}
+	p.Title, p.Choice, p.Samples = "Erase messages", fmt.Sprint(answer.Digest), answer.Samples
+	if e.Text != "" {
+		p.Filters = []string{fmt.Sprintf("text %.300q", e.Text)}
+	}
+	for _, name := range slices.Sorted(maps.Keys(e.Select)) {
+		if name != api.SchemaDataFlag {
+			p.Filters = append(p.Filters, fmt.Sprintf("%s %.300q", strings.ReplaceAll(name, "-", " "), strings.Join(e.Select[name], ", ")))
+		}
+	}
+	p.VHosts = slices.Clone(e.Select["vhost"])
+	p.Add(api.Step{Kind: api.Loses, Subject: units.Count(answer.Messages, "message"), Verb: "erased", ID: p.Choice, Messages: answer.Messages})
+	p.LimitUndo(api.NoUndo, "An erasure cannot be undone.")
+	describeErasable(p, &answer.Erasable)
+	p.Incomplete = !p.DryRun && len(answer.Doubts) > 0
+	answer.Digest, answer.Samples = 0, nil
+	return p.SetAnswer(answer)
+}
+
+func describeErasable(p *plan.Plan, found *api.Erasable) {
+	count := func(n int, what string) {
+		if n > 0 {
+			p.Notef("%d of them %s.", n, what)
+		}
+	}
+	count(found.Copies, "copies or originals of the selected ones")
+	count(found.Batched, "not selected, but in a client's compressed batch that can only go as a whole")
+	count(found.Elsewhere, "left only in the history of other nodes than the leader")
+	for _, place := range found.Places {
+		if place.VHost != "" {
+			p.VHosts = append(p.VHosts, place.VHost)
+		}
+		p.Notef("Routed to %s in virtual host %s: %d", cmp.Or(place.Queue, "no queue"), cmp.Or(place.VHost, "(deleted)"), place.Messages)
+	}
+	for _, doubt := range found.Doubts {
+		p.Notef("Warning: %s", doubt)
+	}
+}
+
+// digestOf identifies a selection of one group. The digests of several groups can be added.
+func digestOf(all []segment.Erased) (sum uint64) {
+	h := fnv.New64a()
+	for i := range all {
+		h.Reset()
+		_, _ = h.Write(segment.AppendErased(nil, all[i:i+1])) // a hash never fails
+		sum += h.Sum64()
+	}
+	return sum
+}
+
+// samplesOfErased reads the first records for a plan. Like the log views, it needs only the administrator tag.
+func (r *request) samplesOfErased(shown []api.ErasedRecord) []api.Sample {
+	p := &plan.Plan{DryRun: true}
+	for _, record := range shown {
+		r.sampleMessage(p, strings.Join(record.Queues, ", "), segment.LSN(record.LSN), append(record.Offsets, 0)[0])
+	}
+	return p.Samples
+}
