@@ -43,6 +43,10 @@ func (a *client) act(ctx context.Context, c *cobra.Command, action *api.Action) 
 // actAndCount is act, but prints the result's steps that have a verb as one line, such as "2 offsets deleted".
 func (a *client) actAndCount(ctx context.Context, c *cobra.Command, action *api.Action, noun, verb string) error {
 	outcome, err := a.perform(ctx, c, action)
+	if outcome != nil && verb != "" && !a.dryRun {
+		others := slices.DeleteFunc(outcome.Steps, func(s api.Step) bool { return s.Verb == verb })
+		outcome.Steps, outcome.Unlisted = append(others, api.Step{Text: units.Count(outcome.Totals.ByVerb[verb], noun) + " " + verb}), 0
+	}
 	return a.report(c, outcome, err)
 }
 
@@ -50,10 +54,6 @@ func (a *client) actAndCount(ctx context.Context, c *cobra.Command, action *api.
 func (a *client) report(c *cobra.Command, outcome *api.Plan, err error) error {
 	if outcome == nil {
 		return err
-	}
-	if verb != "" && !a.dryRun {
-		others := slices.DeleteFunc(outcome.Steps, func(s api.Step) bool { return s.Verb == verb })
-		outcome.Steps, outcome.Unlisted = append(others, api.Step{Text: units.Count(outcome.Totals.ByVerb[verb], noun) + " " + verb}), 0
 	}
 	asJSON, _ := c.Flags().GetBool("json") // false if there is no such flag
 	switch {
