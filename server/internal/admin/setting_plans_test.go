@@ -305,3 +305,33 @@ func TestHiddenPasswordStaysOnlyForItsHostAndThoseWhoMaySeeIt(t *testing.T) {
 		f.wantSettingPlan("PUT", path, shovel("amqp://ann:"+guess+"@far.invalid/b", "new"), `shovel "s" would be changed: owner from 'guest' to 'bob'`)
 	}
 }
+
+func TestPlanOfAPolicyCoversAllShards(t *testing.T) {
+	g, _ := newGroups(t)
+	g.of[0].want(http.StatusCreated, "PUT", "/api/vhosts/wide", `{"shards":2}`)
+	v, _ := g.of[0].broker.Access().VHost("wide")
+	f := g.of[v.Shards[0]]
+	f.want(http.StatusNoContent, "PUT", "/api/stream/super-streams/wide/s", `{"partitions":2}`)
+	f.want(http.StatusCreated, "PUT", "/api/policies/wide/privacy", `{"pattern":"","apply-to":"streams","definition":{"max-age":"30D"}}`)
+	const path, body = "/api/policies/wide/cold", `{"pattern":"^s-1$","definition":{"max-length-bytes":1000000}}`
+	p := f.wantSettingPlan("PUT", path, body,
+		`policy "cold" would be set: apply-to 'all', max-length-bytes 1000000, pattern '^s-1$', priority 0`,
+		`policy "cold" would be applied to queue "s-1"`,
+		`!the settings of policy "privacy" (max-age '30D') would be taken from queue "s-1", because only one policy applies`)
+	g.down[v.Shards[1]].Store(true)
+	f.applyWith(p.Token, http.StatusServiceUnavailable, "PUT", path, body)
+	f.want(http.StatusNotFound, "GET", path, "")
+	g.down[v.Shards[1]].Store(false)
+	f.applyWith(p.Token, http.StatusOK, "PUT", path, body)
+	f.want(http.StatusOK, "GET", path, "")
+}
+
+func TestUserCanBeDeletedWhileAGroupIsDown(t *testing.T) {
+	g, _ := newGroups(t)
+	g.down[2].Store(true)
+	result := g.of[0].applyWith("", http.StatusOK, "DELETE", "/api/users/tenant", "").Result
+	if fmt.Sprint(result.Notes) != "[Not all effects are listed, because group 2 has no leader that answers.]" {
+		t.Errorf("result %+v", result)
+	}
+	g.of[0].want(http.StatusNotFound, "GET", "/api/users/tenant", "")
+}
