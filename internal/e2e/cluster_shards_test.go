@@ -222,7 +222,7 @@ func TestOperatorsSeeOneShardedHost(t *testing.T) {
 	untilAnswered(t, n, http.MethodPut, "/api/policies/events/week", map[string]any{"pattern": "^orders", "definition": map[string]string{"max-age": "7D"}}, nil)
 	wantOutput(t, n, "vhost ls", "events", 1)
 	wantOutput(t, n, "policy ls --vhost events", "week", 1)
-	wantOutput(t, n, "policy set week ^orders max-length-bytes=1 stream-max-segment-size-bytes=1 --vhost events --dry-run", "loses", partitionCount)
+	wantOutput(t, n, "policy set week ^orders max-length-bytes=1 stream-max-segment-size-bytes=1 --vhost events --dry-run", "would be dropped from stream", partitionCount)
 	wantOutput(t, n, "exchange ls --vhost events", "orders", 1)
 	wantOutput(t, n, "queue ls --vhost events", " 2 on ", partitionCount/shardCount)
 	wantOutput(t, n, "queue show orders-5 --vhost events", "in group 3", 1)

@@ -333,7 +333,7 @@ func TestEraseReachesColdMessages(t *testing.T) {
 func TestAnUndoReturnsWhatAPolicyTookFromAColdStreamExceptErasedMessages(t *testing.T) {
 	t.Parallel()
 	l := newColdLog(t, "--retain-bytes", "256KiB")
-	l.must("policy set scratch ^ev max-length-bytes=1000 stream-max-segment-size-bytes=1000 --priority 5 --apply-to streams")
+	l.must("policy set scratch ^ev max-length-bytes=1000 stream-max-segment-size-bytes=1000 --priority 5 --apply-to streams --yes")
 	brokertest.Eventually(t, "the removal", func() bool {
 		var q struct{ Messages int }
 		askLocally(t, l.Broker, "GET", "/api/queues/%2f/events", nil, &q)

@@ -141,8 +141,7 @@ func (r *request) policyLosses(operator bool) (any, error) {
 	}
 	losses := c.Host.PredictPolicies(changes...)
 	all := []api.PolicyLoss{}
-	for i := range losses {
-		l := &losses[i]
+	for _, l := range losses {
 		all = append(all, api.PolicyLoss{
 			Queue: l.Queue.Name, Text: lossText(l), Stream: l.Queue.Stream, Messages: l.Messages, Expired: l.Expired, Dropped: l.Dropped, Expires: l.Expires,
 			Cold: l.Cold,

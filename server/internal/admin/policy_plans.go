@@ -71,13 +71,17 @@ func (r *request) describePolicies(p *plan.Plan, h *topology.Host, changes []*st
 	losses := h.PredictPolicies(effective...)
 	p.Steps = slices.Grow(p.Steps, len(losses))
 	lasting, passing := false, false // whether some losses are for good, and whether some can be undone
-	for i := range losses {
-		l := &losses[i]
+	for _, l := range losses {
 		describePolicyLoss(p, h.Name, l)
 		if l.Expired+l.Dropped > 0 {
 			undoable := l.Undoable && (!l.Queue.Stream || l.Cold)
 			lasting, passing = lasting || !undoable, passing || undoable
 		}
+	}
+	// A queue without priorities drops its oldest messages.
+	if at := slices.IndexFunc(losses, func(l *topology.PolicyLoss) bool { return l.Dropped > 0 && l.Rules.MaxPriority == 0 }); at >= 0 && h.Name == r.names["vhost"] {
+		r.sampleQueue(p, losses[at].Queue.Name)
+		p.Samples = p.Samples[:min(len(p.Samples), losses[at].Dropped)]
 	}
 	if lasting {
 		p.LimitUndo(api.PartialUndo, "An undo brings the policy back, but not the messages of a temporary queue, or of a stream without a cold part. "+

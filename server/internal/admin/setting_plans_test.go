@@ -83,6 +83,9 @@ func TestPolicyLosesNoMoreThanItsPlan(t *testing.T) {
 		if line := f.applyWith("", http.StatusConflict, "PUT", path, body); line.Error != api.NeedsConsent || p.Undo.Reach != api.NoUndo { // it keeps no history
 			t.Errorf("without a token: %+v; undo %+v", line, p.Undo)
 		}
+		if len(p.Samples) != 1 {
+			t.Errorf("samples %+v", p.Samples)
+		}
 		f.fillQueue("%2F", "q", 4)
 		line := f.applyWith(p.Token, http.StatusConflict, "PUT", path, body)
 		f.wantDepth("%2F", "q", 7)

@@ -55,7 +55,8 @@
 // None of these is held across an fsync, a socket write or a channel send. A restore calls store.Store.KeepHistory before all of them and
 // holds it across syncs; only checkpoints, compactions and other restores wait for that. The lock of an XA branch (xa_table.go) also comes
 // before all of them, and is not held across a sync. The same holds for state.Host.Transfers. The lock of a group's sharded super streams
-// (broker/topology/partitions.go) comes first too, and is held while the directory decides.
+// (broker/topology/partitions.go) comes first too, and is held while the directory decides. The locks of settings
+// (broker/topology/proposal.go) come before even that one, and are held until a change is safe.
 //
 // Append calls back with the append lock held, and the callback takes the state lock. The records are then applied under the state lock
 // alone. Messages therefore enter queues in log order while the next append is being written.

@@ -1,7 +1,6 @@
 package topology
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
@@ -27,14 +26,12 @@ type PolicyLoss struct {
 }
 
 // PredictPolicies returns the queues that would lose messages by some changes of the policies, in the order of their names.
-func (h *Host) PredictPolicies(changes ...*state.Change) []PolicyLoss {
-	losses := slices.DeleteFunc(h.policyLosses(changes, func() {}), func(l PolicyLoss) bool { return l.Expired+l.Dropped == 0 && !l.Expires && !l.Replaces })
-	slices.SortFunc(losses, func(a, b PolicyLoss) int { return cmp.Compare(a.Queue.Name, b.Queue.Name) })
-	return losses
+func (h *Host) PredictPolicies(changes ...*state.Change) []*PolicyLoss {
+	return slices.DeleteFunc(h.policyLosses(changes, func() {}), func(l *PolicyLoss) bool { return l.Expired+l.Dropped == 0 && !l.Expires && !l.Replaces })
 }
 
-// policyLosses returns the queues with messages whose limits some changes make stricter. It calls pause from time to time.
-func (h *Host) policyLosses(changes []*state.Change, pause func()) (losses []PolicyLoss) {
+// policyLosses returns the queues with messages whose rules some changes make stricter. It calls pause from time to time.
+func (h *Host) policyLosses(changes []*state.Change, pause func()) (losses []*PolicyLoss) {
 	const queuesAtOnce = 64
 	all, now := h.InventoryAfter(changes), h.of.cfg.Now()
 	firstYounger, visited := make(map[int64]segment.LSN), 0
@@ -48,7 +45,7 @@ func (h *Host) policyLosses(changes []*state.Change, pause func()) (losses []Pol
 		if empty {
 			continue
 		}
-		l := PolicyLoss{Queue: q, Rules: all.RulesOf(h.Host, &q.Declaration)}
+		l := &PolicyLoss{Queue: q, Rules: all.RulesOf(h.Host, &q.Declaration)}
 		age := l.Rules.MaxAge
 		if _, known := firstYounger[age]; !known && age > 0 { // this may read the log, so the state lock is free
 			firstYounger[age] = h.of.cfg.Log().Find(time.UnixMilli(now - age + 1))
