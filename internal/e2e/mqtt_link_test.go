@@ -168,7 +168,7 @@ func TestMovedMQTTBridgeSendsOneCopyAndLeavesNoSubscription(t *testing.T) {
 	here, there := dialPeer(t, near, "", "here", nil), dialPeer(t, far, "wide", "there", nil)
 	here.subscribe("#")
 	there.publish("a/ready", "yes", true)
-	b.Operate(t, "bridge", "add", "mqtt", "home", "mqtt://wide:"+peerPassword+"@"+far, "a/+ in 2", "+/b in 1", "--replace")
+	b.Operate(t, "bridge", "add", "mqtt", "home", "mqtt://wide:"+peerPassword+"@"+far, "a/+ in 2", "+/b in 1", "--replace", "--yes")
 	here.receivedBefore("a/ready")
 	for _, topic := range []string{"a/b", "c/d", "a/end"} {
 		there.publish(topic, "x", false)

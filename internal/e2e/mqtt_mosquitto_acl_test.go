@@ -167,7 +167,7 @@ func TestConvertedACLNeverAllowsMoreThanMosquitto(t *testing.T) {
 			}()
 			result, err := converter.Migrate(converter.Source{Passwords: []byte(passwords), ACL: []byte(acl), VHost: vhost})
 			check(t, err)
-			b.Operate(t, "definitions", "import", writeTestFile(t, "users.json", string(result.Definitions)))
+			b.Operate(t, "definitions", "import", writeTestFile(t, "users.json", string(result.Definitions)), "--yes") // its guest is no administrator
 			want := playACL(t, c, startMosquittoWith(t, program, passwords, acl), "")
 			checkACLModel(t, c, want)
 			for _, e := range want {

@@ -220,7 +220,7 @@ func TestWhateverTheMosquittoConverterWritesLoads(t *testing.T) {
 			continue
 		}
 		converted++
-		commands := [][]string{{"definitions", "import", "--data", b.Dir, writeTestFile(t, "users.json", string(result.Definitions))}}
+		commands := [][]string{{"definitions", "import", "--yes", "--data", b.Dir, writeTestFile(t, "users.json", string(result.Definitions))}}
 		if result.Settings != nil {
 			commands = append(commands, []string{"serve", "--print-config", "--config", writeTestFile(t, "millrace.conf", string(result.Settings))})
 		}
