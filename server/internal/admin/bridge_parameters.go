@@ -4,7 +4,9 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 
+	"github.com/millrace-mq/millrace/internal/policy"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/bridge/spec"
 	"github.com/millrace-mq/millrace/server/internal/rules/definitions"
@@ -58,7 +60,30 @@ func (r *request) clearBridgeParameter() (any, error) {
 	if errors.Is(err, access.ErrNoParameter) {
 		return nil, notFound
 	}
+	if err == nil && r.names["component"] == spec.UpstreamComponent && isTrue(r.URL.Query(), "policies") {
+		err = r.dropPoliciesOfUpstream(r.names["parameter"])
+	}
 	return done{}, err
+}
+
+// dropPoliciesOfUpstream deletes the policies that our clients create with an upstream, unless they have been given other settings.
+func (r *request) dropPoliciesOfUpstream(upstream string) error {
+	c, err := r.caller()
+	if err != nil {
+		return err
+	}
+	for _, target := range []string{"exchanges", "queues"} {
+		p, _ := c.Host.PolicyNamed("federate-"+upstream+"-"+target, false)
+		settings := maps.Clone(p.Definition)
+		if delete(settings, policy.KeyAdditive); len(settings) != 1 || settings[policy.KeyUpstream] != upstream {
+			continue
+		}
+		r.names["policy"] = p.Name
+		if _, err := r.dropPolicy(false); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // invalidParameter is a refusal in RabbitMQ's format.

@@ -264,7 +264,7 @@ func endpoints() []endpoint {
 		{get, "/api/parameters/{component}/{vhost}", policymaker, ofHost, "List the parameters of a component in a virtual host", listParameters},
 		{get, "/api/parameters/{component}/{vhost}/{parameter}", policymaker, ofHost, "Show a parameter", showParameter},
 		{put, "/api/parameters/{component}/{vhost}/{parameter}", policymaker, ofHost, "Set a parameter: value", putParameter},
-		{remove, "/api/parameters/{component}/{vhost}/{parameter}", policymaker, ofHost, "Delete a parameter", clearParameter},
+		{remove, "/api/parameters/{component}/{vhost}/{parameter}", policymaker, ofHost, "Delete a parameter; for an upstream, ?policies=true includes the policies that were created with it", clearParameter},
 		{get, "/api/global-parameters", policymaker, ofAny, "List global parameters", listGlobalParameters},
 		{get, "/api/global-parameters/{parameter}", policymaker, ofAny, "Show a global parameter", showGlobalParameter},
 		{put, "/api/global-parameters/{parameter}", policymaker, ofDirectory, "Set a global parameter: value, any JSON", putGlobalParameter},

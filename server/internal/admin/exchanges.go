@@ -115,6 +115,9 @@ func declareExchange(r *request) (any, error) {
 		return nil, cmp.Or(b.fault, err)
 	}
 	_, _, missing := r.exchange()
+	if missing == nil && r.onlyCreates() {
+		return nil, errSettingExists
+	}
 	return done{created: missing != nil}, c.DeclareExchange(d)
 }
 

@@ -111,6 +111,9 @@ func (r *request) guardSettings() error {
 	return nil
 }
 
+// onlyCreates reports whether a declaration must fail if its queue or exchange exists. It needs no lock, since it never overwrites.
+func (r *request) onlyCreates() bool { return r.Header.Get("If-None-Match") == "*" }
+
 func (r *request) unlockSettings() {
 	if r.unlock != nil {
 		r.unlock()

@@ -263,6 +263,9 @@ func declareQueue(r *request) (any, error) {
 		return nil, cmp.Or(b.fault, err)
 	}
 	_, existed := r.api.Monitor.Queue(r.names["vhost"], d.Name)
+	if existed && r.onlyCreates() {
+		return nil, errSettingExists
+	}
 	_, err = c.DeclareQueue(d)
 	return done{created: !existed}, err
 }

@@ -50,23 +50,19 @@ export async function request(method: string, to: string, init: RequestInit = {}
   return response;
 }
 
+/** ifNew has the headers of a PUT that must not overwrite. */
+export const ifNew = { 'If-None-Match': '*' };
+
 /** send makes one request, with JSON in both directions. */
-export async function send<T = unknown>(method: string, to: string, body?: unknown): Promise<T | undefined> {
-  const response = await request(method, to, body === undefined ? {} : { body: JSON.stringify(body) });
+export async function send<T = unknown>(
+  method: string,
+  to: string,
+  body?: unknown,
+  headers: Record<string, string> = {},
+): Promise<T | undefined> {
+  const response = await request(method, to, { headers, ...(body !== undefined && { body: JSON.stringify(body) }) });
   const text = await response.text();
   return text ? (parseAnswer(text) as T) : undefined;
-}
-
-/** create is a PUT that refuses to overwrite. subject names the object in the error. */
-export async function create(to: string, subject: string, body: unknown): Promise<void> {
-  try {
-    await request('GET', to);
-  } catch (error) {
-    if (!(error instanceof Failure) || error.status !== 404) throw error;
-    await send('PUT', to, body);
-    return;
-  }
-  throw new Error(`${subject} already exists. Nothing was changed.`);
 }
 
 /** pieces yields the lines or events of a response as they arrive. */

@@ -33,6 +33,8 @@ const all = [
   ],
   ['names', 'forms', 'past'], // without the extreme names of the steps above
   ['login', 'values', 'failures'],
+  ['login', 'settings'],
+  ['login', 'bridge_changes'],
 ];
 
 const [program, ...chosen] = process.argv.slice(2);

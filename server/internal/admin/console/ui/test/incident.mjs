@@ -161,7 +161,8 @@ try {
     await test.logIn();
     await open('exchanges/%2F/shop');
     await press(/^Unbind odd/);
-    await seen('Binding removed.');
+    await press('Unbind', dialog);
+    await button(/^Unbind odd/).waitFor({ state: 'detached' });
     await broker.publish('shop', 'k', 1);
     await press('Undo…');
     await seen('1 binding will be restored.', dialog);

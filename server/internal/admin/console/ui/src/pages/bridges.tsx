@@ -2,12 +2,15 @@ import { useState } from 'preact/hooks';
 import { path, reason, send } from '../api';
 import { count, dateTime, perSecond } from '../format';
 import { refresh, useLive } from '../live';
-import { deleteBridge, ShovelDialog, UpstreamDialog } from '../parts/bridge_dialogs';
-import { DeleteDialog } from '../parts/dialog';
+import { type Parameter, parameterPath } from '../parts/bridge_fields';
+import { Editor } from '../parts/editor';
 import { notify } from '../parts/notice';
 import { Chip, Head, None, Panel } from '../parts/panel';
+import { openPlan } from '../parts/plan';
 import { Action, Rows } from '../parts/rows';
+import { ShovelDialog } from '../parts/shovel_dialog';
 import { Name, visible } from '../parts/text';
+import { UpstreamDialog } from '../parts/upstream_dialog';
 import { listOf, maySetPolicies, useScope } from '../scope';
 import type { Bridge, BridgeEnd } from '../types';
 
@@ -51,6 +54,12 @@ export function Bridges() {
   );
 }
 
+/** deletionOf includes the policies that were created with an upstream. */
+const deletionOf = (bridge: Bridge) => ({
+  method: 'DELETE',
+  path: parameterPath(bridge) + (bridge.kind === 'upstream' ? '?policies=true' : ''),
+});
+
 async function restart({ vhost, kind, name }: Bridge) {
   try {
     await send('POST', `/api/bridges${path(vhost, kind, name)}/restart`);
@@ -73,7 +82,9 @@ function BridgeList({
   missing: number[] | undefined;
 }) {
   const scope = useScope();
-  const [deleting, setDeleting] = useState<Bridge>();
+  const [editing, setEditing] = useState<Bridge>();
+  const close = () => setEditing(undefined);
+  const Form = editing?.kind === 'shovel' ? ShovelDialog : UpstreamDialog;
   const actions = (bridge: Bridge) => (
     <>
       {bridge.state !== 'unused' && bridge.state !== 'paused' && (
@@ -81,7 +92,10 @@ function BridgeList({
           Restart
         </Action>
       )}
-      <Action label={`Delete ${visible(bridge.name)}`} does={() => setDeleting(bridge)} bad>
+      <Action label={`Edit ${visible(bridge.name)}`} does={() => setEditing(bridge)}>
+        Edit
+      </Action>
+      <Action label={`Delete ${visible(bridge.name)}`} does={() => openPlan(deletionOf(bridge), 'Delete')} bad>
         Delete
       </Action>
     </>
@@ -118,14 +132,12 @@ function BridgeList({
           ]}
         />
       )}
-      {deleting && (
-        <DeleteDialog name={deleting.name} onClose={() => setDeleting(undefined)} remove={() => deleteBridge(deleting)}>
-          <p>
-            {deleting.kind === 'shovel'
-              ? 'Messages that it has not forwarded stay in its source queue.'
-              : 'All links of this upstream stop, and the policies that were created with it are deleted.'}
-          </p>
-        </DeleteDialog>
+      {editing && (
+        <Editor<Parameter>
+          path={parameterPath(editing)}
+          form={(stored) => <Form stored={stored} onClose={close} />}
+          onClose={close}
+        />
       )}
     </Panel>
   );

@@ -1,9 +1,10 @@
 import { useState } from 'preact/hooks';
-import { path, request } from '../api';
+import { path } from '../api';
 import { count, duration, size } from '../format';
 import { useLive } from '../live';
-import { Dialog, Field } from '../parts/dialog';
+import { Field } from '../parts/dialog';
 import { Chip, Empty, type Fact, Facts, Head, Missing, Panel } from '../parts/panel';
+import { PlanDialog } from '../parts/plan';
 import { Rows } from '../parts/rows';
 import { Name, visible } from '../parts/text';
 import { go, href } from '../route';
@@ -17,11 +18,11 @@ export function ConnectionPage({ name }: { name: string }) {
   const { body: connection, failure } = useLive<Connection>(address);
   const [closing, setClosing] = useState(false);
   if (!connection || failure) return <Missing what="Connection" failure={failure} />;
-  const close = async ({ reason = '' }: Record<string, string>) => {
-    await request('DELETE', address, { headers: { 'X-Reason': reason.replace(/[^\x20-\x7e]/g, '?') } });
-    go(href('connections'));
-    return 'Connection closed.';
-  };
+  const action = ({ reason = '' }: Record<string, string>) => ({
+    method: 'DELETE',
+    path: address,
+    headers: { 'X-Reason': reason.replace(/[^\x20-\x7e]/g, '?') },
+  });
   return (
     <>
       <Head
@@ -49,10 +50,16 @@ export function ConnectionPage({ name }: { name: string }) {
       </div>
       {isAMQP1(connection) && <Links from={`${address}/sessions`} vhost={connection.vhost} />}
       {closing && (
-        <Dialog title="Close the connection?" submit="Close" danger onClose={() => setClosing(false)} act={close}>
-          <p>Its unacked messages will be requeued. Most clients reconnect automatically.</p>
+        <PlanDialog
+          submit="Close"
+          title="Close the connection"
+          action={action}
+          live
+          onDone={() => go(href('connections'))}
+          onClose={() => setClosing(false)}
+        >
           <Field label="Reason" name="reason" hint="Sent to the client, if its protocol allows that." />
-        </Dialog>
+        </PlanDialog>
       )}
     </>
   );

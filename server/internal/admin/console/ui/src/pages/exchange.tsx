@@ -1,14 +1,14 @@
 import { useState } from 'preact/hooks';
-import { path, send } from '../api';
+import { path } from '../api';
 import { count, counted } from '../format';
 import { useLive } from '../live';
 import { AsOf, useMoment } from '../parts/as_of';
 import { BindDialog, Bindings, useBoundThen } from '../parts/bindings';
-import { DeleteDialog } from '../parts/dialog';
 import { Input } from '../parts/input';
 import { Chip, Empty, Facts, Head, Missing, Panel } from '../parts/panel';
+import { openPlan } from '../parts/plan';
 import { PublishDialog } from '../parts/publish';
-import { UndoRoutes, UndoRoutesButton, useUndoOffer } from '../parts/restore';
+import { UndoRoutes, UndoRoutesButton } from '../parts/restore';
 import { Routes } from '../parts/routes';
 import { Name, visible } from '../parts/text';
 import { go, href, setQuery, useRoute } from '../route';
@@ -16,7 +16,7 @@ import type { Binding, Destinations, Exchange, Page, Route } from '../types';
 
 const maxDrawn = 60;
 
-type Asked = 'publish' | 'bind' | 'delete';
+type Asked = 'publish' | 'bind';
 
 /** ExchangePage is an exchange now, or as of a moment. */
 export const ExchangePage = ({ vhost, name }: { vhost: string; name: string }) => (
@@ -36,7 +36,6 @@ function Details({ vhost, name }: { vhost: string; name: string }) {
   const then = useThen({ vhost, exchange: name, at }, query.has('try') ? key : undefined);
   const { bindings, total, route, fault } = at ? then : now;
   const [asked, ask] = useState<Asked>();
-  const withUndo = useUndoOffer(vhost, name);
   if (!at && (!exchange || failure))
     return (
       <Missing what="Exchange" failure={failure}>
@@ -72,7 +71,11 @@ function Details({ vhost, name }: { vhost: string; name: string }) {
         )}
         {shown && !at && <UndoRoutesButton />}
         {shown && !at && (
-          <button type="button" class="btn danger" onClick={() => ask('delete')}>
+          <button
+            type="button"
+            class="btn danger"
+            onClick={() => openPlan({ method: 'DELETE', path: address }, 'Delete', () => go(href('exchanges')))}
+          >
             Delete…
           </button>
         )}
@@ -118,19 +121,6 @@ function Details({ vhost, name }: { vhost: string; name: string }) {
       )}
       {asked === 'publish' && <PublishDialog vhost={vhost} exchange={shown} routingKey={key} onClose={close} />}
       {asked === 'bind' && <BindDialog vhost={vhost} exchange={name} onClose={close} />}
-      {asked === 'delete' && (
-        <DeleteDialog
-          name={name}
-          onClose={close}
-          remove={async () => {
-            await send('DELETE', address);
-            go(href('exchanges'));
-            return withUndo('Exchange deleted.');
-          }}
-        >
-          <p>This deletes the exchange and {counted(total, 'binding')}. Clients that still publish to it get a channel error.</p>
-        </DeleteDialog>
-      )}
     </>
   );
 }

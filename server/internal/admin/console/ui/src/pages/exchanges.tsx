@@ -1,5 +1,5 @@
 import { useState } from 'preact/hooks';
-import { create, path } from '../api';
+import { ifNew, path, send } from '../api';
 import { parseObject } from '../exact';
 import { perSecond } from '../format';
 import { type Column, vhostColumn } from '../parts/columns';
@@ -66,11 +66,8 @@ export function Exchanges() {
 
 function NewExchange({ onClose }: { onClose: () => void }) {
   const act = async ({ name = '', vhost = '/', type, alternate, more }: Record<string, string>) => {
-    await create(`/api/exchanges${path(vhost, name)}`, `Exchange "${name}"`, {
-      type,
-      durable: true,
-      arguments: { ...parseObject(more, 'Arguments'), ...(alternate && { 'alternate-exchange': alternate }) },
-    });
+    const all = { ...parseObject(more, 'Arguments'), ...(alternate && { 'alternate-exchange': alternate }) };
+    await send('PUT', `/api/exchanges${path(vhost, name)}`, { type, durable: true, arguments: all }, ifNew);
     go(href('exchanges', vhost, name));
     return 'Exchange created.';
   };

@@ -1,10 +1,11 @@
 import { useState } from 'preact/hooks';
-import { create, path, send } from '../api';
+import { ifNew, path } from '../api';
 import { exactNumber, parseObject } from '../exact';
 import { useLive } from '../live';
-import { DeleteDialog, Dialog, Field, HostField } from '../parts/dialog';
-import { useLossCheck } from '../parts/losses';
+import { Field, HostField } from '../parts/dialog';
+import { Editor, type Stored } from '../parts/editor';
 import { Head, None, Panel } from '../parts/panel';
+import { openPlan, PlanDialog } from '../parts/plan';
 import { Action, Rows } from '../parts/rows';
 import { Name, visible } from '../parts/text';
 import { listOf, mayAdminister, useScope } from '../scope';
@@ -37,6 +38,8 @@ const operator: Kind = {
   explanation: 'No operator policies. An operator policy caps the limits that policies and queue arguments can set.',
 };
 
+const pathOf = (kind: Kind, { vhost, name }: Pick<Policy, 'vhost' | 'name'>) => `/api/${kind.list}${path(vhost, name)}`;
+
 export function Policies() {
   const isAdministrator = mayAdminister(useScope());
   const [creating, setCreating] = useState<Kind>();
@@ -62,14 +65,17 @@ export function Policies() {
 function PolicyList({ kind, editable }: { kind: Kind; editable: boolean }) {
   const { body: policies, failure, missing } = useLive<Policy[]>(listOf(kind.list, useScope()));
   const [editing, setEditing] = useState<Policy>();
-  const [deleting, setDeleting] = useState<Policy>();
-  const checkLosses = useLossCheck();
+  const close = () => setEditing(undefined);
   const actions = (policy: Policy) => (
     <>
       <Action label={`Edit ${policy.name}`} does={() => setEditing(policy)}>
         Edit
       </Action>
-      <Action label={`Delete ${policy.name}`} does={() => setDeleting(policy)} bad>
+      <Action
+        label={`Delete ${policy.name}`}
+        does={() => openPlan({ method: 'DELETE', path: pathOf(kind, policy) }, 'Delete')}
+        bad
+      >
         Delete
       </Action>
     </>
@@ -95,20 +101,12 @@ function PolicyList({ kind, editable }: { kind: Kind; editable: boolean }) {
           ]}
         />
       )}
-      {editing && <PolicyDialog kind={kind} of={editing} onClose={() => setEditing(undefined)} />}
-      {deleting && (
-        <DeleteDialog
-          name={deleting.name}
-          onClose={() => setDeleting(undefined)}
-          remove={async () => {
-            const address = `/api/${kind.list}${path(deleting.vhost, deleting.name)}`;
-            await checkLosses([address, { delete: true }]);
-            await send('DELETE', address);
-            return `${kind.noun} deleted.`;
-          }}
-        >
-          <p>Its settings stop applying immediately.</p>
-        </DeleteDialog>
+      {editing && (
+        <Editor<Policy>
+          path={pathOf(kind, editing)}
+          form={(stored) => <PolicyDialog kind={kind} stored={stored} onClose={close} />}
+          onClose={close}
+        />
       )}
     </Panel>
   );
@@ -123,25 +121,20 @@ const Definition = ({ of }: { of: Policy }) => (
 );
 
 /** PolicyDialog edits a policy, or creates one if none is given. */
-function PolicyDialog({ kind, of, onClose }: { kind: Kind; of?: Policy; onClose: () => void }) {
-  const checkLosses = useLossCheck();
-  const save = async ({ name = '', vhost = '/', pattern, target, priority = '', definition }: Record<string, string>) => {
-    const address = `/api/${kind.list}${path(of?.vhost ?? vhost, of?.name ?? name)}`;
-    const policy = {
-      pattern,
-      'apply-to': target,
-      priority: exactNumber(priority),
-      definition: parseObject(definition, 'Definition'),
-    };
-    await checkLosses([address, policy]);
-    await (of ? send('PUT', address, policy) : create(address, `${kind.noun} "${name}"`, policy));
-    return `${kind.noun} ${of ? 'saved' : 'created'}.`;
-  };
+function PolicyDialog({ kind, stored, onClose }: { kind: Kind; stored?: Stored<Policy>; onClose: () => void }) {
+  const of = stored?.body;
+  const action = ({ name = '', vhost = '/', pattern, target, priority = '', definition }: Record<string, string>) => ({
+    method: 'PUT',
+    path: stored?.path ?? pathOf(kind, { vhost, name }),
+    headers: stored?.headers ?? ifNew,
+    body: { pattern, 'apply-to': target, priority: exactNumber(priority), definition: parseObject(definition, 'Definition') },
+  });
   return (
-    <Dialog
+    <PlanDialog
       title={of ? `Edit ${visible(of.name)}` : `New ${kind.noun.toLowerCase()}`}
       submit={of ? 'Save' : 'Create'}
-      act={save}
+      action={action}
+      done={`${kind.noun} ${of ? 'saved' : 'created'}.`}
       onClose={onClose}
     >
       {!of && (
@@ -177,6 +170,6 @@ function PolicyDialog({ kind, of, onClose }: { kind: Kind; of?: Policy; onClose:
         hint="Common keys: message-ttl, max-length, overflow, dead-letter-exchange, retry-delays, message-groups, last-value-key, deduplicate-ids. For streams: max-age, max-length-bytes, local-bytes."
         value={JSON.stringify(of?.definition ?? { 'max-length': 100_000 }, null, 2)}
       />
-    </Dialog>
+    </PlanDialog>
   );
 }

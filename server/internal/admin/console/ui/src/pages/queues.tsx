@@ -1,5 +1,5 @@
 import { useState } from 'preact/hooks';
-import { create, path } from '../api';
+import { ifNew, path, send } from '../api';
 import { exactNumber, parseObject } from '../exact';
 import { count, outRate, perSecond } from '../format';
 import { parseDuration, parseSize } from '../parse';
@@ -182,7 +182,7 @@ function NewQueue({ onClose }: { onClose: () => void }) {
   const [type, setType] = useState('');
   const act = async (fields: Record<string, string>) => {
     const { name = '', vhost = '/' } = fields;
-    await create(`/api/queues${path(vhost, name)}`, `Queue "${name}"`, { durable: true, arguments: argumentsOf(fields) });
+    await send('PUT', `/api/queues${path(vhost, name)}`, { durable: true, arguments: argumentsOf(fields) }, ifNew);
     go(href('queues', vhost, name));
     return type === 'stream' ? 'Stream created.' : 'Queue created.';
   };

@@ -1,14 +1,18 @@
 import { useState } from 'preact/hooks';
-import { create, path, send } from '../api';
+import { ifNew, path } from '../api';
 import { useLive } from '../live';
-import { Checkbox, DeleteDialog, Dialog, Field, HostField } from '../parts/dialog';
+import { Checkbox, Field, HostField } from '../parts/dialog';
+import { Editor, type Stored } from '../parts/editor';
 import { Chip, Head } from '../parts/panel';
+import { openPlan, PlanDialog } from '../parts/plan';
 import { Action, Rows } from '../parts/rows';
 import { Name, visible } from '../parts/text';
 import type { Permission, User } from '../types';
 
-type OpenDialog =
-  { kind: 'user'; user?: User } | { kind: 'permissions'; user: User; permission?: Permission } | { kind: 'delete'; user: User };
+type OpenDialog = { kind: 'user'; user?: User } | { kind: 'permissions'; user: User; permission?: Permission };
+
+const userPath = (name: string) => `/api/users${path(name)}`;
+const permissionPath = (vhost: string, user: string) => `/api/permissions${path(vhost, user)}`;
 
 export function Users() {
   const users = useLive<User[]>('/api/users').body;
@@ -63,7 +67,11 @@ export function Users() {
                   <Action label={`Edit ${user.name}`} does={() => open({ kind: 'user', user })}>
                     Edit
                   </Action>
-                  <Action label={`Delete ${user.name}`} does={() => open({ kind: 'delete', user })} bad>
+                  <Action
+                    label={`Delete ${user.name}`}
+                    does={() => openPlan({ method: 'DELETE', path: userPath(user.name) }, 'Delete')}
+                    bad
+                  >
                     Delete
                   </Action>
                 </>
@@ -72,22 +80,19 @@ export function Users() {
           ]}
         />
       </div>
-      {dialog?.kind === 'user' && <UserDialog user={dialog.user} onClose={close} />}
-      {dialog?.kind === 'permissions' && <PermissionsDialog user={dialog.user.name} of={dialog.permission} onClose={close} />}
-      {dialog?.kind === 'delete' && (
-        <DeleteDialog
-          name={dialog.user.name}
-          onClose={close}
-          remove={async () => {
-            await send('DELETE', `/api/users${path(dialog.user.name)}`);
-            return 'User deleted.';
-          }}
-        >
-          <p>The user's open connections will be closed.</p>
-        </DeleteDialog>
-      )}
+      {dialog && <Form of={dialog} onClose={close} />}
     </>
   );
+}
+
+function Form({ of, onClose }: { of: OpenDialog; onClose: () => void }) {
+  if (of.kind === 'user') {
+    const form = (stored?: Stored<User>) => <UserDialog stored={stored} onClose={onClose} />;
+    return of.user ? <Editor path={userPath(of.user.name)} form={form} onClose={onClose} /> : form();
+  }
+  const user = of.user.name;
+  const form = (stored?: Stored<Permission>) => <PermissionsDialog user={user} stored={stored} onClose={onClose} />;
+  return of.permission ? <Editor path={permissionPath(of.permission.vhost, user)} form={form} onClose={onClose} /> : form();
 }
 
 function Permissions({ of, onEdit }: { of: Permission[] | undefined; onEdit: (permission: Permission) => void }) {
@@ -107,23 +112,20 @@ function Permissions({ of, onEdit }: { of: Permission[] | undefined; onEdit: (pe
 }
 
 /** UserDialog edits a user, or creates one if none is given. */
-function UserDialog({ user, onClose }: { user: User | undefined; onClose: () => void }) {
-  const save = async ({ name = '', password, tags }: Record<string, string>) => {
-    if (!user) {
-      await create(`/api/users${path(name)}`, `User "${name}"`, { password, tags });
-      return 'User created. Add permissions to give it access to a virtual host.';
-    }
-    const address = `/api/users${path(user.name)}`;
-    const old = await send<{ password_hash: string; hashing_algorithm: string }>('GET', address);
-    const secret = password ? { password } : { password_hash: old?.password_hash, hashing_algorithm: old?.hashing_algorithm };
-    await send('PUT', address, { ...secret, tags });
-    return 'User saved.';
-  };
+function UserDialog({ stored, onClose }: { stored: Stored<User> | undefined; onClose: () => void }) {
+  const user = stored?.body;
+  const action = ({ name = '', password, tags }: Record<string, string>) => ({
+    method: 'PUT',
+    path: stored?.path ?? userPath(name),
+    headers: stored?.headers ?? ifNew,
+    body: { tags, password: password || undefined },
+  });
   return (
-    <Dialog
+    <PlanDialog
       title={user ? `Edit ${visible(user.name)}` : 'New user'}
       submit={user ? 'Save' : 'Create'}
-      act={save}
+      action={action}
+      done={user ? 'User saved.' : 'User created. Add permissions to give it access to a virtual host.'}
       onClose={onClose}
     >
       {!user && <Field label="Name" name="name" required />}
@@ -140,24 +142,34 @@ function UserDialog({ user, onClose }: { user: User | undefined; onClose: () => 
         value={user?.tags.join(', ') ?? ''}
         hint="The console needs administrator, monitoring, policymaker or management. Applications need no tag."
       />
-    </Dialog>
+    </PlanDialog>
   );
 }
 
 /** PermissionsDialog edits a user's permissions in a virtual host, or adds them for another virtual host if none are given. */
-function PermissionsDialog({ user, of, onClose }: { user: string; of: Permission | undefined; onClose: () => void }) {
-  const save = async ({ vhost = '/', configure, write, read, revoke }: Record<string, string>) => {
-    const address = `/api/permissions${path(of?.vhost ?? vhost, user)}`;
-    if (revoke) {
-      await send('DELETE', address);
-      return 'Permissions removed.';
-    }
-    const patterns = { configure, write, read };
-    await (of ? send('PUT', address, patterns) : create(address, `A permission for "${user}" in "${vhost}"`, patterns));
-    return 'Permissions saved.';
-  };
+function PermissionsDialog({
+  user,
+  stored,
+  onClose,
+}: {
+  user: string;
+  stored: Stored<Permission> | undefined;
+  onClose: () => void;
+}) {
+  const of = stored?.body;
+  const action = ({ vhost = '/', configure, write, read, revoke }: Record<string, string>) => ({
+    path: stored?.path ?? permissionPath(vhost, user),
+    headers: stored?.headers ?? ifNew,
+    ...(revoke ? { method: 'DELETE' } : { method: 'PUT', body: { configure, write, read } }),
+  });
   return (
-    <Dialog title={visible(`Permissions of ${user}${of ? ` in ${of.vhost}` : ''}`)} submit="Save" act={save} onClose={onClose}>
+    <PlanDialog
+      title={visible(`Permissions of ${user}${of ? ` in ${of.vhost}` : ''}`)}
+      submit="Save"
+      action={action}
+      done="Permissions saved."
+      onClose={onClose}
+    >
       {!of && <HostField />}
       <Field label="Configure" name="configure" value={of?.configure ?? '.*'} mono />
       <Field label="Write" name="write" value={of?.write ?? '.*'} mono />
@@ -169,6 +181,6 @@ function PermissionsDialog({ user, of, onClose }: { user: string; of: Permission
         hint="Regular expressions for queue and exchange names. An empty one matches nothing."
       />
       {of && <Checkbox name="revoke">Remove all access to this virtual host</Checkbox>}
-    </Dialog>
+    </PlanDialog>
   );
 }

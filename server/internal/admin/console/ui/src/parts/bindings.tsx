@@ -9,9 +9,8 @@ import { bindingKeyOf, topicHint } from '../topic';
 import type { Binding, Page } from '../types';
 import { Dialog, Field } from './dialog';
 import { type Gap, gapText } from './gap';
-import { act } from './notice';
 import { Empty, Panel } from './panel';
-import { useUndoOffer } from './restore';
+import { openPlan } from './plan';
 import { Action, Rows } from './rows';
 import { Name, visible } from './text';
 
@@ -107,15 +106,13 @@ function End({ of, shows }: { of: Binding; shows: 'source' | 'destination' }) {
 }
 
 function Unbind({ of }: { of: Binding }) {
-  const withUndo = useUndoOffer(of.vhost, of.source);
-  const remove = () =>
-    act(async () => {
-      const kind = of.destination_type === 'queue' ? 'q' : 'e';
-      await send('DELETE', `/api/bindings${path(of.vhost, 'e', of.source, kind, of.destination, of.properties_key)}`);
-      return withUndo('Binding removed.');
-    });
+  const kind = of.destination_type === 'queue' ? 'q' : 'e';
+  const action = {
+    method: 'DELETE',
+    path: `/api/bindings${path(of.vhost, 'e', of.source, kind, of.destination, of.properties_key)}`,
+  };
   return (
-    <Action label={`Unbind ${of.destination} from ${of.source}, key ${of.routing_key}`} does={remove}>
+    <Action label={`Unbind ${of.destination} from ${of.source}, key ${of.routing_key}`} does={() => openPlan(action, 'Unbind')}>
       Unbind
     </Action>
   );

@@ -37,7 +37,8 @@ export default async function ({ step, page, api, dialog, button, field, region,
     await button('Create', dialog).click();
     await button('Delete short', region('Operator policies')).click();
     await button('Delete', dialog).click();
-    await seen('Operator policy deleted');
+    await button('Delete short', region('Operator policies')).waitFor({ state: 'detached' });
+    await button('Delete short', region('User policies')).waitFor();
   });
 
   await step('names what a policy would remove before it is set', async () => {
@@ -58,7 +59,7 @@ export default async function ({ step, page, api, dialog, button, field, region,
     await field('Pattern', dialog).fill('^precious$');
     await field('Definition', dialog).fill('{"max-length": 1}');
     await button('Create', dialog).click();
-    await seen('Queue "precious" loses about 2 of its 3 messages.', dialog);
+    await seen(/2 of 3 messages .*"precious"/, dialog);
     assert.equal((await api('GET', queue)).messages, 3);
     await button('Create', dialog).click();
     await button('Edit cap').waitFor();
@@ -81,7 +82,7 @@ export default async function ({ step, page, api, dialog, button, field, region,
       await button(opener).click();
       for (const [label, value] of Object.entries(values)) await field(label, dialog).fill(value);
       await button(/^(Create|Save)$/, dialog).click();
-      await seen('already exists', dialog);
+      await seen('exists already', dialog);
       await button('Cancel').click();
     }
     assert.deepEqual(await api('GET', '/api/definitions'), before);
@@ -89,11 +90,8 @@ export default async function ({ step, page, api, dialog, button, field, region,
 
   await step('shows a warning of the broker until it is dismissed', async () => {
     const warning = 'the definitions file "shop.json" will reset user "ann" at the next start or reload';
-    await page.route('**/api/users/ann', async (route) =>
-      route.fulfill({
-        response: await route.fetch(),
-        headers: route.request().method() === 'PUT' ? { 'X-Millrace-Warning': warning } : {},
-      }),
+    await page.route('**/api/plans/apply/users/ann', async (route) =>
+      route.fulfill({ response: await route.fetch(), headers: { 'X-Millrace-Warning': warning } }),
     );
     await open('users');
     await button('Edit ann').click();
@@ -101,13 +99,15 @@ export default async function ({ step, page, api, dialog, button, field, region,
     await seen(warning);
     await button('Dismiss').click();
     await page.getByText(warning).waitFor({ state: 'detached' });
-    await page.unroute('**/api/users/ann');
+    await page.unroute('**/api/plans/apply/users/ann');
   });
 
   await step('removes permissions', async () => {
     await open('users');
     await button('Edit permissions of ann in shop').click();
     await dialog.getByLabel('Remove all access').check();
+    await button('Save', dialog).click();
+    await dialog.getByRole('region', { name: 'Plan' }).waitFor();
     await button('Save', dialog).click();
     await row(/^ann monitoring no access/).waitFor();
   });

@@ -61,7 +61,7 @@ export default async function ({ step, page, broker, api, dialog, button, field,
       'Other settings': '{"exchange": "amq.fanout"}',
     });
     await button('Create', dialog).click();
-    await seen('The policy was refused', dialog);
+    await seen('Policy "federate-near-exchanges" was refused', dialog);
     await fill({ 'Federate exchanges': '^federated$' });
     await button('Create', dialog).click();
     await seen('exchange federated', region('Federation'));

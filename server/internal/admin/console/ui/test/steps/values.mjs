@@ -80,16 +80,26 @@ async function integers({ step, context, url, api, dialog, button, field, region
     await seen(`"id": ${large}`);
   });
 
-  await step('keeps large integers in policies and definitions', async () => {
+  await step('keeps large integers in policies, parameters and definitions', async () => {
     await open('policies');
     await button('New policy').click();
     await submit('Create', { Name: 'exact', Pattern: '^none$', Priority: large, Definition: `{"max-length": ${large}}` });
     await seen(`max-length: ${large}`);
     await region('User policies').getByRole('cell', { name: large, exact: true }).waitFor();
     await button('Edit exact').click();
-    await submit('Save', { Pattern: '^nothing$' });
+    await field('Pattern', dialog).fill('^nothing$');
+    await button('Save', dialog).click();
+    await seen('would be changed', dialog);
+    await submit('Save', {});
     const policy = await stored('policies/%2F/exact');
     assert.equal(policy.split(large).length, 3, policy);
+    await open('bridges');
+    await button('New upstream').click();
+    await submit('Create', { Name: 'exact', 'Upstream URI': 'amqp://', 'Other settings': `{"expires": ${large}}` });
+    await button('Edit exact').click();
+    await submit('Save', {});
+    assert.match(await stored('parameters/federation-upstream/%2F/exact'), new RegExp(`"expires":${large}`));
+    await api('DELETE', '/api/parameters/federation-upstream/%2F/exact');
     const buffer = Buffer.from(await stored('definitions/%2F'));
     for (const kind of ['policies', 'queues', 'exchanges']) await api('DELETE', `/api/${kind}/%2F/exact`);
     await open('nodes');
