@@ -25,7 +25,7 @@ func permissionSet() *cobra.Command {
 		Example: "\n  millrace permission set ann\n  millrace permission set ann '^$' '^orders' '^$' --vhost shop",
 	}
 	vhost := vhostFlag(c)
-	yesFlag(c)
+	dryRunFlag(c)
 	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
 		p := []string{".*", ".*", ".*"}
 		if n := copy(p, args[1:]); n != 0 && n != len(p) {
@@ -38,7 +38,7 @@ func permissionSet() *cobra.Command {
 func permissionClear() *cobra.Command {
 	c := &cobra.Command{Use: "clear USER", Short: "revoke a user's access to a virtual host", Args: command.Args("USER")}
 	vhost := vhostFlag(c)
-	yesFlag(c)
+	dryRunFlag(c)
 	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
 		return a.act(ctx, c, newAction(http.MethodDelete, path("permissions", *vhost, args[0]), nil))
 	})
@@ -61,7 +61,7 @@ func topicPermissionSet() *cobra.Command {
 		Example: "\n  millrace topic-permission set sensor amq.topic '^plant\\.{client_id}\\.' '^$'",
 	}
 	vhost := vhostFlag(c)
-	yesFlag(c)
+	dryRunFlag(c)
 	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
 		next := object{"exchange": args[1], "write": args[2], "read": args[3]}
 		return a.set(ctx, c, newAction(http.MethodPut, path("topic-permissions", *vhost, args[0]), next))
@@ -74,7 +74,7 @@ func topicPermissionClear() *cobra.Command {
 		Long: "Remove a user's topic restrictions on one exchange, or on all exchanges of the virtual host. The user may then use any\nrouting key.",
 	}
 	vhost := vhostFlag(c)
-	yesFlag(c)
+	dryRunFlag(c)
 	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
 		return a.act(ctx, c, newAction(http.MethodDelete, path(append([]string{"topic-permissions", *vhost}, args...)...), nil))
 	})

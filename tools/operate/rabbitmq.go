@@ -335,7 +335,7 @@ func (c *ctl) ask(method, path string, in, out any) error {
 }
 
 // withSideEffects matches the paths of the settings whose changes may lose more than they name. Those changes have no answer.
-var withSideEffects = regexp.MustCompile(`^/api/((operator-)?policies|parameters|definitions|users|(topic-)?permissions)(/|$)`)
+var withSideEffects = regexp.MustCompile(`^/api/((operator-)?policies|parameters|definitions|users)(/|$)`)
 
 func (c *ctl) get(out any, names ...string) error {
 	return c.ask(http.MethodGet, path(names...), nil, out)

@@ -190,6 +190,7 @@ func (c *proposal) noteStoppedBridges(p *plan.Plan, users map[string]bool) {
 }
 
 // describeClients describes the connections, consumers and bindings of this group that end with their users' rights.
+// They are how a right is used, and so no side effect: a revocation must not wait for consent.
 func (r *request) describeClients(p *plan.Plan, c *proposal) {
 	users := c.changedUsers()
 	if len(users) == 0 {
@@ -223,7 +224,7 @@ func (r *request) describeClients(p *plan.Plan, c *proposal) {
 			subject := fmt.Sprintf("the binding from exchange %q to %s %q with key %q", b.Source, b.DestinationKind, b.Destination, b.Key)
 			p.Add(api.Step{
 				Kind: api.Loses, Subject: subject, Verb: "deleted", Detail: ", because its user may no longer read those messages",
-				VHost: h.Name, Object: b.Destination, ID: subject, SideEffect: true,
+				VHost: h.Name, Object: b.Destination, ID: subject,
 			})
 		}
 	}

@@ -61,7 +61,9 @@ func BenchmarkPolicyPlan(b *testing.B) {
 	}
 	f.want(http.StatusCreated, "PUT", "/api/policies/%2F/old", `{"pattern":"^q","definition":{"message-ttl":86400000}}`)
 	for name, plan := range map[string]func(){
-		"idle": func() { time.Sleep(200 * time.Millisecond) }, // pause: the publisher's times without a plan
+		"idle": func() {
+			time.Sleep(200 * time.Millisecond) // pause: the publisher's times without a plan
+		},
 		"plan": func() {
 			p := f.stageOf(http.StatusOK, api.PlanPrefix, "PUT", "/api/policies/%2F/cap", `{"pattern":"^q[0-9]+$","definition":{"max-length":1}}`).Plan
 			if p.Totals.Lost != queues {
@@ -73,7 +75,7 @@ func BenchmarkPolicyPlan(b *testing.B) {
 			var confirms []time.Duration
 			var publisher sync.WaitGroup
 			ctx, stop := context.WithCancel(b.Context())
-			f.fillQueue("%2F", "busy", 0)
+			f.fillQueueIn("%2F", "busy", 0)
 			publisher.Go(func() {
 				for tick := time.Tick(time.Millisecond); ctx.Err() == nil || confirms == nil; <-tick {
 					start := time.Now()

@@ -73,7 +73,8 @@ func (r *request) describeBacklogs(p *plan.Plan, vhost string, after *access.Sta
 			step.Subject, step.ID = "an unknown number of messages", step.ID+" unknown"
 			step.Detail += "; they cannot be counted from here"
 		}
-		switch p.Add(step); {
+		p.Add(step)
+		switch {
 		case b.Messages == 0:
 		case !b.Deleted:
 			p.Notef("Messages that are left behind stay in their queue, and are forwarded only if the bridge reads it again.")

@@ -49,7 +49,7 @@ func (f *fixture) applyWith(token string, status int, method, path, body string)
 	return f.stageOf(status, api.ApplyPrefix, method, path, body)
 }
 
-func (f *fixture) fillQueue(vhost, queue string, n int) {
+func (f *fixture) fillQueueIn(vhost, queue string, n int) {
 	f.Helper()
 	f.ask("PUT", "/api/queues/"+vhost+"/"+queue, "{}")
 	for range n {
@@ -73,8 +73,8 @@ func TestPolicyLosesNoMoreThanItsPlan(t *testing.T) {
 	} {
 		f := newFixture(t)
 		f.want(http.StatusCreated, "PUT", "/api/vhosts/other", "")
-		f.fillQueue("other", "q", 5)
-		f.fillQueue("%2F", "q", 3)
+		f.fillQueueIn("other", "q", 5)
+		f.fillQueueIn("%2F", "q", 3)
 		path, body := route[0], fmt.Sprintf(route[1], `{"pattern":"^q$","apply-to":"queues","definition":{"max-length":2}}`)
 		p := f.wantSettingPlan("PUT", path, body,
 			route[2]+` "cap" would be set: apply-to 'queues', max-length 2, pattern '^q$', priority 0`,
@@ -86,7 +86,7 @@ func TestPolicyLosesNoMoreThanItsPlan(t *testing.T) {
 		if len(p.Samples) != 1 {
 			t.Errorf("samples %+v", p.Samples)
 		}
-		f.fillQueue("%2F", "q", 4)
+		f.fillQueueIn("%2F", "q", 4)
 		line := f.applyWith(p.Token, http.StatusConflict, "PUT", path, body)
 		f.wantDepth("%2F", "q", 7)
 		if result := f.applyWith(line.Plan.Token, http.StatusOK, "PUT", path, body).Result; result.Totals.Lost != 5 {
@@ -100,8 +100,8 @@ func TestPolicyLosesNoMoreThanItsPlan(t *testing.T) {
 
 func TestPlanNamesThePolicyThatIsDisplacedOrWins(t *testing.T) {
 	f := newFixture(t)
-	f.fillQueue("%2F", "a", 3)
-	f.fillQueue("%2F", "b", 0)
+	f.fillQueueIn("%2F", "a", 3)
+	f.fillQueueIn("%2F", "b", 0)
 	f.want(http.StatusCreated, "PUT", "/api/policies/%2F/middle", `{"pattern":"","apply-to":"queues","definition":{"message-ttl":90000,"max-length":9}}`)
 	const body = `{"pattern":"^a$","definition":{"max-length":9}}`
 	f.wantSettingPlan("PUT", "/api/policies/%2F/first", body,
@@ -139,7 +139,7 @@ func TestTokenEndsWhenTheSettingHasChanged(t *testing.T) {
 func TestPlanOfAnImportNamesItsHostsLossesAndSkips(t *testing.T) {
 	f := newFixture(t)
 	f.want(http.StatusCreated, "PUT", "/api/vhosts/prod", "")
-	f.fillQueue("prod", "q", 4)
+	f.fillQueueIn("prod", "q", 4)
 	f.addUser("root", []string{"administrator"}) // without permissions in prod
 	f.user = "root"
 	f.want(http.StatusUnauthorized, "PUT", "/api/plans/policies/prod/cap", `{"pattern":"","definition":{"max-length":1}}`)
@@ -197,14 +197,14 @@ func TestPlanShowsTheBindingsThatGoWithAPermission(t *testing.T) {
 	f := newFixture(t)
 	f.addUser("ann", []string{"management"}, "/")
 	f.user = "ann"
-	f.fillQueue("%2F", "mine", 0)
+	f.fillQueueIn("%2F", "mine", 0)
 	f.want(http.StatusCreated, "POST", "/api/bindings/%2F/e/amq.direct/q/mine", `{"routing_key":"k"}`)
 	f.want(http.StatusUnauthorized, "DELETE", "/api/plans/users/guest", "")
 	f.user = "guest"
 	const path, body = "/api/permissions/%2F/ann", `{"configure":".*","write":".*","read":"^mine$"}`
 	p := f.wantSettingPlan("PUT", path, body,
 		`the permissions of user "ann" would be changed: read from '.*' to '^mine$'`,
-		`!the binding from exchange "amq.direct" to queue "mine" with key "k" would be deleted, because its user may no longer read those messages`)
+		`the binding from exchange "amq.direct" to queue "mine" with key "k" would be deleted, because its user may no longer read those messages`)
 	f.want(http.StatusOK, "GET", "/api/bindings/%2F/e/amq.direct/q/mine/k", "")
 	f.applyWith(p.Token, http.StatusOK, "PUT", path, body)
 	f.want(http.StatusNotFound, "GET", "/api/bindings/%2F/e/amq.direct/q/mine/k", "")
