@@ -84,8 +84,8 @@ func (e *eraser) run(ctx context.Context, c *cobra.Command, a *client, words []s
 	answer := api.As[api.Erase](outcome.Answer)
 	if !*e.asJSON {
 		outcome.Samples = nil // the terminal and its log must not keep what is erased
+		outcome.Notes = append(describeRecords(&answer.Erasable), outcome.Notes...)
 		printPlan(c.OutOrStdout(), outcome, a.dryRun)
-		e.print(describeRecords(&answer.Erasable)...)
 	}
 	if !answer.DryRun {
 		return e.finish(ctx, a, &answer)

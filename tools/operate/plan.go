@@ -61,6 +61,9 @@ func (a *client) report(c *cobra.Command, outcome *api.Plan, err error) error {
 		printPlan(c.OutOrStdout(), outcome, a.dryRun)
 	case outcome.Answer != nil:
 		fmt.Fprintf(c.OutOrStdout(), "%s\n", outcome.Answer)
+		if outcome.Incomplete {
+			printPlan(c.ErrOrStderr(), outcome, false)
+		}
 	}
 	return errors.Join(err, finish(c, outcome))
 }

@@ -106,6 +106,7 @@ type API struct {
 
 	applies sync.Map // of the running applies that have a token, by applyKey: their context.CancelCauseFunc
 
+	began int64 // in ns; tells this API from that of another leader, or of an earlier run
 	// replayedTo is a record after which the API has replayed no message. It spares most replays a look for their own copies.
 	replayedTo atomic.Uint64
 
@@ -126,6 +127,7 @@ type users interface {
 func New(cfg Config) *API {
 	a := newAPI(cfg, cfg.Broker, cfg.Broker.Alarms().MemoryLimit)
 	a.directory, a.control = cfg.Broker.Access, cfg.Broker.Control
+	a.began = time.Now().UnixNano()
 	a.noteReplayed() // an earlier leader may have
 	return a
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/units"
+	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/admin/plan"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 )
@@ -62,9 +63,10 @@ func (r *request) leave(p *plan.Plan, n int, verb, why string) {
 	p.Incomplete = p.Incomplete || n > 0 && !p.DryRun
 }
 
-// The verb and the reason for messages that an action has not reached.
+// Words for the messages that an action leaves out.
 const (
 	leftInPlace = "left in place"
+	movedBefore = "that many were moved since the plan"
 	endedEarly  = "the action ended early"
 )
 
@@ -143,6 +145,21 @@ func (r *request) addSideEffects(p *plan.Plan, effects []api.Effect) {
 			})
 		}
 	}
+}
+
+// movedSincePlan returns how many messages have been moved out of a queue since p was first made, so that a second apply of "the first ten"
+// does not take ten more. It returns 0 if another leader has made p.
+func (r *request) movedSincePlan(p *plan.Plan, c *connection, id segment.QueueID) int {
+	q := c.VHost().QueueWithID(id)
+	if q == nil {
+		return 0
+	}
+	var began int64
+	then, now := 0, c.VHost().MovedFrom(q)
+	if _, err := fmt.Sscan(p.Choice, &began, &then); err != nil || began != r.api.began {
+		p.Choice, then = fmt.Sprint(r.api.began, now), now
+	}
+	return max(now-then, 0)
 }
 
 // offerUndo gives a result the undo of its audit record. In a sharded host, the path's queue selects the log.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"runtime"
+	"slices"
 	"strings"
 
 	"github.com/millrace-mq/millrace/internal/api"
@@ -71,7 +72,7 @@ func (r *request) destination(b *body) (to destination, err error) {
 func (to *destination) String() string {
 	switch {
 	case to.origin:
-		return "the queues that they came from"
+		return "their source queues"
 	case to.Queue != "":
 		return fmt.Sprintf("queue %q", to.Queue)
 	case to.keepKey:
@@ -84,19 +85,18 @@ func (to *destination) String() string {
 func (r *request) addSent(p *plan.Plan, n int, verb string, source segment.QueueID, to *destination, o observation) {
 	effects := o.effects()
 	p.Add(r.messageStep(api.Sends, n, verb, r.names["queue"], fmt.Sprint(source, ">", to.id)))
-	if to.Queue == "" {
-		r.addRoutes(p, effects)
-	}
+	r.addRoutes(p, slices.DeleteFunc(slices.Clone(effects), func(e api.Effect) bool { return e.ID == uint64(to.id) }))
 	r.addSideEffects(p, effects)
 }
 
 // move is a request to move the messages that are ready, or count of them: see [broker.Session.Move].
 type move struct {
-	r      *request
-	body   *body
-	source monitor.Queue
-	to     destination
-	limits broker.MoveLimits
+	r        *request
+	body     *body
+	source   monitor.Queue
+	to       destination
+	limits   broker.MoveLimits
+	repeated int // the part of count that was moved since the plan
 }
 
 func (r *request) readMove(p *plan.Plan) (m move, err error) {
@@ -144,6 +144,10 @@ func moveMessages(r *request, p *plan.Plan) error {
 	return r.connected(func(c *connection) error {
 		o := observe(c, p)
 		m.limits.DryRun = o.dry
+		if m.body.has("count") {
+			m.repeated = min(r.movedSincePlan(p, c, m.source.ID), m.limits.Most)
+			m.limits.Most -= m.repeated
+		}
 		result, err := m.run(c)
 		if err != nil && (p.DryRun || result.Moved == 0) {
 			return err
@@ -186,6 +190,7 @@ func (m *move) describe(p *plan.Plan, c *connection, result *broker.MoveResult, 
 	}
 	r.undoOfMessages(p, true)
 	r.addSent(p, result.Moved, "moved", m.source.ID, &m.to, o)
+	r.skip(p, m.repeated, "skipped", movedBefore)
 	r.leave(p, o.unplanned(), leftInPlace, broker.Unplanned)
 	r.leave(p, result.Refused-o.unplanned(), leftInPlace, "no room in queue "+strings.Join(result.Full, ", "))
 	r.leave(p, result.Unrouted-result.Superseded, leftInPlace, "not accepted by any queue")

@@ -198,12 +198,14 @@ func (p *replay) write(w http.ResponseWriter, r *request) error {
 
 // find searches the log.
 func (p *replay) find(ctx context.Context, r *request) (*replayPlan, error) {
-	list := &replayPlan{found: replayFound{Kind: "found"}, skipTo: p.after, upTo: cmp.Or(p.begun.record, math.MaxInt64)}
-	if err := p.findSent(ctx, r, &list.sent); err != nil {
+	upTo := cmp.Or(p.begun.record, math.MaxInt64)
+	sent, err := r.findReplayed(ctx, &p.to, upTo)
+	if err != nil {
 		return nil, err
 	}
+	list := &replayPlan{found: replayFound{Kind: "found"}, skipTo: p.after, upTo: upTo, sent: sent}
 	p.query.Replay.Now = p.begun.time
-	err := r.api.runLogTool(ctx, p.query, func(f logquery.Frame) error {
+	err = r.api.runLogTool(ctx, p.query, func(f logquery.Frame) error {
 		r.progress("Searching the log: %s found", units.Count(list.found.Messages, "message"))
 		return list.read(f)
 	})
@@ -216,24 +218,28 @@ func (p *replay) find(ctx context.Context, r *request) (*replayPlan, error) {
 	return list, nil
 }
 
-// findSent collects the messages that were replayed to the destination since the replay was planned. It reads their copies in the log, so it
-// is exact after a crash or a change of the leader too.
-func (p *replay) findSent(ctx context.Context, r *request, sent *messageSet) error {
-	within := segment.Range{From: p.begun.record + 1, To: r.api.Broker.Log().Barrier()}
-	if p.begun.record == 0 || segment.LSN(r.api.replayedTo.Load()) < within.From {
-		return nil
+// replayedBefore is why a message that findReplayed has found is skipped.
+const replayedBefore = "already sent there since the plan"
+
+// findReplayed returns the messages that were replayed to a destination after a record. It reads their copies in the log, so it is exact
+// after a crash or a change of the leader too.
+func (r *request) findReplayed(ctx context.Context, to *destination, after segment.LSN) (*messageSet, error) {
+	sent := new(messageSet)
+	if segment.LSN(r.api.replayedTo.Load()) <= after {
+		return sent, nil
 	}
+	within := segment.Range{From: after + 1, To: r.api.Broker.Log().Barrier()}
 	err := r.connected(func(c *connection) error {
 		return c.VHost().EachReplayed(ctx, within, func(m *message.Message, link segment.Link, queues []segment.QueueID) {
-			if p.to.has(c, m, queues) {
+			if to.has(c, m, queues) {
 				sent.add(link)
 			}
 		})
 	})
 	if errors.Is(err, wal.ErrGone) {
-		return badRequest("the history no longer shows which of these messages were sent since the plan; make a new plan")
+		err = badRequest("the history no longer shows which of these messages were sent since the plan; make a new plan")
 	}
-	return err
+	return sent, err
 }
 
 // has reports whether a replayed message has gone to the destination.

@@ -71,7 +71,7 @@ func (rp *replay) describe(r *request, p *plan.Plan, list *replayPlan, n *replay
 	r.leave(p, n.Gone, "left out", "no longer in the log")
 	r.leave(p, int(found.Undecoded.Bodies), "left out", "the filter cannot decode the body")
 	r.leave(p, int(found.Untold), "left out", "the log does not have the outcome or the consumer")
-	r.skip(p, list.repeated, "skipped", "already replayed")
+	r.skip(p, list.repeated, "skipped", replayedBefore)
 	r.skip(p, int(found.Letters+found.Moved), "skipped", "dead letters or moved copies of other selected messages")
 	for _, doubt := range list.doubts {
 		p.Notef("Warning: %s.", doubt)

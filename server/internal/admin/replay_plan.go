@@ -20,7 +20,7 @@ type replayPlan struct {
 	passed    int                       // bytes of steps that were taken
 	skipTo    replayPlace               // messages are skipped up to and including this one; zero from then on
 	upTo      segment.LSN               // later messages are left out
-	sent      messageSet                // and so are these
+	sent      *messageSet               // and so are these
 	repeated  int                       // how many of them were selected
 	first     []logquery.PlannedMessage // for samples
 	doubts    []string

@@ -44,9 +44,19 @@ func republishMessage(r *request, p *plan.Plan) error {
 	p.Title = fmt.Sprintf("Publish the message of record %d again, to %s", lsn, to)
 	p.LimitUndo(api.NoUndo, "A publish cannot be undone.")
 	r.sampleMessage(p, "", lsn, offset)
+	unchanged := edit.Body == nil && !edit.ChangesProperties()
+	if unchanged && r.stage == applying {
+		sent, err := r.findReplayed(r.Context(), to, p.UpTo)
+		if err != nil {
+			return err
+		} else if sent.has(logquery.PlannedMessage{LSN: uint64(lsn), Offset: offset}) {
+			r.skip(p, 1, "skipped", replayedBefore)
+			return p.SetAnswer(object{"routed": true})
+		}
+	}
 	return r.connected(func(c *connection) (err error) {
 		o, routed := observe(c, p), false
-		if edit.Body == nil && !edit.ChangesProperties() {
+		if unchanged {
 			routed, err = r.publishCopy(c, &replayBatch{lsns: []segment.LSN{lsn}, offsets: []uint64{offset}, dry: o.dry}, to)
 		} else {
 			p.Notef("The copy has edited %s.", edit.Parts())

@@ -30,6 +30,7 @@ type retry struct {
 	to          destination
 	edit        *message.Edit
 	limit, rate int // messages, and messages per second; 0 is unlimited
+	repeated    int // the part of limit that was moved since the plan
 
 	address *addresser
 	triage  broker.Triage
@@ -75,11 +76,14 @@ func newRetry(r *request) (*queueScan, *body, describer, error) {
 func (t *retry) describe(p *plan.Plan, cut bool) {
 	r := t.r
 	result, _ := t.triage.Result()
-	p.Title = fmt.Sprintf("Retry messages of queue %q in %s", t.queue.Name, &t.to)
+	if p.Title = fmt.Sprintf("Retry messages of queue %q", t.queue.Name); !t.to.origin {
+		p.Title += " in " + t.to.String()
+	}
 	r.addSent(p, result.Moved, "retried", t.queue.ID, &t.to, t.observation)
 	if t.edit != nil {
 		p.Steps[0].Detail = "with edited " + t.line.Edited
 	}
+	r.skip(p, t.repeated, "skipped", movedBefore)
 	left := t.line.Left
 	for _, why := range slices.Sorted(maps.Keys(t.reasons)) {
 		n := min(t.reasons[why], left) // a batch that was staged twice may have had more
@@ -93,9 +97,9 @@ func (t *retry) describe(p *plan.Plan, cut bool) {
 	rest := object{"up_to": t.within.To}
 	if t.limit > 0 {
 		p.Filters = append(p.Filters, "the first "+units.Count(t.limit, "message"))
-		rest["limit"] = t.limit - result.Moved
+		rest["limit"] = t.limit - t.repeated - result.Moved
 	}
-	if t.limit == 0 || result.Moved < t.limit {
+	if t.limit == 0 || t.repeated+result.Moved < t.limit {
 		r.offerRest(p, t.body, rest)
 	}
 }
@@ -105,6 +109,10 @@ func (t *retry) run() (err error) {
 	defer t.address.close()
 	if err != nil {
 		return err
+	}
+	if t.limit > 0 && t.plan != nil {
+		t.repeated = min(t.r.movedSincePlan(t.plan, t.client, t.queue.ID), t.limit)
+		t.stopped = t.repeated == t.limit
 	}
 	t.stays, t.address.edits = make(map[segment.LSN]string), t.edit != nil
 	how := broker.MoveOptions{Edit: t.edit, Stays: t.stay, DryRun: t.dry}
@@ -136,7 +144,7 @@ func (t *retry) visit(found []match) error {
 		before, _ := t.triage.Result()
 		n, paced := len(found), t.rate > 0 && !t.line.DryRun
 		if t.limit > 0 {
-			n = min(n, t.limit-before.Moved)
+			n = min(n, t.limit-t.repeated-before.Moved)
 		}
 		if paced {
 			n = min(n, max(t.rate/batchesPerSecond, 1))
@@ -152,7 +160,7 @@ func (t *retry) visit(found []match) error {
 		if paced {
 			t.due = began.Add(time.Duration(after.Moved-before.Moved) * time.Second / time.Duration(t.rate))
 		}
-		found, t.stopped = found[n:], t.limit > 0 && after.Moved == t.limit
+		found, t.stopped = found[n:], t.limit > 0 && t.repeated+after.Moved == t.limit
 		if err := t.report(); err != nil {
 			return err
 		}

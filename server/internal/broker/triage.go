@@ -59,6 +59,13 @@ func (vh *VHost) IsReady(q *queue.Queue, lsn segment.LSN) bool {
 	return !q.Stream && q.Movable(lsn, now)
 }
 
+// MovedFrom returns how many messages have been moved or retried out of a queue since the broker started.
+func (vh *VHost) MovedFrom(q *queue.Queue) int {
+	vh.LockQueues()
+	defer vh.UnlockQuiet()
+	return int(q.Stats().Removed()[segment.RemovedMoved])
+}
+
 func (m *mover) stageDiscard(lsn segment.LSN, r *MoveResult) {
 	switch vh := m.session.connection.vhost; {
 	case !vh.IsReady(m.source, lsn):

@@ -241,3 +241,58 @@ func TestUndoOfDeletedSessionsCountsTheBindingsThatItSkips(t *testing.T) {
 		t.Errorf("%+v", undone)
 	}
 }
+
+// stage sends a deletion below a prefix such as [api.PlanPrefix], and returns its plan or its result.
+func (s *site) stage(prefix, path, token string) *api.Plan {
+	s.t.Helper()
+	r, err := http.NewRequestWithContext(s.t.Context(), "DELETE", "http://"+s.server.HTTPAddr().String()+prefix+"/"+path, nil)
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	r.Close = true
+	r.SetBasicAuth("guest", "guest")
+	r.Header.Set(api.TokenHeader, token)
+	response, err := http.DefaultClient.Do(r)
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	defer response.Body.Close()
+	var line api.PlanLine
+	if err := json.NewDecoder(response.Body).Decode(&line); err != nil || line.Error != "" {
+		s.t.Fatalf("%s: %+v, %v", path, line, err)
+	}
+	return cmp.Or(line.Plan, line.Result)
+}
+
+func TestAnApplyDeletesOnlyWhatItsPlanShowed(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, server.Config{})
+	for _, id := range []string{"dev-10", "dev-1"} {
+		device := s.resume(id, false)
+		device.subscribe("a:1")
+		device.Disconnect()
+	}
+	s.send("a")
+	writer := client(t, s.address, mqtt.V5, "writer")
+	writer.retain("r/1", "r/2")
+	const sessions, retained = "mqtt-sessions/%2F?prefix=dev-1", "mqtt-retained/%2F?filter=r/%23"
+	plans := map[string]*api.Plan{}
+	for path, want := range map[string]string{
+		sessions: `2 sessions would be deleted, with 2 messages: "dev-1", "dev-10"`,
+		retained: `2 retained messages would be deleted: "r/1", "r/2"`,
+	} {
+		if plans[path] = s.stage(api.PlanPrefix, path, ""); plans[path].Steps[0].Text != want || plans[path].Undo.Reach == "" {
+			t.Errorf("the plan is %+v, want %s", plans[path], want)
+		}
+	}
+	s.resume("dev-11", false).subscribe("b:1")
+	writer.retain("r/2", "r/3")
+	for path, p := range plans {
+		s.stage(api.PlanPrefix, path, "") // the token counts, not the latest dry run
+		if result := s.stage(api.ApplyPrefix, path, p.Token); result.Undo.Action == nil {
+			t.Errorf("%s has no undo: %+v", path, result)
+		}
+	}
+	s.lists("mqtt-sessions", "client_id", "dev-11", "writer")
+	s.lists("mqtt-retained", "topic", "r/2", "r/3")
+}
