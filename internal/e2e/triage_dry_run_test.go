@@ -27,7 +27,7 @@ func (in *incident) send(queue string, headers amqp.Table, bodies ...string) {
 func TestDryRunForetellsWhatTheTargetLoses(t *testing.T) {
 	in := newIncident(t)
 	in.declare("spill", amqp.Table{"x-max-length": 1})
-	const full = "get 1 message; would be full, and refuse 2"
+	const full = `1 message would be \w+\n +2 messages would be left in place: [^\n]*(no room|is full)`
 	spilling := func(overflow string) amqp.Table {
 		return amqp.Table{"x-max-length": 3, "x-overflow": overflow, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "spill"}
 	}
@@ -38,17 +38,17 @@ func TestDryRunForetellsWhatTheTargetLoses(t *testing.T) {
 	}{
 		"length": {amqp.Table{"x-max-length": 3}, full, []string{"old1", "old2", "n1"}, []string{"n2", "n3"}, nil},
 		"bytes":  {amqp.Table{"x-max-length-bytes": 10}, full, []string{"old1", "old2", "n1"}, []string{"n2", "n3"}, nil},
-		"values": {amqp.Table{"x-last-value-key": "k"}, "replace 3 older.*removes 1 message that", []string{"old1", "n3"}, nil, nil},
+		"values": {amqp.Table{"x-last-value-key": "k"}, "3 messages would be replaced.*lose 1 message that", []string{"old1", "n3"}, nil, nil},
 		"full-values": {
 			amqp.Table{"x-last-value-key": "k", "x-max-length": 3, "x-overflow": "reject-publish"},
-			"refuse 2 messages; would replace 1 ",
+			"1 message would be replaced.*2 messages would be left in place",
 			[]string{"old1", "n1"},
 			[]string{"n2", "n3"},
 			nil,
 		},
 		"rejects": {spilling("reject-publish"), full, []string{"old1", "old2", "n1"}, []string{"n2", "n3"}, nil},
 		"chain":   {spilling("drop-head"), full, []string{"old1", "old2", "n1"}, []string{"n2", "n3"}, nil},
-		"passes":  {spilling("reject-publish-dlx"), "dead-letter 1 .*spill would get 1 message", []string{"old1", "old2", "n1"}, []string{"n3"}, []string{"n2"}},
+		"passes":  {spilling("reject-publish-dlx"), `1 message would be routed to queue "spill".*1 message would be dead-lettered`, []string{"old1", "old2", "n1"}, []string{"n3"}, []string{"n2"}},
 	} {
 		for verb, line := range map[string]string{"move": "queue move --dry-run a ", "retry": "queue retry a --to "} {
 			target := name + "-" + verb
@@ -75,7 +75,7 @@ func TestDryRunForetellsWhatAReleaseOrACancelDoesToOthers(t *testing.T) {
 		in.declare(name, arguments)
 		in.send(name, later, "scheduled")
 		in.send(name, amqp.Table{"k": "x"}, "ready")
-		apply := in.run("queue release --all --dry-run "+name, "1 message would be released.*would "+name+" 1 .*not selected"+applyCommand)
+		apply := in.run("queue release --all --dry-run "+name, "1 message would be released.*1 message would be "+name+".*not selected"+applyCommand)
 		in.send(name, later, "late")
 		in.run(apply, "^1 message released")
 		in.c.WantBodies(name, "scheduled")
@@ -95,7 +95,7 @@ func TestIgnoredOrMisreadInputIsNamed(t *testing.T) {
 	as := in.user("ops", "administrator")
 	in.send("dead", nil, "order 4711", "order 14711")
 	one := "queue retry dead --record " + in.run("queue messages dead", `record (\d+)`)
-	const hyphen = `^[^"]*double quotes: "tenant-id"[^"]*$` // exactly once
+	const hyphen = `^(?:Discard.*only selector "tenant-id=1")?[^"]*double quotes: "tenant-id"[^"]*$` // exactly once
 	for line, want := range map[string]string{
 		"queue discard dead --selector tenant-id=1":   hyphen,
 		"log cat --selector tenant-id=1":              hyphen,

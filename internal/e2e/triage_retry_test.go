@@ -20,8 +20,8 @@ func TestTeamRetriesItsOwnLettersAfterTheirOriginalsAreGone(t *testing.T) {
 	in.c = in.Connect(t)
 	as := in.user("team", "management")
 	in.run("rabbitmqctl set_permissions team ^$ ^(a|dead)$ ^(a|dead)$", "")
-	in.run("queue retry dead"+as, `amq.default.*\(1 of them\).*queue 'b'.*4 messages would be retried; 5 would stay`)
-	in.run("queue retry dead --yes"+as, "4 messages retried.*5 messages stayed")
+	in.run("queue retry dead"+as, `amq.default.*\(1 of them\).*queue 'b'.*4 messages would be retried.*1 message would be left.*4 messages would be left`)
+	in.run("queue retry dead --yes"+as, "4 messages retried.*1 message left in place.*4 messages left in place")
 	in.c.WantBodies("a", "a0", "a1", "a2", "a3")
 }
 
