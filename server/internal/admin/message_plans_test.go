@@ -152,7 +152,7 @@ func TestDisplacedMessagesAreSideEffectsThatTheResultCounts(t *testing.T) {
 			`2 messages dead-lettered from queue "q", over its length limit`,
 		},
 		{release, `"x-max-length":1`, `2 messages dropped from queue "q", over its length limit`},
-		{release, `"x-max-length":1,"x-dead-letter-exchange":"amq.fanout"`, `2 messages dropped from queue "q", over its length limit`},
+		{release, `"x-max-length":1,"x-dead-letter-exchange":"","x-dead-letter-routing-key":"dead"`, `2 messages dead-lettered from queue "q", over its length limit`},
 	} {
 		f := newFixture(t)
 		f.fillQueue("dead")
@@ -353,7 +353,7 @@ func TestAnErasureTakesOnlyTheMessagesOfItsPlan(t *testing.T) {
 	findsMessages(f, api.EraseWithoutCount+1) // as many, but others
 	p = f.refusedApply(api.PlanChanged, action, p.Token)
 	f.headers[api.TokenHeader] = api.AnyPlan // which is no substitute for the count
-	f.want(http.StatusBadRequest, "POST", api.ApplyPrefix+api.ErasePath, `{"text":"alice"}`)
+	f.want(http.StatusBadRequest, "POST", api.ApplyPrefix+"/erase", `{"text":"alice"}`)
 	wantSteps(t, f.applied(action, p.Token), "10001 messages erased")
 }
 

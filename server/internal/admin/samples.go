@@ -7,10 +7,12 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/message"
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/admin/plan"
 	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
 const sampleBytes = 80
@@ -68,12 +70,24 @@ func (r *request) sample(p *plan.Plan, queue string, lsn segment.LSN, choose fun
 			return nil
 		}
 		return choose(record, func(one segment.Record) bool {
-			if m, err := message.Stored(one); err == nil {
+			if m, ok := clientMessage(one); ok {
 				p.Samples = append(p.Samples, api.Sample{Record: uint64(lsn), Queue: queue, Key: string(m.Keys.RoutingKey()), Body: sampleText(m.Body[0])})
 			}
 			return len(p.Samples) < plan.MaxSamples
 		})
 	})
+}
+
+// clientMessage returns a record's message as its client sent it. The broker's own records, which may hold secrets, have none.
+func clientMessage(record segment.Record) (m message.Message, ok bool) {
+	m, err := message.Stored(record)
+	if err != nil {
+		return m, false
+	}
+	if exchange, key := m.Keys.Split(); len(exchange) == 0 && schema.PrefixOf(string(key)) != schema.MQTTRetained {
+		m, err = state.UnwrapHeld(record)
+	}
+	return m, err == nil
 }
 
 func sampleText(body []byte) string {

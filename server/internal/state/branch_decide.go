@@ -197,6 +197,16 @@ func (b *Batch) readHeld(store Store) error {
 	return nil
 }
 
+// UnwrapHeld returns the message in a record that [Branches.Held] has named. It borrows from the record. An erased one is segment.ErrErased.
+func UnwrapHeld(record segment.Record) (message.Message, error) {
+	var s branchSteps
+	err := s.unwrap(record)
+	if s.copy.Link.Original = record.LSN(); err == nil && s.copy.Body == nil {
+		err = segment.ErrErased
+	}
+	return s.copy, err
+}
+
 // unwrap decodes a held message into branchSteps.record and branchSteps.copy, which borrow from it.
 func (s *branchSteps) unwrap(record segment.Record) error {
 	if err := decodeBranchRecord(&s.record, record); err != nil {

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/RoaringBitmap/roaring/v2/roaring64"
+
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
@@ -34,6 +36,7 @@ type Forecast struct {
 
 	targets []*target
 	byQueue map[*queue.Queue]*target
+	held    roaring64.Bitmap // the records that wrap a transaction's messages
 
 	entries, reserved int
 	letters           int // that were tried for the current message
@@ -113,6 +116,7 @@ func (f *Forecast) Publish(m *message.Message, queues []*queue.Queue) {
 
 // Commit gives queues a message that a transaction holds. They have promised it room, unless they drop messages instead.
 func (f *Forecast) Commit(lsn segment.LSN, queues []*queue.Queue) {
+	f.held.Add(uint64(lsn))
 	for _, q := range queues {
 		if t := f.target(q); t.isPlain() {
 			t.Gets++
@@ -193,11 +197,15 @@ func (f *Forecast) letterOf(from *target, m *message.Message, earlier *hop) (_ *
 
 // stored reads a message. It returns false if the message has left the log, or after an error.
 func (f *Forecast) stored(lsn segment.LSN) (m message.Message, ok bool) {
+	decode := message.Stored
+	if f.held.Contains(uint64(lsn)) {
+		decode = state.UnwrapHeld
+	}
 	record, err := f.read(lsn)
 	if err == nil {
-		m, err = message.Stored(record)
+		m, err = decode(record)
 	}
-	if !errors.Is(err, wal.ErrGone) {
+	if !errors.Is(err, wal.ErrGone) && !errors.Is(err, segment.ErrErased) {
 		f.err = cmp.Or(f.err, err)
 	}
 	return m, err == nil
