@@ -12,7 +12,6 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/admin/plan"
 	"github.com/millrace-mq/millrace/server/internal/queue"
-	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
 const sampleBytes = 80
@@ -39,27 +38,30 @@ func (r *request) sampleQueue(p *plan.Plan, name string) {
 // sampleRecords adds the first of some records to a dry run. The user must have the right to read them.
 func (r *request) sampleRecords(p *plan.Plan, queue string, records []segment.LSN) {
 	for _, lsn := range records {
-		r.sample(p, queue, lsn, func(record segment.Record, add func(segment.Record) bool) error {
-			return new(message.Unbundler).Each(record, add)
+		r.readSample(p, lsn, func(record segment.Record) error {
+			return new(message.Unbundler).Each(record, func(one segment.Record) bool {
+				addSample(p, queue, one, message.Stored)
+				return len(p.Samples) < plan.MaxSamples
+			})
 		})
 	}
 }
 
 // sampleMessage is sampleRecords for one message. offset matters only for a bundle.
 func (r *request) sampleMessage(p *plan.Plan, queue string, lsn segment.LSN, offset uint64) {
-	r.sample(p, queue, lsn, func(record segment.Record, add func(segment.Record) bool) (err error) {
+	r.readSample(p, lsn, func(record segment.Record) (err error) {
 		if record.IsBundle() {
 			record, _, err = unbundle(new(message.Unbundler), record, func(uint64) uint64 { return offset })
 		}
 		if err == nil {
-			add(record)
+			addSample(p, queue, record, message.Stored)
 		}
 		return err
 	})
 }
 
-// sample adds the messages that choose finds in a record.
-func (r *request) sample(p *plan.Plan, queue string, lsn segment.LSN, choose func(record segment.Record, add func(segment.Record) bool) error) {
+// readSample calls use with a record, if a dry run needs more samples.
+func (r *request) readSample(p *plan.Plan, lsn segment.LSN, use func(segment.Record) error) {
 	if !p.DryRun || len(p.Samples) >= plan.MaxSamples {
 		return
 	}
@@ -69,25 +71,19 @@ func (r *request) sample(p *plan.Plan, queue string, lsn segment.LSN, choose fun
 		if record.Kind() == segment.KindErased {
 			return nil
 		}
-		return choose(record, func(one segment.Record) bool {
-			if m, ok := clientMessage(one); ok {
-				p.Samples = append(p.Samples, api.Sample{Record: uint64(lsn), Queue: queue, Key: string(m.Keys.RoutingKey()), Body: sampleText(m.Body[0])})
-			}
-			return len(p.Samples) < plan.MaxSamples
-		})
+		return use(record)
 	})
 }
 
-// clientMessage returns a record's message as its client sent it. The broker's own records, which may hold secrets, have none.
-func clientMessage(record segment.Record) (m message.Message, ok bool) {
-	m, err := message.Stored(record)
+// addSample leaves out the broker's own records, which may hold secrets.
+func addSample(p *plan.Plan, queue string, record segment.Record, decode func(segment.Record) (message.Message, error)) {
+	m, err := decode(record)
 	if err != nil {
-		return m, false
+		return
 	}
-	if exchange, key := m.Keys.Split(); len(exchange) == 0 && schema.PrefixOf(string(key)) != schema.MQTTRetained {
-		m, err = state.UnwrapHeld(record)
+	if exchange, key := m.Keys.Split(); len(exchange) > 0 || schema.PrefixOf(string(key)) == schema.MQTTRetained {
+		p.Samples = append(p.Samples, api.Sample{Record: uint64(record.LSN()), Queue: queue, Key: string(key), Body: sampleText(m.Body[0])})
 	}
-	return m, err == nil
 }
 
 func sampleText(body []byte) string {

@@ -198,7 +198,10 @@ func (r *request) addDecided(p *plan.Plan, t *broker.BranchInfo, commit bool) {
 func (r *request) sampleHeld(p *plan.Plan, held []state.Held) {
 	for _, m := range held[:min(len(held), plan.MaxSamples)] {
 		if i := slices.IndexFunc(m.Queues, func(q *queue.Queue) bool { return r.mayUse(access.Read, access.Queue(q.Name)) == nil }); i >= 0 {
-			r.sampleMessage(p, m.Queues[i].Name, m.LSN, 0)
+			r.readSample(p, m.LSN, func(record segment.Record) error {
+				addSample(p, m.Queues[i].Name, record, state.UnwrapHeld)
+				return nil
+			})
 		}
 	}
 }
