@@ -17,13 +17,13 @@ import (
 // Compacted reports what Compact did.
 type Compacted = broker.Compacted
 
-// Compact removes unneeded records, including history, from a data folder's log and compresses the rest. No broker may run on
-// the folder. If ctx ends early, the folder stays consistent.
-func Compact(ctx context.Context, data string, logger *slog.Logger) (Compacted, error) {
+// Compact removes unneeded records from a data folder's log and compresses the rest. It keeps what an undo or a history-time needs,
+// unless all is set. No broker may run on the folder. If ctx ends early, the folder stays consistent.
+func Compact(ctx context.Context, data string, all bool, logger *slog.Logger) (Compacted, error) {
 	if err := RefuseClusterMember(data); err != nil {
 		return Compacted{}, err
 	}
-	return broker.Compact(ctx, broker.Config{Data: data, Logger: logger})
+	return broker.Compact(ctx, broker.Config{Data: data, Logger: logger}, all)
 }
 
 // Rebuilt describes a rebuilt index.

@@ -59,8 +59,8 @@ func offline() tools.Offline {
 		Backup: func(ctx context.Context, data, to string, logger *slog.Logger) (control.Backup, error) {
 			return server.BackupFolder(ctx, data, to, version, logger)
 		},
-		Compact: func(ctx context.Context, data string, logger *slog.Logger) (tools.Compacted, error) {
-			done, err := server.Compact(ctx, data, logger)
+		Compact: func(ctx context.Context, data string, all bool, logger *slog.Logger) (tools.Compacted, error) {
+			done, err := server.Compact(ctx, data, all, logger)
 			return tools.Compacted(done), err
 		},
 		RebuildIndex: func(data string, repair bool, logger *slog.Logger) (tools.Rebuilt, error) {

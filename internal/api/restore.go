@@ -104,7 +104,8 @@ type UndoneRoutes struct {
 // IsWhole reports whether the undo brings back all bindings.
 func (u *UndoneRoutes) IsWhole() bool { return u.BindingsLeftOut+u.BindingsWithheld == 0 }
 
-// UndoneBulk is the answer to POST /api/vhosts/{name}/undo, and to POST /api/undo/{vhost} for the kinds delete-sessions and delete-retained.
+// UndoneBulk is the answer to POST /api/vhosts/{name}/undo, and to POST /api/undo/{vhost} for the kinds delete-sessions, delete-retained and
+// delete-objects.
 type UndoneBulk struct {
 	Loss
 	DryRun bool   `json:"dry_run"`
@@ -170,6 +171,17 @@ func (u *UndoneBulk) IsWhole() bool {
 	messages := u.Missing + u.RetainedLeftOut + u.DelayedLeftOut + u.TransactionsLeftOut
 	definitions := u.QueuesWithheld + u.BindingsLeftOut + u.BindingsWithheld + u.PermissionsLeftOut
 	return messages+definitions == 0 && u.ColdUnchecked == "" && !u.KeysLeftOut
+}
+
+// UndonePolicy is the answer to POST /api/undo/{vhost} for the kind policy.
+type UndonePolicy struct {
+	Loss
+	DryRun   bool   `json:"dry_run"`
+	Policy   string `json:"policy"`
+	Operator bool   `json:"operator"`
+	Reverts  bool   `json:"reverts"` // false if the former policy is back already
+	Messages int    `json:"messages"`
+	Partial  bool   `json:"partial"`
 }
 
 // UndoneSeek counts the messages that a seek had restored, and that its undo removes or leaves.

@@ -68,6 +68,7 @@ const (
 	RaiseFloor    = "history.floor"  // the record from which on the log is kept whole
 	KeepTransient = "transient.keep" // see [Keeping]
 	FinishErasure = "erasure.finish" // no member has the messages of the erasure in the field "record" any more
+	NotePlan      = "plan.apply"     // history only: see [PlanNote]
 
 	// NoteUsed names the highest virtual host id ever used, says whether there has been a user, and names the record to which the log last
 	// went back. Only such a rewind logs it outside topology snapshots.
@@ -117,7 +118,11 @@ const Routine = "routine"
 // Command is the field with a number that the records of one command share, if it may cover many queues.
 const Command = "command"
 
-// Definition is the field in which the record of a deletion repeats what it deletes, as the entries of a topology snapshot.
+// Changed is the field of a [PutVHost] for a virtual host that exists already. It says for people what the record changes.
+const Changed = "changed"
+
+// Definition is the field in which the record of a deletion repeats what it deletes, as the entries of a topology snapshot. In the change
+// of a policy it has the change that reverses it.
 const Definition = "definition"
 
 // Operations holds every operation of a topology record, by name. Callers must not modify it.
@@ -165,6 +170,7 @@ var Operations = map[string]Operation{
 	RaiseFloor:    {Log, true},
 	KeepTransient: {Log, true},
 	FinishErasure: {Log, false},
+	NotePlan:      {Log, false},
 }
 
 // Superseded reports whether an operation failed only because its exchange or queue is gone or has been declared differently. A replay

@@ -165,7 +165,7 @@ func (t *Topology) change(f *schema.Fields, lsn segment.LSN) error {
 		} else if q := t.queues[segment.QueueID(f.OptionalInt("id"))]; q != nil {
 			q.restore = &Restore{LSN: lsn, Cause: schema.Optional[string](f, "cause"), By: schema.Optional[string](f, "by"), time: t.at.Time}
 		}
-	case schema.NoteUsed, schema.FinishErasure:
+	case schema.NoteUsed, schema.FinishErasure, schema.NotePlan:
 	case schema.RaiseFloor:
 		return t.applyFloor(f, lsn)
 	case schema.KeepTransient:

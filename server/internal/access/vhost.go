@@ -1,9 +1,11 @@
 package access
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"unicode/utf8"
 )
 
@@ -93,4 +95,23 @@ func (v *VHost) equal(w *VHost) bool {
 func (v VHost) clone() VHost {
 	v.Tags = slices.Clone(v.Tags)
 	return v
+}
+
+// ChangesTo says for people how next differs from v.
+func (v *VHost) ChangesTo(next *VHost) string {
+	var all []string
+	add := func(differs bool, format string, args ...any) {
+		if differs {
+			all = append(all, fmt.Sprintf(format, args...))
+		}
+	}
+	state := map[bool]string{true: "on", false: "off"}
+	add(v.Tracing != next.Tracing, "tracing %s", state[next.Tracing])
+	add(v.Protected != next.Protected, "deletion protection %s", state[next.Protected])
+	add(v.Description != next.Description, "description")
+	add(!slices.Equal(v.Tags, next.Tags), "tags %.200q", strings.Join(next.Tags, ","))
+	add(v.DefaultQueueType != next.DefaultQueueType, "default queue type %s", cmp.Or(next.DefaultQueueType, "classic"))
+	add(v.Headers != next.Headers, "use of headers")
+	add(v.Undoing && !next.Undoing, "opened after an undo")
+	return cmp.Or(strings.Join(all, ", "), "no change")
 }

@@ -26,6 +26,7 @@ func actions() actionTable {
 		removalActions(),
 		settingActions(),
 		messageActions(),
+		restoreActions(),
 	} {
 		maps.Copy(all, table)
 	}

@@ -176,8 +176,9 @@ type request struct {
 	stage   stage
 	planRun *planRun // nil unless the request plans or applies
 	// proposal, unless it is nil, takes the changes of settings, which are then not made.
-	proposal *proposal
-	unlock   func() // releases the settings; nil unless they are locked
+	proposal   *proposal
+	unlock     func() // releases the settings; nil unless they are locked
+	planNumber int64  // see [access.Author.Plan]
 
 	warnings []string // about its input
 }

@@ -101,13 +101,11 @@ func (p *auditPage) failure(err error) error {
 
 // add takes the next change of the trail.
 func (p *auditPage) add(c *api.AuditChange) {
-	if c.Operation == schema.RestoreQueue {
-		for i := range p.changes {
-			p.changes[i].Undone = p.changes[i].Undone || undoes(c, &p.changes[i])
-		}
+	p.markUndone(c)
+	for i := range c.Parts {
+		p.markUndone(&c.Parts[i])
 	}
 	if user := &p.r.user; !user.MayAdminister() {
-		c.From = "" // the trail has only names, and a user of another back end may have the same one
 		switch {
 		case c.Operation == schema.DeleteUser && c.Object == user.Name:
 			p.changes = nil
@@ -116,9 +114,44 @@ func (p *auditPage) add(c *api.AuditChange) {
 		}
 	}
 	matches := func(wanted, value string) bool { return wanted == "" || wanted == value }
-	if c.By != "" && c.LSN < p.before && matches(p.by, c.By) && matches(p.vhost, c.VHost) && matches(p.name, c.Object) && p.maySee(c) {
-		c.Detail = fmt.Sprintf("%.*s", maxAuditDetail, c.Detail)
+	isWanted := func(c api.AuditChange) bool {
+		return matches(p.vhost, c.VHost) && matches(p.name, c.Object) && p.maySee(&c)
+	}
+	if c.By == "" || c.LSN >= p.before || !matches(p.by, c.By) {
+		return
+	}
+	if c.Parts = slices.DeleteFunc(c.Parts, func(part api.AuditChange) bool { return !isWanted(part) }); isWanted(*c) || len(c.Parts) > 0 && p.maySee(c) {
+		c.Parts = append([]api.AuditChange(nil), c.Parts[:min(len(c.Parts), auditPageLength)]...)
+		p.prepare(c)
 		p.changes = append(p.changes[max(len(p.changes)-auditPageLength, 0):], *c)
+	}
+}
+
+// prepare fits a change and its parts to the page and its user.
+func (p *auditPage) prepare(c *api.AuditChange) {
+	c.Detail = fmt.Sprintf("%.*s", maxAuditDetail, c.Detail)
+	if !p.r.user.MayAdminister() {
+		c.From = "" // the trail has only names, and a user of another back end may have the same one
+	}
+	if c.Undo != nil && c.Undo.Path == api.UndoOf(c.VHost, 0).Path {
+		c.Undo.Path = api.UndoOf(p.r.shardName(c.VHost), 0).Path
+	}
+	for i := range c.Parts {
+		p.prepare(&c.Parts[i])
+	}
+}
+
+// markUndone marks the changes that a later one has undone.
+func (p *auditPage) markUndone(later *api.AuditChange) {
+	if later.Undoes[0] == 0 {
+		return
+	}
+	for i := range p.changes {
+		c := &p.changes[i]
+		c.Undone = c.Undone || undoes(later, c)
+		for j := range c.Parts {
+			c.Parts[j].Undone = c.Parts[j].Undone || c.Undone || undoes(later, &c.Parts[j])
+		}
 	}
 }
 
@@ -138,15 +171,15 @@ func (p *auditPage) maySee(c *api.AuditChange) bool {
 // retry or discard and precede that of a cancellation.
 func undoes(restore, c *api.AuditChange) bool {
 	first, last := restore.Undoes[0], restore.Undoes[1]
-	if first == 0 || restore.VHost != c.VHost || restore.Object != c.Object {
-		return false
+	if first == c.LSN || restore.VHost != c.VHost || restore.Object != c.Object {
+		return first == c.LSN
 	}
 	switch c.Operation {
 	case string(schema.Retried), string(schema.Discarded), string(schema.Moved):
-		// The record that names the mover as a consumer may lie between. Successive moves make one series.
+		// The record that names the mover as a consumer may lie between. Older versions made one series of successive moves.
 		return c.LSN < last && first <= c.LSN+2 && (c.LSN < first || c.Operation == string(schema.Moved))
 	case schema.CancelWaiting:
 		return c.LSN == last+1
 	}
-	return c.LSN == first
+	return false
 }

@@ -79,6 +79,7 @@ func (r *request) describeBacklogs(p *plan.Plan, vhost string, after *access.Sta
 		case !b.Deleted:
 			p.Notef("Messages that are left behind stay in their queue, and are forwarded only if the bridge reads it again.")
 		case b.At == "":
+			p.Pending = append(p.Pending, b.Queue)
 			p.LimitUndo(api.PartialUndo, "'millrace undo' can bring back the queue with its messages, but not the bridge.")
 		default:
 			p.LimitUndo(api.NoUndo, "This broker cannot restore the messages that are deleted at another.")

@@ -45,6 +45,7 @@ func (r *request) connected(use func(*connection) error) error {
 	if c.Connection, err = connect(user, r.names["vhost"], c); err != nil {
 		return err
 	}
+	c.Plan = r.planNumber
 	defer c.Gone()
 	defer c.Close()
 	if c.session, err = c.OpenSession(1); err != nil {

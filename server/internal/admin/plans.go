@@ -186,6 +186,8 @@ func (run *planRun) apply(stop context.CancelCauseFunc) (api.PlanLine, error) {
 		}
 		r.header.Del(api.WarningHeader) // the next call repeats them
 	}
+	r.planNumber = r.api.Broker.Registry().NewPlanNumber()
+	first := r.api.Broker.Log().Last() + 1
 	_, err := run.call(p)
 	if errors.Is(err, plan.ErrExceeded) {
 		return run.offerAgain(err.Error())
@@ -194,6 +196,7 @@ func (run *planRun) apply(stop context.CancelCauseFunc) (api.PlanLine, error) {
 		return api.PlanLine{}, err
 	}
 	p.Incomplete = p.Incomplete || err != nil
+	r.auditPlan(p, first)
 	if !run.out.begun {
 		r.warnOfReverts(r.header)
 	}

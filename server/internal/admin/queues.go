@@ -216,7 +216,7 @@ func (r *request) caller() (*topology.Caller, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &topology.Caller{Host: r.api.Broker.In(h), Permits: r.permits(h.Name), Owner: nobody{}, Peer: r.client.Peer}, nil
+	return &topology.Caller{Host: r.api.Broker.In(h), Permits: r.permits(h.Name), Owner: nobody{}, Peer: r.client.Peer, Plan: r.planNumber}, nil
 }
 
 // queueCaller returns the caller for the path's virtual host, if the path's queue exists.

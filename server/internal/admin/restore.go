@@ -1,92 +1,204 @@
 package admin
 
 import (
+	"errors"
 	"fmt"
+	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/admin/plan"
 	"github.com/millrace-mq/millrace/server/internal/broker/past"
 	"github.com/millrace-mq/millrace/server/internal/broker/topology"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
-// undo reverses a loss of messages.
-func undo(r *request) (any, error) {
-	c, b, err := r.callerAndBody()
-	if err != nil {
-		return nil, err
+func restoreActions() actionTable {
+	return actionTable{
+		"POST /api/undo/{vhost}":                         undo,
+		"POST /api/vhosts/{name}/undo":                   undoHost,
+		"POST /api/queues/{vhost}/{queue}/messages/undo": undoInQueue,
+		"POST /api/queues/{vhost}/{queue}/seek":          seekQueue,
+		"POST /api/rescue/{vhost}":                       rescue,
 	}
-	if query := r.URL.Query(); isPart(r.Request) && query.Has(superStreamParameter) {
-		return undoInShard(c, query)
-	}
-	record, dryRun, undo := b.number("record", 0), b.flag("dry_run", false), c.Undo
-	if b.flag("force", false) {
-		undo = c.ForceUndo
-	}
-	query := b.lossQuery(b.text("queue"))
-	query.Record = segment.LSN(record)
-	exchange := b.text("exchange")
-	if b.fault != nil {
-		return nil, b.fault
-	}
-	if lost, err := c.LostSuperStream(query, exchange); err != nil {
-		return nil, err
-	} else if lost != nil {
-		return r.undoSuperStream(lost, dryRun, b.flag("force", false))
-	}
-	if record > 0 && exchange == "" && query.Queue == "" && query.Kind == "" {
-		if u, err := c.UndoMQTT(query.Record, dryRun, b.flag("force", false)); u != nil || err != nil {
-			return u, err
-		}
-		exchange, err = c.ExchangeOf(query.Record)
-	}
-	switch {
-	case err != nil:
-		return nil, err
-	case exchange != "" && record >= 0 && query.Queue == "":
-		return r.undoRoutes(c, exchange, query.Record, dryRun, b.flag("force", false))
-	case record < 0 || record == 0 && query.Queue == "":
-		return nil, badRequest("specify a queue or a record number")
-	case query.Kind != "" && !query.Kind.Valid():
-		return nil, badRequest(fmt.Sprintf("kind must be purge, delete, reject, seek, cancel, discard, move, expire, drop, limit, replace or dead-letter, not %.100q", query.Kind))
-	}
-	u, err := undo(query, dryRun)
-	if err != nil {
-		return nil, err
-	}
-	answer := undoAnswer(&u, dryRun)
-	if len(u.Bindings) > 0 {
-		answer.Misses = missesAnswer(&u.Misses, r.gapAfter(c, u.Records.From))
-	}
-	return objectOf(answer), nil
 }
 
-// undoTriage reverses a retry, a move or a discard.
-func undoTriage(r *request) (any, error) {
+// serveRestore is the handler of a restore's own route. The field dry_run asks for the answer of the plan.
+func serveRestore(act action) func(*request) (any, error) {
+	return withBody(func(r *request, b *body) (any, error) {
+		p := &plan.Plan{DryRun: b.flag("dry_run", false), UpTo: r.api.Broker.Log().Barrier()}
+		if b.fault != nil {
+			return nil, b.fault
+		}
+		err := act(r, p)
+		return encoded(p.Answer), err
+	})
+}
+
+// restoreBody returns the body of a restore.
+func (r *request) restoreBody() (*body, error) {
+	b, err := r.body()
+	if err == nil && r.stage == applying && b.flag("dry_run", false) {
+		return nil, badRequest("an apply cannot have dry_run; ask for the plan instead")
+	}
+	return b, err
+}
+
+// restorer returns the request's user in the virtual host of its path.
+func (r *request) restorer() (*topology.Caller, error) {
+	c, err := r.caller()
+	if err == nil {
+		c.Ordinary = !r.user.MayAdminister()
+	}
+	return c, err
+}
+
+// serveUndo also answers the shard that coordinates an undo.
+func serveUndo(r *request) (any, error) {
+	query := r.URL.Query()
+	if !isPart(r.Request) || !query.Has(superStreamParameter) && !query.Has(policyParameter) {
+		return serveRestore(undo)(r)
+	}
+	c, err := r.restorer()
+	if err != nil {
+		return nil, err
+	} else if query.Has(policyParameter) {
+		return r.undoPolicyInShard(c, query)
+	}
+	return undoInShard(c, query)
+}
+
+// undoRequest is what an undo asks for.
+type undoRequest struct {
+	past.Query
+	exchange string
+	force    bool
+}
+
+// undo reverses a loss, or an entry of the audit trail.
+func undo(r *request, p *plan.Plan) error {
+	c, b, err := r.restorerAndBody()
+	if err != nil {
+		return err
+	}
+	record := b.number("record", 0)
+	asked := undoRequest{Query: b.lossQuery(b.text("queue")), exchange: b.text("exchange"), force: b.flag("force", false)}
+	switch asked.Record = segment.LSN(record); {
+	case b.fault != nil:
+		return b.fault
+	case record < 0 || record == 0 && asked.Queue == "" && asked.exchange == "":
+		return badRequest("specify a queue or a record number")
+	case asked.force && c.Ordinary:
+		return refusal.Errorf(refusal.Forbidden, "only an administrator may force an undo")
+	}
+	err = r.undoAsked(p, c, asked)
+	if why, ok := errors.AsType[*refusal.Error](err); ok && why.Cause == refusal.Forbidden && c.Ordinary && asked.Queue == "" && asked.exchange == "" {
+		return topology.ErrNoSuchLoss // the refusal names what the record is about
+	}
+	return err
+}
+
+func (r *request) undoAsked(p *plan.Plan, c *topology.Caller, asked undoRequest) (err error) {
+	onlyRecord := asked.exchange == "" && asked.Queue == "" && asked.Kind == ""
+	var bulk *past.BulkLoss
+	if onlyRecord {
+		if change, err := c.PolicyChangeAt(asked.Record); err != nil {
+			return err
+		} else if change != nil {
+			return r.undoPolicy(p, c, change)
+		}
+		if bulk, err = c.BulkLossAt(asked.Record); err != nil {
+			return err
+		}
+	}
+	query := asked.Query
+	if bulk != nil && bulk.Deletions != nil {
+		query.Record = bulk.Deletions[0].LSN
+	}
+	if lost, err := c.LostSuperStream(query, asked.exchange); err != nil {
+		return err
+	} else if lost != nil {
+		return r.undoSuperStream(p, lost, asked)
+	}
+	if bulk != nil {
+		u, err := c.UndoBulk(bulk, p.DryRun, asked.force)
+		if err != nil {
+			return err
+		}
+		return describeBulkUndo(p, u)
+	}
+	if onlyRecord {
+		if asked.exchange, err = c.ExchangeOf(asked.Record); err != nil {
+			return err
+		}
+	}
+	if asked.exchange != "" && asked.Queue == "" {
+		return r.undoRoutes(p, c, asked)
+	}
+	return r.undoLoss(p, c, asked)
+}
+
+// undoInQueue is undo for the queue in the path.
+func undoInQueue(r *request, p *plan.Plan) error {
 	if err := r.mayReadQueue(); err != nil {
-		return nil, err
+		return err
 	}
-	c, b, err := r.callerAndBody()
+	c, b, err := r.restorerAndBody()
 	if err != nil {
-		return nil, err
+		return err
 	}
-	query := b.lossQuery(r.names["queue"])
+	asked := undoRequest{Query: b.lossQuery(r.names["queue"])}
 	if b.has("record") {
-		query.Record = b.record("record", 0)
+		asked.Record = b.record("record", 0)
 	}
-	dryRun := b.flag("dry_run", false)
 	if b.fault != nil {
-		return nil, b.fault
+		return b.fault
 	}
-	u, err := c.UndoTriage(query, dryRun)
+	return r.undoLoss(p, c, asked)
+}
+
+// lossChoice is the format of [plan.Plan.Choice] for the loss of a queue: its kind, and its first and last record.
+const lossChoice = "%s %d %d"
+
+// undoLoss reverses one loss of a queue.
+func (r *request) undoLoss(p *plan.Plan, c *topology.Caller, asked undoRequest) error {
+	if asked.Kind != "" && !asked.Kind.Valid() {
+		return badRequest(fmt.Sprintf("kind must be purge, delete, reject, seek, cancel, discard, move, expire, drop, limit, replace or dead-letter, not %.100q", asked.Kind))
+	}
+	_, _ = fmt.Sscanf(p.Choice, lossChoice, &asked.Kind, &asked.Record, &asked.UpTo) // without a choice, they stay
+	undo := c.Undo
+	if asked.force {
+		undo = c.ForceUndo
+	}
+	u, err := undo(asked.Query, p.DryRun)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	return objectOf(undoAnswer(&u, dryRun)), nil
+	p.Choice = fmt.Sprintf(lossChoice, u.Kind, u.Records.From, u.Records.To)
+	answer := undoAnswer(&u, p.DryRun)
+	if len(u.Bindings) > 0 {
+		answer.Misses = missesAnswer(c, &u.Misses, r.gapAfter(c, u.Records.From))
+	}
+	r.sampleRestored(p, u.Queue.Name, &u.Messages)
+	return describeUndo(p, c.Host.Name, &answer)
+}
+
+// sampleRestored adds the first messages of a restore to a plan, if the user may read the queue that gets them.
+func (r *request) sampleRestored(p *plan.Plan, queue string, messages *state.Messages) {
+	if r.stage != planning || r.mayUse(access.Read, access.Queue(queue)) != nil {
+		return
+	}
+	var records []segment.LSN
+	for m := range messages.All {
+		if records = append(records, m.LSN); len(records) == plan.MaxSamples {
+			break
+		}
+	}
+	r.sampleRecords(p, queue, records)
 }
 
 // lossQuery reads the fields that all undos of a queue's losses have.
@@ -106,8 +218,13 @@ func (r *request) gapAfter(c *topology.Caller, record segment.LSN) *api.HistoryG
 	return nil
 }
 
-func missesAnswer(m *past.Misses, gap *api.HistoryGap) api.Misses {
-	return api.Misses{Missed: m.Queues, MissedByStream: m.Streams, DroppedBy: m.DroppedBy, Gap: gap}
+// missesAnswer leaves out the queues that an ordinary user may not read.
+func missesAnswer(c *topology.Caller, m *past.Misses, gap *api.HistoryGap) api.Misses {
+	isHidden := func(queue string) bool { return c.Ordinary && c.MayUse(access.Read, access.Queue(queue)) != nil }
+	for _, counts := range []map[string]int{m.Queues, m.Streams} {
+		maps.DeleteFunc(counts, func(queue string, _ int) bool { return isHidden(queue) })
+	}
+	return api.Misses{Missed: m.Queues, MissedByStream: m.Streams, DroppedBy: slices.DeleteFunc(m.DroppedBy, isHidden), Gap: gap}
 }
 
 // addSideEffects adds what a restore does beyond its own messages.
@@ -128,21 +245,28 @@ func (b *body) record(name string, otherwise segment.LSN) segment.LSN {
 	return segment.LSN(n)
 }
 
-func (r *request) undoRoutes(c *topology.Caller, exchange string, record segment.LSN, dryRun, force bool) (any, error) {
+func (r *request) undoRoutes(p *plan.Plan, c *topology.Caller, asked undoRequest) error {
 	const shown = 20
-	u, err := c.UndoRoutes(exchange, record, dryRun, force)
+	u, err := c.UndoRoutes(asked.exchange, chosenRecord(p, asked.Record), p.DryRun, asked.force)
 	if err != nil {
-		return nil, err
+		return err
 	}
+	p.Choice, p.Undoes = fmt.Sprint(u.Record), u.Record
 	answer := api.UndoneRoutes{
 		Loss:   api.Loss{Kind: string(u.Kind), Record: uint64(u.Record), Time: timeText(u.Time)},
-		DryRun: dryRun, Exchange: exchange, Declares: u.Declared, Bindings: len(u.Bound), BindingsLeftOut: u.Unbound, BindingsWithheld: u.Withheld,
+		DryRun: p.DryRun, Exchange: asked.exchange, Declares: u.Declared, Bindings: len(u.Bound), BindingsLeftOut: u.Unbound, BindingsWithheld: u.Withheld,
 	}
-	answer.Misses = missesAnswer(&u.Misses, r.gapAfter(c, u.Record))
+	answer.Misses = missesAnswer(c, &u.Misses, r.gapAfter(c, u.Record))
 	for _, b := range u.Bound[:min(len(u.Bound), shown)] {
 		answer.Shown = append(answer.Shown, fmt.Sprintf("%s to %s %s with key %q", b.Source, b.DestinationKind, b.Destination, b.Key))
 	}
-	return objectOf(answer), nil
+	return describeRoutesUndo(p, c.Host.Name, &answer, u.Bound)
+}
+
+// chosenRecord returns the record that is the choice of a plan, or else the one that was asked for.
+func chosenRecord(p *plan.Plan, asked segment.LSN) segment.LSN {
+	_, _ = fmt.Sscan(p.Choice, &asked) // without a choice, it stays
+	return asked
 }
 
 // restoredBy counts the messages that an undo brings back. A stream returns with its cold part.
@@ -188,92 +312,50 @@ func undoAnswer(u *topology.Undone, dryRun bool) api.Undo {
 	return answer
 }
 
-// rescue gives unroutable messages to the queues that they reach now.
-func rescue(r *request) (any, error) {
-	c, b, err := r.callerAndBody()
-	if err != nil {
-		return nil, err
-	}
-	var asked topology.RescueRequest
-	matcher := func(field string) func([]byte, bool) bool {
-		given, wanted := b.has(field), b.text(field)
-		asked.Named = asked.Named || given
-		asked.Filters += fmt.Sprintf("%t %.256q ", given, wanted)
-		asTopic := strings.ReplaceAll(wanted, "/", ".")
-		return func(name []byte, mayBeTopic bool) bool {
-			return !given || string(name) == wanted || mayBeTopic && string(name) == asTopic
-		}
-	}
-	ofExchange, ofKey := matcher("exchange"), matcher("routing_key")
-	asked.From = b.record("from", 1)
-	asked.Filters += fmt.Sprint(asked.From)
-	asked.Force, asked.DryRun = b.flag("force", false), b.flag("dry_run", false)
-	if b.fault != nil {
-		return nil, b.fault
-	}
-	asked.Wanted = func(exchange, key []byte) bool {
-		return ofExchange(exchange, false) && ofKey(key, r.isMQTTExchange(string(exchange)))
-	}
-	rescued := func() {}
-	if vh, leads := c.Host.Leader().(*broker.VHost); leads && !asked.DryRun {
-		asked.Found, rescued = vh.CountRescue()
-	}
-	found, err := c.Rescue(asked)
-	if err != nil {
-		return nil, err
-	}
-	rescued()
-	answer := api.Rescue{Queues: map[string]int{}, Left: found.Left, Forbidden: found.Forbidden, Withheld: found.Withheld}
-	answer.DryRun, answer.NoDryRun, answer.BeforeSubscription = asked.DryRun, found.NoDryRun, found.BeforeSubscription
-	answer.Gap = r.gapAfter(c, asked.From)
-	for q, f := range found.Forecasts {
-		addSideEffects(&answer.Restore, f)
-		answer.Queues[q.Name] = f.Staying
-		answer.Expired += f.Expired
-		answer.Replaced += f.Replaced
-		answer.OverLimit += f.NoRoom
-	}
-	return objectOf(answer), nil
-}
-
-// callerAndBody returns the request's user in the virtual host of its path, and its body.
-func (r *request) callerAndBody() (*topology.Caller, *body, error) {
-	c, err := r.caller()
+// restorerAndBody combines restorer and restoreBody.
+func (r *request) restorerAndBody() (*topology.Caller, *body, error) {
+	c, err := r.restorer()
 	if err != nil {
 		return nil, nil, err
 	}
-	b, err := r.body()
+	b, err := r.restoreBody()
 	return c, b, err
 }
 
 // seekQueue moves a queue backwards or forwards to a time.
-func seekQueue(r *request) (any, error) {
-	c, b, err := r.callerAndBody()
+func seekQueue(r *request, p *plan.Plan) error {
+	c, b, err := r.restorerAndBody()
 	if err != nil {
-		return nil, err
+		return err
 	}
 	b.need("to")
-	to, dryRun := b.moment("to"), b.flag("dry_run", false)
-	asked := fmt.Sprintf("%.100s", b.text("to_text"))
+	to, asked := b.moment("to"), fmt.Sprintf("%.100s", b.text("to_text"))
 	if b.fault != nil {
-		return nil, b.fault
+		return b.fault
 	}
-	if _, err := r.queue(); err != nil {
-		return nil, err
-	}
-	s, err := c.SeekAsAsked(r.names["queue"], asked, to, dryRun)
+	q, err := r.queue()
 	if err != nil {
-		return nil, err
+		return err
+	}
+	s, err := c.SeekAsAsked(q.Name, asked, to, p.DryRun)
+	if err != nil {
+		return err
 	}
 	f := s.Forecast
-	return objectOf(api.Seek{
+	answer := api.Seek{
 		QueueRestore: api.QueueRestore{
-			Restore: api.Restore{DryRun: dryRun, NoDryRun: s.NoDryRun, Replaced: f.Replaced, QueuedReplaced: f.Superseded},
-			Queue:   r.names["queue"], Messages: f.Staying, Bytes: f.StayingBytes, RepeatsLeftOut: s.Repeats, ExpiredLeftOut: s.Expired + f.Expired,
+			Restore: api.Restore{DryRun: p.DryRun, NoDryRun: s.NoDryRun, Replaced: f.Replaced, QueuedReplaced: f.Superseded},
+			Queue:   q.Name, Messages: f.Staying, Bytes: f.StayingBytes, RepeatsLeftOut: s.Repeats, ExpiredLeftOut: s.Expired + f.Expired,
 		},
 		To: state.SeekTime(s.To), Record: uint64(s.Record), Removed: s.Removed.Count, UnackedLeftOut: s.Removed.Unacked, WaitingLeftOut: s.Removed.Waiting,
 		CopiesIn: s.CopiesIn,
-	}), nil
+	}
+	if s.Messages.Count+s.Removed.Count > 0 {
+		r.undoOfMessages(p, true)
+	}
+	p.UndoRecord(c.Host.Name, s.Record)
+	r.sampleRestored(p, q.Name, &s.Messages)
+	return describeSeek(stepsFor(p, c.Host.Name, q.Name, q.ID), &answer)
 }
 
 // moment reads a time in RFC 3339, or in milliseconds since 1970, and cuts it to the millisecond.

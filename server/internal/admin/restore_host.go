@@ -7,32 +7,40 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/admin/plan"
 	"github.com/millrace-mq/millrace/server/internal/broker/topology"
 )
 
-// undoHost brings back a deleted virtual host. The directory answers the client, and asks each group of the host for its part.
-func undoHost(r *request) (any, error) {
-	name, registry := r.names["name"], r.api.Broker.Registry()
-	if query := r.URL.Query(); isPart(r.Request) && query.Has("id") {
-		id, err := wholeNumber(query, "id", 0)
-		undos, undosErr := wholeNumber(query, "undos", 0)
-		if err != nil || undosErr != nil {
-			return nil, badRequest("id and undos must be numbers")
-		}
-		return registry.UndoInGroup(&access.VHost{Name: name, ID: uint32(id), Undos: int(undos)}, r.author(), isTrue(query, "dry_run"))
+// serveHostUndo also answers the directory, which asks each group of the host for its part.
+func serveHostUndo(r *request) (any, error) {
+	query := r.URL.Query()
+	if !isPart(r.Request) || !query.Has("id") {
+		return serveRestore(undoHost)(r)
 	}
-	b, err := r.body()
+	id, err := wholeNumber(query, "id", 0)
+	undos, undosErr := wholeNumber(query, "undos", 0)
+	if err != nil || undosErr != nil {
+		return nil, badRequest("id and undos must be numbers")
+	}
+	deleted := &access.VHost{Name: r.names["name"], ID: uint32(id), Undos: int(undos)}
+	return r.api.Broker.Registry().UndoInGroup(deleted, r.author(), isTrue(query, "dry_run"))
+}
+
+// undoHost brings back a deleted virtual host.
+func undoHost(r *request, p *plan.Plan) error {
+	registry := r.api.Broker.Registry()
+	b, err := r.restoreBody()
 	if err != nil {
-		return nil, err
+		return err
 	}
-	asked := topology.HostUndo{Name: name, DryRun: b.flag("dry_run", false), By: r.author()}
+	asked := topology.HostUndo{Name: r.names["name"], DryRun: p.DryRun, By: r.author()}
 	if b.has("record") {
 		asked.Record = b.record("record", 0)
 	}
-	if b.fault != nil {
-		return nil, b.fault
+	if asked.Record = chosenRecord(p, asked.Record); b.fault != nil {
+		return b.fault
 	} else if r.api.Group != 0 {
-		return nil, badRequest("this route takes no group")
+		return badRequest("this route takes no group")
 	}
 	asked.InGroup = func(group int, deleted *access.VHost, dryRun bool) (*api.UndoneBulk, error) {
 		if group == 0 {
@@ -43,7 +51,12 @@ func undoHost(r *request) (any, error) {
 			"group": {fmt.Sprint(group)}, "id": {fmt.Sprint(deleted.ID)}, "undos": {fmt.Sprint(deleted.Undos)}, "dry_run": {fmt.Sprint(dryRun)},
 		}, nil), part)
 	}
-	return registry.UndoHost(asked)
+	u, err := registry.UndoHost(asked)
+	if err != nil {
+		return err
+	}
+	p.Choice = fmt.Sprint(u.Record)
+	return describeBulkUndo(p, u)
 }
 
 // awaitAnswer decodes the whole answer of a group, or returns its failure.

@@ -1,12 +1,14 @@
 package admin
 
 import (
+	"cmp"
 	"fmt"
 	"net/url"
 	"slices"
 	"strconv"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/server/internal/admin/plan"
 	"github.com/millrace-mq/millrace/server/internal/broker/past"
 	"github.com/millrace-mq/millrace/server/internal/broker/topology"
 )
@@ -15,28 +17,37 @@ import (
 const superStreamParameter = "super_stream"
 
 // undoSuperStream restores a sharded super stream. It changes nothing unless the dry runs of all shards succeed.
-func (r *request) undoSuperStream(l *past.LostSuperStream, dryRun, force bool) (any, error) {
-	answer, err := r.undoInShards(l, true, force)
-	if err == nil && !dryRun {
-		answer, err = r.undoInShards(l, false, force)
+func (r *request) undoSuperStream(p *plan.Plan, l *past.LostSuperStream, asked undoRequest) error {
+	answer, err := r.undoInShards(l, true, asked.force)
+	if err == nil && !p.DryRun {
+		answer, err = r.undoInShards(l, false, asked.force)
 	}
-	return objectOf(answer), err
+	if err != nil {
+		return err
+	}
+	p.Undoes = cmp.Or(asked.Record, l.Exchange)
+	return describeUndo(p, l.VHost, &answer)
+}
+
+// askShard has a shard answer its part of an undo.
+func (r *request) askShard(vhost string, group int, query url.Values, answer any) error {
+	shard := *r
+	shard.Request, shard.parts = r.Clone(r.Context()), nil
+	setPath(shard.URL, api.UndoOf(vhost, 0).Path)
+	query.Set("group", fmt.Sprint(group))
+	p := shard.ask(group, query, nil)
+	r.parts = append(r.parts, p)
+	return r.awaitAnswer(p, answer)
 }
 
 // undoInShards asks the shards in turn, the first one last, and adds up their answers.
 func (r *request) undoInShards(l *past.LostSuperStream, dryRun, force bool) (api.Undo, error) {
 	total := api.Undo{Loss: api.Loss{Kind: string(past.Deletion), Record: uint64(l.Record), Time: timeText(l.Time)}, OtherLosses: []api.Loss{}}
 	total.Queue, total.DryRun, total.DeclaresQueue, total.Partitions, total.Bindings = l.Name, dryRun, true, len(l.Partitions), len(l.Partitions)
-	shards := *r
-	shards.Request, shards.parts = r.Clone(r.Context()), nil
-	shards.URL.Path, shards.URL.RawPath = "/api/undo/"+l.VHost, "/api/undo/"+url.PathEscape(l.VHost)
 	for _, group := range slices.Backward(r.groupsOf(l.VHost)) {
-		p := shards.ask(group, url.Values{
-			"group": {fmt.Sprint(group)}, superStreamParameter: {fmt.Sprint(l.Number)}, "dry_run": {fmt.Sprint(dryRun)}, "force": {fmt.Sprint(force)},
-		}, nil)
-		r.parts = append(r.parts, p)
 		var one api.Undo
-		if err := r.awaitAnswer(p, &one); err != nil {
+		query := url.Values{superStreamParameter: {fmt.Sprint(l.Number)}, "dry_run": {fmt.Sprint(dryRun)}, "force": {fmt.Sprint(force)}}
+		if err := r.askShard(l.VHost, group, query, &one); err != nil {
 			return total, err
 		}
 		total.Messages += one.Messages

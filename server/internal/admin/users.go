@@ -129,7 +129,7 @@ func (r *request) change(changes ...access.Change) error {
 }
 
 func (r *request) author() access.Author {
-	return access.Author{User: r.user.Name, From: r.client.Peer}
+	return access.Author{User: r.user.Name, From: r.client.Peer, Plan: r.planNumber}
 }
 
 // checkPassword answers whether a user could log in from this machine.

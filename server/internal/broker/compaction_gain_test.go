@@ -36,8 +36,8 @@ func TestOfflineCompactionEndsAndIsNotRepeated(t *testing.T) {
 	f.Stop()
 	ctx, cancel := context.WithTimeout(t.Context(), coretest.Patience)
 	defer cancel()
-	first, err := broker.Compact(ctx, f.Config)
-	second, again := broker.Compact(ctx, f.Config)
+	first, err := broker.Compact(ctx, f.Config, true)
+	second, again := broker.Compact(ctx, f.Config, true)
 	if err := errors.Join(err, again); err != nil {
 		t.Fatal(err)
 	}
@@ -56,7 +56,7 @@ func TestOfflineCompactionKeepsWhatAClusterKeeps(t *testing.T) {
 	f.Succeeds(f.KeepTransient(true))
 	f.Client().Exchange(topology.ExchangeDeclaration{Name: "passing", Type: "fanout"})
 	f.Stop()
-	f.Succeeds(coretest.ErrorOf(broker.Compact(t.Context(), f.Config)))
+	f.Succeeds(coretest.ErrorOf(broker.Compact(t.Context(), f.Config, true)))
 	f.Succeeds(broker.Amend(f.Config, func(b *broker.Broker) error {
 		_, exists := b.VHost("/").ExchangeNamed("passing")
 		coretest.Want(t, "the exchange exists", exists, true)

@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"github.com/millrace-mq/millrace/internal/erasure"
 	"github.com/millrace-mq/millrace/segment"
@@ -27,9 +28,15 @@ type Compacted struct {
 	Records, Survivors      int   // in the rewritten files
 }
 
-// Compact removes all dead records from the log, including history, and compresses the rest. It uses only cfg.Data and cfg.Logger. If ctx
-// ends, it stops early and leaves the folder consistent.
-func Compact(ctx context.Context, cfg Config) (done Compacted, err error) {
+// anyUndoTime stands for the undo time of a stopped broker, which is not known. It keeps every undo that the broker still had.
+const anyUndoTime = 100 * 365 * 24 * time.Hour
+
+// Compact removes the dead records from the log, and compresses the rest. It keeps what an undo or a history-time needs, unless all is set.
+// It uses only cfg.Data and cfg.Logger. If ctx ends, it stops early and leaves the folder consistent.
+func Compact(ctx context.Context, cfg Config, all bool) (done Compacted, err error) {
+	if cfg.UndoTime = 0; !all {
+		cfg.UndoTime = anyUndoTime
+	}
 	if done.FilesBefore, done.BytesBefore, err = logSize(cfg.Data); err != nil {
 		return done, err
 	}
@@ -152,7 +159,7 @@ func openOffline(cfg Config) (*Broker, error) {
 	return Open(Config{
 		Data: cfg.Data, Logger: cfg.Logger, Repair: cfg.Repair, SegmentSize: segmentSize(cfg.Data),
 		CheckpointEvery: math.MaxInt64, CheckpointBytes: math.MaxInt64,
-		NoFirstStart: true, offline: true, indexAside: cfg.indexAside, keepsFloor: cfg.keepsFloor,
+		UndoTime: cfg.UndoTime, NoFirstStart: true, offline: true, indexAside: cfg.indexAside, keepsFloor: cfg.keepsFloor,
 	})
 }
 

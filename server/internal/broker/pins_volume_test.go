@@ -148,7 +148,7 @@ func TestErasingTheHistoryLeavesOnlyTheAuditTrail(t *testing.T) {
 				floodPast(c)
 				if retainBytes > 0 {
 					f.Stop()
-					_, err := broker.Compact(f.Context(), f.Config)
+					_, err := broker.Compact(f.Context(), f.Config, true)
 					f.Succeeds(err)
 					f.Start()
 				}

@@ -50,7 +50,7 @@ func TestLostMessagesLeaveGapsInAStream(t *testing.T) {
 	later := map[string]func(*coretest.Fixture){
 		"compaction": func(f *coretest.Fixture) {
 			f.Stop()
-			if _, err := broker.Compact(f.Context(), broker.Config{Data: f.Config.Data}); err != nil {
+			if _, err := broker.Compact(f.Context(), broker.Config{Data: f.Config.Data}, true); err != nil {
 				f.Fatal(err)
 			}
 			coretest.LoseIndex(f.Config.Data)

@@ -85,6 +85,9 @@ func (r *Replayer) applyEntry(payload []byte, lsn segment.LSN, at int64) error {
 	if op == schema.KeepTransient {
 		return r.state.applyKeeping(t, lsn)
 	}
+	if op == schema.NotePlan {
+		return nil
+	}
 	if op == schema.FinishErasure {
 		return r.state.applyFinish(t)
 	}

@@ -113,7 +113,7 @@ func (b *Batch) write(h *Host, p *message.Message, r *Route, transient bool) (si
 		Keys: p.Keys, Header: p.Header.Raw, BodySize: p.Size(), Due: p.Due,
 	}
 	if p.Link.Exists() {
-		if head.Link = p.Link; !p.Link.IsPlain() && !h.of.hadDefaultsLevel() {
+		if head.Link = p.Link; !p.Link.IsPlain() && !h.of.HadDefaultsLevel() {
 			head.Link = copies.Plain(p.Link)
 		}
 	}

@@ -21,7 +21,7 @@ func (h *Host) Commit(log Log, may func() error, changes ...*Change) (last segme
 	}
 	for _, c := range changes {
 		c.VHost, c.Routine = h.ID, h.isRoutine(c)
-		if h.of.hadDefaultsLevel() {
+		if h.of.HadDefaultsLevel() {
 			c.Command = h.commands.numberOf(c, now)
 		}
 		c.Definition = h.definitionOf(c)

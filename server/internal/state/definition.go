@@ -10,6 +10,7 @@ import (
 
 // The record of a deletion repeats what it deletes, as the entries that a topology snapshot would have. An undo then needs no snapshot,
 // whose size depends on all other queues. The note of a stricter policy repeats the cold part of its stream in the same way.
+// The change of a policy has the change that reverses it.
 
 // maxDefinedBindings bounds such a record, and the time to make it. A larger deletion can be undone only within the complete history.
 const maxDefinedBindings = 10_000
@@ -41,9 +42,15 @@ func (h *Host) definitionOf(c *Change) (entries []byte) {
 	switch {
 	case c.Op == schema.Unbind && byUser && !c.Routine:
 		exchanges = appendExchanges(nil, &c.Binding)
-	case c.Op == schema.NoteRemoval && c.Note.Before != nil && h.of.hadDefaultsLevel():
+	case c.Op == schema.NoteRemoval && c.Note.Before != nil && h.of.HadDefaultsLevel():
 		if q, exists := routes.Queue(c.Queue.Name); exists && q.ID == c.Queue.ID && q.AsStream().State().Cold != nil {
 			put(Change{Op: schema.NoteStream, Queue: q.Declaration, Stream: &queue.StreamState{Cold: q.AsStream().State().Cold}})
+		}
+	case (c.Op == schema.PutPolicy || c.Op == schema.DeletePolicy) && h.of.HadDefaultsLevel():
+		if former, exists := h.Topology.Policies.Policy(c.Policy.Name, c.Policy.Operator); exists {
+			put(Change{Op: schema.PutPolicy, Policy: former})
+		} else {
+			put(Change{Op: schema.DeletePolicy, Policy: c.Policy})
 		}
 	case c.Op == schema.DeleteExchange:
 		if s := h.of.Control.State().Shared(h.Name, access.SuperStream, c.Exchange.Name); s != nil { // the shard follows the directory

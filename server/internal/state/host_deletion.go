@@ -52,7 +52,7 @@ const maxHostDefinition = 64 << 20
 // Define fills in Topology, Transactions and HadKeys. The caller must hold the topology lock.
 func (d *HostDeletion) Define(h *Host) {
 	d.VHost.Headers = h.Headers() // an undo declares new hidden queues, which inherit nothing
-	if h.of.hadDefaultsLevel() {
+	if h.of.HadDefaultsLevel() {
 		for branch := range h.Branches.List(XABranches | OpenMessages) {
 			if branch.Outcome == Undecided {
 				d.Transactions++

@@ -43,7 +43,7 @@ type Change struct {
 	Messages int
 	// Removal lists the messages that a purge or a deletion removed, as [queue.Queue.Removal] does; nil if unknown.
 	Removal []byte
-	// Definition repeats what a deletion, an unbinding or a limit removes, or is empty: see definition.go. Commit sets it.
+	// Definition repeats what a deletion, an unbinding, a limit or the change of a policy removes, or is empty: see definition.go. Commit sets it.
 	Definition []byte
 	// Routine marks the deletion of a temporary queue, or of its binding. Clients cause those all day. Commit sets it.
 	Routine bool
@@ -53,7 +53,7 @@ type Change struct {
 	HostName string
 	// Restore is set for [schema.RestoreQueue].
 	Restore *Restore
-	// Note is set for [schema.NoteRemoval]. A decoded one has no count and no destinations.
+	// Note is set for [schema.NoteRemoval]. A decoded one has no destinations.
 	Note *RemovalNote
 	// Undone marks the declaration of an exchange that an undo brings back. It continues the deleted exchange of that name.
 	Undone bool
@@ -210,6 +210,7 @@ func DecodeChange(t amqp.Table) (Change, error) {
 	f := &schema.Fields{Table: t}
 	c := Change{Op: f.Text("op"), VHost: uint32(f.Int("vhost"))}
 	c.Routine, c.Command = schema.Optional[bool](f, schema.Routine), f.OptionalInt(schema.Command)
+	c.By = access.Author{User: schema.Optional[string](f, "by"), From: schema.Optional[string](f, "from"), Plan: f.OptionalInt(schema.Plan)}
 	if entries, ok := t[schema.Definition].(string); ok {
 		c.Definition = []byte(entries)
 	}
@@ -244,7 +245,7 @@ func DecodeChange(t amqp.Table) (Change, error) {
 		c.Queue.Name, c.Queue.ID, c.Restore = f.Text("name"), segment.QueueID(f.Int("id")), readRestore(f)
 	case schema.NoteRemoval:
 		c.Note = &RemovalNote{How: schema.Removal(f.Text("how")), Name: f.Text("name"), Resumes: schema.Optional[bool](f, "resumes")}
-		c.Note.First = segment.LSN(f.OptionalInt("first"))
+		c.Note.First, c.Note.Count = segment.LSN(f.OptionalInt("first")), int(f.OptionalInt("messages"))
 		if removed, ok := t["removed"].(string); ok {
 			c.Queue.ID, c.Removal = segment.QueueID(f.Int("id")), []byte(removed)
 		}

@@ -25,7 +25,7 @@ type State struct {
 	replay *Replayer
 	// See promotion.go.
 	reservedIDs, staleRules bool
-	defaultsLevel           atomic.Bool // see hadDefaultsLevel
+	defaultsLevel           atomic.Bool // see HadDefaultsLevel
 
 	// Control holds users, permissions and virtual hosts. Writes hold the log's append lock; reads need no lock.
 	Control *access.Control
@@ -223,5 +223,5 @@ func (s *State) HasDefaultsLevel() bool {
 	return s.defaultsLevel.Load()
 }
 
-// hadDefaultsLevel is HasDefaultsLevel as of its last call, for callers that hold a lock.
-func (s *State) hadDefaultsLevel() bool { return !s.cfg.Clustered || s.defaultsLevel.Load() }
+// HadDefaultsLevel is HasDefaultsLevel as of its last call, for callers that hold a lock.
+func (s *State) HadDefaultsLevel() bool { return !s.cfg.Clustered || s.defaultsLevel.Load() }

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"slices"
 	"sync"
 
@@ -32,12 +33,17 @@ func (s *Successors) replace(q *queue.Queue, predecessors []segment.QueueID) {
 	}
 }
 
+// Of returns the queue that continues a deleted one, or nil.
+func (s *Successors) Of(deleted segment.QueueID) *queue.Queue {
+	next, _ := s.byID.Load(deleted)
+	q, _ := next.(*queue.Queue)
+	return q
+}
+
 // ofLocked returns the queue that continues q, or else q. The state lock is held.
 func (s *Successors) ofLocked(q *queue.Queue) *queue.Queue {
 	if q.Deleted() {
-		if next, ok := s.byID.Load(q.ID); ok {
-			return next.(*queue.Queue)
-		}
+		return cmp.Or(s.Of(q.ID), q)
 	}
 	return q
 }

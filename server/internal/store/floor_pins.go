@@ -50,13 +50,13 @@ func (h *HistoryFloor) beginPinDecision(kept *state.History) *pinDecision {
 // gains or loses its pin. The rest can wait, because nothing is compacted until the floor rises.
 func (h *HistoryFloor) decidePins(d *pinDecision, oldFloor, floor segment.LSN) (c *pins.Change, due bool) {
 	p := pinPicker{
-		now: h.cfg.Now(), wanted: h.state.HistoryTimes(), erases: h.cfg.Offline, costs: d.costs, accounts: d.accounts, budget: d.budget, last: h.log.Last(),
+		now: h.cfg.Now(), wanted: h.state.HistoryTimes(), erases: h.cfg.Offline && h.cfg.UndoTime == 0, costs: d.costs, accounts: d.accounts, budget: d.budget, last: h.log.Last(),
 		oldest: fileEdge(h.log, 0), complete: fileEdge(h.log, max(oldFloor, h.log.TotalsFrom(0).LastCompacted+1)), floor: fileEdge(h.log, floor),
 	}
 	if h.cfg.KeepsAudit || h.cfg.Offline {
 		p.auditTime = AuditTime.Milliseconds()
 	}
-	if h.cfg.RetainBytes > 0 || h.cfg.RetainTime > 0 {
+	if h.cfg.RetainBytes > 0 || h.cfg.RetainTime > 0 || h.cfg.Offline {
 		p.undoTime = h.cfg.UndoTime.Milliseconds()
 	}
 	if p.longest = h.cfg.MaxHistoryTime.Milliseconds(); p.longest > 0 {

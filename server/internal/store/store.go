@@ -66,7 +66,7 @@ type Config struct {
 	SegmentSize     int64
 	RetainBytes     int64
 	RetainTime      time.Duration
-	UndoTime        time.Duration // for which losses are pinned, unless both of the above are 0
+	UndoTime        time.Duration // for which losses are pinned, unless both of the above are 0. Offline, 0 also gives up each history-time
 	MaxHistoryTime  time.Duration // overrules the three above, and history-time; 0 is no limit
 	KeepsAudit      bool          // pin the audit trail
 	CheckpointEvery time.Duration

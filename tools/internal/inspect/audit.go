@@ -46,7 +46,10 @@ needs the administrator tag.`,
 // auditEntry is a change that later records may add to.
 type auditEntry struct {
 	api.AuditChange
-	removal removalNote // of a [schema.NoteRemoval]
+	removal removalNote     // of a [schema.NoteRemoval]
+	note    schema.PlanNote // of a [schema.NotePlan]
+	plan    int64           // see [schema.Plan]
+	folded  bool            // another entry includes it
 }
 
 // auditLine is a line of 'millrace audit --json'.
@@ -97,7 +100,7 @@ func mergeAudits(logs *logscan.Logs) (failure error) {
 		}
 		oldest := slices.MinFunc(cursors, func(a, b *cursor) int { return cmp.Compare(a.head.Time, b.head.Time) })
 		if logs.Output.JSON {
-			err = encoder.Encode(oldest.head)
+			err = oldest.head.encode(encoder)
 		} else {
 			_, err = fmt.Fprintln(logs.Out, oldest.head.text())
 		}
@@ -120,13 +123,7 @@ func readAudit(j *logscan.Job) (err error) {
 		return err
 	}
 	j.WarnGap(l.AuditGap(filter))
-	var pending auditEntry // the next record may add to it
-	flush := func() error {
-		if pending.Operation == "" {
-			return nil
-		}
-		return j.Emit(logquery.Frame{Change: new(pending.AuditChange)})
-	}
+	trail := auditTrail{byPlan: make(map[int64][]*auditEntry), emit: func(c *api.AuditChange) error { return j.Emit(logquery.Frame{Change: c}) }}
 	scan := logscan.Scan{Reader: l.Reader, Filter: filter}
 	l.Begin(filter.Start(l.Log.Find))
 	l.Reader.SkimMessages(true)
@@ -139,16 +136,15 @@ func readAudit(j *logscan.Job) (err error) {
 		}
 		e := l.entry()
 		endsName := e.Operation == schema.DeleteUser || e.Operation == schema.DeleteVHost
-		if e.By == "" && !endsName || pending.absorb(&e) {
+		if e.By == "" && !endsName {
 			continue
 		}
-		if err := flush(); err != nil {
+		e.LSN, e.Time = uint64(l.LSN()), display.Time(l.Time)
+		if err := trail.add(&e); err != nil {
 			return err
 		}
-		pending = e
-		pending.LSN, pending.Time = uint64(l.LSN()), display.Time(l.Time)
 	}
-	if err := flush(); err != nil {
+	if err := trail.end(); err != nil {
 		return err
 	}
 	return l.End()
@@ -188,8 +184,17 @@ func (l *auditLog) entry() auditEntry {
 	if d.Operation == schema.RestoreQueue {
 		l.undo = d
 	}
+	switch undoable := (&schema.Fields{Table: table}).Undoable(); {
+	case undoable && d.Operation == schema.DeleteVHost:
+		d.Undo = api.UndoOfHost(d.Object, uint64(l.LSN()))
+	case d.VHost != "" && (undoable || d.Operation == string(schema.Limited)):
+		d.Undo = api.UndoOf(d.VHost, uint64(l.LSN()))
+	}
 	return d
 }
+
+// removedCopies is the operation of the entries that [auditLog.removedCopies] returns.
+const removedCopies = "queue.remove-copies"
 
 // removedCopies describes the dead letters or moved copies that an undo has taken from another queue. They follow it in its batch.
 func (l *auditLog) removedCopies(s *segment.Settle) auditEntry {
@@ -198,7 +203,7 @@ func (l *auditLog) removedCopies(s *segment.Settle) auditEntry {
 		n += uint64(at.To-at.From) + 1
 	}
 	d := l.undo
-	d.Operation, d.Detail = "queue.remove-copies", fmt.Sprintf("%s, by the undo in queue %s", units.Count(n, "message"), d.Object)
+	d.Operation, d.Detail = removedCopies, fmt.Sprintf("%s, by the undo in queue %s", units.Count(n, "message"), d.Object)
 	d.Object, _ = l.QueueName(s.Queue)
 	return d
 }
@@ -222,6 +227,7 @@ func (l *auditLog) decision() auditEntry {
 func entryOf(t amqp.Table) auditEntry {
 	text := func(name string) string { s, _ := t[name].(string); return s }
 	d := auditEntry{AuditChange: api.AuditChange{By: text("by"), Operation: text("op"), Object: text("name"), From: text("from"), VHost: text("vhost_name")}}
+	d.plan, _ = amqp.Int(t[schema.Plan])
 	if user := text("user"); user != "" {
 		d.Object = user
 	}
@@ -242,6 +248,13 @@ func entryOf(t amqp.Table) auditEntry {
 	case schema.DeleteQueue:
 		if n, _ := binary.Uvarint([]byte(text("removed"))); n > 0 { // the list begins with the count
 			d.Detail = units.Count(n, "message")
+		}
+	case schema.NotePlan:
+		d.note = (&schema.Fields{Table: t}).PlanNote()
+		d.Title, d.Result, d.Undoes = d.note.Title, d.note.Result, [2]uint64{uint64(d.note.Undoes), uint64(d.note.Undoes)}
+	case schema.PutVHost:
+		if d.Detail = text(schema.Changed); d.Detail != "" {
+			d.Operation = "vhost.update"
 		}
 	case schema.DeleteVHost:
 		if n, _ := amqp.Int(t["messages"]); n > 0 { // the hosts of other groups have only the counts of their queues
@@ -274,29 +287,53 @@ func entryOf(t amqp.Table) auditEntry {
 	return d
 }
 
-// undoneByRecord are the operations whose undo may need their record.
-var undoneByRecord = []string{
-	string(schema.Retried), string(schema.Discarded), schema.Unbind, schema.DeleteVHost, string(schema.DeletedSessions), string(schema.DeletedRetained),
+// encode writes a line for each of an entry's records, in their order.
+func (d *auditLine) encode(to *json.Encoder) error {
+	changes := append(d.Parts, d.AuditChange)
+	slices.SortFunc(changes, func(a, b api.AuditChange) int { return cmp.Compare(a.LSN, b.LSN) })
+	for _, c := range changes {
+		c.Parts = nil
+		if err := to.Encode(auditLine{d.Group, c, d.Gap}); err != nil {
+			return err
+		}
+		d.Gap = nil
+	}
+	return nil
 }
 
-// text formats the line for people.
+// text formats the entry for people. Its result and its parts are indented below it.
 func (d *auditLine) text() string {
 	where := ""
 	if d.From != "" {
 		where = " from " + d.From
 	}
-	text := fmt.Sprintf("%s  %s%s: %s", d.Time, d.By, where, d.Operation)
-	if d.Object != "" {
-		text += " " + d.Object
+	lines := []string{fmt.Sprintf("%s  %s%s: %s", d.Time, d.By, where, changeText(&d.AuditChange))}
+	if d.Result != "" {
+		lines = append(lines, fmt.Sprintf("    %s: %s", d.Title, d.Result))
 	}
-	if d.VHost != "" {
-		text += " in vhost " + d.VHost
+	for i := range d.Parts {
+		lines = append(lines, "    "+changeText(&d.Parts[i]))
 	}
-	if d.Detail != "" {
-		text += ", " + d.Detail
+	for i, line := range lines {
+		lines[i] = terminal.Safe(line)
 	}
-	if slices.Contains(undoneByRecord, d.Operation) {
-		text += fmt.Sprint(", record ", d.LSN)
+	return strings.Join(lines, "\n")
+}
+
+// changeText ends with the record that 'millrace undo' takes, if there is one.
+func changeText(c *api.AuditChange) string {
+	text := c.Operation
+	if c.Object != "" {
+		text += " " + c.Object
 	}
-	return terminal.Safe(text)
+	if c.VHost != "" {
+		text += " in vhost " + c.VHost
+	}
+	if c.Detail != "" {
+		text += ", " + c.Detail
+	}
+	if record := c.Undo.Record(); record != 0 {
+		text += fmt.Sprint(", record ", record)
+	}
+	return text
 }

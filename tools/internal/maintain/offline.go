@@ -20,8 +20,9 @@ import (
 type Offline struct {
 	// Backup makes an empty or missing folder, given by its absolute path, a copy of the data folder.
 	Backup func(ctx context.Context, data, to string, logger *slog.Logger) (control.Backup, error)
-	// Compact removes the records that no queue needs. Cancelling ctx leaves the folder consistent.
-	Compact func(ctx context.Context, data string, logger *slog.Logger) (Compacted, error)
+	// Compact removes the records that no queue needs. Unless all is set, it keeps those that an undo or a history-time needs.
+	// Cancelling ctx leaves the folder consistent.
+	Compact func(ctx context.Context, data string, all bool, logger *slog.Logger) (Compacted, error)
 	// RebuildIndex renames the index and rebuilds it from the log. With repair, it skips messages
 	// whose queues were named in damaged records.
 	RebuildIndex func(data string, repair bool, logger *slog.Logger) (Rebuilt, error)
@@ -59,19 +60,21 @@ func CompactCommand(offline Offline) *cobra.Command {
 		Use:   "compact",
 		Short: "remove consumed messages from the log; the broker must be stopped",
 		Long: `Remove all records that no queue needs, and compress the rest. A running broker compacts only the files where it
-pays off; this command compacts them all. It also removes history, except for the audit trail: consumed and purged
-messages can no longer be searched, replayed or restored.
+pays off; this command compacts them all. It also removes history, so consumed messages can no longer be searched,
+replayed or restored. It keeps the audit trail, what a queue's history-time covers, and the messages of the purges
+and deletions that can be undone. --all removes those messages too.
 
 Like a restart, it deletes queues that do not survive one. It is safe to stop with Ctrl-C.`,
 		Example: `
   millrace log compact --data /var/lib/millrace`,
 	}
 	data, asJSON := logscan.DataFlag(c), logscan.JSONFlag(c)
+	all := c.Flags().Bool("all", false, "also give up every undo, and the history that history-time keeps")
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		if err := owner.Become(*data); err != nil {
 			return err
 		}
-		done, err := offline.Compact(c.Context(), *data, warningLogger(c))
+		done, err := offline.Compact(c.Context(), *data, *all, warningLogger(c))
 		if err != nil {
 			return err
 		}

@@ -5,8 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net/http"
-	"net/url"
 	"slices"
 
 	"github.com/millrace-mq/millrace/internal/api"
@@ -32,6 +30,10 @@ type Plan struct {
 	// Checked is the dry run that was just found within its terms, or nil if the action is not held to its counts. An action that can
 	// compare with it under its own lock returns [ErrExceeded] if it would now do more.
 	Checked *Plan
+	// Pending names the queues that are deleted shortly after the action has returned. Its undo brings them back.
+	Pending []string
+	// Undoes is the record that an undo reverses, for the audit trail.
+	Undoes segment.LSN
 }
 
 // ErrExceeded means that an action has changed nothing, because it would have done more than its plan.
@@ -61,7 +63,7 @@ func rank(r api.Reach) int {
 // UndoRecord makes the undo of a record that of the result. It does nothing for record 0.
 func (p *Plan) UndoRecord(vhost string, record segment.LSN) {
 	if record != 0 {
-		p.Undo.Action = &api.Action{Method: http.MethodPost, Path: "/api/undo/" + url.PathEscape(vhost), Body: fmt.Appendf(nil, `{"record":%d}`, record)}
+		p.Undo.Action = api.UndoOf(vhost, uint64(record))
 		p.Undo.Command = []string{"undo", fmt.Sprint(record), "--yes"}
 	}
 }

@@ -17,13 +17,16 @@ const (
 	HostDeletion     Kind = "delete-vhost"
 	SessionDeletion  Kind = "delete-sessions"
 	RetainedDeletion Kind = "delete-retained"
+	PlanDeletion     Kind = "delete-objects" // of several queues, exchanges or bindings by one plan
 )
 
-// BulkLoss is one command that has deleted a virtual host, MQTT sessions or retained messages. Its last record stands for it.
+// BulkLoss is one command that has deleted a virtual host, MQTT sessions, retained messages or several objects. Its last record stands for it.
 type BulkLoss struct {
 	Kind    Kind
 	Records segment.Range
 	Time    int64 // in ms
+	// Deletions are those of a [PlanDeletion], in log order. The last may follow Records.
+	Deletions []PlanRecord
 }
 
 // BulkLossAt returns the deletion of MQTT sessions or retained messages that a record stands for, or nil.
@@ -36,9 +39,9 @@ func BulkLossAt(h History, record segment.LSN) (found *BulkLoss, err error) {
 			switch {
 			case c.Note == nil:
 			case c.Note.How == schema.DeletedSessions && c.Note.First != 0:
-				found = &BulkLoss{SessionDeletion, segment.Range{From: c.Note.First, To: record}, r.Time()}
+				found = &BulkLoss{Kind: SessionDeletion, Records: segment.Range{From: c.Note.First, To: record}, Time: r.Time()}
 			case c.Note.How == schema.DeletedRetained && c.Removal != nil:
-				found = &BulkLoss{RetainedDeletion, segment.Range{From: record, To: record}, r.Time()}
+				found = &BulkLoss{Kind: RetainedDeletion, Records: segment.Range{From: record, To: record}, Time: r.Time()}
 			}
 		}, schema.NoteRemoval)
 	})
@@ -48,14 +51,19 @@ func BulkLossAt(h History, record segment.LSN) (found *BulkLoss, err error) {
 // Parts returns the losses that make up l: deletions of queues, and purges of hidden queues. The purge of a delayed exchange's queue
 // has that exchange in Exchanges; that of the retained messages has none.
 func (l *BulkLoss) Parts(h History) (parts []*Loss, err error) {
-	err = h.skimming(0).walk(max(l.Records.From, h.Log.First()), l.Records.To, func(r segment.Record, _ []segment.QueueID) error {
+	last := l.Records.To
+	if n := len(l.Deletions); n > 0 {
+		last = l.Deletions[n-1].LSN
+	}
+	err = h.skimming(0).walk(max(l.Records.From, h.Log.First()), last, func(r segment.Record, _ []segment.QueueID) error {
 		if r.Kind() != segment.KindTopology {
 			return nil
 		}
 		return h.changes(r, func(change *state.Change) {
 			c := newChronicle(change.Queue.Name)
 			switch ofSession := change.Op == schema.DeleteQueue && schema.IsMQTTQueue(change.Queue.Name); {
-			case change.Removal == nil || change.Routine || l.Kind == SessionDeletion && !ofSession:
+			case l.Kind == PlanDeletion && (!l.hasDeletion(r.LSN()) || change.Op != schema.DeleteQueue):
+			case change.Removal == nil || change.Routine && l.Kind != PlanDeletion || l.Kind == SessionDeletion && !ofSession:
 			case change.Op == schema.DeleteQueue:
 				c.applyToQueue(change, r)
 				if c.losses[0].removal != nil {
@@ -95,7 +103,7 @@ func LostHosts(h History, wanted func(*LostHost) bool) (all []*LostHost, err err
 			return err
 		}
 		all = slices.DeleteFunc(all, func(earlier *LostHost) bool { return earlier.VHost.ID == d.VHost.ID })
-		l := &LostHost{BulkLoss{HostDeletion, segment.Range{From: cmp.Or(d.First, r.LSN()), To: r.LSN()}, r.Time()}, d}
+		l := &LostHost{BulkLoss{Kind: HostDeletion, Records: segment.Range{From: cmp.Or(d.First, r.LSN()), To: r.LSN()}, Time: r.Time()}, d}
 		if wanted(l) {
 			all = slices.Insert(all[:min(len(all), maxLostHosts-1)], 0, l)
 		}

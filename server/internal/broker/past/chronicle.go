@@ -117,7 +117,7 @@ func (c *chronicle) extend(key seriesKey, r segment.Record) {
 		note = nil
 	}
 	chosen := note != nil && note.How != schema.Moved
-	if note != nil && l != nil && (chosen || l.chosen) {
+	if note != nil && l != nil {
 		ended = !note.Resumes
 	}
 	if ended {

@@ -199,3 +199,18 @@ func (c *routeChronicle) add(kind Kind, r segment.Record, bindings []router.Bind
 	}
 	c.losses = append(c.losses[max(len(c.losses)-maxRouteLosses, 0):], l)
 }
+
+// DistinctBindings removes the repeats from a list. The deletions of both ends of a binding may have it.
+func DistinctBindings(all []router.Binding) []router.Binding {
+	type key struct {
+		to   destination
+		from string
+	}
+	seen := make(map[key]bool)
+	return slices.DeleteFunc(all, func(b router.Binding) bool {
+		k := key{destination{b.Destination, b.DestinationKind == router.ToExchange}, bindingKey(&b)}
+		repeats := seen[k]
+		seen[k] = true
+		return repeats
+	})
+}

@@ -1,6 +1,7 @@
 package past
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -67,12 +68,13 @@ func (found *Sought) countCopy(in []*queue.Queue) {
 	}
 }
 
-// queuesWith returns the queues on a message's route that still have it, except streams.
+// queuesWith returns the queues on a message's route that still have it, except streams. A queue that an undo has brought back
+// stands for the deleted one.
 func (h History) queuesWith(p *published) (holders []*queue.Queue) {
 	h.Host.LockQueues()
 	defer h.Host.UnlockQuiet()
 	for _, id := range p.queues {
-		if q := h.Host.Queues.ByID[id]; q != nil && !q.Stream && q.Has(p.LSN) {
+		if q := cmp.Or(h.Host.Queues.ByID[id], h.Host.Successors.Of(id)); q != nil && !q.Stream && q.Has(p.LSN) {
 			holders = append(holders, q)
 		}
 	}

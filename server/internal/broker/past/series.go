@@ -15,7 +15,7 @@ import (
 )
 
 // Messages that leave a queue one by one make a series, of one kind each. It ends with a pause or a restore. A cancellation
-// also ends with the record that names its operator. Each retry or discard of chosen messages is a series of its own.
+// also ends with the record that names its operator. Each move, retry or discard is a series of its own.
 
 // seriesPause is the time without a removal, in ms, that ends a series.
 const seriesPause = 60_000

@@ -17,10 +17,11 @@ import (
 
 // Rescue says which unroutable messages to find.
 type Rescue struct {
-	Wanted  func(exchange, key []byte) bool
-	Named   bool          // the user has named an exchange or a key, so MQTT clients get messages from before their subscriptions too
-	From    segment.LSN   // older messages are left alone. If it began an [Outage], the rescue includes all that was missed
-	Permits *access.Cache // of the user, who must be allowed to read the messages
+	Wanted   func(exchange, key []byte) bool
+	Selected func(segment.LSN) bool // limits the rescue to some messages; nil is all
+	Named    bool                   // the user has named an exchange or a key, so MQTT clients get messages from before their subscriptions too
+	From     segment.LSN            // older messages are left alone. If it began an [Outage], the rescue includes all that was missed
+	Permits  *access.Cache          // of the user, who must be allowed to read the messages
 	// Inherits reports whether a queue may have a message that was sent to its name before it was declared.
 	Inherits func(q *queue.Queue, message segment.LSN) (bool, error)
 	// Succeeds reports whether an exchange may have the messages of a deleted one, given the users who declared them.
@@ -64,6 +65,9 @@ func (h History) Unroutable(r Rescue) (*Unroutable, error) {
 	had := make(map[*queue.Queue]*received)
 	err := h.messages(ledger.oldestAbandoned(), last, func(p *published) error {
 		if p.LSN < from && !kept.Covers(segment.Range{From: p.LSN, To: p.LSN}) && !ledger.isPinnedDelay(&kept.Pins, p) {
+			return nil
+		}
+		if r.Selected != nil && !r.Selected(p.LSN) {
 			return nil
 		}
 		reached, needed, err := s.queuesFor(p, ledger)

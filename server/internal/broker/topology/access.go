@@ -24,15 +24,21 @@ type accessWrite struct {
 	batch segment.Batch
 }
 
-// encode returns the batch for some changes. kept has what the deletions among them keep for an undo, by the name of the virtual host.
-func (w *accessWrite) encode(author access.Author, changes []access.Change, kept map[string]*state.HostDeletion, now int64) *segment.Batch {
+// encodeLocked returns the batch for some changes. kept has what the deletions among them keep for an undo, by the name of the virtual host.
+func (r *Registry) encodeLocked(author access.Author, changes []access.Change, kept map[string]*state.HostDeletion) *segment.Batch {
+	w, now := &r.write, r.cfg.Now()
 	const small = 64 << 10 // bytes; larger definitions must not use up the log's reserve
 	w.batch.Reset()
 	for _, c := range changes {
 		var vhost uint32
 		record := access.EncodeBy(c, author)
-		if put, ok := c.(access.PutVHost); ok && !put.VHost.Remote {
-			vhost = put.VHost.ID
+		if put, ok := c.(access.PutVHost); ok {
+			if !put.VHost.Remote {
+				vhost = put.VHost.ID
+			}
+			if before, exists := r.Access().VHost(put.VHost.Name); exists && author.User != "" && before.ID == put.VHost.ID && r.cfg.State.HadDefaultsLevel() {
+				record[schema.Changed] = before.ChangesTo(&put.VHost)
+			}
 		} else if c, ok := c.(access.DeleteVHost); ok && kept[c.Name] != nil {
 			kept[c.Name].AddTo(record)
 		}
@@ -141,7 +147,7 @@ func (r *Registry) logAccessLocked(author access.Author, changes []access.Change
 		h.Topology.Lock()
 	}
 	commit := func(kept map[string]*state.HostDeletion) error {
-		return r.cfg.Term.AppendIf(r.write.encode(author, changes, kept, r.cfg.Now()), nil, func(first segment.LSN) {
+		return r.cfg.Term.AppendIf(r.encodeLocked(author, changes, kept), nil, func(first segment.LSN) {
 			lsn = first + segment.LSN(len(changes)-1)
 			for _, c := range changes {
 				r.cfg.State.ApplyHost(c)

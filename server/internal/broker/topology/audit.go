@@ -2,9 +2,12 @@ package topology
 
 import (
 	"errors"
+	"fmt"
+	"math/rand/v2"
 
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
@@ -43,4 +46,22 @@ func (c *Caller) LogRemoval(note state.RemovalNote, retained ...segment.LSN) seg
 	lsn := c.audit(change, note.Name, string(note.How)+" not recorded in the audit trail")
 	_ = c.Host.of.settle(lsn != 0, lsn) // the removal's answer must go out whatever becomes of the record
 	return lsn
+}
+
+// NewPlanNumber returns a value for [access.Author.Plan]. It is 0 while a member of the cluster cannot read the notes of plans.
+func (r *Registry) NewPlanNumber() int64 {
+	if !r.cfg.State.HasDefaultsLevel() {
+		return 0
+	}
+	return 1 + rand.Int64N(1<<53-1) // exact in JSON
+}
+
+// LogPlan logs the note of an applied plan, and returns its record once that is safe.
+func (r *Registry) LogPlan(note *schema.PlanNote, by access.Author) (record segment.LSN, err error) {
+	batch := segment.Batch{Vital: true}
+	batch.Append(segment.KindTopology, 0, 0, r.cfg.Now(), by.AddTo(note.Table()).Raw())
+	if err := r.cfg.Term.AppendIf(&batch, nil, func(first segment.LSN) { record = first }); err != nil {
+		return 0, fmt.Errorf("%s: %w", schema.NotePlan, err)
+	}
+	return record, r.settle(true, record)
 }

@@ -2,6 +2,7 @@ package topology
 
 import (
 	"log/slog"
+	"sync"
 	"sync/atomic"
 
 	"github.com/millrace-mq/millrace/internal/chans"
@@ -65,6 +66,7 @@ type Registry struct {
 	searches     searches
 	dryRuns      dryRuns
 	partitioning partitioning
+	sharers      sync.Map       // see [Host.share]
 	schedules    past.Schedules // guarded by Config.KeepHistory
 
 	QueuesCreated, QueuesDeleted atomic.Uint64                  // since the start
@@ -105,6 +107,10 @@ type Caller struct {
 	Owner   Owner
 	// Peer is the address that the caller comes from, for the log.
 	Peer string
+	// Plan is [access.Author.Plan] for the caller's changes.
+	Plan int64
+	// Ordinary is set for a user of the API who is no administrator. It limits undos: see undo_rights.go.
+	Ordinary bool
 
 	putsOff bool        // see PutOffSyncs
 	owed    segment.LSN // the last record whose sync was put off
@@ -143,7 +149,7 @@ func (c *Caller) settle(durable bool, lsn segment.LSN) error {
 
 // author is the caller as the log names him.
 func (c *Caller) author() access.Author {
-	return access.Author{User: c.Permits.Subject().User, From: c.Peer}
+	return access.Author{User: c.Permits.Subject().User, From: c.Peer, Plan: c.Plan}
 }
 
 // Owner is whom exclusive queues belong to.

@@ -15,10 +15,11 @@ import (
 
 // RescueRequest holds the options of a rescue.
 type RescueRequest struct {
-	Wanted  func(exchange, key []byte) bool
-	Named   bool        // see [past.Rescue]
-	From    segment.LSN // see [past.Rescue]
-	Filters string      // stands for Wanted, to match a request with its dry run
+	Wanted   func(exchange, key []byte) bool
+	Selected func(segment.LSN) bool // see [past.Rescue]
+	Named    bool                   // see [past.Rescue]
+	From     segment.LSN            // see [past.Rescue]
+	Filters  string                 // stands for Wanted, to match a request with its dry run
 	// Force gives a message that was sent to a queue's name to whichever queue has that name now.
 	Force, DryRun bool
 	Found         func(keys amqp.Keys, letter bool) // see [past.Rescue]
@@ -28,7 +29,7 @@ type RescueRequest struct {
 // Errors are *refusal.Error unless the log fails.
 func (c *Caller) Rescue(asked RescueRequest) (*past.Unroutable, error) {
 	heirs := Heirs{caller: c, find: c.Host.history().Namesakes}
-	r := past.Rescue{Wanted: asked.Wanted, Named: asked.Named, From: asked.From, Permits: c.Permits, Inherits: heirs.Inherits, Succeeds: c.succeeds, Found: asked.Found}
+	r := past.Rescue{Wanted: asked.Wanted, Selected: asked.Selected, Named: asked.Named, From: asked.From, Permits: c.Permits, Inherits: heirs.Inherits, Succeeds: c.succeeds, Found: asked.Found}
 	if asked.Force {
 		r.Inherits = func(*queue.Queue, segment.LSN) (bool, error) { return true, nil }
 		r.Succeeds = func(_, _ access.Identity) bool { return true }

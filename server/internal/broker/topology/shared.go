@@ -23,13 +23,32 @@ import (
 // ErrDirectory marks a change that the directory has not confirmed. It takes effect in all shards, or in none.
 var ErrDirectory = errors.New("change a sharded virtual host")
 
-// share has the directory make changes, and returns when the shards that have a leader have followed. No lock may be held.
+// share has the directory make changes, and returns when the shards that have a leader have followed. This shard's records name the
+// author too, so that its audit trail has an entry that can be undone. No lock may be held.
 func (h *Host) share(by access.Author, changes ...access.Change) error {
+	for _, c := range changes {
+		var id access.SharedID
+		switch c := c.(type) {
+		case access.PutShared:
+			id = c.SharedID
+		case access.DeleteShared:
+			id = access.SharedID{VHost: c.VHost, Kind: c.Kind, Name: c.Name}
+		}
+		h.of.sharers.Store(id, by)
+		defer h.of.sharers.Delete(id)
+	}
 	err := h.of.ChangeAccessBy(by, changes...)
 	if _, refused := errors.AsType[*refusal.Error](err); err == nil || refused {
 		return err
 	}
 	return fmt.Errorf("%w: %w", ErrDirectory, err)
+}
+
+// sharer returns the user who is making a change through this shard, or the zero value. The id of a deletion has no number.
+func (h *Host) sharer(id access.SharedID) access.Author {
+	stored, _ := h.of.sharers.Load(id)
+	by, _ := stored.(access.Author)
+	return by
 }
 
 func (h *Host) newShared(kind access.SharedKind, name string, settings amqp.Table) *access.Shared {
@@ -86,7 +105,7 @@ func (r *Registry) dropShared(before, after *access.State) error {
 				partitions = nil
 				r.cfg.Logger.Warn("the recovered directory lacks a super stream; create it again to get its messages back", "vhost", h.Name, "name", s.Name)
 			}
-			if _, err := h.deleteSuperStream(s.Name, partitions, access.Author{}); err != nil {
+			if _, err := h.deleteSuperStream(s.Name, partitions, h.sharer(access.SharedID{VHost: h.Name, Kind: s.Kind, Name: s.Name})); err != nil {
 				return err
 			}
 		}
@@ -121,12 +140,13 @@ func (h *Host) follow(directory *access.State) (last segment.LSN, err error) {
 			return 0, err
 		}
 		if present, ok := h.Topology.Policies.Policy(p.Name, p.Operator); !ok || !bytes.Equal(present.Table().Raw(), p.Table().Raw()) {
-			policies = append(policies, &state.Change{Op: schema.PutPolicy, Policy: p})
+			policies = append(policies, &state.Change{Op: schema.PutPolicy, Policy: p, By: h.sharer(s.SharedID)})
 		}
 	}
 	for _, p := range slices.Concat(h.Topology.Policies.List(false), h.Topology.Policies.List(true)) {
 		if directory.Shared(h.Name, policyKind(p.Operator), p.Name) == nil {
-			policies = append(policies, &state.Change{Op: schema.DeletePolicy, Policy: p})
+			by := h.sharer(access.SharedID{VHost: h.Name, Kind: policyKind(p.Operator), Name: p.Name})
+			policies = append(policies, &state.Change{Op: schema.DeletePolicy, Policy: p, By: by})
 		}
 	}
 	if last, err = h.commitMany(streams); err != nil || policies == nil {

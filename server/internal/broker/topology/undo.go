@@ -2,7 +2,6 @@ package topology
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -23,7 +22,7 @@ type Undone struct {
 	*past.Lost
 	Declares bool // the queue is declared again
 	// Bound is how many bindings are made again, Unbound how many cannot be: their exchange is gone.
-	// Withheld is how many are not, because another user's exchange has that name now.
+	// Withheld is how many are not, because another user's exchange has that name now, or the caller may not make them.
 	Bound, Unbound, Withheld int
 	// Removed is the messages that a seek has restored and that leave again.
 	Removed past.Leaving
@@ -35,13 +34,18 @@ type Undone struct {
 	NoDryRun bool
 	// WithFinished is set if the finished messages are restored too.
 	WithFinished bool
+	// Later is set if a series has gone on after the plan of a policy's undo. That part stays lost.
+	Later bool
 	// Misses counts the messages that a deleted queue has missed since.
 	Misses past.Misses
 	// Cold counts the messages that return to the cold part of a stream. Missing includes its missing ones.
 	Cold tiering.Returned
 
-	renewal queue.Renewal
-	limit   *tiering.LimitUndo // for the kind past.Limit
+	renewal      queue.Renewal
+	limit        *tiering.LimitUndo // for the kind past.Limit
+	lacksNothing bool               // the stream has all that its limit had removed
+	// former has the queue's rules without a policy that is still in effect, for the dry run of that policy's undo. Otherwise it is nil.
+	former *queue.Rules
 }
 
 // Undo reverses a loss of messages. With dryRun it only reports what it would do. Errors
@@ -55,40 +59,22 @@ func (c *Caller) ForceUndo(query past.Query, dryRun bool) (Undone, error) {
 	return c.undo(query, dryRun, true)
 }
 
-// UndoTriage is Undo for a user who need not be an administrator. It takes only a move, a retry or a discard of a queue that the user may
-// read, and does not say what any other record is.
-func (c *Caller) UndoTriage(query past.Query, dryRun bool) (u Undone, err error) {
-	h, name := c.Host, query.Queue
-	if err := cmp.Or(c.MayUse(access.Read, access.Queue(name)), c.MayUse(access.Write, access.Queue(name))); err != nil {
-		return u, err
+func (c *Caller) undo(query past.Query, dryRun, force bool) (u Undone, err error) {
+	if query.Queue != "" {
+		if err := c.mayRestoreTo(query.Queue); err != nil {
+			return u, err
+		}
 	}
-	end, err := h.awaitTurn()
+	release, err := c.keepHistory()
 	if err != nil {
 		return u, err
 	}
-	defer end()
-	defer h.of.cfg.KeepHistory()()
-	if err := h.of.cfg.AwaitJournal(); err != nil {
-		return u, err
-	}
-	u.Loss, err = h.history().Loss(query)
-	if _, refused := errors.AsType[*refusal.Error](err); u.Loss == nil && refused || u.Loss != nil && u.Kind != past.Move && u.Kind != past.Discard {
-		return u, refusal.Errorf(refusal.Precondition, "the history has no such retry, move or discard of queue '%s'; other losses need an administrator", name)
-	} else if err != nil {
-		return u, err
-	}
-	u.Others = nil
-	return c.undoAsShown(u, query, dryRun, false)
-}
-
-func (c *Caller) undo(query past.Query, dryRun, force bool) (u Undone, err error) {
-	h := c.Host
-	defer h.of.cfg.KeepHistory()()
-	if err := h.of.cfg.AwaitJournal(); err != nil { // for the last removals
+	defer release()
+	if err := c.Host.of.cfg.AwaitJournal(); err != nil { // for the last removals
 		return u, err
 	}
 	if err = c.findLimit(query, &u); err == nil && u.Loss == nil {
-		u.Loss, err = h.history().Loss(query)
+		u.Loss, err = c.findLoss(query)
 	}
 	if err != nil {
 		return u, err
@@ -134,7 +120,9 @@ func (c *Caller) reverse(u *Undone, dryRun, force bool) (err error) {
 		return err
 	}
 	for other := range u.Letters {
-		if err := c.MayUse(access.Read, access.Queue(other.Name)); err != nil {
+		if err := c.MayUse(access.Read, access.Queue(other.Name)); err != nil && c.Ordinary {
+			return refusal.Errorf(refusal.Forbidden, "%s cannot be undone: its messages have copies in a queue that you may not read", u.Loss)
+		} else if err != nil {
 			return err
 		}
 	}
@@ -179,8 +167,11 @@ func (c *Caller) reverse(u *Undone, dryRun, force bool) (err error) {
 	return h.settleRestore()
 }
 
-// mayUndo refuses an undo. q is the queue that has the name now, nil if none has.
+// mayUndo refuses an undo. It withholds the bindings that an ordinary user may not make. q is the queue that has the name now, nil if none has.
 func (c *Caller) mayUndo(u *Undone, q *queue.Queue) error {
+	if c.Ordinary {
+		u.Withheld += c.dropForbidden(&u.Bindings, &u.Exchanges)
+	}
 	err := c.MayUse(access.Write, access.Queue(u.Queue.Name))
 	for i := range u.Bindings {
 		err = cmp.Or(err, c.mayBind(&u.Bindings[i]))
@@ -237,7 +228,7 @@ func (c *Caller) withholdBindings(u *Undone) {
 		return !c.succeeds(declarer, owner) ||
 			isUser && users.Check(access.Subject{User: owner.Name, VHost: c.Host.Name}, access.Read, access.Exchange(b.Source)) != nil
 	})
-	u.Withheld = all - len(u.Bindings)
+	u.Withheld += all - len(u.Bindings)
 }
 
 // bindQueueAgainLocked returns the changes that bring back the bindings of a deleted queue, and counts them.

@@ -3,6 +3,7 @@ package topology
 import (
 	"cmp"
 	"errors"
+	"maps"
 	"slices"
 	"time"
 
@@ -29,6 +30,7 @@ type bulkUndo struct {
 	queues    []*state.Change
 	exchanges []router.Exchange
 	bindings  []router.Binding
+	ends      []string // the existing queues among the bindings' destinations
 
 	backlogs, retained []*past.Lost
 	delays             []string                    // the exchanges in which messages waited
@@ -56,41 +58,84 @@ func ColdLosses(r tiering.Returned) api.ColdLosses {
 	return losses
 }
 
-// UndoMQTT brings back the MQTT sessions or retained messages whose deletion a record stands for. It returns nil for any other record.
+// BulkLossAt returns the deletion of MQTT sessions, retained messages or a plan's objects that a record stands for, or nil.
+func (c *Caller) BulkLossAt(record segment.LSN) (*past.BulkLoss, error) {
+	if l, err := past.BulkLossAt(c.Host.history(), record); l != nil || err != nil {
+		return l, err
+	}
+	return past.PlanLossAt(c.Host.history(), record)
+}
+
+// UndoBulk brings back what a loss of [Caller.BulkLossAt] has deleted. It leaves out the queues that an ordinary user may not restore.
 // Errors are *refusal.Error unless the log fails.
-func (c *Caller) UndoMQTT(record segment.LSN, dryRun, force bool) (*api.UndoneBulk, error) {
-	h := c.Host
-	defer h.of.cfg.KeepHistory()()
-	l, err := past.BulkLossAt(h.history(), record)
-	if l == nil || err != nil {
+func (c *Caller) UndoBulk(l *past.BulkLoss, dryRun, force bool) (*api.UndoneBulk, error) {
+	u := newBulkUndo(c, l, dryRun, force)
+	if err := u.findRoutes(l); err != nil {
 		return nil, err
 	}
-	u := newBulkUndo(c, l, dryRun, force)
+	release, err := c.keepHistory()
+	if err != nil {
+		return nil, err
+	}
+	defer release()
 	if err := u.find(l); err != nil {
 		return nil, err
 	}
-	if exchange := h.Control().TopicExchange(); len(u.retained) > 0 {
-		if err := c.MayUse(access.Write, access.Exchange(exchange)); err != nil {
-			return nil, err
-		} else if c.Permits.RestrictsTopics(exchange) {
-			return nil, refusal.Errorf(refusal.Forbidden, "restoring retained messages needs a user without topic permissions for exchange '%s'", exchange)
-		}
+	if c.Ordinary && len(u.backlogs)+len(u.retained)+len(u.exchanges)+len(u.bindings) == 0 {
+		return nil, ErrNoSuchLoss
+	}
+	if err := u.mayRevive(l); err != nil {
+		return nil, err
 	}
 	for _, found := range u.backlogs {
 		one := Undone{Loss: found.Of(), Lost: found}
-		if err := c.mayUndo(&one, found.Into); err != nil {
+		if err := c.mayUndo(&one, found.Into); err != nil && !found.Continues {
 			return nil, err
 		}
 		if !force {
 			c.withholdBindings(&one)
-			u.BindingsWithheld += one.Withheld
 		}
+		u.BindingsWithheld += one.Withheld
 		declaration := one.Queue
 		declaration.ID = 0
 		u.queues = append(u.queues, &state.Change{Op: schema.DeclareQueue, Queue: declaration})
 		u.exchanges, u.bindings = append(u.exchanges, one.Exchanges...), append(u.bindings, one.Bindings...)
 	}
 	return &u.UndoneBulk, u.apply()
+}
+
+// mayRevive refuses a user who may not store the retained messages again.
+func (u *bulkUndo) mayRevive(l *past.BulkLoss) error {
+	if len(u.retained) == 0 {
+		return nil
+	}
+	name := u.Host.Control().TopicExchange()
+	exchange := access.Exchange(name)
+	if u.Ordinary && (u.MayUse(access.Read, exchange) != nil || l.Time < u.Permits.Grants().Since(exchange)) {
+		return ErrNoSuchLoss
+	}
+	if err := u.MayUse(access.Write, exchange); err != nil || !u.Permits.RestrictsTopics(name) {
+		return err
+	}
+	return refusal.Errorf(refusal.Forbidden, "restoring retained messages needs a user without topic permissions for exchange '%s'", name)
+}
+
+// findRoutes adds the exchanges and bindings that a plan has deleted.
+func (u *bulkUndo) findRoutes(l *past.BulkLoss) error {
+	for _, d := range l.Deletions {
+		if d.Op == schema.DeleteQueue {
+			continue
+		}
+		var routes UndoneRoutes
+		ends, err := u.Caller.findRoutes(&routes, d.Name, d.LSN, u.force)
+		if err != nil {
+			return err
+		}
+		u.exchanges, u.bindings = append(u.exchanges, routes.Exchanges...), append(u.bindings, routes.Bindings...)
+		u.BindingsWithheld += routes.Withheld
+		u.ends = slices.AppendSeq(u.ends, maps.Keys(ends))
+	}
+	return nil
 }
 
 // find finds and counts the messages.
@@ -105,6 +150,10 @@ func (u *bulkUndo) find(l *past.BulkLoss) error {
 	}
 	all, err := past.LostTogether(history, parts)
 	for _, found := range all {
+		if part := found.Of(); part.Kind == past.Deletion && u.mayReverse(part) != nil {
+			u.QueuesWithheld++
+			continue
+		}
 		u.Missing += found.Missing
 		switch part := found.Of(); {
 		case part.Kind == past.Deletion:
@@ -146,7 +195,7 @@ func (u *bulkUndo) addBacklog(found *past.Lost) (err error) {
 // takes an old offset. Queues get theirs afterwards, so that an expired message finds its dead-letter queue.
 func (u *bulkUndo) apply() error {
 	h := u.Host
-	var names []string
+	names := u.ends
 	var declarations []*state.Change
 	h.Topology.Lock()
 	for _, c := range u.queues {
@@ -191,7 +240,7 @@ func (u *bulkUndo) bind(queues []string) error {
 	}
 	slices.SortFunc(u.exchanges, func(a, b router.Exchange) int { return cmp.Compare(a.Name, b.Name) })
 	exchanges := slices.CompactFunc(u.exchanges, func(a, b router.Exchange) bool { return a.Name == b.Name })
-	changes, unbound := u.bindAgainLocked(queues, exchanges, u.bindings)
+	changes, unbound := u.bindAgainLocked(queues, exchanges, past.DistinctBindings(u.bindings))
 	u.BindingsLeftOut = unbound
 	for _, c := range changes {
 		if c.Undone = c.Op == schema.DeclareExchange; c.Undone {

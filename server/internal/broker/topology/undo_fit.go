@@ -13,6 +13,9 @@ import (
 // The exception is a message whose copy the undo would remove for good.
 func (h *Host) fitUndo(u *Undone) (err error) {
 	t := h.targetOf(u.Into, &u.Queue)
+	if f := u.former; f != nil {
+		t.Rules.TTL, t.Rules.MaxLength, t.Rules.MaxBytes, t.Rules.Expires = f.TTL, f.MaxLength, f.MaxBytes, f.Expires
+	}
 	if u.Into == nil {
 		u.Expires = t.Rules.Expires
 	}
@@ -86,7 +89,7 @@ func (h *Host) chooseMessages(u *Undone, dryRun bool) (resume func(), err error)
 		}
 	}
 	err = h.history().FindFinished(u.Loss, u.Lost, u.WithFinished, hold)
-	if err == nil && u.Into != nil && u.Kind != past.Seek { // which removes messages too, and so may make room
+	if err == nil && u.Into != nil && u.former == nil && u.Kind != past.Seek { // which removes messages too, and so may make room
 		err = h.admits(u.Into, &u.Messages)
 	}
 	if err == nil {

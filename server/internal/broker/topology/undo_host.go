@@ -158,7 +158,7 @@ func (r *Registry) UndoInGroup(deleted *access.VHost, by access.Author, dryRun b
 		}
 	}
 	h.unlimited = true // all of it has fitted before
-	c := &Caller{Host: h, Permits: access.NewUnlimited(h.Control(), access.Subject{User: by.User, VHost: h.Name}), Peer: by.From}
+	c := &Caller{Host: h, Permits: access.NewUnlimited(h.Control(), access.Subject{User: by.User, VHost: h.Name}), Peer: by.From, Plan: by.Plan}
 	u, record, err := c.restoreHost(deleted, dryRun)
 	if err != nil {
 		return nil, err

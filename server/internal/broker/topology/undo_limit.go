@@ -1,6 +1,7 @@
 package topology
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/millrace-mq/millrace/internal/pins"
@@ -41,7 +42,7 @@ func (c *Caller) findLimit(query past.Query, u *Undone) (err error) {
 	q := h.limitedStream(query)
 	if q == nil {
 		return nil
-	} else if err := c.MayUse(access.Write, access.Queue(q.Name)); err != nil {
+	} else if err := cmp.Or(c.mayRestoreTo(q.Name), c.MayUse(access.Write, access.Queue(q.Name))); err != nil {
 		return err
 	} else if !h.of.cfg.State.HasDefaultsLevel() { // older nodes cannot read the record of the undo
 		return refusal.Errorf(refusal.Precondition, "the undo of a policy on stream '%s' needs all nodes of the cluster to be upgraded first", q.Name)
@@ -50,6 +51,7 @@ func (c *Caller) findLimit(query past.Query, u *Undone) (err error) {
 	case err != nil:
 		return refusal.Errorf(refusal.Precondition, "the messages that a policy has removed from stream '%s' cannot be found now: %v", q.Name, err)
 	case u.limit == nil:
+		u.lacksNothing = true
 		return refusal.Errorf(refusal.Precondition, "stream '%s' in vhost '%s' lacks no messages that a new policy has removed", q.Name, h.Name)
 	}
 	u.Loss = &past.Loss{Kind: past.Limit, Records: segment.Range{From: u.limit.Record, To: u.limit.Record}, Time: u.limit.Time, Queue: q.Declaration}
@@ -59,6 +61,9 @@ func (c *Caller) findLimit(query past.Query, u *Undone) (err error) {
 // undoLimit is [Caller.reverse] for a loss of findLimit.
 func (c *Caller) undoLimit(u *Undone, dryRun bool) error {
 	h, plan := c.Host, u.limit
+	if u.former != nil {
+		plan.Messages, plan.OverLimit = plan.Messages+plan.OverLimit, 0
+	}
 	u.Lost, u.Forecast = new(past.Lost), &past.Forecast{NoRoom: plan.OverLimit}
 	u.addCold(plan.Returned)
 	switch {

@@ -21,7 +21,8 @@ type UndoneRoutes struct {
 	*past.LostRoutes
 	Declared []string
 	Bound    []router.Binding
-	// Unbound counts the bindings that cannot be made, and Withheld those of which another user's queue or exchange has taken an end's name.
+	// Unbound counts the bindings that cannot be made, and Withheld those of which another user's queue or exchange has taken an end's
+	// name, or that the caller may not make.
 	Unbound, Withheld int
 	Misses            past.Misses
 }
@@ -38,17 +39,14 @@ func (c *Caller) UndoRoutes(exchange string, record segment.LSN, dryRun, force b
 	if shown, ok := c.lastDryRun(routesUndo, exchange); ok && !dryRun && record == 0 {
 		record = shown.records.From
 	}
-	release := h.of.cfg.KeepHistory()
-	u.LostRoutes, err = h.history().LostRoutes(exchange, record)
-	release()
+	ends, err := c.findRoutes(&u, exchange, record, force)
 	if err != nil {
 		return u, err
 	}
-	ends, err := c.vetRoutes(&u, force)
+	release, err := c.keepHistory()
 	if err != nil {
 		return u, err
 	}
-	release = h.of.cfg.KeepHistory()
 	u.Misses, err = past.Outage{Record: u.Record, Bindings: u.Bindings, Exchanges: u.Exchanges}.Misses(h.history(), c.Permits)
 	release()
 	if err != nil {
@@ -74,8 +72,26 @@ func (c *Caller) noteShownRoutes(l *past.LostRoutes) {
 	c.noteDryRun(routesUndo, l.Exchange, dryRun{records: segment.Range{From: l.Record}})
 }
 
-// vetRoutes checks the caller's permissions, and removes the bindings that are withheld. It returns the queues that it has approved.
-func (c *Caller) vetRoutes(u *UndoneRoutes, force bool) (ends map[string]*queue.Queue, err error) {
+// findRoutes sets u.LostRoutes, checks the caller's permissions, and removes the bindings that are withheld. It returns the queues that it
+// has approved.
+func (c *Caller) findRoutes(u *UndoneRoutes, exchange string, record segment.LSN, force bool) (ends map[string]*queue.Queue, err error) {
+	if c.Ordinary && c.Permits.CheckAny(access.Exchange(exchange)) != nil {
+		return nil, ErrNoSuchLoss
+	}
+	release, err := c.keepHistory()
+	if err != nil {
+		return nil, err
+	}
+	u.LostRoutes, err = c.Host.history().LostRoutes(exchange, record)
+	release()
+	if err != nil {
+		return nil, err
+	}
+	if c.Ordinary && u.Kind == past.ExchangeDeletion {
+		err, u.Withheld = c.MayUse(access.Configure, access.Exchange(exchange)), c.dropForbidden(&u.Bindings, &u.Exchanges)
+	} else if c.Ordinary && c.dropForbidden(&u.Bindings, &u.Exchanges) > 0 {
+		return nil, ErrNoSuchLoss
+	}
 	for _, x := range u.Exchanges {
 		err = cmp.Or(err, c.MayUse(access.Configure, access.Exchange(x.Name)))
 	}
@@ -98,7 +114,7 @@ func (c *Caller) vetRoutes(u *UndoneRoutes, force bool) (ends map[string]*queue.
 		}
 		return !force && (!inherits || taken(b.Source))
 	})
-	u.Withheld = all - len(u.Bindings)
+	u.Withheld += all - len(u.Bindings)
 	for i := range u.Bindings { // the first maker may have lost the permission
 		u.Bindings[i].Maker = c.maker(u.Bindings[i].Destination)
 	}

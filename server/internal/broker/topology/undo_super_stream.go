@@ -20,7 +20,11 @@ func (c *Caller) LostSuperStream(query past.Query, exchange string) (*past.LostS
 	if !h.Sharded() || cmp.Or(query.Kind, past.Deletion) != past.Deletion {
 		return nil, nil
 	}
-	defer h.of.cfg.KeepHistory()()
+	release, err := c.keepHistory()
+	if err != nil {
+		return nil, err
+	}
+	defer release()
 	history := h.history()
 	l, err := history.LostSuperStream(func(l *past.LostSuperStream) bool { return l.Matches(cmp.Or(query.Queue, exchange), query.Record) })
 	if l == nil || err != nil {
@@ -35,6 +39,8 @@ func (c *Caller) LostSuperStream(query past.Query, exchange string) (*past.LostS
 		return nil, nil
 	}
 	switch now := h.sharedSuperStream(l.Name); {
+	case c.Ordinary && c.MayUse(access.Configure, access.Exchange(l.Name)) != nil && query.Queue == "":
+		return nil, ErrNoSuchLoss
 	case now == nil:
 		return l, nil
 	case h.limitedStream(query) != nil:
@@ -51,7 +57,10 @@ func (c *Caller) LostSuperStream(query past.Query, exchange string) (*past.LostS
 func (c *Caller) UndoInShard(number uint64, dryRun, force bool) (partitions []Undone, routes UndoneRoutes, err error) {
 	h := c.Host
 	own, count := h.Shard()
-	release := h.of.cfg.KeepHistory()
+	release, err := c.keepHistory()
+	if err != nil {
+		return nil, routes, err
+	}
 	l, err := h.history().LostSuperStream(func(l *past.LostSuperStream) bool { return l.Number == number })
 	release()
 	if err != nil || l == nil || h.sharedSuperStream(l.Name) != nil {

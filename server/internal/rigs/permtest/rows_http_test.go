@@ -90,15 +90,18 @@ func routeRows() []row {
 		route("POST /api/replay/{vhost}", administer|read|write, changesSilently, `{"queue": "orders", "to_queue": "empty"}`),
 		republishRow(""),
 		republishRow(`, "payload": "forged", "payload_encoding": "string"`),
-		route("POST /api/undo/{vhost}", administer|write, changes, `{"queue": "orders"}`).after(asRoot("DELETE /api/queues/{vhost}/orders/contents", "")),
+		route("POST /api/undo/{vhost}", use|read|write, changes, `{"queue": "orders"}`).after(asRoot("DELETE /api/queues/{vhost}/orders/contents", "")),
 		route("POST /api/queues/{vhost}/{queue}/seek", administer|read|write, changes, `{"to": "9999-01-01T00:00:00Z"}`),
 		route("POST /api/undo/{vhost}?of=seek", administer|read|write, changes, `{"queue": "orders", "kind": "seek"}`).
 			after(asRoot("POST /api/queues/{vhost}/orders/seek", `{"to": "9999-01-01T00:00:00Z"}`)),
-		route("POST /api/undo/{vhost}?of=cancel", administer|write, changes, `{"queue": "scheduled", "kind": "cancel"}`).
+		route("POST /api/undo/{vhost}?of=cancel", use|read|write, changes, `{"queue": "scheduled", "kind": "cancel"}`).
 			after(asRoot("POST /api/queues/{vhost}/scheduled/waiting/cancel", `{"all": true}`)),
-		route("POST /api/undo/{vhost}?of=move", administer|own|read, changes, `{"queue": "mine", "kind": "move"}`).
+		route("POST /api/undo/{vhost}?of=move", use|own|read, changes, `{"queue": "mine", "kind": "move"}`).
 			after(asRoot("POST /api/queues/{vhost}/mine/move", `{"to_queue": "orders"}`)),
-		route("POST /api/undo/{vhost}?of=exchange", administer|configure|read|write, changes, `{"exchange": "lost"}`).after(loseExchange),
+		route("POST /api/undo/{vhost}?of=exchange", use|configure, changes, `{"exchange": "lost"}`).after(loseExchange),
+		route("POST /api/undo/{vhost}?of=deletion", use|configure|read|write, changes, `{"queue": "lost", "kind": "delete"}`).after(loseQueue),
+		route("POST /api/undo/{vhost}?of=force", administer|write, changes, `{"queue": "orders", "force": true}`).
+			after(asRoot("DELETE /api/queues/{vhost}/orders/contents", "")),
 		route("POST /api/rescue/{vhost}?of=commit", administer|own|read|topics, changesSilently, `{}`).after(strandCommit),
 		route("POST /api/rescue/{vhost}", administer|read|write|topics, changesSilently, `{}`).
 			after(asRoot("POST /api/bindings/{vhost}/e/events/q/empty", `{"routing_key": "plant.lost"}`)).after(sendUnroutable),
@@ -449,4 +452,9 @@ func loseExchange(v *tenant) {
 	v.admin("PUT /api/exchanges/{vhost}/lost", `{"type": "fanout"}`)
 	v.admin("POST /api/bindings/{vhost}/e/lost/q/orders", `{}`)
 	v.admin("DELETE /api/exchanges/{vhost}/lost", "")
+}
+
+func loseQueue(v *tenant) {
+	v.admin("PUT /api/queues/{vhost}/lost", `{"durable": true}`)
+	v.admin("DELETE /api/queues/{vhost}/lost", "")
 }
