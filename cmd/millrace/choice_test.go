@@ -21,6 +21,7 @@ import (
 	"github.com/spf13/cobra"
 
 	main "github.com/millrace-mq/millrace/cmd/millrace"
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/control"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/dev/testsize"
@@ -210,6 +211,12 @@ func (f front) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Connection", "close")
 	}
 	switch {
+	case strings.HasPrefix(r.URL.Path, api.ApplyPrefix):
+		io.WriteString(w, `{"result": {"answer": {}}}`)
+		return
+	case strings.HasPrefix(r.URL.Path, api.PlanPrefix):
+		io.WriteString(w, `{"plan": {"answer": {}, "token": "t"}}`)
+		return
 	case strings.Contains(r.URL.Path, "/messages/"):
 		io.WriteString(w, `{"kind": "end", "done": 1, "undo": 1}`)
 		return

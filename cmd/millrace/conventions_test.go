@@ -15,6 +15,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/dev/proc"
 	"github.com/millrace-mq/millrace/tools/command"
@@ -77,7 +78,8 @@ func TestDryRunsSendNoChanges(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(out http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
 		dry := strings.HasSuffix(r.URL.Path, "/dry-run") || r.URL.Query().Get("dry_run") == "true" || strings.Contains(string(body), `"dry_run":true`)
-		if r.Method != http.MethodGet && !dry {
+		plans := strings.HasPrefix(r.URL.Path, api.PlanPrefix) && !strings.HasPrefix(r.URL.Path, api.ApplyPrefix)
+		if r.Method != http.MethodGet && !dry && !plans {
 			t.Errorf("a dry run has sent %s %s %s", r.Method, r.URL, body)
 		}
 		front{w, byURLFlag}.ServeHTTP(out, r)

@@ -206,4 +206,8 @@ func TestBrokerWithoutARouteIsReported(t *testing.T) {
 			t.Errorf("%s: code %d, %q", line, code, stderr)
 		}
 	}
+	t.Setenv("MILLRACE_URL", server.URL)
+	if _, stderr, code := runHere(t, "rabbitmqctl", "delete_user", "ann"); code == 0 || !strings.Contains(stderr, "does not support") {
+		t.Errorf("delete_user: code %d, %q", code, stderr)
+	}
 }

@@ -117,6 +117,9 @@ func (a *client) sendStage(ctx context.Context, stderr io.Writer, prefix string,
 		fmt.Fprint(stderr, "\r\x1b[K")
 	}
 	if refusal, ok := errors.AsType[*remote.Refusal](err); ok {
+		if refusal.Status == http.StatusNotFound && omitsMissingObject(refusal) && a.lacksPlans(ctx) {
+			return line, errors.New("the broker does not support plans, and nothing was changed; it is older than this program, so upgrade it")
+		}
 		return line, refusalOf(refusal, action.Method, action.Path)
 	}
 	if line.Result != nil {
@@ -126,6 +129,13 @@ func (a *client) sendStage(ctx context.Context, stderr io.Writer, prefix string,
 		}
 	}
 	return line, err
+}
+
+// lacksPlans tells an unknown route from a missing object, which rabbitmqctl would count as deleted. A broker with plans gives a reason
+// for a route that has none.
+func (a *client) lacksPlans(ctx context.Context) bool {
+	refusal, ok := errors.AsType[*remote.Refusal](a.broker.Do(ctx, http.MethodPost, api.PlanPrefix+"/rebalance/queues", nil, nil))
+	return ok && omitsMissingObject(refusal)
 }
 
 // askConsent shows the plan of a refused apply, and returns an error unless the user agrees.
