@@ -94,13 +94,11 @@ func bridgeDelete() *cobra.Command {
 	}
 	yesFlag(c)
 	return onBridge(c, func(ctx context.Context, a *client, kind, vhost, name string) error {
-		err := a.act(ctx, c, newAction(http.MethodDelete, bridgePath(kind, vhost, name), nil))
-		for _, target := range federated {
-			if err == nil && kind == api.Upstream {
-				err = a.dropFederationPolicy(ctx, c, vhost, name, target)
-			}
+		at := bridgePath(kind, vhost, name)
+		if kind == api.Upstream {
+			at += "?policies=true"
 		}
-		return err
+		return a.act(ctx, c, newAction(http.MethodDelete, at, nil))
 	})
 }
 

@@ -75,7 +75,8 @@ func (r *request) dropPoliciesOfUpstream(upstream string) error {
 	for _, target := range []string{"exchanges", "queues"} {
 		p, _ := c.Host.PolicyNamed("federate-"+upstream+"-"+target, false)
 		settings := maps.Clone(p.Definition)
-		if delete(settings, policy.KeyAdditive); len(settings) != 1 || settings[policy.KeyUpstream] != upstream {
+		delete(settings, policy.KeyAdditive)
+		if len(settings) != 1 || settings[policy.KeyUpstream] != upstream {
 			continue
 		}
 		r.names["policy"] = p.Name

@@ -338,3 +338,37 @@ func TestUserCanBeDeletedWhileAGroupIsDown(t *testing.T) {
 	}
 	g.of[0].want(http.StatusNotFound, "GET", "/api/users/tenant", "")
 }
+
+func TestDeclarationCanRefuseAnExistingName(t *testing.T) {
+	f := newFixture(t)
+	for _, path := range []string{"/api/queues/%2F/new", "/api/exchanges/%2F/new"} {
+		f.headers = map[string]string{"If-None-Match": "*"}
+		f.want(http.StatusCreated, "PUT", path, "{}")
+		f.want(http.StatusPreconditionFailed, "PUT", path, "{}")
+		f.headers = nil
+		f.want(http.StatusNoContent, "PUT", path, "{}")
+	}
+}
+
+func TestUpstreamTakesOnlyItsOwnPoliciesAlong(t *testing.T) {
+	const upstream, policies = "/api/parameters/federation-upstream/%2F/hq", "/api/policies/%2F/federate-hq-"
+	for _, c := range []struct {
+		query, queues string
+		kept          int
+	}{
+		{"", `"federation-upstream":"hq"`, 2},
+		{"?policies=true", `"federation-upstream":"hq"`, 0},
+		{"?policies=true", `"federation-upstream":"hq","max-length":5`, 1},
+		{"?policies=true", `"federation-upstream":"other"`, 1},
+	} {
+		f := newFixture(t)
+		f.want(http.StatusCreated, "PUT", upstream, `{"value":{"uri":"amqp://"}}`)
+		f.want(http.StatusCreated, "PUT", policies+"exchanges", `{"pattern":"^x$","definition":{"federation-upstream":"hq","additive":true}}`)
+		f.want(http.StatusCreated, "PUT", policies+"queues", `{"pattern":"^q$","definition":{`+c.queues+`}}`)
+		p := f.stageOf(http.StatusOK, api.PlanPrefix, "DELETE", upstream+c.query, "").Plan
+		f.applyWith(p.Token, http.StatusOK, "DELETE", upstream+c.query, "")
+		if kept := len(get[[]any](f, "/api/policies")); kept != c.kept || len(p.Steps) != 3-c.kept {
+			t.Errorf("%+v: %d policies are left after the steps %+v", c, kept, p.Steps)
+		}
+	}
+}
