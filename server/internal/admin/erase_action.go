@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"hash/fnv"
-	"maps"
 	"slices"
 	"strings"
 
@@ -35,11 +34,7 @@ func eraseAction(r *request, p *plan.Plan) error {
 	if e.Text != "" {
 		p.Filters = []string{fmt.Sprintf("text %.300q", e.Text)}
 	}
-	for _, name := range slices.Sorted(maps.Keys(e.Select)) {
-		if name != api.SchemaDataFlag {
-			p.Filters = append(p.Filters, fmt.Sprintf("%s %.300q", strings.ReplaceAll(name, "-", " "), strings.Join(e.Select[name], ", ")))
-		}
-	}
+	p.Filters = append(p.Filters, selectionFilters(e.Select)...)
 	p.VHosts = slices.Clone(e.Select["vhost"])
 	p.Add(api.Step{Kind: api.Loses, Subject: units.Count(answer.Messages, "message"), Verb: "erased", ID: p.Choice, Messages: answer.Messages})
 	p.LimitUndo(api.NoUndo, "An erasure cannot be undone.")

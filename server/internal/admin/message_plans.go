@@ -6,6 +6,7 @@ import (
 	"maps"
 	"math"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -201,6 +202,24 @@ func (b *body) filters(names ...string) (all []string) {
 				v = timeText(b.moment(name).UnixMilli())
 			}
 			all = append(all, fmt.Sprint(words, " ", v))
+		}
+	}
+	return all
+}
+
+// selectionFilters describes the filters of a search.
+func selectionFilters(selection url.Values) (all []string) {
+	for _, name := range slices.Sorted(maps.Keys(selection)) {
+		value := strings.Join(selection[name], ", ")
+		isRecord := strings.Trim(value, "0123456789") == ""
+		switch {
+		case name == api.SchemaDataFlag, name == api.DecodeAsFlag && value == "auto":
+		case name == "from" && isRecord:
+			all = append(all, "from record "+value)
+		case name == "to" && isRecord:
+			all = append(all, "up to record "+value)
+		default:
+			all = append(all, fmt.Sprintf("%s %.300q", strings.ReplaceAll(name, "-", " "), value))
 		}
 	}
 	return all

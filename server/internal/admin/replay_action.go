@@ -3,8 +3,6 @@ package admin
 import (
 	"cmp"
 	"fmt"
-	"maps"
-	"slices"
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/api"
@@ -54,10 +52,8 @@ func replayAction(r *request, p *plan.Plan) error {
 }
 
 func (rp *replay) describe(r *request, p *plan.Plan, list *replayPlan, n *replayed, o observation) {
-	found, filters := &list.found, rp.body.nested("select")
-	p.Title = "Replay messages to " + rp.to.String()
-	maps.DeleteFunc(filters.fields, func(_ string, value any) bool { return value == "" })
-	p.Filters = filters.filters(slices.Sorted(maps.Keys(filters.fields))...)
+	found := &list.found
+	p.Title, p.Filters = "Replay messages to "+rp.to.String(), selectionFilters(rp.body.selection("select"))
 	if rp.queue != "" {
 		p.Filters = append(p.Filters, fmt.Sprintf("the contents of queue %q at %s", rp.queue, found.Time))
 	}

@@ -88,11 +88,8 @@ func (r *request) rescueRequest(p *plan.Plan, b *body) (asked topology.RescueReq
 	}
 	asked.Selected = func(lsn segment.LSN) bool { return lsn <= p.UpTo }
 	if selection != nil {
-		for _, name := range slices.Sorted(maps.Keys(selection)) {
-			if name != "unroutable" {
-				p.Filters = append(p.Filters, fmt.Sprintf("%s %.256q", name, selection.Get(name)))
-			}
-		}
+		selection.Del("unroutable") // as the title says
+		p.Filters = append(p.Filters, selectionFilters(selection)...)
 		var listed *roaring64.Bitmap
 		listed, err = r.listUnroutable(selection)
 		asked.Named = asked.Named || selection.Has("exchange") || selection.Has("key")

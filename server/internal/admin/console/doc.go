@@ -18,4 +18,8 @@
 //
 // In ui, with Node.js 26, run `npm ci`. `MILLRACE_API=http://127.0.0.1:15672 npx vite` previews changes with a broker's data. Run
 // `make console` and commit the embedded files. `make console-test` checks them in Chromium; PICTURES=docs/images also renews the screenshots.
+// `node test/browser.mjs PROGRAM login plans` runs only those files of test/steps.
+//
+// An action that removes, moves or sends messages, or takes a setting or a right away, uses PlanDialog in ui/src/parts/plan.tsx. The page
+// only builds the request. Counts, warnings and wording come from the broker's plan.
 package console

@@ -106,11 +106,11 @@ export function Frame({ user, tags, fault, onLogOut }: Props) {
   }, [route, title]);
   const leave = async () => {
     try {
+      await stopAll();
       await logOut();
     } catch (failed) {
       return notify({ text: `Logout failed: ${reason(failed)}.`, bad: true });
     }
-    stopAll();
     forget();
     onLogOut();
   };

@@ -23,3 +23,10 @@ export const maySeeBridges = (scope: Scope) => mayMonitor(scope) || maySetPolici
 
 /** listOf returns the API path of a list, for the selected virtual host or for all. */
 export const listOf = (what: string, { vhost }: Scope): string => `/api/${what}${vhost ? path(vhost) : ''}`;
+
+/** hostsOf returns the virtual hosts that a list covers. rows are given only if they are the whole list. */
+export function hostsOf({ hosts }: Scope, vhost: string, rows?: { vhost?: string }[]): string[] {
+  if (vhost) return [vhost];
+  const listed = [...new Set(rows?.flatMap((row) => row.vhost ?? []))].sort();
+  return listed.length > 0 ? listed : hosts;
+}

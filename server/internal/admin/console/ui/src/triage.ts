@@ -1,4 +1,4 @@
-// The routes that page through a queue's messages, group them, and act on them.
+// The routes that page through a queue's messages, and group them.
 
 import { useState } from 'preact/hooks';
 import { Failure, pieces, request } from './api';
@@ -6,7 +6,6 @@ import { decodeAs } from './decoding';
 import { parseAnswer } from './exact';
 import { count } from './format';
 import { useAnswer } from './log';
-import type { Forecast } from './parts/forecast';
 import type { Message } from './types';
 
 /** Choice is a filter of messages. */
@@ -40,11 +39,9 @@ export interface Group {
   messages: number;
   first: string;
   last: string;
-  stays?: string;
-  left?: number;
 }
 
-export interface Report extends Forecast {
+export interface Report {
   kind: 'progress' | 'end' | 'error';
   reason?: string;
   scanned: number;
@@ -54,19 +51,14 @@ export interface Report extends Forecast {
   next?: string;
   groups?: Group[];
   ungrouped?: number;
-  done: number;
   gone?: number;
-  left?: number;
-  full?: string[];
-  overflowed?: string[];
-  undo?: number;
-  edited?: string;
+  warnings?: string[];
 }
 
 export const cutShort = 'The broker stopped answering before it was done.';
 
-/** scan calls a route, and returns its last report with the messages. onReport gets every report, that of an error too. */
-export async function scan(to: string, asked: object, signal: AbortSignal, onReport: (report: Report) => void) {
+/** scan calls a route, and returns its last report with the messages. onReport gets every report. */
+async function scan(to: string, asked: object, signal: AbortSignal, onReport: (report: Report) => void) {
   const messages: Queued[] = [];
   const response = await request('POST', to, { body: JSON.stringify({ ...asked, decode_as: decodeAs() }), signal });
   for await (const text of pieces(response, '\n')) {
@@ -82,12 +74,10 @@ export async function scan(to: string, asked: object, signal: AbortSignal, onRep
   throw new Error(cutShort);
 }
 
-/** useScan calls a route whenever the request or the version changes, unless the request is undefined. */
-export function useScan(to: string, asked: object | undefined, version = 0) {
+/** useScan calls a route whenever the request or the version changes. */
+export function useScan(to: string, asked: object, version = 0) {
   const [report, setReport] = useState<Report>();
-  const answer = useAnswer(asked ? JSON.stringify([to, asked, version, decodeAs()]) : '', (signal) =>
-    scan(to, asked ?? {}, signal, setReport),
-  );
+  const answer = useAnswer(JSON.stringify([to, asked, version, decodeAs()]), (signal) => scan(to, asked, signal, setReport));
   const far = report?.kind === 'progress' ? ` ${count(report.scanned)} of ${count(report.total)} messages` : '';
   return { ...answer, progress: `Reading${far}…` };
 }

@@ -35,6 +35,7 @@ const all = [
   ['login', 'values', 'failures'],
   ['login', 'settings'],
   ['login', 'bridge_changes'],
+  ['login', 'plans', 'results', 'scopes'],
 ];
 
 const [program, ...chosen] = process.argv.slice(2);

@@ -11,11 +11,10 @@ const [program] = process.argv.slice(2);
 if (!program) throw new Error('usage: node test/flood.mjs PROGRAM');
 const flags = ['--segment-size=1MiB', '--retain-bytes=4MiB', '--checkpoint-every=250ms', '--stream=127.0.0.1:0'];
 const test = await openConsole(program, (path) => startBroker(path, flags));
-const { broker, api, page, step, eventually, button, field, dialog, region, row, open, seen, accessible } = test;
+const { broker, api, page, step, eventually, button, press, field, dialog, region, row, open, seen, accessible } = test;
 
 const orders = Array.from({ length: 100 }, (_, n) => `{"order":${n}}`);
 const hasLength = (queue, n) => eventually(async () => (await api('GET', `/api/queues/%2F/${queue}`)).messages === n);
-const press = (name, within) => button(name, within).press('Enter');
 
 async function contents(queue) {
   const all = await api('POST', `/api/queues/%2F/${queue}/get`, { count: 1000, ackmode: 'ack_requeue_true', encoding: 'auto' });

@@ -9,16 +9,13 @@ import { openConsole } from './page.mjs';
 const [program, pictures] = process.argv.slice(2);
 if (!program) throw new Error('usage: node test/incident.mjs PROGRAM [FOLDER]');
 const test = await openConsole(program, startCluster);
-const { broker, api, page, step, eventually, button, field, dialog, region, row, open, seen, accessible } = test;
+const { broker, api, page, step, eventually, button, press, field, dialog, region, row, open, seen, accessible } = test;
 
 const letters = { billing: 60_000, mail: 30_000, shipping: 10_000 };
 const order = (queue, n) => `{"order":${n},"for":"${queue}"}`;
 const orders = (queue) => Array.from({ length: letters[queue] }, (_, n) => order(queue, n));
 const hasLength = (queue, n) => eventually(async () => (await api('GET', `/api/queues/%2F/${queue}`)).messages === n);
 const summaries = page.locator('summary');
-
-/** press uses a button by keyboard. */
-const press = (name, within) => button(name, within).press('Enter');
 
 async function fill() {
   await api('PUT', '/api/users/on-call', { password: 'guest', tags: 'monitoring' });
@@ -165,15 +162,16 @@ try {
     await button(/^Unbind odd/).waitFor({ state: 'detached' });
     await broker.publish('shop', 'k', 1);
     await press('Undo…');
-    await seen('1 binding will be restored.', dialog);
-    await press('Restore', dialog);
+    await seen(/^The binding .* would be restored/, dialog);
+    await press('Undo', dialog);
+    await press('Rescue…');
     await press('Deliver 1 message', dialog);
     await hasLength('odd', 3);
     await api('DELETE', '/api/exchanges/%2F/shop');
     await seen('Exchange not found.');
     await press('Undo last deletion…');
-    await seen('shop will be declared again.', dialog);
-    await press('Restore', dialog);
+    await seen('Exchange "shop" would be redeclared.', dialog);
+    await press('Undo', dialog);
     await button(/^Unbind odd/).waitFor();
   });
 } finally {

@@ -95,6 +95,11 @@ export async function openConsole(program, start = startBroker) {
     accessible,
     eventually,
     button,
+    /** press uses a button by keyboard, once it is enabled. */
+    async press(name, within) {
+      await eventually(() => button(name, within).isEnabled());
+      await button(name, within).press('Enter');
+    },
     field,
     dialog: page.getByRole('dialog'),
     region: (name) => page.getByRole('region', { name, exact: typeof name === 'string' }),

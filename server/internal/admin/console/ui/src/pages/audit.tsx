@@ -1,7 +1,7 @@
 import { useRef, useState } from 'preact/hooks';
 import { reason } from '../api';
 import { useAnswer } from '../log';
-import { ChangeRows, groupsOf, readTrail, useVisits } from '../parts/changes';
+import { ChangeRows, groupsOf, readTrail, useTrailVersion } from '../parts/changes';
 import { GapWarning } from '../parts/gap';
 import { Input } from '../parts/input';
 import { Empty, Head, Panel } from '../parts/panel';
@@ -68,11 +68,10 @@ async function readPage(filter: Record<string, string>, start: Start, signal: Ab
 
 function Changes({ filter }: { filter: Record<string, string> }) {
   const [starts, setStarts] = useState<Start[]>([]); // of the pages after the first
-  const [undos, setUndos] = useState(0);
-  const answer = useAnswer(JSON.stringify([starts, undos, useVisits()]), (signal) =>
+  const answer = useAnswer(JSON.stringify([starts, useTrailVersion()]), (signal) =>
     readPage(filter, starts.at(-1) ?? {}, signal),
   );
-  const shown = useRef(answer.body); // stays during a reload, which must not close a dialog
+  const shown = useRef(answer.body); // stays during a reload, so that the page does not jump
   if (answer.body || answer.fault) shown.current = answer.body;
   const page = shown.current;
   const next = answer.body?.next;
@@ -82,7 +81,7 @@ function Changes({ filter }: { filter: Record<string, string> }) {
       {fault && <p class="fault">{fault.replace(/^--since /, 'Since: ')}</p>}
       <GapWarning of={page?.gap} />
       {page?.changes.length === 0 && <Empty>No change matches.</Empty>}
-      {!!page?.changes.length && <ChangeRows of={page.changes} onUndone={() => setUndos(undos + 1)} />}
+      {!!page?.changes.length && <ChangeRows of={page.changes} />}
       <p class="bar">
         <button type="button" class="btn small" aria-disabled={!starts.length} onClick={() => setStarts(starts.slice(0, -1))}>
           Newer

@@ -8,7 +8,7 @@ import { Input } from '../parts/input';
 import { Chip, Empty, Facts, Head, Missing, Panel } from '../parts/panel';
 import { openPlan } from '../parts/plan';
 import { PublishDialog } from '../parts/publish';
-import { UndoRoutes, UndoRoutesButton } from '../parts/restore';
+import { UndoLast, UndoLastButton } from '../parts/restore';
 import { Routes } from '../parts/routes';
 import { Name, visible } from '../parts/text';
 import { go, href, setQuery, useRoute } from '../route';
@@ -22,7 +22,7 @@ type Asked = 'publish' | 'bind';
 export const ExchangePage = ({ vhost, name }: { vhost: string; name: string }) => (
   <>
     <Details vhost={vhost} name={name} />
-    <UndoRoutes vhost={vhost} exchange={name} />
+    <UndoLast vhost={vhost} of={{ exchange: name }} />
   </>
 );
 
@@ -40,7 +40,7 @@ function Details({ vhost, name }: { vhost: string; name: string }) {
     return (
       <Missing what="Exchange" failure={failure}>
         <AsOf />
-        <UndoRoutesButton />
+        <UndoLastButton>Undo last deletion…</UndoLastButton>
       </Missing>
     );
   const close = () => ask(undefined);
@@ -69,7 +69,7 @@ function Details({ vhost, name }: { vhost: string; name: string }) {
             Publish
           </button>
         )}
-        {shown && !at && <UndoRoutesButton />}
+        {shown && !at && <UndoLastButton>Undo last deletion…</UndoLastButton>}
         {shown && !at && (
           <button
             type="button"

@@ -1,18 +1,20 @@
 import { useState } from 'preact/hooks';
 import { path, send } from '../api';
 import { type Decoded, decodeAs, decodeHint } from '../decoding';
-import { count, counted, dateTime, duration, size } from '../format';
+import { count, dateTime, duration, size } from '../format';
 import { useAnswer } from '../log';
 import { type Column, vhostColumn } from '../parts/columns';
-import { DeleteDialog, Dialog, Field, HostField } from '../parts/dialog';
+import { HostChoice } from '../parts/destination';
+import { Dialog, Field } from '../parts/dialog';
 import { Input } from '../parts/input';
 import { Body, maxBodyBytes, previewOf } from '../parts/messages';
 import { Chip, Head } from '../parts/panel';
+import { openPlan, PlanDialog } from '../parts/plan';
 import { Action } from '../parts/rows';
 import { Filter, LiveTable } from '../parts/table';
 import { Name, visible } from '../parts/text';
 import { href } from '../route';
-import { listOf, mayReadLog, useScope } from '../scope';
+import { hostsOf, listOf, mayReadLog, useScope } from '../scope';
 import { filterExpression } from '../topic';
 
 /** Row is a session, a subscription or a retained message. Each has the fields that its list asks for. */
@@ -44,7 +46,6 @@ interface Deletion {
   name: (row: Row) => string;
   parameter: string; // takes a name in the API
   choices: [parameter: string, label: string][]; // ways to select many rows
-  warning: string;
 }
 
 interface List {
@@ -65,8 +66,6 @@ const lists: Record<string, List> = {
         ['prefix', 'Client ID prefix'],
         ['client_id', 'Client ID'],
       ],
-      warning:
-        'This deletes the subscriptions and queued messages. A connected client is disconnected and its will is published.',
     },
     fields: 'vhost,client_id,connected,connection,queue,messages,subscriptions,expires_in_seconds',
     columns: [
@@ -119,7 +118,6 @@ const lists: Record<string, List> = {
         ['filter', 'Topic filter, with + and #'],
         ['prefix', 'Topic prefix'],
       ],
-      warning: 'This cannot be undone. Subscribers are not notified.',
     },
     fields: 'vhost,topic,bytes,record,payload,payload_encoding,payload_decoded,qos,published_at',
     columns: [
@@ -190,96 +188,64 @@ function RecordLink({ of, vhost }: { of: number; vhost: string }) {
   return mayReadLog(scope) ? <a href={`${href('search')}?record=${of}${inGroup}`}>{count(of)}</a> : count(of);
 }
 
-/** remove deletes the rows of a list that a query selects, and returns the notice to show. */
-async function remove(list: string, { item }: Deletion, vhost: string, query: Record<string, string>): Promise<string> {
-  const address = `/api/mqtt-${list}${path(vhost)}?${new URLSearchParams(query)}`;
-  const { deleted = 0, refused = 0 } = (await send<{ deleted: number; refused: number }>('DELETE', address)) ?? {};
-  return `Deleted ${counted(deleted, item)}.${refused > 0 ? ` You lack permission to delete ${count(refused)} more.` : ''}`;
-}
+/** removal deletes the rows of a list that a query selects. */
+const removal = (list: string, vhost: string, query: Record<string, string>) => ({
+  method: 'DELETE',
+  path: `/api/mqtt-${list}${path(vhost)}?${new URLSearchParams(query)}`,
+});
 
-const deleteColumn = ({ name }: Deletion, ask: (row: Row) => void): Column<Row> => ({
+const deleteColumn = (list: string, { name, parameter }: Deletion): Column<Row> => ({
   title: 'Action',
   width: 80,
   num: true,
   cell: (row) => (
-    <Action label={`Delete ${visible(name(row))}`} does={() => ask(row)} bad>
+    <Action
+      label={`Delete ${visible(name(row))}`}
+      does={() => openPlan(removal(list, row.vhost, { [parameter]: name(row) }), 'Delete')}
+      bad
+    >
       Delete
     </Action>
   ),
 });
 
-interface AskProps {
-  list: string;
-  deletion: Deletion;
-  asked: Row | 'many';
-  onClose: () => void;
-}
-
-/** AskToDelete confirms the deletion of a row, or asks which rows to delete. */
-function AskToDelete({ list, deletion, asked, onClose }: AskProps) {
-  if (asked !== 'many') {
-    const name = deletion.name(asked);
-    return (
-      <DeleteDialog
-        name={name}
-        onClose={onClose}
-        remove={() => remove(list, deletion, asked.vhost, { [deletion.parameter]: name })}
-      >
-        <p>{deletion.warning}</p>
-      </DeleteDialog>
-    );
-  }
-  return (
-    <Dialog
-      title={`Delete ${deletion.item}s`}
-      submit="Delete"
-      danger
-      onClose={onClose}
-      act={async ({ vhost = '', by = '', text = '' }) => {
-        if (by !== 'all' && !text) throw new Error('Enter a value to select by.');
-        return remove(list, deletion, vhost, by === 'all' ? { prefix: '' } : { [by]: text });
-      }}
-    >
-      <HostField />
-      <Field label="Select by" name="by" options={[...deletion.choices, ['all', 'All in the virtual host']]} />
-      <Field label="Value" name="text" mono />
-      <p>{deletion.warning}</p>
-    </Dialog>
-  );
-}
-
 function DeleteMany({ list, deletion }: { list: string; deletion: Deletion }) {
+  const scope = useScope();
   const [open, setOpen] = useState(false);
+  const remove = ({ vhost, by = '', text = '' }: Record<string, string>) =>
+    vhost && (text || by === 'all') ? removal(list, vhost, by === 'all' ? { prefix: '' } : { [by]: text }) : undefined;
   return (
     <>
       <button type="button" class="btn danger" onClick={() => setOpen(true)}>
         Delete many…
       </button>
-      {open && <AskToDelete list={list} deletion={deletion} asked="many" onClose={() => setOpen(false)} />}
+      {open && (
+        <PlanDialog live title={`Delete ${deletion.item}s`} action={remove} submit="Delete" onClose={() => setOpen(false)}>
+          <HostChoice of={hostsOf(scope, scope.vhost)} />
+          <Field label="Select by" name="by" options={[...deletion.choices, ['all', 'All in the virtual host']]} />
+          <Field label="Value" name="text" mono />
+        </PlanDialog>
+      )}
     </>
   );
 }
 
 function Rows({ list, of: { title, fields, columns, deletion } }: { list: string; of: List }) {
   const scope = useScope();
-  const [asked, ask] = useState<Row>();
   return (
-    <>
-      {deletion && asked && <AskToDelete list={list} deletion={deletion} asked={asked} onClose={() => ask(undefined)} />}
-      <div class="panel">
-        <LiveTable
-          from={listOf(`mqtt-${list}`, scope)}
-          fields={fields}
-          parameters={{ decode_as: decodeAs() ?? '' }}
-          expressionOf={list === 'retained' ? filterExpression : undefined}
-          columns={deletion ? [...columns, deleteColumn(deletion, ask)] : columns}
-          id={(row) => JSON.stringify([row.vhost, row.client_id, row.filter, row.topic])}
-          nameOf={(row) => row.topic ?? row.client_id}
-          label={title}
-          empty={`No ${title.toLowerCase()}.`}
-        />
-      </div>
-    </>
+    <div class="panel">
+      <LiveTable
+        from={listOf(`mqtt-${list}`, scope)}
+        fields={fields}
+        parameters={{ decode_as: decodeAs() ?? '' }}
+        expressionOf={list === 'retained' ? filterExpression : undefined}
+        columns={deletion ? [...columns, deleteColumn(list, deletion)] : columns}
+        id={(row) => JSON.stringify([row.vhost, row.client_id, row.filter, row.topic])}
+        nameOf={(row) => row.topic ?? row.client_id}
+        label={title}
+        empty={`No ${title.toLowerCase()}.`}
+      />
+    </div>
   );
 }
 

@@ -3,27 +3,25 @@ import { path, send } from '../api';
 import { age, count, counted, duration, outRate, perSecond, size } from '../format';
 import { chartsOf, type History, useHistory } from '../history';
 import { useLive } from '../live';
-import { useAnswer } from '../log';
 import { AsOf, openMoment, useMoment } from '../parts/as_of';
 import { BindDialog, Bindings } from '../parts/bindings';
 import { HistoryPanel } from '../parts/chart';
 import { Consumers } from '../parts/consumers';
-import { Destination, destinationOf, type Way } from '../parts/destination';
-import { DeleteDialog, Dialog, Field } from '../parts/dialog';
+import { Destination, destinationOf, numberOf, type Way } from '../parts/destination';
+import { Field } from '../parts/dialog';
 import { StateChip } from '../parts/features';
-import { Effects, type Forecast, useTyped } from '../parts/forecast';
 import { Messages } from '../parts/messages';
-import { act, type Notice } from '../parts/notice';
+import { act } from '../parts/notice';
 import { Offsets } from '../parts/offsets';
 import { Chip, Empty, type Fact, Facts, Head, Missing, Panel } from '../parts/panel';
-import { PlanDialog } from '../parts/plan';
+import { counting, PlanDialog } from '../parts/plan';
 import { PublishDialog } from '../parts/publish';
 import { ReplayDialog } from '../parts/replay';
-import { lastLoss, UndoDialog } from '../parts/restore';
+import { UndoLast, UndoLastButton } from '../parts/restore';
 import { SeekDialog } from '../parts/seek';
 import { Name, visible } from '../parts/text';
 import { Waiting, waitingIn, waitingTexts } from '../parts/waiting';
-import { go, href, setQuery, useRoute } from '../route';
+import { go, href } from '../route';
 import { mayReadLog, useScope } from '../scope';
 import type { Queue, StreamParts } from '../types';
 import { QueueThen } from './queue_then';
@@ -37,7 +35,6 @@ interface Props {
 export function QueuePage({ vhost, name }: Props) {
   const at = useMoment();
   const history = useHistory(chartsOf(vhost, name));
-  const loss = useRoute().query.get('undo');
   return (
     <>
       {at ? (
@@ -45,7 +42,7 @@ export function QueuePage({ vhost, name }: Props) {
       ) : (
         <QueueNow vhost={vhost} name={name} history={history} />
       )}
-      {loss && <UndoDialog vhost={vhost} queue={name} kind={loss} onClose={() => setQuery({ undo: '' })} />}
+      <UndoLast vhost={vhost} of={{ queue: name }} />
     </>
   );
 }
@@ -59,7 +56,7 @@ function QueueNow({ vhost, name, history }: Props & { history: History }) {
     return (
       <Missing what="Queue" failure={failure}>
         <AsOf />
-        {readsLog && <UndoButton />}
+        <UndoLastButton>Undo last loss…</UndoLastButton>
       </Missing>
     );
   return (
@@ -157,12 +154,6 @@ const partFacts = (of: StreamParts): Fact[] => [
   ['Not yet uploaded', of.pending_bytes > 0 && size(of.pending_bytes)],
 ];
 
-const UndoButton = () => (
-  <button type="button" class="btn" onClick={() => setQuery({ undo: lastLoss })}>
-    Undo last loss…
-  </button>
-);
-
 type Action = 'publish' | 'bind' | 'move' | 'replay' | 'seek' | 'purge' | 'delete';
 
 /** Actions has the buttons of a queue and their dialogs. Messages cannot be moved or purged from a stream. */
@@ -182,13 +173,6 @@ function Actions({ queue, address }: { queue: Queue; address: string }) {
       await send('POST', `${address}/${paused ? 'resume' : 'pause'}`);
       return paused ? 'Deliveries resumed.' : 'Deliveries are paused until you resume the queue.';
     });
-  const undoable = (text: string, loss: string): Notice =>
-    readsLog ? { text, action: ['Undo…', () => go(`${href('queues', vhost, name)}?undo=${loss}`)] } : { text };
-  const remove = async () => {
-    await send('DELETE', address);
-    go(href('queues'));
-    return undoable('Queue deleted.', 'delete');
-  };
   const isStream = queue.type === 'stream';
   return (
     <>
@@ -200,58 +184,41 @@ function Actions({ queue, address }: { queue: Queue; address: string }) {
       </button>
       {readsLog && button('replay', 'Replay…')}
       {readsLog && !isStream && button('seek', 'Seek…')}
-      {readsLog && <UndoButton />}
+      <UndoLastButton>Undo last loss…</UndoLastButton>
       {!isStream && button('purge', 'Purge…', 'btn danger')}
       {button('delete', 'Delete…', 'btn danger')}
       {action === 'publish' && <PublishDialog vhost={vhost} exchange="" routingKey={name} onClose={close} />}
       {action === 'bind' && <BindDialog vhost={vhost} queue={name} onClose={close} />}
-      {action === 'move' && <Move address={address} ready={queue.messages_ready} onClose={close} />}
-      {action === 'replay' && <ReplayDialog vhost={vhost} source={{ queue: name, at: '' }} way="to_queue" onClose={close} />}
-      {action === 'seek' && <SeekDialog vhost={vhost} queue={name} at={Date.now() - 600_000} onClose={close} />}
+      {action === 'move' && <Move address={address} onClose={close} />}
+      {action === 'replay' && <ReplayDialog hosts={[vhost]} source={{ queue: name, at: '' }} way="to_queue" onClose={close} />}
+      {action === 'seek' && <SeekDialog address={address} onClose={close} />}
       {action === 'purge' && (
-        <PlanDialog action={{ method: 'DELETE', path: `${address}/contents` }} submit="Purge" onClose={close} />
+        <PlanDialog
+          action={{ method: 'DELETE', path: `${address}/contents` }}
+          submit={counting('Purge', 'loses')}
+          onClose={close}
+        />
       )}
       {action === 'delete' && (
-        <DeleteDialog name={name} onClose={close} remove={remove}>
-          <p>
-            This deletes the queue, its bindings and {counted(queue.messages, 'message')}.{' '}
-            {queue.consumers > 0 && `${counted(queue.consumers, 'consumer')} will be cancelled.`}
-          </p>
-        </DeleteDialog>
+        <PlanDialog
+          action={{ method: 'DELETE', path: address }}
+          submit="Delete"
+          onDone={() => go(href('queues'))}
+          onClose={close}
+        />
       )}
     </>
   );
 }
 
-interface Moved extends Forecast {
-  moved: number;
-  left: number;
-  held_back?: number;
-}
-
-function Move({ address, ready, onClose }: { address: string; ready: number; onClose: () => void }) {
+function Move({ address, onClose }: { address: string; onClose: () => void }) {
   const [way, setWay] = useState<Way>('to_queue');
-  const [typed, onInput] = useTyped();
-  const asked = typed &&
-    (typed.to || way === 'to_origin') && { ...destinationOf(way, typed), ...(typed.limit && { count: Number(typed.limit) }) };
-  const { body: plan, fault } = useAnswer(asked ? JSON.stringify(asked) : '', () =>
-    send<Moved>('POST', `${address}/move/dry-run`, asked),
-  );
-  const move = async () => {
-    const done = await send<Moved>('POST', `${address}/move`, { ...asked, up_to: plan?.up_to });
-    const why = done?.held_back ? 'they wait for their group, or no queue accepted them' : 'no queue accepted them';
-    const left = done?.left ? ` ${counted(done.left, 'message')} stayed because ${why}.` : '';
-    return `${counted(done?.moved ?? 0, 'message')} moved.${left}`;
+  const move = (fields: Record<string, string>) => {
+    const to = destinationOf(way, fields);
+    return to && { method: 'POST', path: `${address}/move`, body: { ...to, count: numberOf(fields.limit, 'limit') } };
   };
   return (
-    <Dialog
-      title="Move messages"
-      submit="Move"
-      act={move}
-      waits={!plan}
-      onInput={(fields) => onInput(fields.way === way ? fields : { ...fields, to: '' })}
-      onClose={onClose}
-    >
+    <PlanDialog live title="Move messages" action={move} submit="Move" onClose={onClose}>
       <Destination
         way={way}
         onWay={setWay}
@@ -261,16 +228,7 @@ function Move({ address, ready, onClose }: { address: string; ready: number; onC
           ['to_origin', 'The queue that dead-lettered them'],
         ]}
       />
-      <Field label="Limit" name="limit" type="number" hint={`Leave empty to move all ready messages (${count(ready)}).`} />
-      <div class="effects" role="status">
-        {fault && <p class="fault">{fault}</p>}
-        {plan && (
-          <p>
-            {counted(plan.moved, 'message')} will move{plan.left > 0 && `, and ${count(plan.left)} will stay`}.
-          </p>
-        )}
-        <Effects of={plan} />
-      </div>
-    </Dialog>
+      <Field label="Limit" name="limit" type="number" hint="Leave empty to move all ready messages." />
+    </PlanDialog>
   );
 }

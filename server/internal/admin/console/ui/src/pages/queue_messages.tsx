@@ -5,11 +5,13 @@ import { count, counted, size } from '../format';
 import { useLive } from '../live';
 import { timeOf } from '../log';
 import { OwnChanges } from '../parts/changes';
-import { Effects } from '../parts/forecast';
+import { DownloadDialog } from '../parts/download';
+import { Doubts } from '../parts/gap';
 import { Input } from '../parts/input';
 import { Journey } from '../parts/journey';
 import { atOnce, ColdLeftOut, Content, maxBodyBytes, previewOf } from '../parts/messages';
 import { Chip, Empty, Head, Missing, Panel } from '../parts/panel';
+import { useApplied } from '../parts/plan';
 import { Action, Rows } from '../parts/rows';
 import { Name, visible } from '../parts/text';
 import { type Intent, TriageDialog } from '../parts/triage_actions';
@@ -31,7 +33,8 @@ export function QueueMessages({ vhost, name }: { vhost: string; name: string }) 
   const { body: queue, failure } = useLive<Queue>(`/api/queues${path(vhost, name)}`);
   const { query } = useRoute();
   const [intent, intend] = useState<Intent>();
-  const [version, setVersion] = useState(0);
+  const [reloads, setReloads] = useState(0);
+  const version = reloads + useApplied();
   const [group, setGroup] = useState<Group>();
   if (!queue) return <Missing what="Queue" failure={failure} />;
 
@@ -45,12 +48,12 @@ export function QueueMessages({ vhost, name }: { vhost: string; name: string }) 
   const address = `/api/queues${path(vhost, name)}/messages`;
   const verbs: PartProps['verbs'] = queue.type === 'stream' ? ['Download'] : ['Retry', 'Download', 'Discard'];
   const common = { address, version, verbs, intend };
-  const reload = () => setVersion((n) => n + 1);
+  const close = () => intend(undefined);
   const apply = (event: SubmitEvent) => {
     event.preventDefault();
     setQuery(Object.fromEntries(new FormData(event.target as HTMLFormElement)) as Record<string, string>);
     setGroup(undefined);
-    reload();
+    setReloads(reloads + 1);
   };
   return (
     <>
@@ -81,23 +84,15 @@ export function QueueMessages({ vhost, name }: { vhost: string; name: string }) 
           </button>
         </form>
         <ColdLeftOut parts={queue.millrace.parts} />
-        <OwnChanges vhost={vhost} name={name} group={queue.group} version={version} onUndone={reload} />
+        <OwnChanges vhost={vhost} name={name} group={queue.group} version={version} />
         {queue.messages > 0 && (queue.type !== 'stream' || filter.header) && (
           <Groups {...common} choice={filter} chosen={group} onChoose={setGroup} />
         )}
         <List key={JSON.stringify([choice, version])} {...common} choice={choice} log={{ group: `${queue.group || ''}` }} />
       </div>
-      {intent && (
-        <TriageDialog
-          {...intent}
-          address={address}
-          queue={name}
-          onChanged={() => {
-            if (!intent.choice.records) setGroup(undefined);
-            reload();
-          }}
-          onClose={() => intend(undefined)}
-        />
+      {intent?.verb === 'Download' && <DownloadDialog address={address} queue={name} choice={intent.choice} onClose={close} />}
+      {intent && intent.verb !== 'Download' && (
+        <TriageDialog {...intent} address={address} onDone={() => intent.choice.records || setGroup(undefined)} onClose={close} />
       )}
     </>
   );
@@ -239,7 +234,7 @@ function List({ address, choice, verbs, intend, log }: PartProps & { log: Record
       }
     >
       {!body && <Pending {...pending} />}
-      <Effects of={body} />
+      <Doubts of={body?.warnings} />
       {body?.messages.length === 0 && <Empty>{body.total ? 'No message matches.' : 'The queue is empty.'}</Empty>}
       <div class="messages">
         {body?.messages.map((message) => (

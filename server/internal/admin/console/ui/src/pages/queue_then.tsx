@@ -105,7 +105,7 @@ export function QueueThen({ vhost, name, at, history }: Props) {
           {state && <BoundThen title="Bindings" asked={{ queue: name, vhost, at }} shows="source" />}
         </div>
       </div>
-      {replaying && <ReplayDialog vhost={vhost} source={{ queue: name, at }} way="back" onClose={() => setReplaying(false)} />}
+      {replaying && <ReplayDialog hosts={[vhost]} source={{ queue: name, at }} way="back" onClose={() => setReplaying(false)} />}
     </>
   );
 }

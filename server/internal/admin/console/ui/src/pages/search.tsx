@@ -73,9 +73,9 @@ function planOf(route: Route, scope: Scope) {
   const lists = mayList && (!!record || !(selector || handled) || kind !== 'publish' || route.parts[0] === 'log');
   const since = values.since || (lists && (!q || route.parts[0] === 'log') ? '10m' : 'all');
 
-  // Each raft group has a log. A link names its group, or a virtual host in it.
+  // Each raft group has a log. A link names its group, a virtual host in it, or both.
   const group = scope.groups > 1 ? (record?.group ?? values.group ?? '') : '';
-  const vhost = group ? '' : values.vhost || scope.vhost;
+  const vhost = values.vhost || (group ? '' : scope.vhost);
   const related = !!q && (reading === 'correlation' || reading === 'trace');
   const asked: Values = related ? {} : { vhost, group };
   if (related) {

@@ -13,7 +13,7 @@ import { RescueDialog } from '../parts/restore';
 import { Rows } from '../parts/rows';
 import { Name, Names, visible } from '../parts/text';
 import { setQuery } from '../route';
-import { useScope } from '../scope';
+import { hostsOf, useScope } from '../scope';
 
 const mostFound = 200;
 
@@ -32,9 +32,9 @@ interface Props {
 
 /** LogRecords lists the newest records of one raft group's log, and shows the chosen one. */
 export function LogRecords({ asked: { group = '', ...flags }, chosen, offset: chosenOffset }: Props) {
-  const { groups } = useScope();
+  const scope = useScope();
   const { vhost = '' } = flags;
-  const log: Record<string, string> = groups > 1 ? { group, vhost } : {};
+  const log: Record<string, string> = scope.groups > 1 ? { group, vhost } : {};
   const { body: newest, fault } = useLog<LogRecord>('tail', { ...flags, group, lines: `${mostFound}` });
   const stat = useLog<Bar & { records: number; history_gap?: Gap; undecoded?: Undecoded; unknown_outcomes?: number }>('stat', {
     ...flags,
@@ -53,6 +53,14 @@ export function LogRecords({ asked: { group = '', ...flags }, chosen, offset: ch
     'cat',
     chosen > 0 && !listed ? { ...log, from: `${chosen}`, to: `${chosen}` } : undefined,
   ).body;
+  // An action takes only messages, has the virtual host in its path, and leaves what has arrived since the list was read.
+  const { kind: _kind, vhost: _vhost, ...filters } = flags;
+  const list = {
+    hosts: hostsOf(scope, vhost, records && records.length < mostFound ? records : undefined),
+    group,
+    onClose: () => open(undefined),
+  };
+  const select = selectDecoded({ to: `${records?.[0]?.lsn}`, ...filters });
   const shown = listed ?? linked?.find(isChosen);
   return (
     <>
@@ -62,12 +70,12 @@ export function LogRecords({ asked: { group = '', ...flags }, chosen, offset: ch
           note={
             <span class="chips">
               {total > mostFound && `showing the newest ${mostFound}`}
-              {flags.unroutable && total > 0 && (
+              {flags.unroutable && !!records?.length && (
                 <button type="button" class="btn small" onClick={() => open('rescue')}>
                   Rescue…
                 </button>
               )}
-              {flags.kind === 'publish' && !flags.unroutable && total > 0 && (
+              {flags.kind === 'publish' && !flags.unroutable && !!records?.length && (
                 <button type="button" class="btn small" onClick={() => open('replay')}>
                   Replay…
                 </button>
@@ -115,16 +123,8 @@ export function LogRecords({ asked: { group = '', ...flags }, chosen, offset: ch
         )}
       </div>
       {doing === 'publish' && shown && <RepublishDialog of={shown} log={log} group={group} onClose={() => open(undefined)} />}
-      {doing === 'rescue' && <RescueDialog vhost={records?.[0]?.vhost ?? '/'} onClose={() => open(undefined)} />}
-      {doing === 'replay' && (
-        <ReplayDialog
-          vhost={vhost}
-          group={group}
-          source={{ select: selectDecoded(replayed(flags)) }}
-          way="to_queue"
-          onClose={() => open(undefined)}
-        />
-      )}
+      {doing === 'rescue' && <RescueDialog {...list} select={select} />}
+      {doing === 'replay' && <ReplayDialog {...list} source={{ select }} way="to_queue" />}
     </>
   );
 }
@@ -134,9 +134,6 @@ const barOf = ({ from, messages }: Bar) => ({
   value: messages,
   title: `${timeOf(from)}: ${counted(messages, 'message')}`,
 });
-
-/** replayed returns the filters for a replay, which takes only messages and asks for the virtual host itself. */
-const replayed = ({ kind, vhost, ...flags }: Record<string, string>) => flags;
 
 function Records({
   of,

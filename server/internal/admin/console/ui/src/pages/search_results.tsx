@@ -12,7 +12,7 @@ import { ReplayDialog } from '../parts/replay';
 import { Rows } from '../parts/rows';
 import { Name, Names, visible } from '../parts/text';
 import { go, queryOf, searchFor, setQuery } from '../route';
-import { mayReadLog, useScope } from '../scope';
+import { hostsOf, mayReadLog, useScope } from '../scope';
 
 interface Match {
   field: string;
@@ -150,8 +150,11 @@ export function Results({ asked, chosen }: { asked: Record<string, string>; chos
   const search = useSearch(queryOf(asked));
   const [replaying, setReplaying] = useState(false);
   const { text, publisher, partial, vhost = '', group = '', ...select } = asked;
-  const mayReplay = mayReadLog(useScope()) && !text && !publisher && !select.unroutable; // a replay cannot select by these
+  const scope = useScope();
+  const mayReplay = mayReadLog(scope) && !text && !publisher && !select.unroutable; // a replay cannot select by these
   const { status, results } = search;
+  // A replay leaves what has arrived since the search. The records of several raft groups have no common bound.
+  const bound = results[0] && results[0].group === undefined && { to: `${results[0].lsn}` };
   const shown =
     results.find((result) => idOf(result) === chosen) ?? (status === 'complete' && results.length === 1 ? results[0] : undefined);
   return (
@@ -188,9 +191,9 @@ export function Results({ asked, chosen }: { asked: Record<string, string>; chos
       {shown && <Details of={shown} asked={asked} onErased={search.restart} />}
       {replaying && (
         <ReplayDialog
-          vhost={vhost}
+          hosts={hostsOf(scope, vhost, status === 'complete' ? results : undefined)}
           group={group}
-          source={{ select: selectDecoded(select) }}
+          source={{ select: selectDecoded({ ...bound, ...select }) }}
           way="to_queue"
           onClose={() => setReplaying(false)}
         />

@@ -1,9 +1,10 @@
 // Prepared transactions: transactional messages and XA branches.
 import { useState } from 'preact/hooks';
-import { path, send } from '../api';
+import { path } from '../api';
 import { count, counted, dateTime, size } from '../format';
 import { Dialog } from '../parts/dialog';
 import { Chip, Facts, Head, None, Panel } from '../parts/panel';
+import { openPlan } from '../parts/plan';
 import { Action, Rows } from '../parts/rows';
 import { Filter } from '../parts/table';
 import { Name, visible } from '../parts/text';
@@ -36,8 +37,6 @@ interface Page {
   next?: number;
 }
 
-type Verb = 'commit' | 'rollback';
-
 const pollDelay = 2000; // ms
 
 export function Transactions() {
@@ -69,17 +68,24 @@ export function Transactions() {
 function List({ address }: { address: string }) {
   const scope = useScope();
   const [starts, setStarts] = useState<number[]>([]); // the record before each page but the first
-  const [open, setOpen] = useState<{ of: Transaction; verb?: Verb }>();
+  const [open, setOpen] = useState<Transaction>();
   const { body: page, failure, missing } = usePolled<Page>(`${address}&after=${starts.at(-1) ?? 0}`, () => pollDelay);
   const next = page?.next;
   const actions = (of: Transaction) =>
     mayAdminister(scope) &&
     (of.state === 'prepared' || of.state === 'unanswered') && (
       <>
-        <Action label={`Commit ${visible(of.id)}`} does={() => setOpen({ of, verb: 'commit' })}>
+        <Action
+          label={`Commit ${visible(of.id)}`}
+          does={() => openPlan({ method: 'POST', path: `${addressOf(of)}/commit` }, 'Commit')}
+        >
           Commit
         </Action>
-        <Action label={`Roll back ${visible(of.id)}`} does={() => setOpen({ of, verb: 'rollback' })} bad>
+        <Action
+          label={`Roll back ${visible(of.id)}`}
+          does={() => openPlan({ method: 'POST', path: `${addressOf(of)}/rollback` }, 'Roll back')}
+          bad
+        >
           Roll back
         </Action>
       </>
@@ -99,7 +105,7 @@ function List({ address }: { address: string }) {
             {
               title: 'Record',
               cell: (of) => (
-                <Action label={`Show record ${of.record}`} does={() => setOpen({ of })}>
+                <Action label={`Show record ${of.record}`} does={() => setOpen(of)}>
                   {count(of.record)}
                 </Action>
               ),
@@ -122,10 +128,9 @@ function List({ address }: { address: string }) {
           </button>
         </div>
       )}
-      {open?.verb && <Decide of={open.of} verb={open.verb} onClose={() => setOpen(undefined)} />}
-      {open && !open.verb && (
-        <Dialog title={`Record ${count(open.of.record)}`} onClose={() => setOpen(undefined)}>
-          <Details of={open.of} />
+      {open && (
+        <Dialog title={`Record ${count(open.record)}`} onClose={() => setOpen(undefined)}>
+          <Details of={open} />
         </Dialog>
       )}
     </Panel>
@@ -151,23 +156,5 @@ function Details({ of: listed }: { of: Transaction }) {
         ['Decided by', of.decided_by && <Name of={of.decided_by} />],
       ]}
     />
-  );
-}
-
-function Decide({ of, verb, onClose }: { of: Transaction; verb: Verb; onClose: () => void }) {
-  const commits = verb === 'commit';
-  const text = commits ? 'Commit' : 'Roll back';
-  const decide = async () => {
-    await send('POST', `${addressOf(of)}/${verb}`);
-    return commits ? 'Transaction committed.' : 'Transaction rolled back.';
-  };
-  return (
-    <Dialog title={`${text} this transaction?`} submit={text} danger={!commits} act={decide} onClose={onClose}>
-      <Details of={of} />
-      <p>
-        {commits ? 'Its messages enter their queues.' : 'Its messages are dropped.'} This cannot be undone, so find out first what
-        the {of.kind === 'xa' ? 'transaction manager' : 'producer'} has decided.
-      </p>
-    </Dialog>
   );
 }

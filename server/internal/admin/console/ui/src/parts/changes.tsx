@@ -1,13 +1,12 @@
 import { useEffect, useRef, useState } from 'preact/hooks';
 import { request } from '../api';
-import { count } from '../format';
 import { timeOf, useAnswer } from '../log';
+import type { Action as Request } from '../plan';
 import { href, queryOf } from '../route';
-import { mayAdminister, useScope } from '../scope';
+import { useScope } from '../scope';
 import type { Gap } from './gap';
 import { Chip, Panel } from './panel';
-import { UndoDialog } from './restore';
-import { BulkUndoDialog } from './restore_bulk';
+import { openUndo, useApplied } from './plan';
 import { Action, Rows } from './rows';
 import { Name, visible } from './text';
 
@@ -22,7 +21,10 @@ export interface Change {
   what: string;
   vhost?: string;
   detail?: string;
+  result?: string; // of an applied plan
+  undo?: Request;
   undone?: boolean;
+  parts?: Change[]; // the further changes of an applied plan
 }
 
 export interface Trail {
@@ -46,45 +48,38 @@ export async function groupsOf(vhost: string, signal: AbortSignal): Promise<numb
   return new Map(Object.entries(all.shards ?? {})).get(vhost) ?? (one === undefined ? all.groups : [one]);
 }
 
-/** useVisits counts how often the user has returned to this tab, perhaps after a change in another. */
-export function useVisits(): number {
+/** useTrailVersion rises after an applied plan, and when the user returns to this tab, perhaps after a change in another. */
+export function useTrailVersion(): number {
   const [visits, setVisits] = useState(0);
   useEffect(() => {
     const visit = () => document.hidden || setVisits((n) => n + 1);
     document.addEventListener('visibilitychange', visit);
     return () => document.removeEventListener('visibilitychange', visit);
   }, []);
-  return visits;
+  return visits + useApplied();
 }
 
 const isTriage = ({ did }: Change) => ['queue.retry', 'queue.discard', 'queue.move'].includes(did);
-const isOfRoutes = ({ did }: Change) => ['unbind', 'exchange.delete'].includes(did);
-const isBulk = ({ did }: Change) => ['vhost.delete', 'mqtt.delete-session', 'mqtt.delete-retained'].includes(did);
-const isLoss = ({ did, detail = '' }: Change) =>
-  ['queue.purge', 'queue.delete'].includes(did) ||
-  (did === 'waiting.cancel' && !detail.includes('exchange')) ||
-  (did === 'queue.restore' && detail.startsWith('seek'));
 
-/** ChangeRows lists changes with their undo. A brief list is of one user and one queue. */
-export function ChangeRows({ of, brief, onUndone }: { of: Change[]; brief?: boolean; onUndone: () => void }) {
-  const isAdministrator = mayAdminister(useScope());
-  const [undoing, setUndoing] = useState<Change>();
-  const undo = (change: Change) => {
-    const label = `Undo: ${visible([change.did, change.what, change.detail].filter(Boolean).join(', '))}`;
-    if (change.undone) return <Chip>undone</Chip>;
-    if (!isBulk(change) && !(change.vhost && (isTriage(change) || isLoss(change) || isOfRoutes(change)))) return null;
-    if (!isAdministrator && !isTriage(change))
-      return <span class="dim">An administrator can undo record {count(change.lsn)}.</span>;
-    return isOfRoutes(change) ? (
-      <a class="underlined" aria-label={label} href={`${href('exchanges', change.vhost ?? '', change.what)}?undo=${change.lsn}`}>
-        Undo…
-      </a>
-    ) : (
-      <Action label={label} does={() => setUndoing(change)}>
+function UndoCell({ did, what, detail, undo, undone }: Change) {
+  if (undone) return <Chip>undone</Chip>;
+  return (
+    undo && (
+      <Action label={`Undo: ${visible([did, what, detail].filter(Boolean).join(', '))}`} does={() => openUndo(undo)}>
         Undo…
       </Action>
-    );
-  };
+    )
+  );
+}
+
+/** withParts adds the parts that can be undone, if the whole cannot. */
+const withParts = ({ parts = [], ...whole }: Change): Change[] => [
+  whole,
+  ...parts.filter(({ undo }) => undo && !whole.undo).map((part) => ({ ...part, group: whole.group })),
+];
+
+/** ChangeRows lists changes with their undo. A brief list is of one user and one queue. */
+export function ChangeRows({ of, brief }: { of: Change[]; brief?: boolean }) {
   const text = (title: string, read: (change: Change) => string | undefined) => ({
     title,
     wraps: true,
@@ -96,40 +91,18 @@ export function ChangeRows({ of, brief, onUndone }: { of: Change[]; brief?: bool
     text('User', ({ by, from }) => (from ? `${by} from ${from}` : by)),
   ];
   return (
-    <>
-      <Rows
-        stacks
-        of={of}
-        id={({ group, lsn }) => `${group}:${lsn}`}
-        columns={[
-          { title: 'Time', cell: ({ time }) => timeOf(time).slice(0, -4) },
-          { title: 'Change', cell: ({ did }) => did },
-          ...(brief ? [] : subjects),
-          text('Details', ({ detail }) => detail),
-          { title: 'Undo', untitled: true, wraps: true, cell: undo },
-        ]}
-      />
-      {undoing && isBulk(undoing) && (
-        <BulkUndoDialog
-          vhost={undoing.vhost ?? undoing.what}
-          ofHost={undoing.did === 'vhost.delete'}
-          record={undoing.lsn}
-          onUndone={onUndone}
-          onClose={() => setUndoing(undefined)}
-        />
-      )}
-      {undoing && !isBulk(undoing) && (
-        <UndoDialog
-          vhost={undoing.vhost ?? ''}
-          queue={undoing.what}
-          record={undoing.lsn}
-          group={undoing.group}
-          triage={isTriage(undoing)}
-          onUndone={onUndone}
-          onClose={() => setUndoing(undefined)}
-        />
-      )}
-    </>
+    <Rows
+      stacks
+      of={of.flatMap(withParts)}
+      id={({ group, lsn }) => `${group}:${lsn}`}
+      columns={[
+        { title: 'Time', cell: ({ time }) => timeOf(time).slice(0, -4) },
+        { title: 'Change', cell: ({ did }) => did },
+        ...(brief ? [] : subjects),
+        text('Details', ({ detail, result }) => result ?? detail),
+        { title: 'Undo', untitled: true, wraps: true, cell: (change) => <UndoCell {...change} /> },
+      ]}
+    />
   );
 }
 
@@ -138,15 +111,14 @@ interface OwnProps {
   name: string;
   group: number | undefined; // of a queue in a shard
   version: number;
-  onUndone: () => void;
 }
 
 const fewChanges = 5;
 
 /** OwnChanges shows the user's last retries, moves and discards in a queue. */
-export function OwnChanges({ vhost, name, group, version, onUndone }: OwnProps) {
+export function OwnChanges({ vhost, name, group, version }: OwnProps) {
   const filter = { by: useScope().user, name };
-  const { body, fault } = useAnswer(`${version} ${useVisits()}`, async (signal) =>
+  const { body, fault } = useAnswer(`${version} ${useTrailVersion()}`, async (signal) =>
     readTrail(group ?? (await groupsOf(vhost, signal))[0] ?? 0, { ...filter, vhost, since: '1d' }, signal),
   );
   const shown = useRef<Change[]>([]); // stays during a reload, so that the page does not jump
@@ -155,7 +127,7 @@ export function OwnChanges({ vhost, name, group, version, onUndone }: OwnProps) 
   return (
     <Panel title="Your changes" note={<a href={`${href('audit')}?${queryOf(filter)}`}>All your changes</a>}>
       {fault && <p class="fault">{fault}</p>}
-      <ChangeRows of={shown.current} brief onUndone={onUndone} />
+      <ChangeRows of={shown.current} brief />
     </Panel>
   );
 }

@@ -1,4 +1,4 @@
-// The fields that say where moved or replayed messages go.
+// The fields that say from where moved or replayed messages come, and where they go.
 import { useState } from 'preact/hooks';
 import { topicHint } from '../topic';
 import { Field } from './dialog';
@@ -44,8 +44,28 @@ function ExchangeFields() {
   );
 }
 
-/** destinationOf turns the fields into those of the API request. */
-export function destinationOf(way: Way, fields: Record<string, string>): Record<string, unknown> {
+/** destinationOf turns the fields into those of the API request. It returns undefined until the user has named a destination. */
+export function destinationOf(way: Way, { to, key }: Record<string, string>): object | undefined {
   if (way === 'to_origin') return { to_origin: true };
-  return { [way]: fields.to, ...(way === 'to_exchange' && fields.key ? { routing_key: fields.key } : {}) };
+  return to ? { [way]: to, ...(way === 'to_exchange' && key && { routing_key: key }) } : undefined;
 }
+
+/** numberOf reads an optional limit or rate. It refuses 0, which the API would take for no limit. */
+export function numberOf(text: string | undefined, what: string): number | undefined {
+  if (text && !(Number(text) >= 1)) throw new Error(`The ${what} must be at least 1.`);
+  return text ? Number(text) : undefined;
+}
+
+/** HostChoice is the field vhost of an action on a list. If the list covers several virtual hosts, it is empty until the user chooses. */
+export const HostChoice = ({ of }: { of: string[] }) =>
+  of.length === 1 ? (
+    <input type="hidden" name="vhost" value={of[0]} />
+  ) : (
+    <Field
+      label="Virtual host"
+      name="vhost"
+      options={[['', 'Choose…'], ...of]}
+      hint="The list covers several. This acts on one at a time."
+      required
+    />
+  );

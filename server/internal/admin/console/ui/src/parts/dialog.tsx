@@ -72,20 +72,6 @@ export function Dialog({ title, submit, danger, act, waits, onInput, onClose, ch
   );
 }
 
-interface DeleteProps {
-  name: string;
-  remove: Action;
-  onClose: () => void;
-  children: ComponentChildren; // describes the consequences
-}
-
-/** DeleteDialog asks to confirm a deletion. */
-export const DeleteDialog = ({ name, remove, onClose, children }: DeleteProps) => (
-  <Dialog title={`Delete ${visible(name)}?`} submit="Delete" danger act={remove} onClose={onClose}>
-    {children}
-  </Dialog>
-);
-
 interface FieldProps {
   label: string;
   name: string;

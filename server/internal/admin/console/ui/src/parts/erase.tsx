@@ -1,14 +1,13 @@
 import { useState } from 'preact/hooks';
-import { send } from '../api';
 import { selectDecoded } from '../decoding';
-import { count, counted, dateTime } from '../format';
+import { counted, dateTime } from '../format';
+import type { Plan } from '../plan';
 import { usePolled } from '../poll';
 import { mayAdminister, useScope } from '../scope';
-import { Checkbox, Dialog, Field } from './dialog';
-import { useDryRun } from './restore';
-import { Name } from './text';
+import { Dialog } from './dialog';
+import { notify } from './notice';
+import { PlanDialog } from './plan';
 
-const mostWithoutCount = 10_000;
 const pollDelay = 500; // ms
 
 interface Erasure {
@@ -20,11 +19,7 @@ interface Erasure {
 
 /** Erase is the answer of POST /api/erase. */
 interface Erase {
-  messages: number; // includes the next three
-  copies: number;
-  batched: number;
-  elsewhere: number;
-  places: { vhost: string; queue: string; messages: number }[];
+  messages: number;
   doubts: string[];
   erasures: Erasure[];
   backup_expires?: string;
@@ -35,11 +30,19 @@ interface Props {
   onErased: () => void;
 }
 
-/** EraseButton lets an administrator erase the messages of a search: a dry run, a confirmation, and then the progress. */
+/** EraseButton lets an administrator erase the messages of a search: the plan, and then the progress. */
 export function EraseButton({ asked, onErased }: Props) {
   const [asking, setAsking] = useState(false);
   const [logged, setLogged] = useState<Erase>();
   if (!mayAdminister(useScope())) return null;
+  // Empty fields are no filters. The API would read an empty exchange as the default one.
+  const { text, group, ...filters } = Object.fromEntries(Object.entries(asked).filter(([, value]) => value));
+  const body = { text, select: selectDecoded(filters), dry_run: false };
+  const action = { method: 'POST', path: `/api/erase${group ? `?group=${group}` : ''}`, body };
+  const begun = ({ answer }: Plan) => {
+    notify('The erasure has begun.'); // in place of the result, whose "erased" is not yet true of the disks
+    setLogged(answer as Erase | undefined);
+  };
   const finish = () => {
     setLogged(undefined);
     onErased();
@@ -49,71 +52,8 @@ export function EraseButton({ asked, onErased }: Props) {
       <button type="button" class="btn small danger" onClick={() => setAsking(true)}>
         Erase…
       </button>
-      {asking && <EraseDialog asked={asked} onLogged={setLogged} onClose={() => setAsking(false)} />}
+      {asking && <PlanDialog action={action} submit="Erase" onDone={begun} onClose={() => setAsking(false)} />}
       {!asking && logged && <ProgressDialog of={logged} onClose={finish} />}
-    </>
-  );
-}
-
-interface DialogProps {
-  asked: Record<string, string>;
-  onLogged: (answer: Erase | undefined) => void;
-  onClose: () => void;
-}
-
-function EraseDialog({ asked, onLogged, onClose }: DialogProps) {
-  // Empty fields are no filters. The API would read an empty exchange as the default one.
-  const { text, group, ...filters } = Object.fromEntries(Object.entries(asked).filter(([, value]) => value));
-  const address = `/api/erase${group ? `?group=${group}` : ''}`;
-  const selection = { text, select: selectDecoded(filters) };
-  const { plan, pending } = useDryRun<Erase>(address, selection);
-  const [confirmed, setConfirmed] = useState(false);
-  const erase = async () => {
-    // With the count, the broker refuses a selection that has grown or shrunk since the dry run.
-    onLogged(await send<Erase>('POST', address, { ...selection, count: plan?.messages, dry_run: false }));
-    return 'The erasure has begun.';
-  };
-  return (
-    <Dialog title="Erase for good?" submit="Erase" danger act={erase} waits={!confirmed} onClose={onClose}>
-      <div class="effects">{plan ? <Plan of={plan} /> : pending}</div>
-      {plan && plan.messages > mostWithoutCount && (
-        <Field
-          label="Number of messages"
-          name="count"
-          hint={`There is no undo. Type ${plan.messages} to confirm.`}
-          onInput={(typed) => setConfirmed(typed.trim() === `${plan.messages}`)}
-        />
-      )}
-      {plan && plan.messages > 0 && plan.messages <= mostWithoutCount && (
-        <Checkbox name="confirmed" onChange={setConfirmed}>
-          I understand that there is no undo.
-        </Checkbox>
-      )}
-    </Dialog>
-  );
-}
-
-function Plan({ of }: { of: Erase }) {
-  const included: [number, string][] = [
-    [of.copies, 'Copies or originals of the selected ones'],
-    [of.batched, 'Not selected, but in a compressed batch that can only go as a whole'],
-    [of.elsewhere, 'Left only on other nodes than the leader'],
-  ];
-  return (
-    <>
-      <p>
-        {of.messages
-          ? `This erases ${counted(of.messages, 'message')} from all queues, the history and all disks.`
-          : 'No message matches.'}
-      </p>
-      {included.map(([n, what]) => n > 0 && <p key={what}>{`${what}: ${count(n)} of them.`}</p>)}
-      {of.places.map(({ vhost, queue, messages }, i) => (
-        <p key={i}>
-          Routed to {queue ? <Name of={queue} /> : 'no queue'} in virtual host <Name of={vhost || '(deleted)'} />:{' '}
-          {count(messages)}
-        </p>
-      ))}
-      <Doubts of={of} />
     </>
   );
 }

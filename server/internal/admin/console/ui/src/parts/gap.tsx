@@ -24,3 +24,14 @@ export const UndecodedWarning = ({ of }: { of: Undecoded | undefined }) =>
 /** UnknownWarning counts the messages that a filter has left out, because the log cannot tell how they ended. */
 export const UnknownWarning = ({ of }: { of: number | undefined }) =>
   of ? <p class="warning">The log cannot tell how {counted(of, 'message')} ended, so the result may be incomplete.</p> : null;
+
+/** Doubts shows what the broker suspects to be a mistake in a filter. */
+export const Doubts = ({ of = [] }: { of: string[] | undefined }) => (
+  <>
+    {of.map((text) => (
+      <p key={text} class="warning">
+        {visible(text)}
+      </p>
+    ))}
+  </>
+);

@@ -8,11 +8,10 @@ export interface Notice {
   text: string;
   bad?: boolean;
   stays?: boolean; // until it is dismissed
-  action?: [label: string, does: () => void];
   actions?: [label: string, does: () => void][];
 }
 
-let show = (_: Notice) => {};
+let show = (_: Notice | undefined) => {};
 
 export function notify(notice: string | Notice): void {
   show(typeof notice === 'string' ? { text: notice } : notice);
@@ -30,7 +29,7 @@ export async function act(does: () => Promise<string | Notice>): Promise<void> {
 
 interface Task {
   text: string; // progress
-  stop: () => unknown;
+  stop: () => Promise<void>;
 }
 
 const tasks = new Set<Task>();
@@ -53,40 +52,31 @@ export function addTask(text: string, stop: () => Promise<void>) {
   };
 }
 
-const soon = 1000; // ms
+/** soon is the time in ms after which a task goes on in the background. */
+export const soon = 1000;
 
 type Long = (signal: AbortSignal, tell: (text: string) => void) => Promise<Notice>;
 
 /** run starts a task. If it takes longer than a second, it continues in the background with a notice that can stop it. */
 export async function run(does: Long): Promise<Notice> {
   const mine = new AbortController();
-  const task: Task = { text: '…', stop: () => mine.abort() };
-  const tell = (text: string) => {
-    task.text = text;
-    tasksChanged();
-  };
-  const done = does(mine.signal, tell);
+  let progress = '…';
+  let task: ReturnType<typeof addTask> | undefined;
+  const done = does(mine.signal, (text) => {
+    progress = text;
+    task?.tell(text);
+  });
   const early = await Promise.race([done, new Promise<undefined>((resolve) => setTimeout(resolve, soon))]);
   if (early) return early;
-  tasks.add(task);
-  tasksChanged();
-  void act(async () => {
-    try {
-      return await done;
-    } catch (fault) {
-      if (mine.signal.aborted) return `Stopped: ${task.text}.`;
-      throw fault;
-    } finally {
-      tasks.delete(task);
-      tasksChanged();
-    }
-  });
+  task = addTask(progress, async () => mine.abort());
+  void act(() => done.catch((fault) => (mine.signal.aborted ? 'Stopped.' : Promise.reject(fault))).finally(task.end));
   return { text: 'Running in the background. Keep this tab open.' };
 }
 
-/** stopAll stops all background tasks. */
-export function stopAll(): void {
-  for (const task of tasks) task.stop();
+/** stopAll stops all background tasks, and removes the notice. It needs the session, so it comes before a logout. */
+export async function stopAll(): Promise<void> {
+  await Promise.all([...tasks].map((task) => task.stop()));
+  show(undefined);
 }
 
 addEventListener('beforeunload', (event) => {
@@ -95,7 +85,7 @@ addEventListener('beforeunload', (event) => {
 
 export function Notices() {
   const [notice, change] = useState<Notice>();
-  const actions = notice?.action ? [notice.action] : [...(notice?.actions ?? [])];
+  const actions = [...(notice?.actions ?? [])];
   if (notice?.stays) actions.push(['Dismiss', () => {}]);
   const [warning, setWarning] = useState('');
   const [, redraw] = useReducer((n: number) => n + 1, 0);

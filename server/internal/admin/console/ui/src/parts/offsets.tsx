@@ -1,11 +1,11 @@
 // The offsets that a stream stores for its consumers.
 import { useState } from 'preact/hooks';
-import { path, send } from '../api';
-import { count, counted } from '../format';
-import { useAnswer } from '../log';
+import { path } from '../api';
+import { count } from '../format';
 import { usePolled } from '../poll';
-import { Dialog, Field } from './dialog';
+import { Field } from './dialog';
 import { Empty, Panel } from './panel';
+import { openPlan, PlanDialog } from './plan';
 import { Action, Rows } from './rows';
 import { Name, visible } from './text';
 
@@ -25,9 +25,10 @@ export function Offsets({ vhost, stream }: { vhost: string; stream: string }) {
   const address = `/api/stream-offsets${path(vhost, stream)}`;
   const [filter, setFilter] = useState('');
   const [setting, setSetting] = useState<Partial<Offset>>();
-  const [deleting, setDeleting] = useState<Record<string, string>>();
   const query = new URLSearchParams({ page: '1', page_size: `${atOnce}`, name: filter });
   const { body, failure } = usePolled<{ items: Offset[]; filtered_count: number }>(`${address}?${query}`, () => pollDelay);
+  const remove = (which: Record<string, string>) =>
+    openPlan({ method: 'DELETE', path: `${address}?${new URLSearchParams(which)}` }, 'Delete');
   const actions = (one: Offset) => (
     <>
       <Action label={`Set the offset of ${visible(one.name)}`} does={() => setSetting(one)}>
@@ -35,7 +36,7 @@ export function Offsets({ vhost, stream }: { vhost: string; stream: string }) {
       </Action>
       <Action
         label={`Delete the offset of ${visible(one.name)}`}
-        does={() => setDeleting({ name: one.name, protocol: one.protocol })}
+        does={() => remove({ name: one.name, protocol: one.protocol })}
         bad
       >
         Delete
@@ -58,7 +59,7 @@ export function Offsets({ vhost, stream }: { vhost: string; stream: string }) {
         <button type="button" class="btn" onClick={() => setSetting({})}>
           Add offset…
         </button>
-        <button type="button" class="btn danger" onClick={() => setDeleting({ prefix: '', expired: 'true' })}>
+        <button type="button" class="btn danger" disabled={!!filter} onClick={() => remove({ prefix: '', expired: 'true' })}>
           Delete all expired…
         </button>
       </div>
@@ -80,24 +81,25 @@ export function Offsets({ vhost, stream }: { vhost: string; stream: string }) {
         />
       )}
       {setting && <SetOffset address={address} of={setting} onClose={() => setSetting(undefined)} />}
-      {deleting && <DeleteOffsets address={address} of={deleting} onClose={() => setDeleting(undefined)} />}
     </Panel>
   );
 }
 
-interface DialogProps<T> {
+interface SetProps {
   address: string;
-  of: T;
+  of: Partial<Offset>;
   onClose: () => void;
 }
 
-function SetOffset({ address, of: { name, protocol, offset }, onClose }: DialogProps<Partial<Offset>>) {
-  const set = async (fields: Record<string, string>) => {
-    await send('PUT', address, { name, protocol, ...fields });
-    return 'Offset set.';
-  };
+function SetOffset({ address, of: { name, protocol, offset }, onClose }: SetProps) {
+  const set = (fields: Record<string, string>) => ({ method: 'PUT', path: address, body: { name, protocol, ...fields } });
   return (
-    <Dialog title={name === undefined ? 'Add an offset' : `Set the offset of ${name}`} submit="Set" act={set} onClose={onClose}>
+    <PlanDialog
+      title={name === undefined ? 'Add an offset' : `Set the offset of ${name}`}
+      action={set}
+      submit="Set"
+      onClose={onClose}
+    >
       {name === undefined && (
         <>
           <Field label="Consumer" name="name" required />
@@ -119,26 +121,6 @@ function SetOffset({ address, of: { name, protocol, offset }, onClose }: DialogP
         required
         hint="A stream client resumes after this offset, and an AMQP consumer at it. Stop the consumer first."
       />
-    </Dialog>
-  );
-}
-
-function DeleteOffsets({ address, of, onClose }: DialogProps<Record<string, string>>) {
-  const ask = (dryRun: boolean) =>
-    send<{ deleted: number; in_use?: number }>('DELETE', `${address}?${new URLSearchParams(of)}&dry_run=${dryRun}`);
-  const { body: plan, fault } = useAnswer(address, () => ask(true));
-  return (
-    <Dialog
-      title={of.name === undefined ? 'Delete the offsets that retention has passed?' : `Delete the offset of ${of.name}?`}
-      submit={plan ? `Delete ${counted(plan.deleted, 'offset')}` : 'Delete'}
-      danger
-      waits={!plan?.deleted}
-      act={async () => `${counted((await ask(false))?.deleted ?? 0, 'offset')} deleted.`}
-      onClose={onClose}
-    >
-      <p>A consumer without an offset starts like a new one. No message is deleted.</p>
-      {!!plan?.in_use && <p class="fault">{counted(plan.in_use, 'offset')} in use will stay. Stop the consumers first.</p>}
-      {fault && <p class="fault">{fault}</p>}
-    </Dialog>
+    </PlanDialog>
   );
 }

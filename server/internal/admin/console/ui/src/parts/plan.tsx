@@ -2,24 +2,42 @@
 import type { ComponentChildren } from 'preact';
 import { useEffect, useId, useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { reason } from '../api';
+import { counted } from '../format';
 import { refresh } from '../live';
-import { type Action, apply, type Outcome, type Plan, planOf, stop } from '../plan';
+import { type Action, apply, type Outcome, type Plan, planOf, type Step, stop } from '../plan';
+import { useRoute } from '../route';
 import { fieldsOf } from './dialog';
-import { addTask, type Notice, notify } from './notice';
+import { addTask, type Notice, notify, soon } from './notice';
 import { PlanView, resultLines, sentence } from './plan_view';
+import { UndoDialog } from './restore';
 import { Name } from './text';
 
 /** Form makes an action of a form's fields. Its errors are shown in the dialog. It returns undefined while a field is missing. */
 type Form = (fields: Record<string, string>) => Action | undefined | Promise<Action | undefined>;
 
+/** Label is the text of the button that confirms. */
+type Label = string | ((plan?: Plan) => string);
+
+/** counting makes a label that has the number of messages which the action names. */
+export const counting = (verb: string, kind: Step['kind']) => (plan?: Plan) => {
+  if (!plan) return verb;
+  const others = plan.steps.filter((step) => step.kind === kind && step.side_effect);
+  const n = others.reduce((left, { messages = 0 }) => left - messages, kind === 'sends' ? plan.totals.sent : plan.totals.lost);
+  return `${verb} ${counted(n, 'message')}`;
+};
+
+export const undoLabel = (plan?: Plan) => (plan?.totals.sent ? counting('Restore', 'sends')(plan) : 'Undo');
+
 interface Props {
   action: Action | Form;
-  submit: string; // the button that confirms
+  submit: Label;
   title?: string; // by default, the plan's
   /** live makes a form show its plan while the user types. Other forms plan when they are submitted, and apply a harmless plan at once. */
   live?: boolean;
   done?: string; // the notice of a complete result, in place of the steps that only set something
   onDone?: (result: Plan) => void;
+  follows?: (result: Plan) => Notice['actions']; // further offers of the result's notice
+  onPlanned?: (plan: Plan | undefined, fault: string) => void;
   onClose: () => void;
   children?: ComponentChildren; // the fields
 }
@@ -34,7 +52,6 @@ interface Offer {
 
 const typingPause = 300; // ms
 const doubleClick = 600; // ms for which a new plan cannot be confirmed
-const soon = 1000; // ms after which an apply that reports progress goes on in the background
 
 const isHarmless = (plan: Plan) => !plan.unlisted && plan.steps.every(({ kind }) => kind === 'sets');
 
@@ -62,6 +79,8 @@ export function PlanDialog(props: Props) {
     return () => clearTimeout(timer);
   }, [offer]);
 
+  useLayoutEffect(() => props.onPlanned?.(offer?.plan, fault ?? ''), [offer, fault]);
+
   const onSubmit = (event: SubmitEvent) => {
     event.preventDefault();
     if (work) return;
@@ -75,7 +94,8 @@ export function PlanDialog(props: Props) {
   };
   const loses = offer?.plan.steps.some(({ kind }) => kind === 'loses');
   const isIdle = offer?.plan.steps.every(({ kind }) => kind === 'skips') && !offer.plan.unlisted;
-  const name = title ?? offer?.plan.title ?? submit;
+  const label = typeof submit === 'string' ? submit : submit(offer?.plan);
+  const name = title ?? offer?.plan.title ?? label;
   return (
     <dialog ref={dialog} onClose={onClose} aria-labelledby={heading}>
       <form ref={form} onSubmit={onSubmit} onKeyDown={onKeyDown}>
@@ -114,12 +134,13 @@ export function PlanDialog(props: Props) {
             {work?.applies ? 'Continue in the background' : 'Cancel'}
           </button>
           <button
+            key={live && !!fault}
             type="submit"
             class={loses ? 'btn primary danger' : 'btn primary'}
             disabled={!!work || (offer ? armed !== offer || !!isIdle : live && !fault)}
             onClick={(event) => event.detail > 1 && event.preventDefault()}
           >
-            {live && fault ? 'Plan again' : submit}
+            {live && fault ? 'Plan again' : label}
           </button>
         </div>
       </form>
@@ -197,6 +218,7 @@ function usePlan(props: Props, dialog: Ref<HTMLDialogElement>, form: Ref<HTMLFor
     own.detach = undefined;
     task?.end();
     refresh();
+    if (outcome.result) dispatchEvent(new Event(appliedEvent));
     if (outcome.result || !dialog.current?.open) {
       notify(noticeOf(outcome, offer.action, own.props));
       dialog.current?.close();
@@ -209,32 +231,49 @@ function usePlan(props: Props, dialog: Ref<HTMLDialogElement>, form: Ref<HTMLFor
 }
 
 /** noticeOf says what an apply has and has not done, and offers what can follow. */
-function noticeOf({ result, error, reason = '' }: Outcome, action: Action, { submit, done }: Props): Notice {
+function noticeOf({ result, error, reason = '' }: Outcome, action: Action, { submit, done, follows }: Props): Notice {
   if (!result)
     return { text: sentence(reason), bad: true, stays: true, actions: [['Plan again…', () => openPlan(action, submit)]] };
   const { undo, incomplete, rest = action } = result;
   const lines = resultLines(result, incomplete ? undefined : done);
   if (incomplete)
     lines.unshift(error === 'stopped' ? 'Stopped.' : sentence(reason ? `Not all was done: ${reason}` : 'Not all was done'));
-  const actions: Notice['actions'] = [];
+  const actions: Notice['actions'] = follows?.(result) ?? [];
   if (incomplete) actions.push(['Do the rest…', () => openPlan(rest, submit)]);
-  if (undo.action) actions.push(['Undo…', () => undo.action && openPlan(undo.action, 'Undo')]);
+  if (undo.action) actions.push(['Undo…', () => undo.action && openUndo(undo.action)]);
   const stays = !!incomplete || result.steps.some(({ kind }) => kind === 'skips');
   return { text: lines.join('\n'), bad: !!incomplete && error !== 'stopped', stays, actions };
 }
 
-type Opened = Pick<Props, 'action' | 'submit' | 'onDone'>;
+let open = (_: (close: () => void) => ComponentChildren) => {};
 
-let open = (_: Opened) => {};
-
-/** openPlan opens the dialog of a plain action. The dialog stays if the row or the page that opened it goes. */
-export function openPlan(action: Action, submit: string, onDone?: Props['onDone']): void {
-  open({ action, submit, ...(onDone && { onDone }) });
+/** openPlan opens the dialog of a plain action. The dialog stays if the row that opened it goes. */
+export function openPlan(action: Action, submit: Label, onDone?: Props['onDone']): void {
+  open((close) => <PlanDialog action={action} submit={submit} {...(onDone && { onDone })} onClose={close} />);
 }
 
-/** OpenedPlan is the place of openPlan's dialog. */
+export function openUndo(action: Action): void {
+  open((close) => <UndoDialog action={action} onClose={close} />);
+}
+
+/** OpenedPlan is the place of these dialogs. It drops them when the browser goes to another page. */
 export function OpenedPlan() {
-  const [opened, setOpened] = useState<Opened>();
-  open = (next) => setOpened((present) => present ?? next);
-  return opened ? <PlanDialog {...opened} onClose={() => setOpened(undefined)} /> : null;
+  const [shown, setShown] = useState<{ dialog: ComponentChildren }>();
+  const close = () => setShown(undefined);
+  useLayoutEffect(close, [useRoute().parts.join('/')]);
+  open = (make) => setShown((present) => present ?? { dialog: make(close) });
+  return <>{shown?.dialog}</>;
+}
+
+const appliedEvent = 'millrace-applied';
+
+/** useApplied counts the applied plans, for a list that does not update itself. */
+export function useApplied(): number {
+  const [applied, setApplied] = useState(0);
+  useEffect(() => {
+    const count = () => setApplied((n) => n + 1);
+    addEventListener(appliedEvent, count);
+    return () => removeEventListener(appliedEvent, count);
+  }, []);
+  return applied;
 }

@@ -14,7 +14,7 @@ export const sentence = (text: string): string =>
 const textOf = ({ text, vhost }: Step, { vhosts = [] }: Plan) =>
   sentence(vhost && vhosts.length > 1 ? `${text} (virtual host "${vhost}")` : text);
 
-const markOf = ({ kind, side_effect }: Step) => (kind === 'skips' ? 'Left out' : side_effect ? 'Side effect' : '');
+const markOf = ({ kind, side_effect }: Step) => (kind === 'skips' ? 'Not done' : side_effect ? 'Side effect' : '');
 
 /** totalsOf sums up a plan that has several steps with messages, or steps that it does not list. */
 function totalsOf({ steps, unlisted = 0, totals }: Plan, listed = steps.length): string[] {

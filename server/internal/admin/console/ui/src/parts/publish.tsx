@@ -10,23 +10,6 @@ interface Props {
   onClose: () => void;
 }
 
-/** publishTo sends a message and returns the notice to show. It throws if no queue gets the message. shard selects one in a sharded host. */
-export async function publishTo(
-  vhost: string,
-  exchange: string,
-  verb: 'publish' | 'republish',
-  message: object,
-  shard: Record<string, string>,
-) {
-  const done = await send<{ routed: boolean }>(
-    'POST',
-    `/api/exchanges${path(vhost, exchange || 'amq.default', verb)}?${new URLSearchParams(shard)}`,
-    message,
-  );
-  if (!done?.routed) throw new Error('Message published, but not routed: no binding matches.');
-  return 'Message published.';
-}
-
 /** moreProperties are the fields under "More properties", by their names in the API. */
 const moreProperties: { name: string; label: string; hint?: string; type?: 'number' }[] = [
   { name: 'message_id', label: 'Message id' },
@@ -47,13 +30,15 @@ export function PublishDialog({ vhost, exchange, routingKey, onClose }: Props) {
     const properties: Record<string, unknown> = { delivery_mode: Number(mode), headers: parseObject(headers, 'Headers') };
     if (content_type) properties.content_type = content_type;
     for (const { name, type } of moreProperties) if (more[name]) properties[name] = type ? exactNumber(more[name]) : more[name];
-    return publishTo(
-      vhost,
-      exchange,
-      'publish',
-      { properties, routing_key: key, payload: body, payload_encoding: encoding },
-      { queue: exchange ? '' : key },
+    const shard = new URLSearchParams({ queue: exchange ? '' : key });
+    const message = { properties, routing_key: key, payload: body, payload_encoding: encoding };
+    const done = await send<{ routed: boolean }>(
+      'POST',
+      `/api/exchanges${path(vhost, exchange || 'amq.default')}/publish?${shard}`,
+      message,
     );
+    if (!done?.routed) throw new Error('Message published, but not routed: no binding matches.');
+    return 'Message published.';
   };
   return (
     <Dialog

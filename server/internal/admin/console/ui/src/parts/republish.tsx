@@ -1,9 +1,10 @@
+import { path } from '../api';
 import { parseObject } from '../exact';
 import { type LogRecord, messageOf, useLog } from '../log';
 import type { Message } from '../types';
 import { Dialog, Field } from './dialog';
 import { maxBodyBytes } from './messages';
-import { publishTo } from './publish';
+import { PlanDialog } from './plan';
 
 type Table = Record<string, unknown>;
 
@@ -90,21 +91,19 @@ export function RepublishDialog({ of, log, ...others }: Props & { log: Record<st
 function StoredDialog({ of, group, onClose }: Props) {
   const message = messageOf(of);
   const { exchange, routing_key } = message;
-  const publish = async ({ key, ...fields }: Record<string, string>) => {
+  const publish = ({ key, ...fields }: Record<string, string>) => {
     const keyed = key !== routing_key.replace(/[\r\n]/g, '') && { routing_key: key };
-    return publishTo(
-      of.vhost ?? '/',
-      exchange,
-      'republish',
-      { record: of.lsn, offset: of.offset, ...editOf(message, fields), ...keyed },
-      { group },
-    );
+    return {
+      method: 'POST',
+      path: `/api/exchanges${path(of.vhost ?? '/', exchange || 'amq.default')}/republish?${new URLSearchParams({ group })}`,
+      body: { record: of.lsn, offset: of.offset, ...editOf(message, fields), ...keyed },
+    };
   };
   return (
-    <Dialog title="Publish again" submit="Publish" act={publish} onClose={onClose}>
+    <PlanDialog live title="Publish again" action={publish} submit="Publish" onClose={onClose}>
       <Field label={exchange ? 'Routing key' : 'Queue'} name="key" value={routing_key} mono />
       <EditFields of={message} whole />
       <p class="hint">An edited message is deduplicated like any new one.</p>
-    </Dialog>
+    </PlanDialog>
   );
 }

@@ -1,17 +1,14 @@
 // The scheduled, retrying and parked messages of a queue.
 
 import { useState } from 'preact/hooks';
-import { send } from '../api';
 import { decodeAs } from '../decoding';
-import { count, counted, dateTime } from '../format';
-import { useAnswer } from '../log';
+import { count, dateTime } from '../format';
 import { usePolled } from '../poll';
 import type { Totals, WaitingMessage, WaitState } from '../types';
 import { Dialog } from './dialog';
-import { Effects, type Forecast } from './forecast';
 import { atOnce, Content, maxBodyBytes } from './messages';
-import { act } from './notice';
 import { Empty, Panel } from './panel';
+import { counting, openPlan } from './plan';
 import { Action, Rows } from './rows';
 import { Name } from './text';
 
@@ -26,37 +23,27 @@ export const waitingIn = (of: Totals, only = ''): number =>
 export const waitingTexts = (of: Totals): string[] =>
   states.filter((state) => waitingIn(of, state) > 0).map((state) => `${count(waitingIn(of, state))} ${state}`);
 
-/** Change is a request to release or cancel the messages that body selects. */
-interface Change {
-  verb: 'release' | 'cancel';
-  messages: number;
-  body: object;
-}
-
 /** Waiting lists a queue's first waiting messages, and releases or cancels them. address is the queue's. */
 export function Waiting({ address, queue }: { address: string; queue: Totals }) {
   const [state, setState] = useState('');
   const [id, setId] = useState('');
   const [shown, setShown] = useState<WaitingMessage>();
-  const [asking, setAsking] = useState<Change>();
   const query = new URLSearchParams({ count: `${atOnce}`, truncate: `${maxBodyBytes}`, ...(state && { state }) });
   query.set('decode_as', decodeAs() ?? '');
   if (id) query.set('message_id', id);
   // A search by id reads every waiting message, so it is not repeated.
   const { body: found, failure } = usePolled<WaitingMessage[]>(`${address}/waiting?${query}`, () => (id ? undefined : pollDelay));
-  const apply = async ({ verb, body }: Change) => {
-    const done = await send<{ released?: number; cancelled?: number }>('POST', `${address}/waiting/${verb}`, body);
-    return `${counted(done?.released ?? done?.cancelled ?? 0, 'message')} ${verb === 'release' ? 'released' : 'cancelled'}.`;
-  };
   const total = waitingIn(queue, state);
-  const one = (verb: Change['verb'], record: number): Change => ({ verb, messages: 1, body: { records: [record] } });
-  const all = (verb: Change['verb']): Change => ({ verb, messages: total, body: { all: true, state } });
+  const release = (body: object) =>
+    openPlan({ method: 'POST', path: `${address}/waiting/release`, body }, counting('Release', 'sends'));
+  const cancel = (body: object) =>
+    openPlan({ method: 'POST', path: `${address}/waiting/cancel`, body }, counting('Delete', 'loses'));
   const actions = ({ record }: WaitingMessage) => (
     <>
-      <Action label={`Release record ${record}`} does={() => act(() => apply(one('release', record)))}>
+      <Action label={`Release record ${record}`} does={() => release({ records: [record] })}>
         Release
       </Action>
-      <Action label={`Cancel record ${record}`} does={() => setAsking(one('cancel', record))} bad>
+      <Action label={`Cancel record ${record}`} does={() => cancel({ records: [record] })} bad>
         Cancel
       </Action>
     </>
@@ -77,10 +64,10 @@ export function Waiting({ address, queue }: { address: string; queue: Totals }) 
           placeholder="Message ID"
           onChange={(event) => setId(event.currentTarget.value)}
         />
-        <button type="button" class="btn" disabled={!!id || total === 0} onClick={() => setAsking(all('release'))}>
+        <button type="button" class="btn" disabled={!!id || total === 0} onClick={() => release({ all: true, state })}>
           Release all…
         </button>
-        <button type="button" class="btn danger" disabled={!!id || total === 0} onClick={() => setAsking(all('cancel'))}>
+        <button type="button" class="btn danger" disabled={!!id || total === 0} onClick={() => cancel({ all: true, state })}>
           Cancel all…
         </button>
       </div>
@@ -116,7 +103,6 @@ export function Waiting({ address, queue }: { address: string; queue: Totals }) 
           <Content of={shown} />
         </Dialog>
       )}
-      {asking && <Confirm address={address} of={asking} state={state} apply={apply} onClose={() => setAsking(undefined)} />}
     </Panel>
   );
 }
@@ -125,38 +111,4 @@ function stateText({ state, retries, due, parked_at: parkedAt }: WaitingMessage)
   const time = dateTime(Date.parse(due ?? parkedAt ?? ''));
   if (state === 'parked') return `parked at ${time}`;
   return state === 'retrying' ? `retry${retries ? ` ${retries}` : ''} at ${time}` : `scheduled for ${time}`;
-}
-
-interface ConfirmProps {
-  address: string;
-  of: Change;
-  state: string;
-  apply: (change: Change) => Promise<string>;
-  onClose: () => void;
-}
-
-function Confirm({ address, of, state, apply, onClose }: ConfirmProps) {
-  const { body: plan, fault } = useAnswer(of.verb, () =>
-    send<Forecast & { released?: number; cancelled?: number }>('POST', `${address}/waiting/${of.verb}/dry-run`, of.body),
-  );
-  const cancels = of.verb === 'cancel';
-  const verb = cancels ? 'Delete' : 'Release';
-  return (
-    <Dialog
-      title={`${verb} ${state || 'waiting'} ${of.messages === 1 ? 'message' : 'messages'}?`}
-      submit={`${verb} ${counted(plan?.released ?? plan?.cancelled ?? of.messages, 'message')}`}
-      danger={cancels}
-      waits={!plan}
-      act={() => apply({ ...of, body: { ...of.body, up_to: plan?.up_to } })}
-      onClose={onClose}
-    >
-      <p>
-        {cancels
-          ? 'Cancelled messages are neither delivered nor dead-lettered.'
-          : 'Released messages are ready at once. Parked ones start their retries again.'}
-      </p>
-      {fault && <p class="fault">{fault}</p>}
-      <Effects of={plan} />
-    </Dialog>
-  );
 }

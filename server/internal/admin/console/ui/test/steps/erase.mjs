@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { resolve } from 'node:path';
 import { startBroker } from '../broker.mjs';
 
-export default async function ({ page, step, accessible, button, field, dialog, region, seen, logIn }, program) {
+export default async function ({ page, step, accessible, button, dialog, region, seen, logIn }, program) {
   const broker = await startBroker(resolve(program));
   const { url, api } = broker;
   const publish = (payload) =>
@@ -18,22 +18,21 @@ export default async function ({ page, step, accessible, button, field, dialog, 
     return got.map(({ payload }) => payload);
   };
   const find = (text) => page.goto(`${url}/#/search?text=${text}`);
-  const confirm = async () => {
-    assert.ok(await button('Erase', dialog).isDisabled());
-    await dialog.getByRole('checkbox').check();
-    await button('Erase', dialog).click();
-  };
+  const confirm = () => button('Erase', dialog).click();
   const changeAnswer = (changes) =>
     page.route(
-      '**/api/erase',
-      async (route) => route.fulfill({ json: { ...(await (await route.fetch()).json()), ...changes } }),
+      '**/api/plans/apply/erase',
+      async (route) => {
+        const { result } = JSON.parse((await (await route.fetch()).text()).trimEnd().split('\n').at(-1));
+        await route.fulfill({ json: { result: { ...result, answer: { ...result.answer, ...changes } } } });
+      },
       { times: 1 },
     );
   try {
     // A user sees no history from before their permissions.
     await api('PUT', '/api/users/clerk', { password: 'guest', tags: 'management' });
     await api('PUT', '/api/permissions/%2F/clerk', { configure: '.*', write: '.*', read: '.*' });
-    await step('erases one result after a dry run and a confirmation', async () => {
+    await step('erases one result after its plan', async () => {
       await api('PUT', '/api/queues/%2F/orders', { durable: true });
       await api('POST', '/api/bindings/%2F/e/amq.direct/q/orders', { routing_key: 'order' });
       for (const payload of ['leaked one', 'harmless', 'leaked two', 'leaked three']) await publish(payload);
@@ -45,9 +44,9 @@ export default async function ({ page, step, accessible, button, field, dialog, 
       await seen('3 messages found');
       await page.getByRole('table', { name: 'Results' }).getByRole('button').first().click();
       await button('Erase…', region('Message')).click();
-      await seen('This erases 1 message', dialog);
+      await seen('1 message would be erased', dialog);
       await seen('Routed to orders in virtual host /: 1', dialog);
-      await accessible('the dry run of an erasure');
+      await accessible('the plan of an erasure');
       assert.equal((await queued()).length, 4);
       await confirm();
       await seen('Erased 1 message. No node has their bytes.', dialog);
@@ -57,14 +56,13 @@ export default async function ({ page, step, accessible, button, field, dialog, 
       assert.deepEqual(await queued(), ['leaked one', 'harmless', 'leaked two']);
     });
 
-    await step('asks for the number of a large selection, and erases nothing if it has changed', async () => {
-      await changeAnswer({ messages: 10_001 });
+    await step('erases nothing if the selection has changed since the plan', async () => {
       await button('Erase…', region('Results')).click();
-      await field('Number of messages', dialog).fill('10000');
-      assert.ok(await button('Erase', dialog).isDisabled());
-      await field('Number of messages', dialog).fill('10001');
-      await button('Erase', dialog).click();
-      await seen('the selection has 2 messages, not 10001', dialog);
+      await seen('2 messages would be erased', dialog);
+      await publish('leaked four');
+      await confirm();
+      await seen('the plan no longer holds', dialog);
+      assert.equal((await queued()).length, 4);
       await button('Cancel', dialog).click();
     });
 
@@ -72,12 +70,12 @@ export default async function ({ page, step, accessible, button, field, dialog, 
       const held = [{ group: 0, record: 1e9, holders: [{ node: 'mq-3', what: 'it is down' }] }];
       await page.route('**/api/erasures?group=0', (route) => route.fulfill({ json: held }));
       await button('Erase…', region('Results')).click();
-      await seen('This erases 2 messages', dialog);
+      await seen('3 messages would be erased', dialog);
       await confirm();
       await seen('Still held by node mq-3: it is down.', dialog);
-      assert.equal(await dialog.getByText('Erased').count(), 0);
+      assert.equal(await page.getByText(/erased/i).count(), 0);
       await page.unroute('**/api/erasures?group=0');
-      await seen('Erased 2 messages.', dialog);
+      await seen('Erased 3 messages.', dialog);
       await button('Close', dialog).click();
       await seen('No message matches.');
       assert.deepEqual(await queued(), ['harmless']);
@@ -87,7 +85,7 @@ export default async function ({ page, step, accessible, button, field, dialog, 
       await publish('doubtful');
       await find('doubtful');
       await button('Erase…', region('Results')).click();
-      await seen('This erases 1 message', dialog);
+      await seen('1 message would be erased', dialog);
       await changeAnswer({ doubts: ['1 body could not be read'] });
       await confirm();
       await seen('but others may remain', dialog);

@@ -98,12 +98,12 @@ export default async function ({ step, page, broker, api, dialog, button, field,
     await button('Delete many…').click();
     await dialog.getByLabel('Virtual host').selectOption('/');
     await dialog.getByLabel('Value', { exact: true }).fill('old/+');
-    await confirm('Deleted 2 retained messages.');
+    await confirm(/^2 retained messages.* deleted/);
     await button('Delete <b>state').click();
-    await confirm('Deleted 1 retained message.');
+    await confirm(/^1 retained message.* deleted/);
     await open('mqtt/sessions');
     await button('Delete meter-7').click();
-    await confirm('Deleted 1 session.');
+    await confirm(/^1 (MQTT )?session.* deleted/);
     assert.deepEqual([await api('GET', '/api/mqtt-retained'), await api('GET', '/api/mqtt-sessions')], [[], []]);
   });
 }

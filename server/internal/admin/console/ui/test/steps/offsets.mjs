@@ -23,9 +23,11 @@ export default async function ({ step, api, dialog, button, field, region, open,
     await button('Set the offset of a/b&c').click();
     await field('Offset', dialog).fill('1');
     await button('Set', dialog).click();
+    await seen('from 0 to 1', region('Plan'));
+    await button('Set', dialog).click();
     await eventually(async () => (await stored())['a/b&c'] === 1);
     await button('Delete the offset of a/b&c').click();
-    await button('Delete 1 offset', dialog).click();
+    await button('Delete', dialog).click();
     await seen('No stored offsets.');
     assert.deepEqual(await stored(), {});
     await open('queues');

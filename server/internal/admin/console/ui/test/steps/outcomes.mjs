@@ -51,6 +51,7 @@ export default async function ({ page, step, accessible, eventually, button, fie
       await seen('3 messages found');
       assert.doesNotMatch(await region('Results').innerText(), /v1-|v2-/);
       await button('Replay…').click();
+      await field('Queue', dialog).fill('billing');
       await button('Replay 3 messages', dialog).waitFor();
       await page.keyboard.press('Escape');
     });

@@ -37,6 +37,7 @@ export default async function ({ step, page, broker, api, dialog, button, field,
     await button('Search').click();
     await seen('2 messages found');
     await button('Replay…').click();
+    await field('Queue', dialog).fill('orders');
     await button('Replay 2 messages', dialog).waitFor();
     await button('Cancel', dialog).click();
     await page.getByRole('table', { name: 'Results' }).getByRole('button').first().click();
@@ -78,8 +79,11 @@ export default async function ({ step, page, broker, api, dialog, button, field,
     await seen('order.#');
     await button('Delete…').click();
     await button('Delete').click();
+    await heading('Queues');
     await button('Undo…').click();
     await button('Restore 3 messages').click();
+    await seen('3 messages restored');
+    await open('queues/%2F/orders');
     await seen('3 ready');
     await seen('order.#');
   });
@@ -96,11 +100,11 @@ export default async function ({ step, page, broker, api, dialog, button, field,
       await button('Seek', dialog).click();
       await seen(result);
     };
-    await seek('2999-01-01T00:00:00.001', '2 older messages will be removed', '0 ready');
-    await seek('2001-01-01T00:00:00.001', /^2 messages .* will be restored/, '2 ready');
+    await seek('2999-01-01T00:00:00.001', '2 older messages would be removed', '0 ready');
+    await seek('2001-01-01T00:00:00.001', '2 messages would be restored', '2 ready');
     await button('Undo last loss…').click();
-    await seen('2 messages that the seek restored will be removed again', dialog);
-    await button('Undo the seek').click();
+    await seen('2 messages would be removed again', dialog);
+    await button('Undo', dialog).click();
     await seen('0 ready');
     await api('DELETE', '/api/queues/%2F/rewound');
   });
@@ -111,7 +115,7 @@ export default async function ({ step, page, broker, api, dialog, button, field,
     await api('PUT', '/api/queues/%2F/early', {});
     await open('log?kind=unroutable');
     await button('Rescue…').click();
-    await seen('1 message to early');
+    await seen('1 message would be rescued into queue "early"');
     await button('Deliver 1 message').click();
     await seen('1 message rescued');
     await api('DELETE', '/api/queues/%2F/early');
@@ -183,25 +187,9 @@ export default async function ({ step, page, broker, api, dialog, button, field,
     await api('DELETE', '/api/exchanges/%2F/gone');
     await open('queues/%2F/taken?undo=delete');
     await button('Restore 2 messages').click();
-    await seen('Partial undo. 2 messages restored. Skipped because one end was deleted: 1 binding.');
+    await seen(/^Not all was done.*2 messages restored.*1 binding skipped because one end no longer exists/s);
+    await button('Dismiss').click();
     await seen('2 ready');
-  });
-
-  await step('reports the undo of a policy on a cold stream as partial if the target lacks messages', async () => {
-    const answer = { kind: 'limit', record: 7, time: new Date().toISOString(), messages: 5, bytes: 50, partial: true };
-    const lost = { messages_missing: 3, cold_missing: 3, cold_unchecked: 'no answer' };
-    await api('PUT', '/api/queues/%2F/tiered', { durable: true, arguments: { 'x-queue-type': 'stream' } });
-    await page.route('**/api/undo/*', (route) => route.fulfill({ json: { ...answer, ...lost } }));
-    try {
-      await open('queues/%2F/tiered');
-      await button('Undo last loss…').click();
-      await seen(/^The policy at /, dialog);
-      await button('Restore 5 messages').click();
-      await seen(/^Partial undo. 5 messages restored. .* target: 3 cold messages. .* cannot be checked: no answer/);
-    } finally {
-      await page.unroute('**/api/undo/*');
-      await open('queues');
-      await api('DELETE', '/api/queues/%2F/tiered');
-    }
+    await open('queues');
   });
 }

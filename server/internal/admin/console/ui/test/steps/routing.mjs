@@ -68,8 +68,8 @@ export default async function ({ step, broker, page, api, dialog, button, field,
     await open('log?queue=past');
     await seen('2 records');
     await button('Replay…').click();
-    await seen('then.1', dialog); // from the dry run
     await field('Queue', dialog).fill('copy');
+    await seen('then.1', dialog); // an example in the plan
     await button('Replay 2 messages', dialog).click();
     await seen('2 messages replayed');
     await open('queues/%2F/copy');
@@ -81,9 +81,10 @@ export default async function ({ step, broker, page, api, dialog, button, field,
     await field('Routing key', dialog).fill('order.again');
     await field('Messages per second', dialog).fill('1');
     await button('Replay 100 messages', dialog).click();
-    await seen('of 100 messages replayed');
+    await seen('of 100 messages read');
     await button('Stop').click();
-    await seen(/^Stopped: /);
+    await seen(/^Stopped\./);
+    await button('Dismiss').click();
     await button('Stop').waitFor({ state: 'detached' });
   });
 

@@ -153,7 +153,7 @@ async function imports({ step, page, api, dialog, button, field, seen, logIn, de
   await step('lists what an import skips, before and after', async () => {
     await chooseFile({ queues: [{ ...queue, name: 'imported' }], users: [{ name: 'skipped', password: 'secret', tags: '' }] });
     await field('Import into', dialog).selectOption('staging');
-    await seen('Left out: The list "users" would be skipped', dialog);
+    await seen('Not done: The list "users" would be skipped', dialog);
     await button('Import', dialog).click();
     await seen(/Definitions imported.*"users" skipped/s, page.locator('.notices'));
     await button('Dismiss').click();

@@ -44,6 +44,7 @@ export default async function ({ step, api, dialog, button, field, region, open,
     await seen('body of second', dialog);
     await button('Close', dialog).click();
     await button(/^Release record/, panel).click();
+    await button('Release 1 message', dialog).click();
     await seen('1 ready, 0 unacked, 2 scheduled, 1 parked');
     await field('Message ID', panel).fill('');
     await field('Message ID', panel).press('Enter');
