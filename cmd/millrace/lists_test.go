@@ -18,6 +18,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 	"github.com/millrace-mq/millrace/tools/command"
+	"github.com/millrace-mq/millrace/tools/operate"
 )
 
 func TestUnknownCommandIsNamedWhateverFollowsIt(t *testing.T) {
@@ -207,7 +208,9 @@ func TestBrokerWithoutARouteIsReported(t *testing.T) {
 		}
 	}
 	t.Setenv("MILLRACE_URL", server.URL)
-	if _, stderr, code := runHere(t, "rabbitmqctl", "delete_user", "ann"); code == 0 || !strings.Contains(stderr, "does not support") {
-		t.Errorf("delete_user: code %d, %q", code, stderr)
+	var said strings.Builder
+	code := operate.RabbitMQ(t.Context(), "rabbitmqctl", command.Streams{Out: &said, Err: &said}, []string{"delete_user", "ann"})
+	if code == 0 || !strings.Contains(said.String(), "does not support") {
+		t.Errorf("delete_user: code %d, %q", code, &said)
 	}
 }

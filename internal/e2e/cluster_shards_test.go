@@ -223,6 +223,9 @@ func TestOperatorsSeeOneShardedHost(t *testing.T) {
 	wantOutput(t, n, "vhost ls", "events", 1)
 	wantOutput(t, n, "policy ls --vhost events", "week", 1)
 	wantOutput(t, n, "policy set week ^orders max-length-bytes=1 stream-max-segment-size-bytes=1 --vhost events --dry-run", "would be dropped from stream", partitionCount)
+	stricter := writeTestFile(t, "stricter.json",
+		`{"policies": [{"vhost": "events", "name": "week", "pattern": "^orders", "definition": {"max-length-bytes": 1, "stream-max-segment-size-bytes": 1}}]}`)
+	wantOutput(t, n, "definitions import --dry-run "+stricter, "would be dropped from stream", partitionCount)
 	wantOutput(t, n, "exchange ls --vhost events", "orders", 1)
 	wantOutput(t, n, "queue ls --vhost events", " 2 on ", partitionCount/shardCount)
 	wantOutput(t, n, "queue show orders-5 --vhost events", "in group 3", 1)

@@ -129,8 +129,6 @@ func (a *client) isUnsupported(ctx context.Context, e *refused) bool {
 		return isAction(3) && exists(e.names[:3])
 	case "vhosts":
 		return isAction(2) && exists(e.names[:2])
-	case "policies", "operator-policies":
-		return isAction(3) // a dry run needs no policy
 	}
 	return len(e.names) == 1 // a whole collection
 }
