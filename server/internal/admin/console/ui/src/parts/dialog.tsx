@@ -12,10 +12,8 @@ type Action = (fields: Record<string, string>) => Promise<string | Notice>;
 interface Props {
   title: ComponentChildren;
   submit?: string;
-  danger?: boolean;
   act?: Action; // without one, the dialog only shows its content
   waits?: boolean; // for a dry run
-  onInput?: (fields: Record<string, string>) => void;
   onClose: () => void;
   children?: ComponentChildren;
 }
@@ -26,8 +24,8 @@ export function fieldsOf(form: HTMLFormElement) {
   return fields;
 }
 
-/** Dialog is a modal form. Escape closes it and restores the focus. */
-export function Dialog({ title, submit, danger, act, waits, onInput, onClose, children }: Props) {
+/** Dialog is a modal form for what needs no plan. Escape closes it and restores the focus. */
+export function Dialog({ title, submit, act, waits, onClose, children }: Props) {
   const dialog = useRef<HTMLDialogElement>(null);
   const [fault, setFault] = useState('');
   const [busy, setBusy] = useState(false);
@@ -49,7 +47,7 @@ export function Dialog({ title, submit, danger, act, waits, onInput, onClose, ch
   };
   return (
     <dialog ref={dialog} onClose={onClose} aria-labelledby={heading}>
-      <form onSubmit={send} onInput={(event) => onInput?.(fieldsOf(event.currentTarget))}>
+      <form onSubmit={send}>
         <h2 id={heading}>{typeof title === 'string' ? <Name of={title} /> : title}</h2>
         {children}
         {fault && (
@@ -62,7 +60,7 @@ export function Dialog({ title, submit, danger, act, waits, onInput, onClose, ch
             {act ? 'Cancel' : 'Close'}
           </button>
           {act && (
-            <button type="submit" class={danger ? 'btn primary danger' : 'btn primary'} disabled={busy || !!waits}>
+            <button type="submit" class="btn primary" disabled={busy || !!waits}>
               {submit}
             </button>
           )}
