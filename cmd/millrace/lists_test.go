@@ -18,7 +18,6 @@ import (
 	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 	"github.com/millrace-mq/millrace/tools/command"
-	"github.com/millrace-mq/millrace/tools/operate"
 )
 
 func TestUnknownCommandIsNamedWhateverFollowsIt(t *testing.T) {
@@ -208,9 +207,7 @@ func TestBrokerWithoutARouteIsReported(t *testing.T) {
 		}
 	}
 	t.Setenv("MILLRACE_URL", server.URL)
-	var said strings.Builder
-	code := operate.RabbitMQ(t.Context(), "rabbitmqctl", command.Streams{Out: &said, Err: &said}, []string{"delete_user", "ann"})
-	if code == 0 || !strings.Contains(said.String(), "does not support") {
-		t.Errorf("delete_user: code %d, %q", code, &said)
+	if out := runBelow(t.Context(), nil, []string{"rabbitmqctl", "delete_user", "ann"}); out.Code == 0 || !strings.Contains(out.Stderr, "does not support") {
+		t.Errorf("delete_user: %+v", out)
 	}
 }

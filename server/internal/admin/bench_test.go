@@ -77,7 +77,7 @@ func BenchmarkPolicyPlan(b *testing.B) {
 			ctx, stop := context.WithCancel(b.Context())
 			f.fillQueueIn("%2F", "busy", 0)
 			publisher.Go(func() {
-				for tick := time.Tick(time.Millisecond); ctx.Err() == nil || confirms == nil; <-tick {
+				for tick := time.Tick(time.Millisecond); ctx.Err() == nil || confirms == nil; <-tick { // pause: a steady publisher
 					start := time.Now()
 					f.want(http.StatusOK, "POST", "/api/exchanges/%2F/amq.default/publish",
 						`{"routing_key":"busy","payload":"x","payload_encoding":"string","properties":{"delivery_mode":2}}`)

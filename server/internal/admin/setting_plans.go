@@ -284,7 +284,7 @@ func (v values) String() string {
 
 // describe adds the step from an object's present settings to its next ones, if they differ. The step is a loss unless it only adds settings.
 func (s setting) describe(p *plan.Plan, present, next values) {
-	step := api.Step{Kind: api.Sets, Subject: s.subject, Verb: "changed", VHost: s.vhost, Object: s.name, ID: versionOf([]any{s.subject, s.id, present})}
+	step := api.Step{Kind: api.Sets, Subject: s.subject, Verb: "changed", VHost: s.vhost, Object: s.name}
 	var details []string
 	switch {
 	case (present == nil) == (next == nil) && maps.Equal(present, next):
@@ -317,5 +317,6 @@ func (s setting) describe(p *plan.Plan, present, next values) {
 	if text := strings.Join(details, "; "); text != "" {
 		step.Detail = ": " + text
 	}
+	step.ID = versionOf([]any{s.subject, s.id, present})
 	p.Add(step)
 }
