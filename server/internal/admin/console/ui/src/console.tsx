@@ -5,7 +5,6 @@ import { connection, forget, refresh } from './live';
 import { Login } from './login';
 import { Boundary } from './parts/boundary';
 import { Notices } from './parts/notice';
-import { OpenedPlan } from './parts/plan';
 
 /** Who is the logged-in user, null if there is none, or an error text. */
 type Who = { name: string; tags: string[] } | null | string;
@@ -47,7 +46,6 @@ export function Console({ first }: { first: Who }) {
   return (
     <Boundary>
       {who ? <Frame user={who.name} tags={who.tags} fault={fault} onLogOut={() => setWho(null)} /> : <Login onLogIn={ask} />}
-      {who && <OpenedPlan />}
       <Notices />
     </Boundary>
   );

@@ -25,6 +25,7 @@ import { Boundary } from './parts/boundary';
 import { ClusterPanel } from './parts/cluster';
 import { notify, stopAll } from './parts/notice';
 import { Empty, Head } from './parts/panel';
+import { OpenedPlan } from './parts/plan';
 import { shortened, visible } from './parts/text';
 import { href, type Route, useRoute } from './route';
 import { mayAdminister, mayMonitor, maySeeBridges, maySetPolicies, type Scope, ScopeContext } from './scope';
@@ -208,6 +209,7 @@ export function Frame({ user, tags, fault, onLogOut }: Props) {
           </div>
         </main>
       </div>
+      <OpenedPlan />
     </ScopeContext.Provider>
   );
 }

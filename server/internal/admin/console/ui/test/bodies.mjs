@@ -100,7 +100,7 @@ await step('an edit and a retry keep the stored bytes', async () => {
   await button(/^Edit/).click();
   assert.equal(await field('Body (base64)', dialog).inputValue(), sent.json);
   await dialog.getByLabel('Headers').fill('{"fixed":true}');
-  await seen('The edit changes', dialog);
+  await seen('would be retried with edited', dialog);
   await button('Retry 1 message', dialog).click();
   await eventually(async () => (await summaries.count()) === 1);
   await button('Retry all…').click();

@@ -96,14 +96,14 @@ try {
     await press('Retry rejected, work');
     await field('Limit').fill('10');
     await field('Messages per second').fill('5');
-    await seen('10 messages (rejected) will return to work.', dialog);
+    await seen('10 messages would be routed to queue "work".', dialog);
     await accessible('a limited retry');
     await press('Retry 10 messages', dialog);
     await seen('10 messages retried.');
     await api('POST', '/api/queues/%2F/work/get', { count: 3, ackmode: 'ack_requeue_false', encoding: 'auto' });
     await outliveHistory();
     await press(/^Undo: queue.retry, dead, 10 messages/);
-    await seen('3 more messages will be skipped: consumers have finished them.', dialog);
+    await seen('3 messages would be skipped because consumers have finished', dialog);
     await dialog.getByRole('checkbox').check();
     await button('Restore 10 messages', dialog).waitFor();
     await dialog.getByRole('checkbox').uncheck();
@@ -140,16 +140,24 @@ try {
     await seen(/^undo .*, audit trail /);
   });
 
-  await step('an administrator sees all changes, and undoes a purge there', async () => {
-    await api('DELETE', '/api/queues/%2F/work/contents', undefined, 'on-call:guest');
+  await step('a user undoes their own purge; an administrator sees all changes, and undoes one there', async () => {
+    const purge = () => api('DELETE', '/api/queues/%2F/work/contents', undefined, 'on-call:guest');
+    await purge();
+    await open('queues/%2F/work');
+    await press('Undo last loss…');
+    await press('Restore 97 messages', dialog);
+    await hasLength('work', 97);
+    await purge();
     await open('audit');
-    await seen('An administrator can undo record');
+    await button(/^Undo: queue.purge, work/).waitFor();
     await press('Log out');
     await test.logIn();
     await row(/user.put on-call/).waitFor();
     await press(/^Undo: queue.purge, work/);
     await press('Restore 97 messages', dialog);
-    await row(/queue.purge work .* undone/).waitFor();
+    await row(/queue.purge work .* undone/)
+      .nth(1)
+      .waitFor();
   });
 
   await step('one message of a bundle is ticked and downloaded alone', async () => {

@@ -81,10 +81,10 @@ try {
 
   await step('one cause is retried', async () => {
     await press('Retry rejected, billing');
-    await seen('60,000 messages (rejected) will return to billing.', dialog);
+    await seen(/^60,?000 messages would be routed to queue "billing"/, dialog);
     await accessible('the retry');
     await press('Retry 60,000 messages', dialog);
-    await seen(/^60,?000 messages to/, region('Your changes'));
+    await seen(/: 60,?000 messages retried/, region('Your changes'));
   });
 
   await step('one message is edited and retried', async () => {
@@ -95,9 +95,9 @@ try {
     await press('Edit and retry…');
     await field('Body').fill('<img src=x onerror=alert(1)>');
     await field('To another queue instead').fill('billing');
-    await seen('The edit changes: body.', dialog);
+    await seen('would be retried with edited body.', dialog);
     await press('Retry 1 message', dialog);
-    await seen(/^1 message .*billing/, region('Your changes'));
+    await seen(/"billing": 1 message retried/, region('Your changes'));
     await field('Selector').fill('');
     await press('Show');
   });
@@ -108,7 +108,7 @@ try {
     await button('Discard 1 message', dialog).waitFor();
     await api('POST', '/api/queues/%2F/orders.dead/get', { count: 1, ackmode: 'ack_requeue_false', encoding: 'auto' });
     await press('Discard 1 message', dialog);
-    await seen('0 messages discarded. 1 message skipped: already consumed');
+    await seen(/0 messages discarded.*1 message skipped: already consumed/s);
   });
 
   await step('the rest is discarded, and that is undone after a reload', async () => {

@@ -21,7 +21,8 @@ export interface Change {
   what: string;
   vhost?: string;
   detail?: string;
-  result?: string; // of an applied plan
+  title?: string; // of an applied plan
+  result?: string; // likewise
   undo?: Request;
   undone?: boolean;
   parts?: Change[]; // the further changes of an applied plan
@@ -99,7 +100,7 @@ export function ChangeRows({ of, brief }: { of: Change[]; brief?: boolean }) {
         { title: 'Time', cell: ({ time }) => timeOf(time).slice(0, -4) },
         { title: 'Change', cell: ({ did }) => did },
         ...(brief ? [] : subjects),
-        text('Details', ({ detail, result }) => result ?? detail),
+        text('Details', ({ detail, title, result }) => (result ? `${title}: ${result}` : detail)),
         { title: 'Undo', untitled: true, wraps: true, cell: (change) => <UndoCell {...change} /> },
       ]}
     />
