@@ -230,7 +230,8 @@ func TestARepeatedReplaySendsOnlyTheRest(t *testing.T) {
 		next.replays(logquery.Planned{}, nil)
 		rest := next.applied(actionText(t, result.Rest), "")
 		wantSteps(t, rest, "1 message replayed", "4 messages skipped: already sent there since the plan")
-		if f.wantPayloads("a", "5"); !result.Incomplete || rest.Incomplete {
+		f.wantPayloads("a", "5")
+		if !result.Incomplete || rest.Incomplete {
 			t.Errorf("%+v, and then %+v", result, rest)
 		}
 	}
@@ -369,7 +370,8 @@ func BenchmarkPlanOfManyMessages(b *testing.B) {
 	c.Durable("a")
 	for _, headers := range []amqp.Table{nil, {"x-opt-delivery-delay": 86_400_000}} {
 		for i := range n {
-			if c.Stage(c.Ch, "", "q", amqp.Properties{DeliveryMode: amqp.Persistent, Headers: headers}, "order"); i%1000 == 999 {
+			c.Stage(c.Ch, "", "q", amqp.Properties{DeliveryMode: amqp.Persistent, Headers: headers}, "order")
+			if i%1000 == 999 {
 				c.MustFlush()
 			}
 		}

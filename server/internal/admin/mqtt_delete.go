@@ -153,7 +153,8 @@ func (d *mqttDeletion) describe(r *request, p *plan.Plan, asked *mqtt.Deletion) 
 	skip(d.answer.Skipped, "not shown by the dry run; repeat the deletion to take all matches")
 	p.Incomplete = d.answer.Refused > 0 && !p.DryRun
 	if n > 0 {
-		if r.undoOfMessages(p, true); !p.DryRun && d.answer.Record == 0 {
+		r.undoOfMessages(p, true)
+		if !p.DryRun && d.answer.Record == 0 {
 			p.LimitUndo(api.NoUndo, "There is no undo, because the disk had no room for its record.")
 		}
 		p.UndoRecord(r.place, segment.LSN(d.answer.Record))

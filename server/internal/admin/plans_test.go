@@ -173,7 +173,8 @@ func BenchmarkPlanOfALongQueue(b *testing.B) {
 	c, f := core.Client(), fixtureOf(b, core.Broker)
 	c.Durable("q")
 	for i := range n {
-		if c.Stage(c.Ch, "", "q", amqp.Properties{DeliveryMode: amqp.Persistent}, "order"); i%1000 == 999 {
+		c.Stage(c.Ch, "", "q", amqp.Properties{DeliveryMode: amqp.Persistent}, "order")
+		if i%1000 == 999 {
 			c.MustFlush()
 		}
 	}

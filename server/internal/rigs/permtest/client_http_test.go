@@ -24,7 +24,8 @@ func (c *cell) fetch(listener, line, body string, authorize func(*http.Request))
 		line = strings.Replace(line, "/api", c.row.stage, 1)
 	}
 	r := c.request(c.t, listener, line, body)
-	if authorize(r); staged {
+	authorize(r)
+	if staged {
 		r.Header.Set(api.TokenHeader, api.AnyPlan)
 	}
 	var response *http.Response
