@@ -51,7 +51,7 @@ func BenchmarkPolicyPlan(b *testing.B) {
 	f := newFixture(b)
 	var declared, bound strings.Builder
 	for i := range queues {
-		fmt.Fprintf(&declared, `,{"name":"q%d","vhost":"/","durable":true,"auto_delete":false,"arguments":{}}`, i)
+		fmt.Fprintf(&declared, `,{"name":"q%d","vhost":"/","durable":true,"auto_delete":false,"arguments":{"x-queue-type":"classic"}}`, i)
 		fmt.Fprintf(&bound, `,{"source":"amq.fanout","vhost":"/","destination":"q%d","destination_type":"queue","routing_key":""}`, i)
 	}
 	f.want(http.StatusNoContent, "POST", "/api/definitions", `{"queues":[`+declared.String()[1:]+`]}`)

@@ -3,6 +3,7 @@ package state
 import (
 	"maps"
 
+	"github.com/millrace-mq/millrace/internal/message/aside"
 	"github.com/millrace-mq/millrace/internal/policy"
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/router"
@@ -101,6 +102,26 @@ func (h *Host) Inventory() (i Inventory) {
 // SettingsOf returns a queue's effective settings and the policies that contributed to them.
 func (i *Inventory) SettingsOf(h *Host, d *queue.Declaration) (policy.Settings, policy.Applied) {
 	return i.Policies.EffectiveQueue(d.Name, h.settingsOf(d))
+}
+
+// RulesReader returns [Inventory.RulesOf] for a pass over many queues. Neighbours with equal settings share a result, which is read only.
+func (i *Inventory) RulesReader(h *Host) func(*queue.Declaration) *queue.Rules {
+	type inputs struct {
+		arguments *policy.Settings
+		winners   policy.Winners
+		setAside  bool
+	}
+	var reader policy.Reader
+	var last inputs
+	var shared *queue.Rules
+	return func(d *queue.Declaration) *queue.Rules {
+		arguments := reader.Read(Facts(h.Name, d), d.Arguments)
+		if next := (inputs{arguments, i.Policies.ForQueue(d.Name, arguments), aside.IsQueue(d.Name)}); next != last {
+			settings, _ := i.Policies.EffectiveQueue(d.Name, *arguments)
+			last, shared = next, new(rules(&settings))
+		}
+		return shared
+	}
 }
 
 // RulesOf returns a queue's rules under the inventory's policies, without those that follow from the broker's own settings.

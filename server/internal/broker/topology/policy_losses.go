@@ -18,7 +18,7 @@ import (
 // PolicyLoss is what a change of the policies takes from one queue.
 type PolicyLoss struct {
 	Queue    *queue.Queue
-	Rules    queue.Rules // after the change
+	Rules    *queue.Rules // after the change; read only
 	Undoable bool
 	// Replaces says that the queue gets another last-value key, and so may drop all messages but the newest of each value.
 	Replaces bool
@@ -34,6 +34,7 @@ func (h *Host) PredictPolicies(changes ...*state.Change) []*PolicyLoss {
 func (h *Host) policyLosses(changes []*state.Change, pause func()) (losses []*PolicyLoss) {
 	const queuesAtOnce = 64
 	all, now := h.InventoryAfter(changes), h.of.cfg.Now()
+	rulesOf := all.RulesReader(h.Host)
 	firstYounger, visited := make(map[int64]segment.LSN), 0
 	for _, q := range all.Queues() {
 		if visited++; visited%queuesAtOnce == 0 {
@@ -45,14 +46,14 @@ func (h *Host) policyLosses(changes []*state.Change, pause func()) (losses []*Po
 		if empty {
 			continue
 		}
-		l := &PolicyLoss{Queue: q, Rules: all.RulesOf(h.Host, &q.Declaration)}
+		l := &PolicyLoss{Queue: q, Rules: rulesOf(&q.Declaration)}
 		age := l.Rules.MaxAge
 		if _, known := firstYounger[age]; !known && age > 0 { // this may read the log, so the state lock is free
 			firstYounger[age] = h.of.cfg.Log().Find(time.UnixMilli(now - age + 1))
 		}
 		h.LockQueues()
 		if !q.Deleted() {
-			l.Excess, l.Undoable = q.Limits().ExcessUnder(&l.Rules, firstYounger[age], now), q.Undoable()
+			l.Excess, l.Undoable = q.Limits().ExcessUnder(l.Rules, firstYounger[age], now), q.Undoable()
 			l.Replaces = l.Messages > 1 && !l.Rules.Groups && l.Rules.KeyHeader != "" && (l.Rules.KeyHeader != q.Rules().KeyHeader || q.Rules().Groups)
 		}
 		h.UnlockQuiet()

@@ -86,9 +86,10 @@ func (h *Host) PredictShifts(changes ...*state.Change) []*PolicyShift {
 			}
 		}
 	}
+	var reader policy.Reader
 	for name, q := range all.Queues() {
-		arguments := policy.ParseStored(state.Facts(h.Name, &q.Declaration), q.Arguments)
-		visit("queue", name, !q.Exclusive && !q.AutoDelete, func(s *policy.Set) policy.Winners { return s.ForQueue(name, &arguments) })
+		arguments := reader.Read(state.Facts(h.Name, &q.Declaration), q.Arguments)
+		visit("queue", name, !q.Exclusive && !q.AutoDelete, func(s *policy.Set) policy.Winners { return s.ForQueue(name, arguments) })
 	}
 	if shard, _ := h.Shard(); shard == 0 { // the other shards have copies
 		for x := range all.Exchanges() {
