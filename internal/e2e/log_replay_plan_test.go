@@ -1,6 +1,8 @@
 package e2e_test
 
 import (
+	"cmp"
+	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
@@ -14,6 +16,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 )
 
@@ -124,5 +127,64 @@ func TestReplayThroughTheAPILeavesOutADeletedHostOfTheSameName(t *testing.T) {
 	answer := s.replayByAPI("tenant", `{"select":{},"to_queue":"q","dry_run":true}`)
 	if strings.Contains(answer, "former") || !strings.Contains(answer, "current") || !strings.Contains(answer, `"messages":1,`) {
 		t.Errorf("the replay finds\n%s", answer)
+	}
+}
+
+// stageReplay sends a replay below a prefix such as [api.PlanPrefix], and returns its plan or its result.
+func (s *tenantSite) stageReplay(t *testing.T, prefix, vhost, body, token string) *api.Plan {
+	t.Helper()
+	r, err := http.NewRequest(http.MethodPost, s.admin+prefix+"/replay/"+vhost, strings.NewReader(body))
+	s.Must(err)
+	r.Header.Set(api.TokenHeader, token)
+	response, err := http.DefaultClient.Do(r)
+	s.Must(err)
+	defer response.Body.Close()
+	var line api.PlanLine
+	for lines := json.NewDecoder(response.Body); lines.More(); {
+		s.Must(lines.Decode(&line))
+	}
+	if line.Error != "" {
+		t.Fatalf("%s: %s", body, line.Reason)
+	}
+	return cmp.Or(line.Plan, line.Result)
+}
+
+func TestAPlannedReplaySendsItsOwnHostsMessagesOnce(t *testing.T) {
+	t.Parallel()
+	s := startTenantSite(t)
+	s.Operate(t, "vhost", "add", "tenant")
+	s.Operate(t, "queue", "declare", "q", "-p", "tenant")
+	s.Operate(t, "queue", "publish", "q", "foreign", "-p", "tenant")
+	s.durable("q")
+	s.store("", "q", "first")
+	s.store("", "q", "second")
+	const again = `{"select":{"queue":"q","since":"1h"},"to_queue":"q"}`
+	p := s.stageReplay(t, api.PlanPrefix, "%2F", again, "")
+	if p.Totals.Sent != 2 || p.Samples[0].Body != "first" {
+		t.Fatalf("plan: %+v", p)
+	}
+	s.store("", "q", "later")
+	for _, want := range []int{2, 0} {
+		if result := s.stageReplay(t, api.ApplyPrefix, "%2F", again, p.Token); result.Totals.Sent != want || result.Incomplete {
+			t.Errorf("result: %+v, want %d sent", result, want)
+		}
+	}
+	s.wantDrained(t, "q", "first", "second", "later", "first", "second")
+}
+
+func TestAReplayByConsumerCountsTheUnknownOutcomes(t *testing.T) {
+	in := newIncident(t)
+	in.declare("work", nil)
+	in.c.SendConfirmed("", "work", amqp.Publishing{Body: []byte("transient")})
+	in.c.Fetch("work")
+	in.send("work", nil, "acked") // its sync covers the first
+	check(t, in.c.Fetch("work").Ack(false))
+	in.run("log cat --queue work --acked-by shop", "acked")
+	in.send("a", nil, "synced")
+	in.killAndLoseIndex()
+	s := &tenantSite{Client: in.c, admin: "http://guest:guest@" + strings.TrimPrefix(in.Announced(t, "^management API"), "http://")}
+	answer := s.replayByAPI("%2F", `{"select":{"queue":"work","acked-by":"shop"},"to_queue":"b"}`)
+	if !strings.Contains(answer, `"unknown_outcomes":1`) || !strings.Contains(answer, `"arrived":1,"done":true,"complete":false`) {
+		t.Errorf("the replay answers\n%s", answer)
 	}
 }
