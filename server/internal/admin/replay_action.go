@@ -34,7 +34,11 @@ func replayAction(r *request, p *plan.Plan) error {
 			n.Arrived = all
 		} else {
 			err = rp.publish(r.Context(), r, c, list, &n, o.dry, func() {
-				r.progress("%d of %s read", n.Messages+n.Gone, units.Count(all, "message"))
+				if p.DryRun {
+					r.progress("%d of %s read", n.Messages+n.Gone, units.Count(all, "message"))
+				} else {
+					r.progress("%d of %s replayed", n.Arrived, units.Count(all, "message"))
+				}
 			})
 		}
 		if n.refusal != "" { // a step says so
