@@ -80,7 +80,7 @@ func TestUndoneDeletionSurvivesACrashWithBindingsAndArguments(t *testing.T) {
 	c.SendConfirmed(x, "order.high", amqp.Publishing{Body: []byte("high"), DeliveryMode: 2, Priority: 3, Expiration: "600000", Headers: amqp.Table{"a": "b"}})
 	before := c.Fetch(q)
 	wantDone(t, b, "queue delete q")
-	wantDone(t, b, "undo --queue q --yes", "2 messages", "bindings to restore: 1")
+	wantDone(t, b, "undo --queue q --yes", "2 messages", "1 binding restored")
 	b.Kill()
 	b = brokertest.Start(t, b.Dir)
 	c = b.Connect(t)
@@ -111,7 +111,7 @@ func TestUndoneRejectionsTakeTheirDeadLettersBack(t *testing.T) {
 	fillQueue(c.Chan, q, 0, 4)
 	c.Must(c.WantBodies(q, "m0", "m1", "m2")[2].Nack(true, false))
 	brokertest.Eventually(t, "dead letters", func() bool { return c.Ready(dead) == 4 })
-	wantDone(t, b, "undo --queue q --yes", "3 messages", "dead letters to remove from their queues: 3")
+	wantDone(t, b, "undo --queue q --yes", "3 messages", `3 dead letters taken back from queue "dead"`)
 	if m := c.WantBodies(q, "m0", "m1", "m2", "m3")[0]; !m.Redelivered || m.Headers != nil {
 		t.Errorf("came back as %+v", m)
 	}
@@ -203,7 +203,7 @@ func TestUnroutableMessagesAreRescuedOnce(t *testing.T) {
 	c.SendConfirmed("amq.direct", "a", stored("a3"))
 	c.WantReady(q, 1)
 	wantDone(t, b, "log cat --unroutable -o raw --separator ,", "a1,b1,a2,c1")
-	wantDone(t, b, "rescue --yes", "to queue q: 2 messages", "still unroutable: 2")
+	wantDone(t, b, "rescue --yes", `2 messages rescued into queue "q"`, "2 messages left unroutable")
 	b.Kill()
 	b = brokertest.Start(t, b.Dir)
 	c = b.Connect(t)
@@ -212,7 +212,7 @@ func TestUnroutableMessagesAreRescuedOnce(t *testing.T) {
 	c.Must(c.WantBodies(q, "a1", "b1", "a2", "a3")[3].Ack(true))
 	other := c.Declare("other", brokertest.QueueSpec{})
 	c.Bind(other, "a", "amq.direct", amqp.Table{"x-rescue": true})
-	wantDone(t, b, "rescue --yes", "still unroutable: 1")
+	wantDone(t, b, "rescue --yes", "1 message left unroutable")
 	c.WantReady(q, 0)
 	c.WantReady(other, 0)
 }
@@ -220,5 +220,5 @@ func TestUnroutableMessagesAreRescuedOnce(t *testing.T) {
 func TestUnroutableMessagesCanBeLeftOut(t *testing.T) {
 	b, c := ownBroker(t, "--keep-unroutable=false")
 	c.SendConfirmed("amq.direct", "a", stored("m"))
-	wantDone(t, b, "rescue", "still unroutable: 0")
+	wantDone(t, b, "rescue", "nothing would change")
 }

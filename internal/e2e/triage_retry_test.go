@@ -37,7 +37,7 @@ func TestRetryTakesALimitARateAndATimeRange(t *testing.T) {
 		t.Errorf("3 messages at 10 a second took %v", took)
 	}
 	in.c.WantReady("b", 3)
-	in.run("undo --yes "+undo, "to restore: 3 messages")
+	in.run("undo --yes "+undo, "3 messages restored")
 }
 
 func TestErrorsOfFrameworksReturnOnlyToTheQueueThatFailed(t *testing.T) {

@@ -97,8 +97,8 @@ func TestEachRetryAndDiscardIsUndoneByItself(t *testing.T) {
 
 	in.killAndLoseIndex()
 	as = in.user("next", "management")
-	in.run("undo --queue dead --yes "+retry+as, "to restore: 2 messages.*to remove from their queues: 2")
-	in.run("undo --queue dead --yes "+first+as, "Discard from.*to restore: 2 messages")
+	in.run("undo --queue dead --yes "+retry+as, "2 messages restored.*2 moved messages taken back")
+	in.run("undo --queue dead --yes "+first+as, "discard from.*2 messages restored")
 	in.run("undo --queue dead --yes "+first+as, "already undone")
 	in.c.WantBodies("dead", "a0", "a1", "a2", "a3", "b2")
 	in.c.WantBodies("a")
@@ -124,7 +124,7 @@ func TestActionTouchesOnlyTheMessagesThatItShowed(t *testing.T) {
 	in.c.WantBodies("dead", "a1", "late")
 
 	purge := in.run("queue publish a x", "") + in.run("queue purge a", "") + in.run("undo --queue a --kind purge", `record (\d+)`)
-	in.run("undo --queue a --yes "+purge+in.user("ops", "management"), "need an administrator")
+	in.run("undo --queue a --yes "+purge+in.user("ops", "management"), "1 message restored")
 }
 
 func TestPublisherIsShownToThoseWhoMaySeeItsConnection(t *testing.T) {
@@ -156,18 +156,18 @@ func TestDeletedExchangeAndBindingComeBackWithTheirMessages(t *testing.T) {
 	undoAndRescue := func(undo, want, body string) {
 		in.c.ConfirmMode()
 		in.c.SendConfirmed("amq.fanout", "k", brokertest.Persistent(body))
-		in.run(in.run(undo+" --yes", want+`.*millrace (rescue [^\n]*)`)+" --yes", "to queue a: 1 message")
+		in.run(in.run(undo+" --yes", want+`.*millrace (rescue [^\n]*)`)+" --yes", `1 message rescued into queue "a"`)
 		in.killAndLoseIndex()
 	}
 	check(t, in.c.QueueUnbind("a", "k", "shop", nil))
-	undoAndRescue("undo "+in.run("undo --exchange shop", `binding from exchange shop, record (\d+)`), "bindings to restore: 1", "unbound")
+	undoAndRescue("undo "+in.run("undo --exchange shop", `binding from exchange "shop" \(record (\d+)`), `to queue "a" with key "k" restored`, "unbound")
 	in.run("audit", `guest.*unbind.*shop.*to queue a`)
 	in.run("undo --exchange shop", "no deletion")
 
 	check(t, in.c.ExchangeDelete("shop", false, false))
 	in.run("queue delete b", "")
 	in.run("queue declare b"+in.user("other", "management"), "")
-	undoAndRescue("undo --exchange shop", "redeclare: exchange shop.*bindings to restore: 2.*another user.*: 1", "deleted")
+	undoAndRescue("undo --exchange shop", `exchange "shop" redeclared(?:.*?binding from.*? restored){2}.*1 binding skipped.*another user`, "deleted")
 	in.c.Send("shop", "k", "after")
 	in.c.WantBodies("a", "unbound", "deleted", "after")
 }
@@ -180,7 +180,7 @@ func TestRetryOfLettersThatAreOlderThanTheHistoryCanBeUndone(t *testing.T) {
 	in.Broker = in.Restart(t, incidentFlags...)
 	retry := in.run("queue retry dead --yes", "8 messages retried"+undoRecord)
 	in.Broker = in.Restart(t, incidentFlags...)
-	in.run("undo --yes "+retry, "to restore: 8 messages")
+	in.run("undo --yes "+retry, "8 messages restored")
 }
 
 func TestTriageOfTransientAndLastValueQueues(t *testing.T) {

@@ -48,7 +48,7 @@ func needs(method, path string) string {
 		return "administrator"
 	case strings.HasPrefix(path, "/api/policies"), strings.HasPrefix(path, "/api/parameters"), strings.HasPrefix(path, "/api/global-parameters"):
 		return "policymaker"
-	case strings.HasPrefix(path, "/api/log/"), strings.HasPrefix(path, "/api/replay/"), strings.HasSuffix(path, "/republish"), strings.HasPrefix(path, "/api/undo/"), strings.HasPrefix(path, "/api/rescue/"): // messages of all virtual hosts
+	case strings.HasPrefix(path, "/api/log/"), strings.HasPrefix(path, "/api/replay/"), strings.HasSuffix(path, "/republish"), strings.HasPrefix(path, "/api/rescue/"): // messages of all virtual hosts
 		return "administrator"
 	case path == "/api/digest", path == "/api/disk", path == "/api/backup", strings.HasSuffix(path, "/seek"), strings.HasPrefix(path, "/api/cluster/"), strings.HasPrefix(path, "/api/transactions/") && !reads:
 		return "administrator"

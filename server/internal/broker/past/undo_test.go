@@ -235,10 +235,13 @@ func TestUndoOfAMoveKeepsCopiesThatWouldExpireInTheSource(t *testing.T) {
 		c.MoveTo("q", c.Durable("target"))
 		coretest.Elapse(2 * time.Second)
 		wantUndoRefused(c, "q", "TTL")
+		c.Send("q", "older")
+		coretest.Elapse(600 * time.Millisecond)
 		c.Send("q", "fresh")
 		c.MoveTo("q", "target")
+		coretest.Elapse(600 * time.Millisecond)
 		coretest.Want(t, "skipped", c.UndoLast("q", past.Move).Forecast.Stale, 1)
-		coretest.Want(t, "messages", []string{c.InOrder("q"), c.InOrder("target")}, []string{"fresh", "stale"})
+		coretest.Want(t, "messages", []string{c.InOrder("q"), c.InOrder("target")}, []string{"fresh", "stale older"})
 	})
 }
 
