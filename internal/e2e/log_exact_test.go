@@ -314,12 +314,12 @@ func TestAuditListsEveryRemovalByAnOperator(t *testing.T) {
 	got := brokertest.Start(t, s.Dir).Operate(t, "audit")
 	for _, want := range []string{
 		`guest from \S+ queue.purge later in vhost /, 1 message delayed by this exchange`,
-		`ann from \S+ queue.move many in vhost /, 300 messages to elsewhere`,
+		`ann from \S+ queue.move many in vhost /, 300 messages to elsewhere, record \d+`,
 		`ann from \S+ queue.discard transient in vhost /, 1 message, record \d+`,
 		`ann from \S+ queue.reject transient in vhost /, 1 message`,
 		`ann from \S+ mqtt.delete-session door-1 in vhost /, 1 session, record \d+`,
 		`ann from \S+ mqtt.delete-retained door/# in vhost /, 1 message, record \d+`,
-		`\(operator\): queue.remove-copies elsewhere in vhost /, 300 messages, by the undo in queue many`,
+		`\n    queue.remove-copies elsewhere in vhost /, 300 messages, by the undo in queue many`,
 		`guest from \S+ queue.move-away away in vhost /, to amqp://127.0.0.1:\d+`,
 	} {
 		if n := len(regexp.MustCompile(want+"\n").FindAllString(got, -1)); n != 1 {

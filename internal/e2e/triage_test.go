@@ -190,7 +190,7 @@ func TestTriageOfTransientAndLastValueQueues(t *testing.T) {
 	check(t, err)
 	in.c.SendConfirmed("", "transient", amqp.Publishing{Body: []byte("kept")})
 	in.run("queue discard transient --yes"+as, "1 message discarded")
-	in.run("undo --queue transient --yes"+as, "Discard from")
+	in.run("undo --queue transient --yes"+as, "discard from")
 	in.c.WantBodies("transient", "kept")
 
 	in.run("queue delete a", "")

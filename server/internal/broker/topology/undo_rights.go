@@ -31,7 +31,11 @@ func (c *Caller) mayReverse(l *past.Loss) error {
 	switch {
 	case !c.Ordinary:
 		return nil
-	case c.mayRestoreTo(q.Name) != nil, l.Time < c.Permits.Grants().Since(q):
+	case c.mayRestoreTo(q.Name) != nil:
+		return ErrNoSuchLoss
+	case l.Kind == past.Move, l.Kind == past.Discard: // whoever takes over a dead-letter queue can correct a predecessor's triage
+		return nil
+	case l.Time < c.Permits.Grants().Since(q):
 		return ErrNoSuchLoss
 	case l.Kind == past.Seek:
 		return refusal.Errorf(refusal.Precondition, "%s can be undone only by an administrator", l)
