@@ -53,7 +53,7 @@ func (b *backedUp) awaitUploads() {
 }
 
 func (b *backedUp) compact(dir string) {
-	if got := brokertest.Run(b.t, "log", "compact", "--data", dir); got.Code != 0 {
+	if got := brokertest.Run(b.t, "log", "compact", "--all", "--data", dir); got.Code != 0 {
 		b.t.Fatalf("log compact: %+v", got)
 	}
 }

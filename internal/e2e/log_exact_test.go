@@ -139,7 +139,7 @@ func TestExportHasAQueuesMessagesHoweverTheyCameThere(t *testing.T) {
 	}
 
 	s.Stop()
-	run(t, "log", "compact", "--data", s.Dir)
+	run(t, "log", "compact", "--all", "--data", s.Dir)
 	file, target := filepath.Join(t.TempDir(), "archive"), brokertest.Start(t, t.TempDir())
 	run(t, append([]string{"log", "export", "--held", "--data", s.Dir, "-o", file}, selection...)...)
 	run(t, "log", "import", file, "--declare", "--url", target.URL)

@@ -42,7 +42,7 @@ func TestBringBackFromAColdPart(t *testing.T) {
 		}
 	}
 	node.Millrace.Stop()
-	if got := brokertest.Run(t, "log", "compact", "--data", s.broker.Dir); got.Code != 0 {
+	if got := brokertest.Run(t, "log", "compact", "--all", "--data", s.broker.Dir); got.Code != 0 {
 		t.Fatalf("log compact: %+v", got)
 	}
 	node.Start(t)

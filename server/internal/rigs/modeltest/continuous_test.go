@@ -84,7 +84,7 @@ func leaveGap(r *run) {
 	r.end(true, "log compact, start")
 	r.forgetHistory()
 	r.copyLogs()
-	r.command("log", "compact", "--data", r.dir)
+	r.command("log", "compact", "--all", "--data", r.dir)
 	r.resume(r.dir)
 	r.awaitBackup()
 }

@@ -128,7 +128,7 @@ func compact(r *run) {
 	r.forgetHistory()
 	r.must(r.unfollow()) // it would need a new backup
 	r.copyLogs()
-	r.command("log", "compact", "--data", r.dir)
+	r.command("log", "compact", "--all", "--data", r.dir)
 	r.verify()
 	if withoutIndex {
 		r.deleteIndex()

@@ -56,7 +56,7 @@ func (r *run) restoreCluster(b backup) (dir string) {
 		r.log[len(r.log)-1] += ", log compact before the start"
 		r.forgetHistory()
 		r.copyLog(0, dir)
-		r.command("log", "compact", "--data", dir)
+		r.command("log", "compact", "--all", "--data", dir)
 	}
 	c.Start(c.t)
 	if r.groups != nil {
