@@ -16,6 +16,7 @@ type Destination struct {
 func (q *Queue) Move(to Destination, count int) (moved, left, heldBack int) {
 	h, ready, staying := q.host, q.Ready(), q.busyGroups()
 	values := h.lastValues()
+	delete(q.series, Move) // each move is a loss of its own
 	for len(ready) > 0 && moved+left < count {
 		e := q.firstOfRank(ready, ready[0])
 		if q.Grouped() {

@@ -52,13 +52,7 @@ func (h *Host) Replay(q *Queue, after, upTo Seq) (messages []*Message) {
 func (h *Host) Retry(q *Queue) {
 	h.unspecifiedIf(q.Reorders() || slices.ContainsFunc(q.Ready(), func(e Entry) bool { return q.rank(e.Message) != q.rank(q.Ready()[0].Message) }),
 		"a retry may take the order of the log or of delivery")
-	earlier := q.series[Move]
-	delete(q.series, Move)
-	moved, _, _ := q.Move(Destination{Origin: true}, len(q.Entries))
-	delete(q.series, Move)
-	if moved == 0 && earlier != nil {
-		q.series[Move] = earlier
-	}
+	q.Move(Destination{Origin: true}, len(q.Entries))
 }
 
 // finish removes a message that a consumer has processed.
