@@ -2,7 +2,6 @@ package admin
 
 import (
 	"fmt"
-	"net/http"
 	"slices"
 	"strings"
 
@@ -24,7 +23,9 @@ func (r *request) auditPlan(p *plan.Plan, first segment.LSN) {
 		return
 	}
 	result := p.Shown()
-	note := schema.PlanNote{First: int64(first), Title: fmt.Sprintf("%.*s", maxAuditDetail, p.Title), Result: resultText(result), Object: soleObject(p.Steps), Pending: p.Pending}
+	note := schema.PlanNote{
+		First: int64(first), Title: fmt.Sprintf("%.*s", maxAuditDetail, p.Title), Result: resultText(result), Object: soleObject(p.Steps), Pending: p.Pending,
+	}
 	if len(result.VHosts) == 1 {
 		note.VHost = result.VHosts[0]
 	}
@@ -38,7 +39,7 @@ func (r *request) auditPlan(p *plan.Plan, first segment.LSN) {
 	r.aimAtShard(p, note.VHost)
 	if undo := p.Undo.Action; byNote {
 		note.UndoPath = api.UndoOf(r.shardName(note.VHost), 0).Path
-	} else if undo != nil && undo.Method == http.MethodPost && strings.Contains(r.api.routeOf(undo), "/undo") { // other bodies may have secrets
+	} else if undo.Record() != 0 { // other bodies may have secrets
 		note.UndoPath, note.UndoBody = undo.Path, string(undo.Body)
 	}
 	if r.planNumber == 0 {
@@ -129,16 +130,4 @@ func (r *request) shardName(vhost string) string {
 		return schema.ShardName(vhost, v.Shard)
 	}
 	return vhost
-}
-
-// routeOf returns the path of the endpoint that serves an action, or "".
-func (a *API) routeOf(action *api.Action) string {
-	path, _, _ := strings.Cut(action.Path, "?")
-	segments, _ := split(path) // a malformed path has none
-	for i := range a.routes {
-		if _, ok := a.routes[i].match(segments); ok && a.routes[i].method == action.Method {
-			return a.routes[i].path
-		}
-	}
-	return ""
 }

@@ -233,3 +233,20 @@ func TestAttentionSaysThatLocalBytesNeedsABackup(t *testing.T) {
 		return len(found) == 1 && strings.Contains(found[0].Text, "--backup-to")
 	})
 }
+
+func TestUndoOfAPolicyBringsBackTheColdPartOfAStream(t *testing.T) {
+	t.Parallel()
+	f := newTiered(t)
+	const stricter = `{"pattern":"^s","priority":5,"definition":{"max-length-bytes":4000}}`
+	undo := f.applyWith(api.AnyPlan, 200, "PUT", "/api/policies/%2F/short", stricter).Result.Undo.Action
+	f.core.Eventually("the loss", func() bool { return f.stream().Messages < tieredMessages })
+	lost := tieredMessages - f.stream().Messages
+	planned := f.stageOf(200, api.PlanPrefix, undo.Method, undo.Path, string(undo.Body)).Plan
+	result := f.applyWith(planned.Token, 200, undo.Method, undo.Path, string(undo.Body)).Result
+	if planned.Totals.Sent != lost || result.Totals.Sent != lost || result.Incomplete || f.stream().Messages != tieredMessages {
+		t.Errorf("%d were lost; planned %+v, did %+v, and the stream has %d", lost, planned.Steps, result.Steps, f.stream().Messages)
+	}
+	if again := f.stageOf(200, api.PlanPrefix, undo.Method, undo.Path, string(undo.Body)).Plan; len(again.Steps) != 0 {
+		t.Errorf("a repeat has the steps %+v", again.Steps)
+	}
+}

@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/dev/amqp1test"
 	"github.com/millrace-mq/millrace/internal/wire/amqp1"
 )
@@ -100,6 +101,9 @@ func routeRows() []row {
 			after(asRoot("POST /api/queues/{vhost}/mine/move", `{"to_queue": "orders"}`)),
 		route("POST /api/undo/{vhost}?of=exchange", use|configure, changes, `{"exchange": "lost"}`).after(loseExchange),
 		route("POST /api/undo/{vhost}?of=deletion", use|configure|read|write, changes, `{"queue": "lost", "kind": "delete"}`).after(loseQueue),
+		undoOfEntryRow("purge", use|read|write, "DELETE /api/queues/{vhost}/orders/contents", ""),
+		undoOfEntryRow("policy", makePolicies|enter, "PUT /api/policies/{vhost}/undone", `{"pattern": "^absent$", "definition": {"max-length": 1}}`),
+		undoOfEntryRow("operator-policy", administer|enter, "PUT /api/operator-policies/{vhost}/undone", `{"pattern": "^absent$", "definition": {"max-length": 1}}`),
 		route("POST /api/undo/{vhost}?of=force", administer|write, changes, `{"queue": "orders", "force": true}`).
 			after(asRoot("DELETE /api/queues/{vhost}/orders/contents", "")),
 		route("POST /api/rescue/{vhost}?of=commit", administer|own|read|topics, changesSilently, `{}`).after(strandCommit),
@@ -355,6 +359,18 @@ func republishRow(edit string) row {
 		var first [1]struct{ Record int }
 		check(c.t, json.Unmarshal(c.admin("POST /api/queues/{vhost}/orders/get", `{"count": 1, "ackmode": "browse", "encoding": "auto"}`), &first))
 		route(r.name, r.needs, r.effect, fmt.Sprintf(`{"record": %d, "routing_key": "plant.orders"%s}`, first[0].Record, edit)).play(c)
+	}
+	return r
+}
+
+// undoOfEntryRow undoes an action of root by the record that its result names.
+func undoOfEntryRow(name string, needs rights, action, body string) row {
+	r := route("POST /api/undo/{vhost}?of=entry-"+name, needs, changes)
+	r.play = func(c *cell) {
+		var line api.PlanLine
+		check(c.t, json.Unmarshal(c.admin(strings.Replace(action, "/api", api.ApplyPrefix, 1), body), &line))
+		c.changed()
+		route(r.name, r.needs, r.effect, string(line.Result.Undo.Action.Body)).play(c)
 	}
 	return r
 }
