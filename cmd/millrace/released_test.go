@@ -173,7 +173,7 @@ var releasedLines = []string{
 	"transaction ls --json --data LIVE",
 	"transaction show open --json --data LIVE",
 	"transaction commit committed --data LIVE",
-	"transaction rollback rolled-back --data LIVE",
+	"transaction rollback rolled-back --yes --data LIVE",
 	"transaction commit unknown --data LIVE",
 	"bridge ls --json --data LIVE",
 	"bridge restart mail --data LIVE",
