@@ -20,8 +20,9 @@
 // The table "keep" is in the keep_*_test.go files. Its rows are the promises to keep something after it has left its queue, and its columns
 // are the threats to them on a small disk. Each threat has brokers of its own, and needs root to mount their disks.
 //
-// The table "remove" is in the remove*_test.go files. Its rows are the commands by which an operator removes messages. Each needs a dry run,
-// an audit entry with the count, and an undo that outlasts other traffic and kill -9. A new command or route fails until it has a row or a reason.
+// The table "remove" is in the remove*_test.go files. Its rows are the routes and commands that remove, move or send messages, or take a setting
+// or a right away. Its columns are: the plan equals the effect; the effect has grown since; another virtual host has the same names; no permission;
+// a change of the leaders between plan and apply; one audit entry, whose undo outlasts compaction and kill -9. A new command or route fails until it has a row or a reason.
 //
 // The table "find" is in the find*_test.go files. Its rows are the commands and routes that select messages by their content, and its columns are
 // bodies as senders write them. Each filter must choose by the text, and count the bodies that it could not read. A new filter needs a row.

@@ -313,7 +313,7 @@ func (c *leak) wantUnreadable() {
 		}
 	}
 	wantNowhere(c.t, c.marker, filepath.Dir(c.variables["file"]))
-	if entry, _ := c.auditEntry("erase"); !strings.Contains(entry, "message") && c.Client != nil && !c.IsClosed() {
+	if entry := c.auditEntry("erase"); !strings.Contains(entry, "message") && c.Client != nil && !c.IsClosed() {
 		c.t.Errorf("the audit trail has no erasure with a count: %q", entry)
 	}
 }
@@ -451,3 +451,15 @@ func TestNoProtocolReturnsAnErasedMessage(t *testing.T) {
 	}
 	wantNowhere(t, marker, g.broker.Dir)
 }
+
+// auditEntry returns the newest entry of the cell's audit trail with an operation.
+func (c *cell) auditEntry(operation string) (entry string) {
+	for line := range strings.Lines(c.must("audit --json --url $api")) {
+		if strings.Contains(line, `"did":"`+operation+`"`) && strings.Contains(line, `"vhost":"`+c.vhost+`"`) {
+			entry = line
+		}
+	}
+	return entry
+}
+
+const undoOrders = "undo --queue orders --yes"

@@ -1,160 +1,25 @@
 package contract
 
 import (
+	"encoding/json"
 	"fmt"
-	"os"
+	"net/http"
 	"path/filepath"
-	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
-	amqp "github.com/rabbitmq/amqp091-go"
-
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
-	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
-	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 )
-
-// removal is a row: a command by which an operator takes all seven messages of a cell, most of them from the queue orders.
-type removal struct {
-	name    string
-	prepare func(*cell) // nil publishes the messages
-	run     string      // its dry run is the same with --dry-run
-	audit   string      // the operation of the entry that has the count
-	undo    []string    // empty is undoOrders; $record is that of the audit entry
-	routes  []string    // that do the same, as in notRemoving
-}
-
-const (
-	removed      = 7
-	undoOrders   = "undo --queue orders --yes"
-	emptyingRule = `"pattern":"^orders$","definition":{"max-length":0}`
-)
-
-var removals = []removal{
-	{name: "purge", run: "queue purge orders", audit: "queue.purge", routes: []string{"DELETE /queues/*/*/contents"}},
-	{name: "deletion", run: "queue delete orders", audit: "queue.delete", routes: []string{"DELETE /queues/*/*"}},
-	{name: "discard", run: "queue discard orders --yes", audit: "queue.discard", routes: []string{"POST /queues/*/*/messages/discard"}},
-	{
-		name: "cancellation", run: "queue cancel orders --all", audit: "waiting.cancel", routes: []string{"POST /queues/*/*/waiting/cancel"},
-		prepare: func(c *cell) { c.publishOrders("", amqp.Table{"x-opt-delivery-delay": int64(3_600_000)}) },
-	},
-	{name: "seek", run: "queue seek orders --to 2999-01-01T00:00:00Z --yes", audit: "queue.restore", routes: []string{"POST /queues/*/*/seek"}},
-	{
-		name: "policy", run: "policy set cap ^orders$ max-length=0", audit: "queue.limit", undo: []string{"policy delete cap", undoOrders},
-		routes: []string{"PUT /policies/*/*"},
-	},
-	{
-		name: "operator policy", run: "policy set cap ^orders$ max-length=0 --operator --apply-to queues", audit: "queue.limit",
-		undo: []string{"policy delete cap --operator", undoOrders}, routes: []string{"PUT /operator-policies/*/*", "PUT /parameters/*/*/*"},
-	},
-	{
-		name: "deletion of a policy that hides another", run: "policy delete mild", audit: "queue.limit", undo: []string{"policy delete cap", undoOrders},
-		routes: []string{"DELETE /policies/*/*", "DELETE /operator-policies/*/*", "DELETE /parameters/*/*/*"},
-		prepare: func(c *cell) {
-			c.must("PUT /api/policies/$vhost/cap {" + emptyingRule + "}")
-			c.must("policy set mild ^orders max-length=100 --priority 1")
-			c.publishOrders("", nil)
-		},
-	},
-	{
-		name: "imported policy", run: "definitions import $file", audit: "queue.limit", undo: []string{"policy delete cap", undoOrders},
-		routes: []string{"POST /definitions", "POST /definitions/*", "POST /all-configuration"},
-		prepare: func(c *cell) {
-			c.variables["file"] = filepath.Join(c.t.TempDir(), "definitions.json")
-			c.Must(os.WriteFile(c.variables["file"], []byte(`{"policies":[{"name":"cap",`+emptyingRule+`}]}`), 0o600))
-			c.publishOrders("", nil)
-		},
-	},
-	{
-		name: "deletion of an exchange with waiting messages", run: "exchange delete later", audit: "queue.purge",
-		undo: []string{"undo --exchange later --yes", "rescue --yes"}, routes: []string{"DELETE /exchanges/*/*"},
-		prepare: (*cell).delayOrders,
-	},
-	{
-		name: "deletion of MQTT sessions", run: "mqtt delete-session --all", audit: "queue.delete", undo: []string{"undo $sessions --yes"},
-		routes: []string{"DELETE /mqtt-sessions/*"},
-		prepare: func(c *cell) {
-			device := c.connectMQTT(mqtttest.Stored)
-			device.Subscribe(mqtttest.Filter("orders", 1))
-			device.Disconnect()
-			c.publishOrders("amq.topic", nil)
-		},
-	},
-	{
-		name: "deletion of retained messages", run: "mqtt delete-retained --all", audit: "mqtt.delete-retained", undo: []string{"undo $record --yes"},
-		routes: []string{"DELETE /mqtt-retained/*"}, prepare: (*cell).retainOrders,
-	},
-	{name: "deletion of the virtual host", run: "vhost delete $vhost", audit: "queue.delete", undo: []string{"undo --yes"}, routes: []string{"DELETE /vhosts/*"}},
-	{
-		name: "deletion of a virtual host with retained messages", run: "vhost delete $vhost", audit: "mqtt.delete-retained", undo: []string{"undo --yes"},
-		prepare: (*cell).retainOrders,
-	},
-	{
-		name: "deletion of a virtual host with delayed messages", run: "vhost delete $vhost", audit: "queue.purge", undo: []string{"undo --yes"},
-		prepare: (*cell).delayOrders,
-	},
-}
-
-func (c *cell) delayOrders() {
-	c.must("exchange declare later --type x-delayed-message --argument x-delayed-type=fanout")
-	c.must("binding add later orders")
-	c.publishOrders("later", amqp.Table{"x-delay": int32(3_600_000)})
-}
-
-func (c *cell) connectMQTT(options ...mqtttest.Option) *mqtttest.Client {
-	device := mqtttest.DialClient(c.t, c.site.broker.Announced(c.t, "^MQTT "), mqtt.V5, brokertest.Timeout)
-	device.Connect("meter", append(options, mqtttest.Login(c.vhost+":guest", "guest"))...)
-	return device
-}
-
-func (c *cell) retainOrders() {
-	device := c.connectMQTT()
-	for i := range removed {
-		device.Publish(mqtt.Publish{Topic: fmt.Append(nil, "orders/", i), Payload: []byte("state"), QoS: 1, Retain: true})
-	}
-	device.Disconnect()
-}
-
-func (c *cell) publishOrders(exchange string, headers amqp.Table) {
-	for range removed {
-		confirm, err := c.PublishWithDeferredConfirm(exchange, "orders", false, false, amqp.Publishing{DeliveryMode: amqp.Persistent, Headers: headers})
-		c.Must(err)
-		c.WantConfirmed(confirm)
-	}
-}
-
-// orders returns the messages that the cell has, wherever they wait.
-func (c *cell) orders() (n int) {
-	for _, object := range []string{"queues/$vhost/orders", "queues/$vhost/mqtt-subscription-meterqos1"} {
-		queue, _ := c.do("GET /api/" + object) // each may be missing
-		n += c.number(queue, "messages")
-	}
-	exchange, _ := c.do("GET /api/exchanges/$vhost/later")
-	retained, _ := c.do("GET /api/mqtt-retained/$vhost?columns=topic")
-	return n + c.number(exchange, "messages_delayed") + strings.Count(retained, "orders/")
-}
-
-// auditEntry returns the newest entry of the cell's audit trail with an operation, and its record.
-func (c *cell) auditEntry(operation string) (entry, record string) {
-	for line := range strings.Lines(c.must("audit --json --url $api")) {
-		if strings.Contains(line, `"did":"`+operation+`"`) && strings.Contains(line, `"vhost":"`+c.vhost+`"`) {
-			entry, record = line, fmt.Sprint(c.number(line, "lsn"))
-		}
-	}
-	return entry, record
-}
-
-var hasCount = regexp.MustCompile(`\b7 (of its 7 )?(retained )?(messages?|removed)\b`).MatchString
 
 func TestRemove(t *testing.T) {
 	brokertest.NeedsProcess(t)
-	flags := append([]string{shortHistory, "--mqtt", "127.0.0.1:0"}, scaledDown...)
 	t.Run("node", func(t *testing.T) {
 		t.Parallel()
-		node := brokertest.StartSite(t, nil, flags...)
+		node := brokertest.StartSite(t, nil, append([]string{shortHistory, "--mqtt", "127.0.0.1:0", "--stream", "127.0.0.1:0"}, scaledDown...)...)
 		s := &site{broker: node.Millrace, api: "http://guest:guest@" + node.HTTP}
-		wantRemovalsUndone(t, s, func() {
+		playRemovals(t, s, func() {}, func() {
 			other := s.newCell(t)
 			brokertest.Eventually(t, "a compaction", func() bool {
 				other.passThrough(volume{32, 32 << 10}, "work")
@@ -163,54 +28,219 @@ func TestRemove(t *testing.T) {
 			})
 			node.Kill()
 			node.Start(t)
+			s.broker = node.Millrace
 		})
 	})
 	t.Run("cluster", func(t *testing.T) {
 		t.Parallel()
 		s := startCluster(t, "--mqtt", "127.0.0.1:0")
-		wantRemovalsUndone(t, s, func() {})
+		c := s.newCell(t)
+		playRemovals(t, s, func() {
+			for group := range s.shards + 1 {
+				c.must(fmt.Sprintf(`POST /api/cluster/transfer {"group":%d}`, group))
+			}
+			brokertest.Eventually(t, "the new leaders", func() bool { return c.stage(api.PlanPrefix, "DELETE /api/vhosts/$vhost", "").Plan != nil })
+		}, func() {})
 	})
 }
 
-// wantRemovalsUndone checks that each dry run has the count and changes nothing. After the removal and whatever happens meanwhile, the audit
-// trail must have the count, and an undo must bring all messages back.
-func wantRemovalsUndone(t *testing.T, s *site, meanwhile func()) {
-	cells := make([]*cell, len(removals))
-	for i, r := range removals {
-		c := s.newCell(t)
-		cells[i] = c
-		c.Declare("orders", brokertest.QueueSpec{Durable: true})
-		if r.prepare == nil {
-			c.publishOrders("", nil)
-		} else {
-			r.prepare(c)
+// play is a row that is being played.
+type play struct {
+	*removal
+	c, twin      *cell // the twin has the same names in another virtual host
+	before       holdings
+	plan, result *api.Plan
+}
+
+// playRemovals plays each column for all rows. beforeApply comes between the plans and their applies, and beforeUndo after those.
+func playRemovals(t *testing.T, s *site, beforeApply, beforeUndo func()) {
+	s.newCell(t).must(`PUT /api/users/stranger {"password":"secret","tags":"management"}`)
+	var plays []*play
+	for _, r := range removals() {
+		if !r.ofConnection || s.shards == 0 {
+			plays = append(plays, &play{removal: &r})
 		}
-		if out := c.must(r.run + " --dry-run"); !hasCount(out) || c.orders() != removed {
-			t.Errorf("%s: the dry run has left %d messages, and said %q", r.name, c.orders(), out)
+	}
+	owner := t
+	column := func(name string, check func(*testing.T, *play)) {
+		for i, p := range plays {
+			passed := p == nil || t.Run(name+"/"+p.name, func(t *testing.T) {
+				if p.c == nil {
+					p.c, p.twin = s.newCell(owner), s.newCell(owner)
+				}
+				p.c.t, p.twin.t = t, t
+				check(t, p)
+			})
+			if !passed {
+				plays[i] = nil // the later columns build on this one
+			}
 		}
-		c.must(r.run)
-		brokertest.Eventually(t, "the effect of the "+r.name, func() bool { return c.orders() == 0 })
 	}
-	meanwhile()
-	for i, r := range removals {
-		t.Run(r.name, func(t *testing.T) {
-			c := cells[i]
-			c.t = t
-			entry, record := c.auditEntry(r.audit)
-			if !hasCount(entry) {
-				t.Errorf("the audit trail has no %s with the count: %q", r.audit, entry)
-			}
-			c.variables["record"] = record
-			_, c.variables["sessions"] = c.auditEntry("mqtt.delete-session")
-			if len(r.undo) == 0 {
-				r.undo = []string{undoOrders}
-			}
-			for _, line := range r.undo {
-				c.must(line)
-			}
-			if n := c.orders(); n != removed {
-				t.Errorf("%d messages are back after %s", n, strings.Join(r.undo, "; "))
-			}
-		})
+	column("plan", wantPlanWithoutEffect)
+	column("grown", wantNoMoreThanPlanned)
+	column("no permission", wantStrangerRefused)
+	beforeApply()
+	column("apply", wantPlannedEffect)
+	beforeUndo()
+	column("undo", wantOneEntryAndItsUndo)
+	column("command", func(t *testing.T, p *play) { wantCommandAlike(t, s, p) })
+}
+
+func wantPlanWithoutEffect(t *testing.T, p *play) {
+	p.c.prepare(p.removal)
+	p.before = p.c.holdings()
+	line := p.c.stage(api.PlanPrefix, p.action, "")
+	if p.plan = line.Plan; p.plan == nil || len(p.plan.Steps) == 0 || p.plan.Title == "" || countOf(p.plan) != p.count() {
+		t.Fatalf("want a plan for %d messages: %s", p.count(), asJSON(line))
 	}
+	if slices.ContainsFunc(p.plan.VHosts, func(name string) bool { return name != p.c.vhost }) || p.feed != nil && len(p.plan.VHosts) == 0 {
+		t.Errorf("the plan is for the virtual hosts %q", p.plan.VHosts)
+	}
+	p.c.wantHoldings("the plan", p.before)
+}
+
+// wantNoMoreThanPlanned leaves the twin filled, with whatever its own apply has left.
+func wantNoMoreThanPlanned(t *testing.T, p *play) {
+	c := p.twin
+	c.prepare(p.removal)
+	if line := c.stage(api.ApplyPrefix, p.action, p.plan.Token); line.Result != nil {
+		t.Fatalf("the token of another virtual host has worked: %s", asJSON(line))
+	}
+	if p.feed == nil && p.change == nil {
+		return
+	}
+	token := c.stage(api.PlanPrefix, p.action, "").Plan.Token
+	if p.feed != nil {
+		p.feed(c, 1)
+	}
+	for _, line := range p.change {
+		c.must(line)
+	}
+	grown := c.holdings()
+	switch line := c.stage(api.ApplyPrefix, p.action, token); {
+	case line.Error == api.PlanChanged && line.Plan != nil:
+		c.wantHoldings("a refused apply", grown)
+	case line.Result != nil && p.feed != nil && countOf(line.Result) == removed: // it has stopped at the plan's record
+		c.awaitEffect(grown, removed)
+	default:
+		t.Errorf("want a new plan, or the planned effect: %s", asJSON(line))
+	}
+	p.c.wantHoldings("the apply in another virtual host", p.before)
+}
+
+func wantStrangerRefused(t *testing.T, p *play) {
+	for _, ask := range [][2]string{{api.PlanPrefix, ""}, {api.ApplyPrefix, p.plan.Token}, {api.ApplyPrefix, api.AnyPlan}} {
+		if line, status := p.c.stageAs("stranger:secret", ask[0], p.action, ask[1]); status != http.StatusUnauthorized && status != http.StatusNotFound || line.Plan != nil {
+			t.Errorf("%s: %d %s", ask[0], status, asJSON(line))
+		}
+	}
+	p.c.wantHoldings("a refused apply", p.before)
+}
+
+func wantPlannedEffect(t *testing.T, p *play) {
+	elsewhere := p.twin.holdings()
+	line := p.c.stage(api.ApplyPrefix, p.action, p.plan.Token)
+	if p.result = line.Result; p.result == nil || line.Error != "" || p.result.Incomplete {
+		t.Fatalf("result: %s", asJSON(line))
+	}
+	if planned, done := stepsOf(p.plan), stepsOf(p.result); !slices.Equal(planned, done) {
+		t.Errorf("the plan has %q, and the result %q", planned, done)
+	}
+	p.c.awaitEffect(p.before, p.count())
+	after := p.c.holdings()
+	p.c.stage(api.ApplyPrefix, p.action, p.plan.Token)
+	p.c.wantHoldings("a repeat", after)
+	p.twin.wantHoldings("the apply in another virtual host", elsewhere)
+}
+
+func wantOneEntryAndItsUndo(t *testing.T, p *play) {
+	entries := p.c.entriesWith(p.result.Steps[0].Text)
+	if len(entries) != 1 {
+		t.Fatalf("want one audit entry with the result %q: %s", p.result.Steps[0].Text, asJSON(entries))
+	}
+	undo := entries[0].Undo
+	if p.final {
+		if undo != nil || p.plan.Undo.Reach == api.FullUndo {
+			t.Errorf("the row says that there is no undo: %s %s", asJSON(p.plan.Undo), asJSON(undo))
+		}
+		return
+	}
+	if p.plan.Undo.Reach != map[bool]api.Reach{false: api.FullUndo, true: api.PartialUndo}[p.partial] || undo == nil || p.result.Undo.Action == nil {
+		t.Fatalf("want an undo: the plan has %s, the result %s, and the audit trail %s", asJSON(p.plan.Undo), asJSON(p.result.Undo), asJSON(undo))
+	}
+	action := fmt.Sprintf("%s %s %s", undo.Method, undo.Path, undo.Body)
+	line := p.c.stage(api.PlanPrefix, action, "")
+	if line.Plan != nil {
+		line = p.c.stage(api.ApplyPrefix, action, line.Plan.Token)
+	}
+	if line.Result == nil || line.Result.Incomplete {
+		t.Fatalf("undo: %s", asJSON(line))
+	}
+	for _, line := range p.then {
+		p.c.must(line)
+	}
+	if got, want := p.c.holdings(), p.before; got.total() != want.total() || !p.partial && got.settings["definitions/$vhost"] != want.settings["definitions/$vhost"] {
+		t.Errorf("the action and its undo have changed %s", want.changesTo(got))
+	}
+}
+
+// entriesWith returns the audit entries about the cell whose result has a text.
+func (c *cell) entriesWith(result string) (found []api.AuditChange) {
+	for _, filter := range []string{"vhost", "name"} { // a user or the virtual host itself is in no virtual host
+		for group := range c.site.shards + 1 {
+			var trail api.Audit
+			c.Must(json.Unmarshal([]byte(c.must(fmt.Sprintf("GET /api/audit?group=%d&%s=$vhost", group, filter))), &trail))
+			found = append(found, slices.DeleteFunc(trail.Changes, func(e api.AuditChange) bool { return !strings.Contains(e.Result, result) })...)
+		}
+		if len(found) > 0 {
+			break
+		}
+	}
+	return found
+}
+
+func wantCommandAlike(t *testing.T, s *site, p *play) {
+	if p.command == "" {
+		return
+	}
+	c := s.newCell(t)
+	c.prepare(p.removal)
+	before, plan := c.holdings(), c.stage(api.PlanPrefix, p.action, "").Plan
+	out := c.must(p.command + " --dry-run")
+	for _, step := range plan.Steps {
+		if !strings.Contains(out, step.Text) {
+			t.Errorf("the dry run lacks %q: %s", step.Text, out)
+		}
+	}
+	line := p.command
+	if p.asks {
+		_, _ = c.do(line) // it fails, or is a dry run
+		line += " --yes"
+	}
+	c.wantHoldings("the command without consent", before)
+	c.must(line)
+	c.awaitEffect(before, p.count())
+}
+
+func (r *removal) count() int {
+	if r.feed == nil {
+		return r.messages
+	}
+	return removed
+}
+
+func countOf(p *api.Plan) int { return p.Totals.Lost + p.Totals.Sent }
+
+// stepsOf describes the steps without their tense.
+func stepsOf(p *api.Plan) (all []string) {
+	for _, s := range p.Steps {
+		all = append(all, fmt.Sprintln(s.Kind, s.Subject, s.Verb, s.VHost, s.Object, s.Messages))
+	}
+	slices.Sort(all)
+	return all
+}
+
+func asJSON(v any) []byte {
+	text, _ := json.Marshal(v) // it has been decoded from JSON
+	return text
 }

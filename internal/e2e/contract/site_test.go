@@ -65,6 +65,7 @@ func onEverySite(t *testing.T, table func(*testing.T, *site)) {
 type cell struct {
 	*brokertest.Client
 	t         *testing.T
+	owner     *testing.T // has made the cell, and outlasts the subtests that t may be
 	site      *site
 	vhost     string
 	variables map[string]string
@@ -72,7 +73,7 @@ type cell struct {
 }
 
 func (s *site) newCell(t *testing.T) *cell {
-	c := &cell{t: t, site: s, vhost: fmt.Sprint("cell", s.hosts.Add(1))}
+	c := &cell{t: t, owner: t, site: s, vhost: fmt.Sprint("cell", s.hosts.Add(1))}
 	c.variables = map[string]string{"vhost": c.vhost, "api": s.api}
 	settings := "{}"
 	if s.shards > 0 {
@@ -94,12 +95,15 @@ func (c *cell) connect(vhost string) {
 	c.ConfirmMode()
 }
 
+func (c *cell) expand(line string) string {
+	return os.Expand(line, func(name string) string { return c.variables[name] })
+}
+
 func isRequest(line string) bool { return strings.Contains(line, " /api/") }
 
 // do runs a command line, or sends a request that is written as "METHOD /path body". It returns the output.
 func (c *cell) do(line string) (string, error) {
-	line = os.Expand(line, func(name string) string { return c.variables[name] })
-	if isRequest(line) {
+	if line = c.expand(line); isRequest(line) {
 		return c.request(line)
 	}
 	result := brokertest.Run(c.t, c.withPlace(strings.Fields(line))...)
@@ -111,7 +115,7 @@ func (c *cell) do(line string) (string, error) {
 
 // withPlace adds the flags for the cell's virtual host and broker to a command.
 func (c *cell) withPlace(args []string) []string {
-	if args[0] != "vhost" && args[0] != "audit" && !slices.Contains(args, "explain") {
+	if !slices.Contains([]string{"vhost", "audit", "user", "connection"}, args[0]) && !slices.Contains(args, "explain") {
 		args = append(args, "--vhost", c.vhost)
 	}
 	switch {
