@@ -83,6 +83,7 @@ func userPassword() *cobra.Command {
 			"'millrace connection close --user'.",
 		Example: "\n  millrace user password ann\n  millrace user password billing < password.txt",
 	}
+	dryRunFlag(c)
 	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
 		var u object
 		if err := a.do(ctx, http.MethodGet, path("users", args[0]), nil, &u); err != nil {
@@ -92,7 +93,7 @@ func userPassword() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return a.do(ctx, http.MethodPut, path("users", args[0]), object{"password": password, "tags": u.at("tags")}, nil)
+		return a.set(ctx, c, newAction(http.MethodPut, path("users", args[0]), object{"password": password, "tags": u.at("tags")}))
 	})
 }
 

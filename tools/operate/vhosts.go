@@ -2,12 +2,10 @@ package operate
 
 import (
 	"context"
-	"fmt"
 	"net/http"
 
 	"github.com/spf13/cobra"
 
-	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/tools/command"
 )
 
@@ -70,9 +68,18 @@ func vhostTrace() *cobra.Command {
 		Example: "\n  millrace vhost trace shop\n  millrace vhost trace shop --off",
 	}
 	off := c.Flags().Bool("off", false, "stop tracing")
-	return run(c, func(ctx context.Context, _ *cobra.Command, a *client, args []string) error {
-		return traceHost(ctx, a, args[0], !*off)
+	dryRunFlag(c)
+	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
+		return changeHost(ctx, c, a, args[0], object{"tracing": !*off})
 	})
+}
+
+// changeHost first checks that the virtual host exists, because the PUT would create it.
+func changeHost(ctx context.Context, c *cobra.Command, a *client, name string, settings object) error {
+	if err := a.do(ctx, http.MethodGet, path("vhosts", name), nil, nil); err != nil {
+		return err
+	}
+	return a.set(ctx, c, newAction(http.MethodPut, path("vhosts", name), settings))
 }
 
 // traceHost turns tracing on or off. It first checks that the virtual host exists, because the PUT would create it.
@@ -87,15 +94,12 @@ func traceHost(ctx context.Context, a *client, name string, on bool) error {
 var headerSettings = map[string]string{"x-transaction-id": "ignore_transaction_id", "x-producer": "ignore_sequence", "x-sequence": "ignore_sequence"}
 
 // setHeader turns a header of a virtual host on or off.
-func setHeader(ctx context.Context, a *client, vhost, header string, on bool) error {
-	at, setting := path("vhosts", vhost), headerSettings[header]
+func setHeader(ctx context.Context, c *cobra.Command, a *client, vhost, header string, on bool) error {
+	setting := headerSettings[header]
 	if setting == "" {
 		return command.Usagef("HEADER must be x-transaction-id, x-producer or x-sequence, not %q", header)
 	}
-	if err := a.do(ctx, http.MethodGet, at, nil, nil); err != nil { // the PUT would create it
-		return err
-	}
-	return a.do(ctx, http.MethodPut, at, object{setting: !on}, nil)
+	return changeHost(ctx, c, a, vhost, object{setting: !on})
 }
 
 func vhostUseHeader() *cobra.Command {
@@ -105,8 +109,9 @@ func vhostUseHeader() *cobra.Command {
 			"and x-producer with x-sequence drops a repeated number. Until then they are ordinary headers.",
 		Example: "\n  millrace vhost use-header shop x-sequence",
 	}
-	return run(c, func(ctx context.Context, _ *cobra.Command, a *client, args []string) error {
-		return setHeader(ctx, a, args[0], args[1], true)
+	dryRunFlag(c)
+	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
+		return setHeader(ctx, c, a, args[0], args[1], true)
 	})
 }
 
@@ -119,20 +124,16 @@ func vhostIgnoreHeader() *cobra.Command {
 	}
 	off := c.Flags().Bool("off", false, "turn the header on, as use-header does")
 	release := c.Flags().Bool("release", false, "also deliver the messages that x-transaction-id alone has held")
+	yesFlag(c)
 	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
 		if *release && (*off || args[1] != "x-transaction-id") {
 			return command.Usagef("--release works only with x-transaction-id, and without --off")
 		}
 		// The setting comes first: a transactional message with the id of a released one would be refused.
-		if err := setHeader(ctx, a, args[0], args[1], *off); err != nil || !*release {
+		if err := setHeader(ctx, c, a, args[0], args[1], *off); err != nil || !*release {
 			return err
 		}
-		var released api.UncheckedRelease
-		if err := a.do(ctx, http.MethodPost, path("transactions", args[0], "unchecked", "release"), nil, &released); err != nil {
-			return fmt.Errorf("the header is now ignored, but not all messages were released: %w", err)
-		}
-		_, err := fmt.Fprintf(c.OutOrStdout(), "Released %s\n", messages(released.Messages))
-		return err
+		return a.act(ctx, c, newAction(http.MethodPost, path("transactions", args[0], "unchecked", "release"), nil))
 	})
 }
 

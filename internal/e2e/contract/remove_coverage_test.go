@@ -23,7 +23,7 @@ var notRemoving = map[string][]string{
 		"PUT /exchanges/*/*", "PUT /stream/super-streams/*/*", "PUT /queues/*/*", "/queues/*/*/actions", "/queues/*/*/pause", "/queues/*/*/resume",
 		"/queues/*/*/messages/download", "/queues/*/*/messages/groups", "/queues/*/*/messages/list",
 	},
-	"it replaces the one setting that it names, by a route that has a row": {"user password", "vhost trace", "vhost use-header", "vhost ignore-header"},
+	"it reads a password, and is otherwise as 'user tags'": {"user password"},
 	"it is a dry run": {
 		"/policies/*/*/dry-run", "/operator-policies/*/*/dry-run", "/queues/*/*/move/dry-run", "/queues/*/*/waiting/release/dry-run", "/queues/*/*/waiting/cancel/dry-run",
 	},

@@ -21,7 +21,7 @@ type holdings struct {
 }
 
 var settingPaths = []string{
-	"definitions/$vhost", "vhosts/$vhost?columns=description,protected_from_deletion", "stream/connections/$vhost?columns=name", "stream/$vhost/journal/tracking", "vhosts/$vhost/permissions", "vhosts/$vhost/topic-permissions", "vhost-limits/$vhost",
+	"definitions/$vhost", "vhosts/$vhost?columns=description,tracing,protected_from_deletion", "stream/connections/$vhost?columns=name", "stream/$vhost/journal/tracking", "vhosts/$vhost/permissions", "vhosts/$vhost/topic-permissions", "vhost-limits/$vhost",
 	"users/$vhost?columns=tags", "user-limits/$vhost", "global-parameters/$vhost", "stream-offsets/$vhost/journal?columns=name,offset",
 }
 

@@ -204,6 +204,9 @@ func settingRemovals() []removal {
 	shovelFrom := func(queue string) string {
 		return `PUT /api/parameters/shovel/$vhost/out {"value":{"src-uri":"amqp:///$vhost","src-queue":"` + queue + `","dest-uri":"amqp:///$vhost","dest-queue":"full"}}`
 	}
+	setHost := func(setting string, on bool) string {
+		return fmt.Sprintf(`PUT /api/vhosts/$vhost {%q:%t}`, setting, on)
+	}
 	bind := `POST /api/bindings/$vhost/e/shop/q/orders {"routing_key":"key"}`
 	offsets := []string{addStream, addOffset}
 	otherStream := append([]string{"DELETE /api/queues/$vhost/journal"}, offsets...)
@@ -237,6 +240,9 @@ func settingRemovals() []removal {
 			name: "replaced shovel", action: shovelFrom("orders"), command: "bridge add shovel out --replace --from-queue orders --to-queue full --from amqp:///$vhost --to amqp:///$vhost",
 			given: []string{addFull, shovelFrom("out")}, change: []string{shovelFrom("third")},
 		},
+		{name: "tracing", action: setHost("tracing", false), command: "vhost trace $vhost --off", given: []string{setHost("tracing", true)}},
+		{name: "header in use", action: setHost("ignore_sequence", false), command: "vhost use-header $vhost x-sequence"},
+		{name: "ignored header", action: setHost("ignore_transaction_id", true), command: "vhost ignore-header $vhost x-transaction-id", given: []string{useIDs}},
 		{name: "deletion protection", action: "DELETE /api/vhosts/$vhost/deletion/protection", given: []string{"POST /api/vhosts/$vhost/deletion/protection"}},
 		{
 			name: "description of a virtual host", action: `PUT /api/vhosts/$vhost {"description":"last"}`,
