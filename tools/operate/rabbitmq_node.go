@@ -97,7 +97,11 @@ func (c *ctl) terminate(pid int) error {
 // trace makes a command that turns tracing on or off for a virtual host.
 func trace(on bool, said string) func(*ctl) error {
 	return inVHost(func(c *ctl) error {
-		if err := traceHost(c, c.client, c.flags.vhost, on); err != nil {
+		at := path("vhosts", c.flags.vhost)
+		if err := c.ask(http.MethodGet, at, nil, nil); err != nil { // the PUT would create it
+			return err
+		}
+		if err := c.ask(http.MethodPut, at, object{"tracing": on}, nil); err != nil {
 			return err
 		}
 		return c.value(c.expand(said), c.expand(said))

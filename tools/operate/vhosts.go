@@ -82,14 +82,6 @@ func changeHost(ctx context.Context, c *cobra.Command, a *client, name string, s
 	return a.set(ctx, c, newAction(http.MethodPut, path("vhosts", name), settings))
 }
 
-// traceHost turns tracing on or off. It first checks that the virtual host exists, because the PUT would create it.
-func traceHost(ctx context.Context, a *client, name string, on bool) error {
-	if err := a.do(ctx, http.MethodGet, path("vhosts", name), nil, nil); err != nil {
-		return err
-	}
-	return a.do(ctx, http.MethodPut, path("vhosts", name), object{"tracing": on}, nil)
-}
-
 // headerSettings are the settings of a virtual host that turn headers off.
 var headerSettings = map[string]string{"x-transaction-id": "ignore_transaction_id", "x-producer": "ignore_sequence", "x-sequence": "ignore_sequence"}
 
