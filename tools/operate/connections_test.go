@@ -29,11 +29,9 @@ func TestFirstConnectionListHasRates(t *testing.T) {
 	}
 }
 
-func TestConnectionIsClosedByItsClientName(t *testing.T) {
+func TestConnectionIsFoundByItsClientName(t *testing.T) {
 	t.Parallel()
-	var closed atomic.Int32
 	routes := http.NewServeMux()
-	routes.HandleFunc("DELETE /api/connections/a", func(http.ResponseWriter, *http.Request) { closed.Add(1) })
 	routes.HandleFunc("GET /api/connections", func(w http.ResponseWriter, _ *http.Request) {
 		fmt.Fprint(w, `[{"name": "a", "container_id": "one"}, {"name": "b", "container_id": "two"}, {"name": "c", "container_id": "two"}]`)
 	})
@@ -44,10 +42,10 @@ func TestConnectionIsClosedByItsClientName(t *testing.T) {
 		t.Fatal(err)
 	}
 	a := &client{broker: api}
-	if err := closeNamedConnection(t.Context(), a, "one"); err != nil || closed.Load() != 1 {
-		t.Errorf("closed %d connections: %v", closed.Load(), err)
+	if found, err := findConnection(t.Context(), a, "one"); err != nil || found.text("name") != "a" {
+		t.Errorf("found %v: %v", found, err)
 	}
-	if err := closeNamedConnection(t.Context(), a, "two"); err == nil || isMissing(err) {
+	if _, err := findConnection(t.Context(), a, "two"); err == nil || isMissing(err) {
 		t.Errorf("an ambiguous name: %v", err)
 	}
 }

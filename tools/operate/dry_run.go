@@ -9,7 +9,6 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/millrace-mq/millrace/internal/api"
-	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/tools/command"
 )
 
@@ -21,21 +20,6 @@ func dryRunFlag(c *cobra.Command) {
 func isDryRun(c *cobra.Command) bool {
 	on, _ := c.Flags().GetBool("dry-run") // false if there is no such flag
 	return on
-}
-
-// noteUndo prints the command that undoes a queue's latest loss of a kind. It prints nothing in a dry run.
-func noteUndo(c *cobra.Command, queue, kind string) {
-	if !isDryRun(c) {
-		note(c, "To undo: %s", command.Suggest(c, "undo", "--queue", queue, "--kind", kind, "--yes"))
-	}
-}
-
-// noteShortUndo warns if the disk has no room to keep the messages that a queue loses. q is the queue as the API shows it.
-func noteShortUndo(c *cobra.Command, q object) {
-	own, _ := q["millrace"].(map[string]any)
-	if lacks := int64(object(own).number("undo_lacks_bytes")); lacks > 0 {
-		note(c, "An undo may be partial: publishers need %s of the space that history and undo take.", units.RoundSize(lacks))
-	}
 }
 
 // upToFlag gives c the flag by which a command acts on no more than its dry run has shown.

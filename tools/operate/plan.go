@@ -213,7 +213,12 @@ func finish(c *cobra.Command, result *api.Plan) error {
 		note(c, "To undo: %s", command.Suggest(c, result.Undo.Command...))
 	}
 	if result.Incomplete {
-		return command.ErrFaults
+		if result.Rest != nil {
+			if rest := api.As[struct{ Count, Limit int }](result.Rest.Body); rest.Count+rest.Limit > 0 { // a move has the one, a retry the other
+				return fmt.Errorf("not all was done; for the rest, repeat the command with --limit %d", rest.Count+rest.Limit)
+			}
+		}
+		return errors.New("not all was done; see above")
 	}
 	return nil
 }

@@ -23,6 +23,7 @@ type removal struct {
 	name    string
 	action  string // "METHOD /api/path body"
 	command string // does the same; empty if there is none, or another row has it
+	says    string // the documented words of the command's dry run, where those replace the steps
 	// given are commands and requests that prepare the cell, which has the empty queues orders and out.
 	given []string
 	// feed makes the messages, and is called again with 1 to make the effect grow. It is nil for a setting.
@@ -71,7 +72,7 @@ func messageRemovals() []removal {
 			"PUT /api/" + kind + `/$vhost/mild {"pattern":"^orders","priority":1,"definition":{"max-length":100}}`,
 		}
 	}
-	imported := `{"policies":[{"vhost":"$vhost","name":"cap",` + emptying + `}]}`
+	imported := `{"policies":[{"vhost":"$vhost","name":"other","pattern":"^out$","definition":{"max-length":9}},{"vhost":"$vhost","name":"cap",` + emptying + `}]}`
 	delayed := []string{addDelayed, "POST /api/bindings/$vhost/e/later/q/orders {}"}
 	return []removal{
 		{name: "purge", action: "DELETE" + ofOrders + "/contents", command: "queue purge orders", feed: orders},
@@ -91,7 +92,7 @@ func messageRemovals() []removal {
 		},
 		{name: "undo of a discard", action: "POST" + ofOrders + "/messages/undo {}", feed: (*cell).discardOrders, final: true},
 		{
-			name: "erasure", action: `POST /api/erase {"select":{"vhost":"$vhost","queue":"orders"}}`, command: "erase --queue orders",
+			name: "erasure", action: `POST /api/erase {"select":{"vhost":"$vhost","queue":"orders"}}`, command: "erase --queue orders", says: "7 messages to erase",
 			feed: orders, asks: true, final: true,
 		},
 
@@ -128,6 +129,10 @@ func messageRemovals() []removal {
 		{
 			name: "connections of a user", action: "DELETE /api/connections/username/$vhost", given: []string{addUser, grantUser},
 			feed: (*cell).feedExclusive, final: true, ofConnection: true,
+		},
+		{
+			name: "user with an exclusive queue", action: "DELETE /api/users/$vhost", command: "user delete $vhost", given: []string{addUser, grantUser},
+			feed: (*cell).feedExclusive, asks: true, final: true, ofConnection: true,
 		},
 		{name: "MQTT sessions", action: "DELETE /api/mqtt-sessions/$vhost?prefix=", command: "mqtt delete-session --all", feed: (*cell).feedSession},
 		{name: "retained messages", action: "DELETE /api/mqtt-retained/$vhost?prefix=", command: "mqtt delete-retained --all", feed: (*cell).retainOrders},
@@ -237,8 +242,8 @@ func settingRemovals() []removal {
 		{name: "global parameter", action: "DELETE /api/global-parameters/$vhost", given: global(1), change: global(2)},
 		{name: "replaced global parameter", action: global(3)[0], given: global(1), change: global(2)},
 		{
-			name: "replaced shovel", action: shovelFrom("orders"), command: "bridge add shovel out --replace --from-queue orders --to-queue full --from amqp:///$vhost --to amqp:///$vhost",
-			given: []string{addFull, shovelFrom("out")}, change: []string{shovelFrom("third")},
+			name: "replaced shovel", action: shovelFrom("orders"), command: "bridge add shovel out --replace --from-queue orders --to-queue full --from amqp:///$vhost --to amqp:///$vhost --url $api",
+			given: []string{addFull, "PUT /api/queues/$vhost/third {}", shovelFrom("out")}, change: []string{shovelFrom("third")},
 		},
 		{name: "tracing", action: setHost("tracing", false), command: "vhost trace $vhost --off", given: []string{setHost("tracing", true)}},
 		{name: "header in use", action: setHost("ignore_sequence", false), command: "vhost use-header $vhost x-sequence"},

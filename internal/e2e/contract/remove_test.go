@@ -1,6 +1,7 @@
 package contract
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -166,7 +167,7 @@ func wantOneEntryAndItsUndo(t *testing.T, p *play) {
 		return
 	}
 	if p.plan.Undo.Reach != map[bool]api.Reach{false: api.FullUndo, true: api.PartialUndo}[p.partial] || undo == nil || p.result.Undo.Action == nil {
-		t.Fatalf("want an undo: the plan has %s, the result %s, and the audit trail %s", asJSON(p.plan.Undo), asJSON(p.result.Undo), asJSON(undo))
+		t.Fatalf("want an undo: the plan has %s, the result %s, and the audit trail has %s", asJSON(p.plan.Undo), asJSON(p.result.Undo), asJSON(entries))
 	}
 	action := fmt.Sprintf("%s %s %s", undo.Method, undo.Path, undo.Body)
 	line := p.c.stage(api.PlanPrefix, action, "")
@@ -208,7 +209,7 @@ func wantCommandAlike(t *testing.T, s *site, p *play) {
 	before, plan := c.holdings(), c.stage(api.PlanPrefix, p.action, "").Plan
 	out := c.must(p.command + " --dry-run")
 	for _, step := range plan.Steps {
-		if !strings.Contains(out, step.Text) {
+		if !strings.Contains(out, cmp.Or(p.says, step.Text)) {
 			t.Errorf("the dry run lacks %q: %s", step.Text, out)
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/admin/monitor"
 	"github.com/millrace-mq/millrace/server/internal/admin/plan"
+	"github.com/millrace-mq/millrace/server/internal/broker"
 )
 
 // describeAccess describes the changes of users, permissions, limits, virtual hosts and parameters.
@@ -190,14 +191,14 @@ func (c *proposal) noteStoppedBridges(p *plan.Plan, users map[string]bool) {
 }
 
 // describeClients describes the connections, consumers and bindings of this group that end with their users' rights.
-// They are how a right is used, and so no side effect: a revocation must not wait for consent.
+// They are how a right is used, and so no side effect: a revocation must not wait for consent, unless messages go with a connection.
 func (r *request) describeClients(p *plan.Plan, c *proposal) {
 	users := c.changedUsers()
 	if len(users) == 0 {
 		return
 	}
 	type ending struct{ user, vhost, noun, verb string }
-	counts := make(map[ending]int)
+	counts, closed := make(map[ending]int), make(map[*broker.Connection]bool)
 	for _, conn := range r.api.Broker.Connections() {
 		u, own := c.before.UserOf(conn.User().Identity())
 		if !own || !users[u.Name] {
@@ -206,6 +207,7 @@ func (r *request) describeClients(p *plan.Plan, c *proposal) {
 		who := access.Subject{User: u.Name, VHost: conn.VHost().Name}
 		if _, stays := c.after.User(u.Name); !stays {
 			counts[ending{u.Name, who.VHost, "connection", "closed"}]++
+			closed[conn] = true
 			continue
 		}
 		for _, session := range conn.Sessions() {
@@ -218,6 +220,9 @@ func (r *request) describeClients(p *plan.Plan, c *proposal) {
 	}
 	for _, e := range slices.SortedFunc(maps.Keys(counts), func(a, b ending) int { return cmp.Or(cmp.Compare(a.user, b.user), cmp.Compare(a.vhost, b.vhost)) }) {
 		p.Add(api.Step{Kind: api.Loses, Subject: fmt.Sprintf("%s of user %q", units.Count(counts[e], e.noun), e.user), Verb: e.verb, VHost: e.vhost, Object: e.user})
+	}
+	if len(closed) > 0 {
+		r.addLossesOfClosing(p, slices.DeleteFunc(r.api.Monitor.Connections(), func(conn monitor.Connection) bool { return !closed[conn.Connection] }))
 	}
 	for _, h := range r.api.Broker.Hosts() {
 		for _, b := range r.api.Broker.In(h).PredictUnbinding(c.before, c.after) {

@@ -68,7 +68,7 @@ func inGroups(first, each action) action {
 }
 
 // byGroups makes an action that every group of the path's virtual host performs for its own objects. The groups are not atomic: the
-// result has the steps of those that have acted. A group that has none of the objects may return notFound.
+// result has the steps of those that have acted, and each of them has the audit entry of its own. A group that has none of the objects may return notFound.
 func byGroups(each action) action {
 	return func(r *request, p *plan.Plan) error {
 		switch {
@@ -77,6 +77,7 @@ func byGroups(each action) action {
 		case p.DryRun:
 			return r.gatherPlans(p, api.PlanPrefix)
 		}
+		p.Delegated = true
 		return r.gatherPlans(p, api.ApplyPrefix)
 	}
 }

@@ -19,7 +19,7 @@ const maxNotedSteps = 5
 // auditPlan gives a result the undo of its records, unless it has one, and logs the note that makes them one entry of the audit trail.
 // Those records begin with first. The action is done, so a failure is only a warning.
 func (r *request) auditPlan(p *plan.Plan, first segment.LSN) {
-	if isPart(r.Request) || !slices.ContainsFunc(p.Steps, hasEffect) {
+	if p.Delegated || !slices.ContainsFunc(p.Steps, hasEffect) {
 		return
 	}
 	result := p.Shown()
@@ -99,6 +99,7 @@ func (r *request) fillUndo(p *plan.Plan, vhost string, first segment.LSN) (byNot
 	if len(all) == 0 || err != nil {
 		return len(p.Pending) > 0
 	}
+	isOfPolicy := func(one past.PlanRecord) bool { return one.Op == schema.PutPolicy || one.Op == schema.DeletePolicy }
 	isOther := func(one past.PlanRecord) bool {
 		return !slices.Contains([]string{schema.DeleteQueue, schema.DeleteExchange, schema.Unbind}, one.Op)
 	}
@@ -106,7 +107,7 @@ func (r *request) fillUndo(p *plan.Plan, vhost string, first segment.LSN) (byNot
 	case last.Op == schema.DeleteVHost:
 		p.Undo.Action = api.UndoOfHost(vhost, uint64(last.LSN))
 		p.Undo.Command = []string{"undo", fmt.Sprint(last.LSN), "--vhost", vhost, "--yes"}
-	case len(all) == 1, i == len(all)-1 && last.Op == schema.NoteRemoval: // the note of deleted MQTT sessions follows their queues
+	case len(all) == 1, isOfPolicy(all[0]) && isOfPolicy(last), i == len(all)-1 && last.Op == schema.NoteRemoval: // the note of deleted MQTT sessions follows their queues
 		p.UndoRecord(vhost, last.LSN)
 	case i < 0:
 		return true

@@ -25,31 +25,47 @@ func describeCloseAll(r *request, p *plan.Plan) error {
 	return nil
 }
 
-// addClosings adds connections, and the exclusive and auto-delete queues whose messages would go with them.
 func (r *request) addClosings(p *plan.Plan, connections ...monitor.Connection) {
-	type queueName struct{ vhost, name string }
-	closed, vhosts, cancelled := make(map[*broker.Connection]bool), make(map[string]bool), make(map[queueName]int)
 	for _, c := range connections {
-		closed[c.Connection], vhosts[c.VHost] = true, true
 		p.Add(api.Step{
 			Kind: api.Loses, Subject: fmt.Sprintf("connection %q of user %q", c.Name, c.User), Verb: "closed", VHost: c.VHost, Object: c.Name, ID: fmt.Sprint(c.Since.UnixNano()),
 		})
 	}
+	r.addLossesOfClosing(p, connections)
+}
+
+// addLossesOfClosing adds the exclusive and auto-delete queues whose messages would go with some connections.
+func (r *request) addLossesOfClosing(p *plan.Plan, connections []monitor.Connection) {
+	type queueName struct{ vhost, name string }
+	closed, vhosts := make(map[*broker.Connection]bool), make(map[string]bool)
+	cancelled, unacked := make(map[queueName]int), make(map[queueName]int)
+	for _, c := range connections {
+		closed[c.Connection], vhosts[c.VHost] = true, true
+	}
 	for _, c := range monitor.Consumers(monitor.Channels(connections)) {
-		cancelled[queueName{c.Of.Of.VHost, c.Queue}]++
-		if c.Unsettled > 0 && p.DryRun {
-			p.Notef("Unacked messages would be requeued.")
-		}
+		name := queueName{c.Of.Of.VHost, c.Queue}
+		cancelled[name]++
+		unacked[name] += c.Unsettled
 	}
 	for _, q := range r.api.Monitor.Queues(func(vhost string) bool { return vhosts[vhost] }) {
+		name, n := queueName{q.VHost, q.Name}, q.Messages()
 		owner, owned := q.OwnedBy()
-		orphaned := q.AutoDelete && q.Consumers > 0 && cancelled[queueName{q.VHost, q.Name}] == q.Consumers
-		if n := q.Messages(); n > 0 && (orphaned || owned && closed[owner.Connection]) {
-			p.Add(api.Step{
-				Kind: api.Loses, Subject: fmt.Sprintf("temporary queue %q", q.Name), Verb: "deleted", Detail: "with its " + units.Count(n, "message"),
-				VHost: q.VHost, Object: q.Name, ID: fmt.Sprint(q.ID), Messages: n, Bytes: q.Bytes, SideEffect: true,
-			})
-			r.undoOfMessages(p, false)
+		step := api.Step{
+			Kind: api.Loses, Subject: fmt.Sprintf("queue %q", q.Name), Verb: "deleted", Detail: "with its " + units.Count(n, "message"),
+			VHost: q.VHost, Object: q.Name, ID: fmt.Sprint(q.ID), Messages: n, Bytes: q.Bytes, SideEffect: true,
+		}
+		switch {
+		case n == 0:
+		case owned && closed[owner.Connection]:
+			step.Subject = "exclusive " + step.Subject
+			p.Add(step)
+			p.LimitUndo(api.NoUndo, "The messages of an exclusive queue cannot be restored.")
+		case q.AutoDelete && q.Consumers > 0 && cancelled[name] == q.Consumers:
+			step.Subject = "auto-delete " + step.Subject
+			p.Add(step)
+			p.LimitUndo(api.PartialUndo, "'millrace undo --queue' restores an auto-delete queue, but only while the history has its messages.")
+		case unacked[name] > 0 && q.DeliveryLimit >= 0:
+			p.Notef("Queue %q gets its unacked messages back, which counts towards its delivery limit of %d.", q.Name, q.DeliveryLimit)
 		}
 	}
 }

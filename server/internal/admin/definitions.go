@@ -244,6 +244,9 @@ func (r *request) importInto(vhost string) (any, error) {
 		r.proposal.file = d
 	default:
 		d.Warn = func(lines []string) { r.skipped = slices.Concat(d.Skipped.Lines(), lines) }
+		if r.planNumber != 0 {
+			d.By = r.author()
+		}
 		r.changed, err = accessChanges(d), registry.ApplyDefinitions(d, nil)
 	}
 	if faults, ok := errors.AsType[*definitions.Faults](err); ok {

@@ -122,6 +122,7 @@ func (run *planRun) call(p *plan.Plan) (*plan.Plan, error) {
 	}
 	r.warnings = nil
 	err := run.action(r, p)
+	r.noteWhoMayUndo(p)
 	if !run.out.begun && err == nil {
 		warnOfInput(r.header, r)
 	} else {

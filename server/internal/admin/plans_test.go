@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"regexp"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -160,6 +161,43 @@ func TestDelayedMessagesOfAnAutoDeleteExchangeNeedConsent(t *testing.T) {
 			t.Errorf("%s: plan %+v, result %+v", action, p, result)
 		}
 		f.want(http.StatusNotFound, "GET", "/api/exchanges/%2F/later", "")
+	}
+}
+
+func TestAPolicysPlanFollowsItsDeadLetters(t *testing.T) {
+	for _, c := range []struct{ exchange, deadArguments, want string }{
+		{"", `"x-max-length": 4`, `up to 2 messages would be dropped from queue "dead"`},
+		{"amq.direct", `"x-max-length": 4, "x-overflow": "reject-publish"`, `up to 2 messages would be refused by queue "dead"`},
+		{"amq.direct", `"x-max-length": 6`, `4 of 5 messages would be dead-lettered from queue "q"\n$`},
+		{"absent", `"x-max-length": 4`, `4 of 5 messages would be dropped from queue "q", whose dead letters reach no queue\n$`},
+	} {
+		f := newFixture(t)
+		f.want(http.StatusCreated, "PUT", "/api/queues/%2F/dead", `{"arguments": {`+c.deadArguments+`}}`)
+		f.want(http.StatusCreated, "PUT", "/api/queues/%2F/q", `{"arguments": {"x-dead-letter-exchange": "`+c.exchange+`", "x-dead-letter-routing-key": "dead"}}`)
+		f.want(http.StatusCreated, "POST", "/api/bindings/%2F/e/amq.direct/q/dead", `{"routing_key": "dead"}`)
+		f.fillQueue("dead", "1", "2")
+		f.fillQueue("q", "1", "2", "3", "4", "5")
+		text := ""
+		for _, s := range f.planned(`PUT /policies/%2F/cap {"pattern": "^q$", "definition": {"max-length": 1}}`).Steps {
+			text += s.Text + "\n"
+		}
+		if !regexp.MustCompile(c.want).MatchString(text) {
+			t.Errorf("%+v:\n%s", c, text)
+		}
+	}
+}
+
+func TestAPlanSaysIfItsUserCannotUndoIt(t *testing.T) {
+	f := newFixture(t)
+	f.fillQueue("q", "first")
+	f.addUser("team", []string{"management"}, "/")
+	for _, write := range []string{".*", ""} {
+		f.user = "guest"
+		f.want(http.StatusNoContent, "PUT", "/api/permissions/%2F/team", `{"configure": "", "write": "`+write+`", "read": ".*"}`)
+		f.user = "team"
+		if notes := f.planned(purgeAction).Notes; strings.Contains(fmt.Sprint(notes), "Ask an administrator") != (write == "") {
+			t.Errorf("write %q: %q", write, notes)
+		}
 	}
 }
 

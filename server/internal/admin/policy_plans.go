@@ -69,6 +69,7 @@ func (r *request) describePolicies(p *plan.Plan, h *topology.Host, changes []*st
 		describeShift(p, h.Name, s, named)
 	}
 	losses := h.PredictPolicies(effective...)
+	overflows := h.PredictLetters(losses, effective)
 	p.Steps = slices.Grow(p.Steps, len(losses))
 	lasting, passing := false, false // whether some losses are for good, and whether some can be undone
 	for _, l := range losses {
@@ -77,6 +78,9 @@ func (r *request) describePolicies(p *plan.Plan, h *topology.Host, changes []*st
 			undoable := l.Undoable && (!l.Queue.Stream || l.Cold)
 			lasting, passing = lasting || !undoable, passing || undoable
 		}
+	}
+	for _, o := range overflows {
+		describeLetterOverflow(p, h.Name, o)
 	}
 	// A queue without priorities drops its oldest messages.
 	if at := slices.IndexFunc(losses, func(l *topology.PolicyLoss) bool { return l.Dropped > 0 && l.Rules.MaxPriority == 0 }); at >= 0 && h.Name == r.names["vhost"] {
@@ -160,7 +164,9 @@ func describePolicyLoss(p *plan.Plan, vhost string, l *topology.PolicyLoss) {
 		if l.Queue.Stream || l.Rules.MaxBytes >= 0 { // the count assumes that messages have the same size
 			step.Subject = "about " + step.Subject
 		}
-		if l.Rules.DeadLetters {
+		if l.Stranded && !l.Rules.LettersAtLeastOnce {
+			step.Detail += ", whose dead letters reach no queue"
+		} else if l.Rules.DeadLetters {
 			step.Verb = "dead-lettered"
 		}
 		if l.Doubtful > 0 {
@@ -179,4 +185,21 @@ func describePolicyLoss(p *plan.Plan, vhost string, l *topology.PolicyLoss) {
 		step.Detail = fmt.Sprintf("with its %s unless it is used within %s", all, units.RoundDuration(time.Duration(l.Rules.Expires)*time.Millisecond))
 		p.Add(step)
 	}
+}
+
+// describeLetterOverflow has no count of its own, because it is only an upper bound.
+func describeLetterOverflow(p *plan.Plan, vhost string, o topology.LetterOverflow) {
+	step := api.Step{
+		Kind: api.Loses, Subject: "up to " + units.Count(o.Excess, "message"), Verb: "dropped", Detail: fmt.Sprintf("from queue %q, to make room for those dead letters", o.Queue.Name),
+		VHost: vhost, Object: o.Queue.Name, ID: fmt.Sprint("letters ", o.Queue.ID), SideEffect: true,
+	}
+	if o.Excess == 0 {
+		step.Subject = "any messages over its limit on bytes"
+	}
+	if o.Rejects {
+		step.Verb, step.Detail = "refused", fmt.Sprintf("by queue %q, which has no room for all those dead letters", o.Queue.Name)
+	} else {
+		p.LimitUndo(api.PartialUndo, "An undo does not bring back the own messages of a dead-letter queue that has overflowed; they need 'millrace undo --queue'.")
+	}
+	p.Add(step)
 }

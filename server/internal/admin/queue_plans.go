@@ -61,6 +61,9 @@ func purge(r *request, p *plan.Plan) error {
 	if n > 0 {
 		r.undoOfMessages(p, q.Durable || !q.Exclusive)
 		r.sampleQueue(p, q.Name)
+		if !q.Durable && p.Undo.Reach == api.FullUndo {
+			p.Undo.Text += " A restart ends that, because the queue is not durable."
+		}
 	}
 	return p.SetAnswer(object{"purged": n, "dry_run": p.DryRun})
 }

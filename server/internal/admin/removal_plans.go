@@ -2,9 +2,11 @@ package admin
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/units"
+	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/admin/plan"
 )
 
@@ -47,5 +49,24 @@ func (r *request) undoOfMessages(p *plan.Plan, undoable bool) {
 		p.LimitUndo(api.FullUndo, "It can be undone while the history has it.")
 	default:
 		p.LimitUndo(api.FullUndo, fmt.Sprintf("It can be undone for %s.", units.RoundDuration(lasts)))
+	}
+}
+
+// noteWhoMayUndo says so if the user cannot undo a loss of messages, although another user can.
+func (r *request) noteWhoMayUndo(p *plan.Plan) {
+	vhost, inHost := r.names["vhost"]
+	if !inHost || r.local || p.Undo.Reach == "" || p.Undo.Reach == api.NoUndo {
+		return
+	}
+	permits := r.permits(vhost)
+	for i := range p.Steps {
+		s := &p.Steps[i]
+		if s.Messages == 0 || s.Kind == api.Skips || s.ID == "" || strings.Trim(s.ID, "0123456789") != "" { // only a queue's id is a number
+			continue
+		}
+		if q := access.Queue(s.Object); permits.Check(access.Read, q) != nil || permits.Check(access.Write, q) != nil {
+			p.Notef("You may not bring these messages back yourself. Ask an administrator, or a user who may read and write queue %q.", s.Object)
+			return
+		}
 	}
 }

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -8,6 +9,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/policy"
 	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
@@ -87,9 +89,16 @@ func undo(r *request, p *plan.Plan) error {
 	}
 	record := b.number("record", 0)
 	asked := undoRequest{Query: b.lossQuery(b.text("queue")), exchange: b.text("exchange"), force: b.flag("force", false)}
+	named, at := policy.Policy{Name: b.text("policy"), Operator: b.flag("operator", false)}, b.number("time", r.api.Broker.Now())
 	switch asked.Record = segment.LSN(record); {
 	case b.fault != nil:
 		return b.fault
+	case named.Name != "":
+		change, err := c.PolicyChangeNear(&named, at)
+		if change == nil {
+			return cmp.Or[error](err, topology.ErrNoSuchLoss)
+		}
+		return r.undoPolicy(p, c, change)
 	case record < 0 || record == 0 && asked.Queue == "" && asked.exchange == "":
 		return badRequest("specify a queue or a record number")
 	case asked.force && c.Ordinary:

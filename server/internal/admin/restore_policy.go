@@ -6,10 +6,10 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/url"
+	"slices"
 
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/policy"
-	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/admin/plan"
 	"github.com/millrace-mq/millrace/server/internal/broker/past"
@@ -29,7 +29,7 @@ type policyRestore struct {
 // undoPolicy puts the former policy back, and has each shard restore what its queues have lost. The choice has each group's UpTo.
 func (r *request) undoPolicy(p *plan.Plan, c *topology.Caller, change *past.PolicyChange) error {
 	named := &change.Change.Policy
-	if !r.user.MaySetPolicies() || named.Operator && c.Ordinary {
+	if !r.user.MaySetPolicies() || c.Ordinary && slices.ContainsFunc(change.Changes(), func(one *state.Change) bool { return one.Policy.Operator }) {
 		return topology.ErrNoSuchLoss
 	}
 	reverted, err := r.revertUnlessDone(p, c, change)
@@ -41,6 +41,9 @@ func (r *request) undoPolicy(p *plan.Plan, c *topology.Caller, change *past.Poli
 		DryRun: p.DryRun, Policy: named.Name, Operator: named.Operator, Reverts: !reverted,
 	}
 	p.Title, p.Undoes = undoTitle(&answer.Loss, named.Name), change.Record
+	if len(change.Batch) > 1 {
+		p.Title += fmt.Sprintf(", and of %d more that changed with it", len(change.Batch)-1)
+	}
 	upTo := make(map[int]segment.LSN)
 	_ = json.Unmarshal([]byte(p.Choice), &upTo) // without a choice, there is no limit
 	for _, group := range r.groupsOf(c.Host.Name) {
@@ -73,19 +76,20 @@ func (r *request) revertUnlessDone(p *plan.Plan, c *topology.Caller, change *pas
 	if !p.DryRun {
 		defer r.api.Broker.Registry().LockSettings(c.Host.Name, true)()
 	}
-	if wasDone, err = c.IsReverted(change); wasDone || err != nil || p.DryRun {
-		return wasDone, err
+	missing, err := c.MissingReversals(change)
+	if missing == nil || p.DryRun {
+		return missing == nil, err
 	}
-	return false, r.revertPolicy(p, c, change)
+	return false, r.revertPolicy(p, c, change, missing)
 }
 
 // revertPolicy puts the former policy back, and adds what that does in all shards to the result.
-func (r *request) revertPolicy(p *plan.Plan, c *topology.Caller, change *past.PolicyChange) (err error) {
+func (r *request) revertPolicy(p *plan.Plan, c *topology.Caller, change *past.PolicyChange, reversals []*state.Change) (err error) {
 	effects := new(plan.Plan)
 	for _, group := range r.groupsOf(c.Host.Name) {
 		var part policyRestore
 		if group == r.api.Group {
-			r.describePolicies(effects, c.Host, []*state.Change{change.Reversal})
+			r.describePolicies(effects, c.Host, change.Reversals())
 			continue
 		}
 		query := shardQuery(change, 0, true)
@@ -95,16 +99,13 @@ func (r *request) revertPolicy(p *plan.Plan, c *topology.Caller, change *past.Po
 		}
 		effects.Merge(&part.Plan)
 	}
-	if former := change.Reversal.Policy; change.Reversal.Op == schema.DeletePolicy {
-		err = c.DeletePolicy(former.Name, former.Operator)
-	} else {
-		if key, _ := policy.Federation(former.Definition); key != "" && c.Ordinary { // its links get no more rights than this user has
+	for _, one := range reversals {
+		if key, _ := policy.Federation(one.Policy.Definition); key != "" && c.Ordinary { // its links get no more rights than this user has
 			author := r.user.AsOwner()
-			former.Author = string(author.AppendTo(nil))
+			one.Policy.Author = string(author.AppendTo(nil))
 		}
-		err = c.SetPolicy(former)
 	}
-	if err == nil {
+	if err = c.RevertPolicies(reversals); err == nil {
 		noteOutranked(effects)
 		p.Merge(&effects.Plan)
 	}
@@ -122,13 +123,13 @@ func (r *request) undoPolicyInShard(c *topology.Caller, query url.Values) (any, 
 	switch part := new(plan.Plan); {
 	case err != nil:
 		return nil, err
-	case change == nil || change.Reversal == nil:
+	case change == nil || slices.Contains(change.Reversals(), nil):
 		shard, _ := c.Host.Shard()
 		part.Notef("Shard %d no longer has the change in its history, so its queues get nothing back.", shard)
 		part.Incomplete = true
 		return policyRestore{Plan: part.Plan}, nil
 	case isTrue(query, "reversal"):
-		r.describePolicies(part, c.Host, []*state.Change{change.Reversal})
+		r.describePolicies(part, c.Host, change.Reversals())
 		return policyRestore{Plan: part.Plan}, nil
 	}
 	return r.restoreAfterPolicy(c, change, segment.LSN(upTo), isTrue(query, "dry_run"))
@@ -139,7 +140,7 @@ func (r *request) undoPolicyInShard(c *topology.Caller, query url.Values) (any, 
 func (r *request) restoreAfterPolicy(c *topology.Caller, change *past.PolicyChange, upTo segment.LSN, dryRun bool) (*policyRestore, error) {
 	p := &plan.Plan{DryRun: dryRun}
 	if dryRun {
-		r.describePolicies(p, c.Host, []*state.Change{change.Reversal})
+		r.describePolicies(p, c.Host, change.Reversals())
 		noteOutranked(p)
 	}
 	restored := 0

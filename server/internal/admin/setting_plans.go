@@ -152,6 +152,9 @@ func (r *request) describeSettings(p *plan.Plan, serve func(*request) (any, erro
 		return err
 	}
 	noteOutranked(p)
+	if c.file != nil {
+		r.undoOfImport(p, c)
+	}
 	switch {
 	case irreversible && p.Undo.Reach == api.FullUndo:
 		p.LimitUndo(api.PartialUndo, "Only the changes of policies can be undone.")
@@ -159,6 +162,33 @@ func (r *request) describeSettings(p *plan.Plan, serve func(*request) (any, erro
 		p.LimitUndo(api.NoUndo, "There is no undo; the settings would have to be entered again.")
 	}
 	return nil
+}
+
+// undoOfImport gives an import the undo of its policies, which is one for each virtual host. It names no record, because that may be in
+// another group's log.
+func (r *request) undoOfImport(p *plan.Plan, c *proposal) {
+	changed := make(map[setting]bool)
+	for i := range p.Steps {
+		if s := &p.Steps[i]; s.Verb != verbApplied {
+			changed[setting{subject: s.Subject, vhost: s.VHost, name: s.Object}] = true
+		}
+	}
+	var named *policy.Policy
+	for i := range c.file.Policies {
+		switch one := &c.file.Policies[i].Policy; {
+		case !changed[policySetting(one.VHost, one)]:
+		case named != nil && named.VHost != one.VHost:
+			p.LimitUndo(api.PartialUndo, "Each virtual host has an undo of its own for its policies: see 'millrace audit'.")
+			return
+		default:
+			named = one
+		}
+	}
+	if named != nil && !p.DryRun && r.api.hasGroups() {
+		p.Undo.Action = api.UndoOf(named.VHost, 0)
+		p.Undo.Action.Body, _ = json.Marshal(object{"policy": named.Name, "operator": named.Operator, "time": r.api.Broker.Now()}) // plain values
+		p.Notef("'millrace audit' has the undo.")
+	}
 }
 
 // describeInGroups has describeInGroup called in every group that a proposal concerns.

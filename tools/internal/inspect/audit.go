@@ -282,7 +282,7 @@ func entryOf(t amqp.Table) auditEntry {
 		d.Detail = text("component")
 	case schema.PutUser:
 		tags, _ := t["tags"].([]any)
-		d.Detail = "tags " + strings.Trim(fmt.Sprint(tags...), "[]")
+		d.Detail = "tags " + strings.Trim(fmt.Sprint(tags), "[]")
 	}
 	return d
 }

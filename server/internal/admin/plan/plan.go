@@ -30,6 +30,8 @@ type Plan struct {
 	// Checked is the dry run that was just found within its terms, or nil if the action is not held to its counts. An action that can
 	// compare with it under its own lock returns [ErrExceeded] if it would now do more.
 	Checked *Plan
+	// Delegated means that other requests have acted, and have written the audit entries.
+	Delegated bool
 	// Pending names the queues that are deleted shortly after the action has returned. Its undo brings them back.
 	Pending []string
 	// Undoes is the record that an undo reverses, for the audit trail.
@@ -84,6 +86,11 @@ func (p *Plan) Merge(part *api.Plan) {
 	p.VHosts = append(p.VHosts, part.VHosts...)
 	p.Samples = append(p.Samples, part.Samples...)
 	p.LimitUndo(part.Undo.Reach, part.Undo.Text)
+	if p.Undo.Action == nil {
+		p.Undo.Action, p.Undo.Command = part.Undo.Action, part.Undo.Command
+	} else if part.Undo.Action != nil {
+		p.Notef("Another shard has an undo of its own, in the audit trail.")
+	}
 	for _, note := range part.Notes {
 		p.Notef("%s", note)
 	}

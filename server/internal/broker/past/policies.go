@@ -20,6 +20,8 @@ type PolicyChange struct {
 	Time   int64 // in ms
 	// Change is the record. Reversal is the change that puts the former policy back; it is nil if an older version wrote the record.
 	Change, Reversal *state.Change
+	// Batch has all changes that were made together with it, as by an import, and itself. They are undone together.
+	Batch []*PolicyChange
 	// Next is the policy's next change, or nil.
 	Next *PolicyChange
 	// Limited has the queues whose limits it made stricter while they had messages.
@@ -109,6 +111,10 @@ func (h History) PolicyChanges(since int64) (all []*PolicyChange, err error) {
 					inEffect[i].Next = c
 					inEffect = slices.Delete(inEffect, i, i+1)
 				}
+				if len(all) > 0 && c.continues(all[len(all)-1]) {
+					c.Batch = all[len(all)-1].Batch
+				}
+				c.Batch = append(c.Batch, c)
 				all, inEffect, used = append(all, c), append(inEffect, c), true
 			case change.Op == schema.DeleteQueue && change.By.User == "":
 				_ = change.EachDefined(func(entry *state.Change) { // likewise
@@ -119,7 +125,34 @@ func (h History) PolicyChanges(since int64) (all []*PolicyChange, err error) {
 			}
 		}, "policy.", string(schema.Limited), schema.DeleteQueue)
 	})
+	for i := len(all) - 1; i > 0; i-- { // only the last of a batch has all of it so far
+		if all[i].continues(all[i-1]) {
+			all[i-1].Batch = all[i].Batch
+		}
+	}
 	return all, err
+}
+
+// continues reports whether two changes were made together: by one plan, or by definitions, which name no user.
+func (c *PolicyChange) continues(previous *PolicyChange) bool {
+	by := c.Change.By
+	return c.Record == previous.Record+1 && by == previous.Change.By && (by.Plan != 0 || by.User == "" && c.Time == previous.Time)
+}
+
+// Changes returns those of the batch.
+func (c *PolicyChange) Changes() (all []*state.Change) {
+	for _, one := range c.Batch {
+		all = append(all, one.Change)
+	}
+	return all
+}
+
+// Reversals returns those of the batch.
+func (c *PolicyChange) Reversals() (all []*state.Change) {
+	for _, one := range c.Batch {
+		all = append(all, one.Reversal)
+	}
+	return all
 }
 
 // journalLag is more than the time from a removal to its record, in ms.

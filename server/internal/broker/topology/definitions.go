@@ -142,6 +142,7 @@ func (r *Registry) defineInHosts(d, previous *definitions.Definitions, hosts []*
 // hostDefinitions holds the definitions within one virtual host.
 type hostDefinitions struct {
 	name      string
+	by        access.Author // of the policies
 	policies  []definitions.Policy
 	dropped   []definitions.Policy // removed from the file
 	exchanges []definitions.Exchange
@@ -155,7 +156,7 @@ func hostsOf(d, previous *definitions.Definitions) []*hostDefinitions {
 	byName := make(map[string]*hostDefinitions)
 	host := func(name string) *hostDefinitions {
 		if byName[name] == nil {
-			byName[name] = &hostDefinitions{name: name}
+			byName[name] = &hostDefinitions{name: name, by: d.By}
 			hosts = append(hosts, byName[name])
 		}
 		return byName[name]
@@ -428,7 +429,7 @@ func (defs *hostDefinitions) policyChanges(s *access.State, policies *policy.Set
 		present, _ := policies.Policy(defined.Name, defined.Operator)
 		if p, differs := defined.In(s, present); differs {
 			p.CoverJMS()
-			changes = append(changes, &state.Change{Op: schema.PutPolicy, Policy: p})
+			changes = append(changes, &state.Change{Op: schema.PutPolicy, Policy: p, By: defs.by})
 		}
 	}
 	for i := range defs.dropped {

@@ -100,8 +100,8 @@ func (h *Host) Policies(operator bool) []policy.Policy {
 
 // changePolicy brings a change of the policies to the log and gives the queues their new rules. The caller has
 // taken the topology lock, which is let go of when all obey: what is told of a change holds everywhere.
-func (h *Host) changePolicy(c *state.Change) error {
-	lsn, err := h.commitPolicies(c)
+func (h *Host) changePolicy(changes ...*state.Change) error {
+	lsn, err := h.commitPolicies(changes...)
 	h.Topology.Unlock()
 	if err != nil {
 		return err

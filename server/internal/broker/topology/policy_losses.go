@@ -22,6 +22,8 @@ type PolicyLoss struct {
 	Undoable bool
 	// Replaces says that the queue gets another last-value key, and so may drop all messages but the newest of each value.
 	Replaces bool
+	// Stranded says that its dead letters can reach no queue. See [Host.PredictLetters].
+	Stranded bool
 	queue.Excess
 }
 

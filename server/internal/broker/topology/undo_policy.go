@@ -11,6 +11,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker/past"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
@@ -49,8 +50,41 @@ func (c *Caller) PolicyChangeNear(p *policy.Policy, at int64) (nearest *past.Pol
 	return nearest, err
 }
 
-// IsReverted reports whether the policy is as it was before a change. It refuses the undo if the policy has changed in another way since.
-func (c *Caller) IsReverted(change *past.PolicyChange) (bool, error) {
+// MissingReversals returns the reversals of a change's batch that are yet to be made. It refuses the undo if a policy has changed in another way since.
+func (c *Caller) MissingReversals(change *past.PolicyChange) (missing []*state.Change, err error) {
+	for _, one := range change.Batch {
+		if reverted, err := c.isReverted(one); err != nil {
+			return nil, err
+		} else if !reverted {
+			missing = append(missing, &state.Change{Op: one.Reversal.Op, Policy: one.Reversal.Policy})
+		}
+	}
+	return missing, nil
+}
+
+// RevertPolicies makes some reversals at once, because a state between them could drop messages.
+func (c *Caller) RevertPolicies(reversals []*state.Change) error {
+	h := c.Host
+	var shared []access.Change
+	for _, change := range reversals {
+		p := &change.Policy
+		if change.By = c.author(); change.Op == schema.PutPolicy {
+			if err := h.completePolicy(p); err != nil {
+				return err
+			}
+			shared = append(shared, h.putSharedPolicy(*p))
+		} else if s := h.of.Access().Shared(h.Name, policyKind(p.Operator), p.Name); s != nil {
+			shared = append(shared, access.DeleteShared{SharedID: s.SharedID})
+		}
+	}
+	if h.Sharded() {
+		return h.share(c.author(), shared...)
+	}
+	h.Topology.Lock()
+	return h.changePolicy(reversals...)
+}
+
+func (c *Caller) isReverted(change *past.PolicyChange) (bool, error) {
 	named := &change.Change.Policy
 	present, exists := c.Host.PolicyNamed(named.Name, named.Operator)
 	isAsAfter := func(other *state.Change) bool {
@@ -89,7 +123,7 @@ func (c *Caller) RestorePolicyLosses(change *past.PolicyChange, upTo segment.LSN
 		return 0, err
 	}
 	u := policyUndo{Caller: c, change: change, upTo: upTo, dryRun: dryRun, report: report}
-	u.with, u.without = h.InventoryAfter([]*state.Change{change.Change}), h.InventoryAfter([]*state.Change{change.Reversal})
+	u.with, u.without = h.InventoryAfter(change.Changes()), h.InventoryAfter(change.Reversals())
 	if upTo == 0 {
 		u.upTo = h.of.cfg.Log().Last()
 	}

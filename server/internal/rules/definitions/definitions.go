@@ -43,6 +43,8 @@ type Definitions struct {
 	Report func([]UserChange)
 	// Warn, if set by the caller, receives the definitions that turn out to be skipped, besides Skipped.
 	Warn func(lines []string)
+	// By, if set by the caller, is named in the records of the policies.
+	By access.Author
 
 	sources []Source
 }
