@@ -39,7 +39,7 @@ func (r *request) auditPlan(p *plan.Plan, first segment.LSN) {
 	r.aimAtShard(p, note.VHost)
 	if undo := p.Undo.Action; byNote {
 		note.UndoPath = api.UndoOf(r.shardName(note.VHost), 0).Path
-	} else if undo.Record() != 0 { // other bodies may have secrets
+	} else if undo != nil {
 		note.UndoPath, note.UndoBody = undo.Path, string(undo.Body)
 	}
 	if r.planNumber == 0 {
