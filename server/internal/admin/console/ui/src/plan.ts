@@ -86,7 +86,7 @@ export async function apply(action: Action, plan: Plan, mayGrow: boolean, tell: 
     return outcome;
   } catch (fault) {
     if (!(fault instanceof TypeError)) throw fault;
-    throw new Error('The connection to the broker was lost, so the result is unknown. Check before you try again.');
+    throw new Error('The connection to the broker was lost, so the result is unknown.');
   }
 }
 

@@ -38,6 +38,7 @@ interface Props {
   onDone?: (result: Plan) => void;
   follows?: (result: Plan) => Notice['actions']; // further offers of the result's notice
   onPlanned?: (plan: Plan | undefined, fault: string) => void;
+  resumes?: State; // of an apply that has failed in the background
   onClose: () => void;
   children?: ComponentChildren; // the fields
 }
@@ -69,12 +70,12 @@ export function PlanDialog(props: Props) {
 
   useLayoutEffect(() => {
     dialog.current?.showModal();
-    if (live) plan(0);
+    if (live && !props.resumes) plan(0);
   }, []);
   useLayoutEffect(() => {
     if (!offer) return;
     // The next Enter must not reach the button. A user who is typing keeps the focus.
-    if (!live || offer.refusal || !document.activeElement?.matches('input, select, textarea')) view.current?.focus();
+    if (!live || offer.refusal || fault || !document.activeElement?.matches('input, select, textarea')) view.current?.focus();
     const timer = setTimeout(() => setArmed(offer), doubleClick);
     return () => clearTimeout(timer);
   }, [offer]);
@@ -95,6 +96,7 @@ export function PlanDialog(props: Props) {
   const loses = offer?.plan.steps.some(({ kind }) => kind === 'loses');
   const isIdle = offer?.plan.steps.every(({ kind }) => kind === 'skips') && !offer.plan.unlisted;
   const label = typeof submit === 'string' ? submit : submit(offer?.plan);
+  const lacksPlan = live && !offer && !!fault;
   const name = title ?? offer?.plan.title ?? label;
   return (
     <dialog ref={dialog} onClose={onClose} aria-labelledby={heading}>
@@ -129,18 +131,19 @@ export function PlanDialog(props: Props) {
             {fault}
           </p>
         )}
+        {fault && offer && <p class="hint">If you confirm again, the broker does only what is left of this plan.</p>}
         <div class="actions">
           <button type="button" class="btn" onClick={() => dialog.current?.close()}>
             {work?.applies ? 'Continue in the background' : 'Cancel'}
           </button>
           <button
-            key={live && !!fault}
+            key={lacksPlan}
             type="submit"
             class={loses ? 'btn primary danger' : 'btn primary'}
             disabled={!!work || (offer ? armed !== offer || !!isIdle : live && !fault)}
             onClick={(event) => event.detail > 1 && event.preventDefault()}
           >
-            {live && fault ? 'Plan again' : label}
+            {lacksPlan ? 'Plan again' : label}
           </button>
         </div>
       </form>
@@ -158,7 +161,7 @@ type Ref<T> = { current: T | null };
 
 /** usePlan makes the requests of a dialog. An apply outlives the dialog, and then reports in notices. */
 function usePlan(props: Props, dialog: Ref<HTMLDialogElement>, form: Ref<HTMLFormElement>) {
-  const [state, setState] = useState<State>({});
+  const [state, setState] = useState<State>(props.resumes ?? {});
   const own = useRef<{ props: Props; planning?: AbortController; detach?: (() => void) | undefined }>({ props }).current;
   own.props = props;
   const fieldsNow = () => (form.current ? fieldsOf(form.current) : {});
@@ -218,22 +221,34 @@ function usePlan(props: Props, dialog: Ref<HTMLDialogElement>, form: Ref<HTMLFor
     own.detach = undefined;
     task?.end();
     refresh();
-    if (outcome.result) dispatchEvent(new Event(appliedEvent));
-    if (outcome.result || !dialog.current?.open) {
-      notify(noticeOf(outcome, offer.action, own.props));
+    if (outcome.result) {
+      dispatchEvent(new Event(appliedEvent));
+      notify(noticeOf(outcome.result, outcome, offer.action, own.props));
       dialog.current?.close();
-      if (outcome.result) own.props.onDone?.(outcome.result);
-    } else if (outcome.plan) setState({ offer: { ...offer, plan: outcome.plan, refusal: outcome.reason ?? '' } });
-    else setState({ fault: outcome.reason ?? '' });
+      return own.props.onDone?.(outcome.result);
+    }
+    // After a failure the same plan stays, because a new one would send again what has already arrived.
+    const { plan: changed, reason: why = '' } = outcome;
+    const next = (fields: string): State =>
+      changed
+        ? { offer: { action: offer.action, plan: changed, fields, refusal: why } }
+        : { fault: why, ...(isShown && { offer: { action: offer.action, plan: offer.plan, fields } }) };
+    if (dialog.current?.open) return setState(next(offer.fields));
+    const reopen = () =>
+      open((close) => <PlanDialog action={offer.action} submit={own.props.submit} resumes={next('{}')} onClose={close} />);
+    notify({
+      text: `${sentence(offer.plan.title)}\n${sentence(why)}`,
+      bad: true,
+      stays: true,
+      actions: [['Show the plan…', reopen]],
+    });
   }
 
   return { ...state, plan, withdraw, confirm };
 }
 
 /** noticeOf says what an apply has and has not done, and offers what can follow. */
-function noticeOf({ result, error, reason = '' }: Outcome, action: Action, { submit, done, follows }: Props): Notice {
-  if (!result)
-    return { text: sentence(reason), bad: true, stays: true, actions: [['Plan again…', () => openPlan(action, submit)]] };
+function noticeOf(result: Plan, { error, reason }: Outcome, action: Action, { submit, done, follows }: Props): Notice {
   const { undo, incomplete, rest = action } = result;
   const lines = resultLines(result, incomplete ? undefined : done);
   if (incomplete)

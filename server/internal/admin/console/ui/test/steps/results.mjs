@@ -86,6 +86,24 @@ export default async function ({ step, page, api, dialog, button, field, region,
     assertEachOnce([...arrived, ...(await take('full'))]);
   });
 
+  await step('a replay whose answer is lost in the background can be confirmed again, and sends no duplicates', async () => {
+    const { promise: left, resolve: leave } = Promise.withResolvers();
+    const loseAnswer = async (route) => {
+      await Promise.all([route.fetch().then((answer) => answer.text()), left]);
+      await route.fulfill({ body: '' });
+    };
+    await page.route('**/api/plans/apply/**', loseAnswer, { times: 1 });
+    await replayTo('unanswered');
+    await button('Replay 100 messages', dialog).click();
+    await confirm('Continue in the background');
+    leave();
+    await seen('the result is unknown', notice);
+    await button('Show the plan…').click();
+    await confirm('Replay 100 messages');
+    await seen('100 messages skipped: already sent there', notice);
+    assertEachOnce(await take('unanswered'));
+  });
+
   await step('a stopped replay has the exact count, and the rest follows', async () => {
     await replayTo('slow');
     await field('Messages per second', dialog).fill('10');

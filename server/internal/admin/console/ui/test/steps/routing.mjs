@@ -81,7 +81,7 @@ export default async function ({ step, broker, page, api, dialog, button, field,
     await field('Routing key', dialog).fill('order.again');
     await field('Messages per second', dialog).fill('1');
     await button('Replay 100 messages', dialog).click();
-    await seen('of 100 messages read');
+    await seen('of 100 messages replayed');
     await button('Stop').click();
     await seen(/^Stopped\./);
     await button('Dismiss').click();
