@@ -221,7 +221,7 @@ async function topology({ step, page, broker, api, dialog, button, open, heading
     await page.getByRole('link', { name: 'worker' }).click();
     await button('Close…').click();
     await fill({ Reason: 'maintenance' });
-    await seen(/temporary queue .* 2 messages/i, dialog);
+    await seen(/exclusive queue .* 2 messages/i, dialog);
     await button('Close', dialog).click();
     await heading('Connections');
     await eventually(async () => (await api('GET', '/api/connections')).length === 0);
