@@ -71,8 +71,8 @@ func TestClusterCommands(t *testing.T) {
 		{"status", `{"cluster":"c1","term":[],"may_fail":1}`, "GET /api/cluster", "1 node may fail.", 0},
 		{"transfer", `{"leader":"b"}`, "POST /api/cluster/transfer {}", "Node b is the leader.", 0},
 		{"transfer c --json", `{"leader":"c"}`, `POST /api/cluster/transfer {"node":"c"}`, `{"leader":"c"}`, 0},
-		{"remove c", "", "DELETE /api/cluster/members/c", "Node c was removed.", 0},
-		{"remove c --json", "", "DELETE /api/cluster/members/c", `{"removed":"c"}`, 0},
+		{"remove c", `{"result":{}}`, "DELETE /api/plans/apply/cluster/members/c", "Node c was removed.", 0},
+		{"remove c --json", `{"result":{}}`, "DELETE /api/plans/apply/cluster/members/c", `{"removed":"c"}`, 0},
 		{"remove", "", "", "NODE", 2},
 	} {
 		request, printed, code := askCluster(t, c.answer, strings.Fields(c.line)...)

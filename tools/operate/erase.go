@@ -83,7 +83,9 @@ func (e *eraser) run(ctx context.Context, c *cobra.Command, a *client, words []s
 	}
 	answer := api.As[api.Erase](outcome.Answer)
 	if !*e.asJSON {
-		outcome.Steps[0].Text = messages(answer.Messages) + " to erase" // the nodes may take long over it
+		if len(outcome.Steps) > 0 {
+			outcome.Steps[0].Text = messages(answer.Messages) + " to erase" // the nodes may take long over it
+		}
 		outcome.Samples = nil // the terminal and its log must not keep what is erased
 		outcome.Notes = append(describeRecords(&answer.Erasable), outcome.Notes...)
 		printPlan(c.OutOrStdout(), outcome, a.dryRun)

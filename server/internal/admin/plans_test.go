@@ -14,6 +14,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
+	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/broker/topology"
 	"github.com/millrace-mq/millrace/server/internal/rigs/coretest"
 )
@@ -188,7 +189,7 @@ func TestAPolicysPlanFollowsItsDeadLetters(t *testing.T) {
 }
 
 func TestAPlanSaysIfItsUserCannotUndoIt(t *testing.T) {
-	f := newFixture(t)
+	f := newFixtureWith(t, broker.Config{RetainBytes: 1 << 30})
 	f.fillQueue("q", "first")
 	f.addUser("team", []string{"management"}, "/")
 	for _, write := range []string{".*", ""} {
