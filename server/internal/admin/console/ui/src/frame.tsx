@@ -27,7 +27,7 @@ import { notify, stopAll } from './parts/notice';
 import { Empty, Head } from './parts/panel';
 import { OpenedPlan } from './parts/plan';
 import { shortened, visible } from './parts/text';
-import { href, type Route, useRoute } from './route';
+import { go, href, type Route, useRoute } from './route';
 import { mayAdminister, mayMonitor, maySeeBridges, maySetPolicies, type Scope, ScopeContext } from './scope';
 import { Search } from './search';
 import { applyTheme, next, type Theme } from './theme';
@@ -97,7 +97,10 @@ export function Frame({ user, tags, fault, onLogOut }: Props) {
   const [chosen, choose] = useState(localStorage.getItem(vhostKey) ?? '');
   const { body: overview, missing } = useLive<Overview>('/api/overview');
   const hosts = useLive<VHost[]>('/api/vhosts?columns=name').body?.map((host) => host.name) ?? [];
-  const vhost = hosts.includes(chosen) ? chosen : '';
+  // The header never names another virtual host than the one whose queue or exchange is on the page.
+  const [list = '', owner = '', object] = route.parts;
+  const hostOfPage = ['queues', 'exchanges'].includes(list) && object && hosts.includes(owner) ? owner : '';
+  const vhost = hosts.includes(chosen) ? hostOfPage || chosen : '';
   const scope: Scope = { user, tags, vhost, hosts, groups: overview?.millrace_cluster?.groups ?? 1 };
   const place = placeOf(route);
   const titleOf = (p: Place) => (p.name === 'nodes' && overview?.millrace_cluster ? 'Cluster' : p.title);
@@ -149,6 +152,7 @@ export function Frame({ user, tags, fault, onLogOut }: Props) {
                 const { value } = event.currentTarget;
                 localStorage.setItem(vhostKey, value);
                 choose(value);
+                if (value && hostOfPage && value !== hostOfPage) go(href(list));
               }}
             >
               <option value="">All virtual hosts</option>

@@ -1,4 +1,5 @@
 // The console shows times in the browser's time zone, so it reads them in that zone too. The broker would use its own.
+import { dateTime } from './format';
 
 /** zoneless matches a date, a time of day or both, as the Go package timeflag reads them. */
 const zoneless =
@@ -16,3 +17,9 @@ export function withZone(typed: string): string {
   const offset = new Date(Math.abs(west) * 60_000).toISOString().slice(11, 16);
   return `${text}${hour ? '' : ' '}${west > 0 ? '-' : '+'}${offset}`;
 }
+
+/** withLocalTimes rewrites the UTC times in a text of the broker. Quoted names and values stay as they are. */
+export const withLocalTimes = (text: string): string =>
+  text.replace(/"(?:[^"\\]|\\.)*"|'[^']*'|(?<= )(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z)/g, (quoted, time?: string) =>
+    time ? dateTime(Date.parse(time)) : quoted,
+  );

@@ -36,6 +36,7 @@ const all = [
   ['login', 'settings'],
   ['login', 'bridge_changes'],
   ['login', 'plans', 'results', 'scopes'],
+  ['login', 'bearings'],
 ];
 
 const [program, ...chosen] = process.argv.slice(2);

@@ -51,7 +51,7 @@ export function ConnectionPage({ name }: { name: string }) {
       {isAMQP1(connection) && <Links from={`${address}/sessions`} vhost={connection.vhost} />}
       {closing && (
         <PlanDialog
-          submit="Close"
+          submit="Close connection"
           title="Close the connection"
           action={action}
           live

@@ -5,7 +5,7 @@ import { useLive } from '../live';
 import { AsOf, useMoment } from '../parts/as_of';
 import { BindDialog, Bindings, useBoundThen } from '../parts/bindings';
 import { Input } from '../parts/input';
-import { Chip, Empty, Facts, Head, Missing, Panel } from '../parts/panel';
+import { Chip, Empty, Facts, Head, HostChip, Missing, Panel } from '../parts/panel';
 import { openPlan } from '../parts/plan';
 import { PublishDialog } from '../parts/publish';
 import { UndoLast, UndoLastButton } from '../parts/restore';
@@ -44,6 +44,7 @@ function Details({ vhost, name }: { vhost: string; name: string }) {
       </Missing>
     );
   const close = () => ask(undefined);
+  const isBuiltIn = name.startsWith('amq.');
   const shown = name === 'amq.default' ? '' : name;
   return (
     <>
@@ -51,6 +52,7 @@ function Details({ vhost, name }: { vhost: string; name: string }) {
         title={<Name of={shown} empty="(default)" />}
         chips={
           <>
+            <HostChip of={vhost} />
             {exchange && <Chip>{exchange.type}</Chip>}
             {exchange?.durable && <Chip>durable</Chip>}
             {exchange?.internal && <Chip>internal</Chip>}
@@ -70,7 +72,7 @@ function Details({ vhost, name }: { vhost: string; name: string }) {
           </button>
         )}
         {shown && !at && <UndoLastButton>Undo last deletion…</UndoLastButton>}
-        {shown && !at && (
+        {!isBuiltIn && !at && (
           <button
             type="button"
             class="btn danger"

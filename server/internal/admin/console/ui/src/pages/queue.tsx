@@ -13,7 +13,7 @@ import { StateChip } from '../parts/features';
 import { Messages } from '../parts/messages';
 import { act } from '../parts/notice';
 import { Offsets } from '../parts/offsets';
-import { Chip, Empty, type Fact, Facts, Head, Missing, Panel } from '../parts/panel';
+import { Chip, Empty, type Fact, Facts, Head, HostChip, Missing, Panel } from '../parts/panel';
 import { counting, PlanDialog } from '../parts/plan';
 import { PublishDialog } from '../parts/publish';
 import { ReplayDialog } from '../parts/replay';
@@ -66,6 +66,7 @@ function QueueNow({ vhost, name, history }: Props & { history: History }) {
         chips={
           queue && (
             <>
+              <HostChip of={vhost} />
               <Chip>{queue.type}</Chip>
               {queue.durable && <Chip>durable</Chip>}
               {queue.exclusive && <Chip>exclusive</Chip>}

@@ -10,7 +10,7 @@ import { Doubts } from '../parts/gap';
 import { Input } from '../parts/input';
 import { Journey } from '../parts/journey';
 import { atOnce, ColdLeftOut, Content, maxBodyBytes, previewOf } from '../parts/messages';
-import { Chip, Empty, Head, Missing, Panel } from '../parts/panel';
+import { Chip, Empty, Head, HostChip, Missing, Panel } from '../parts/panel';
 import { useApplied } from '../parts/plan';
 import { Action, Rows } from '../parts/rows';
 import { Name, visible } from '../parts/text';
@@ -66,7 +66,12 @@ export function QueueMessages({ vhost, name }: { vhost: string; name: string }) 
             </a>
           </>
         }
-        chips={<Chip>{counted(queue.messages, 'message')}</Chip>}
+        chips={
+          <>
+            <HostChip of={vhost} />
+            <Chip>{counted(queue.messages, 'message')}</Chip>
+          </>
+        }
       />
       <div class="grid triage">
         <form class="query" onSubmit={apply}>

@@ -7,7 +7,7 @@ import { Bars } from '../parts/bars';
 import { BoundThen } from '../parts/bindings';
 import { HistoryPanel } from '../parts/chart';
 import { atOnce, MessageList } from '../parts/messages';
-import { Empty, Facts, Head, Panel } from '../parts/panel';
+import { Empty, Facts, Head, HostChip, Panel } from '../parts/panel';
 import { ReplayDialog } from '../parts/replay';
 import { Name } from '../parts/text';
 import { setQuery } from '../route';
@@ -59,7 +59,15 @@ export function QueueThen({ vhost, name, at, history }: Props) {
   const isPartial = !!state && state.lsn < (state.complete_from ?? 0);
   return (
     <>
-      <Head title={<Name of={name} />} chips={<AsOf />}>
+      <Head
+        title={<Name of={name} />}
+        chips={
+          <>
+            <HostChip of={vhost} />
+            <AsOf />
+          </>
+        }
+      >
         {state && (
           <button type="button" class="btn" onClick={() => setReplaying(true)}>
             Replay…

@@ -190,7 +190,7 @@ function Form({ plan, onSearch }: { plan: Plan; onSearch: (changes: Values) => v
             `For example order-4711, "payment declined", tenant = 'north' or #16.`
           )}
           {asked.vhost && ` Searches virtual host ${visible(asked.vhost)}.`}
-          {!readsLog && ' Covers the queues that you may read.'}
+          {!readsLog && ' Covers the queues that you may read, since you got that permission.'}
         </span>
         {values.q && (
           <span class="switch" role="group" aria-label="Read as">

@@ -6,7 +6,7 @@ import { Bars } from '../parts/bars';
 import { type Gap, GapWarning, UndecodedWarning, UnknownWarning } from '../parts/gap';
 import { Journey } from '../parts/journey';
 import { Content } from '../parts/messages';
-import { Chip, Empty, Panel } from '../parts/panel';
+import { Chip, Empty, HostChip, Panel } from '../parts/panel';
 import { ReplayDialog } from '../parts/replay';
 import { RepublishDialog } from '../parts/republish';
 import { RescueDialog } from '../parts/restore';
@@ -99,7 +99,7 @@ export function LogRecords({ asked: { group = '', ...flags }, chosen, offset: ch
               )}
             </Empty>
           )}
-          {records && records.length > 0 && <Records of={records} chosen={listed} onChoose={choose} />}
+          {records && records.length > 0 && <Records of={records} withHosts={!vhost} chosen={listed} onChoose={choose} />}
         </Panel>
         {chosen > 0 && (
           <Panel
@@ -137,10 +137,12 @@ const barOf = ({ from, messages }: Bar) => ({
 
 function Records({
   of,
+  withHosts,
   chosen,
   onChoose,
 }: {
   of: LogRecord[];
+  withHosts: boolean;
   chosen: LogRecord | undefined;
   onChoose: (record: number, offset?: number) => void;
 }) {
@@ -186,9 +188,14 @@ function Records({
         {
           title: 'Queues',
           wraps: true,
-          cell: ({ kind, queues, queue, change }) => {
+          cell: ({ kind, queues, queue, change, vhost }) => {
             if (kind !== 'publish') return <Name of={`${queue ?? change?.name ?? ''}`} empty="" />;
-            return queues?.length ? <Names of={queues} /> : <Chip kind="warn">unroutable</Chip>;
+            return (
+              <>
+                {queues?.length ? <Names of={queues} /> : <Chip kind="warn">unroutable</Chip>}{' '}
+                {withHosts && <HostChip of={vhost} />}
+              </>
+            );
           },
         },
         {

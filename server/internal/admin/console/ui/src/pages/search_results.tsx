@@ -7,7 +7,7 @@ import { EraseButton } from '../parts/erase';
 import { type Gap, GapWarning, UndecodedWarning, UnknownWarning } from '../parts/gap';
 import { Journey } from '../parts/journey';
 import { Content } from '../parts/messages';
-import { Chip, Empty, Panel } from '../parts/panel';
+import { Chip, Empty, HostChip, Panel } from '../parts/panel';
 import { ReplayDialog } from '../parts/replay';
 import { Rows } from '../parts/rows';
 import { Name, Names, visible } from '../parts/text';
@@ -184,9 +184,13 @@ export function Results({ asked, chosen }: { asked: Record<string, string>; chos
         <UndecodedWarning of={search.undecoded} />
         <UnknownWarning of={search.unknown} />
         {status === 'complete' && results.length === 0 && (
-          <Empty>No message matches. Consumed messages can be found only while the log retains them.</Empty>
+          <Empty>
+            No message matches. Consumed messages can be found only while the log retains them.
+            {!mayReadLog(scope) &&
+              ' Your search leaves out messages that are older than your permission, even if they are still queued. To find those, open All messages on their queue.'}
+          </Empty>
         )}
-        {results.length > 0 && <ResultRows of={results} chosen={shown ? idOf(shown) : ''} />}
+        {results.length > 0 && <ResultRows of={results} withHosts={!vhost} chosen={shown ? idOf(shown) : ''} />}
       </Panel>
       {shown && <Details of={shown} asked={asked} onErased={search.restart} />}
       {replaying && (
@@ -202,7 +206,7 @@ export function Results({ asked, chosen }: { asked: Record<string, string>; chos
   );
 }
 
-function ResultRows({ of, chosen }: { of: Result[]; chosen: string }) {
+function ResultRows({ of, withHosts, chosen }: { of: Result[]; withHosts: boolean; chosen: string }) {
   return (
     <Rows
       stacks
@@ -247,10 +251,10 @@ function ResultRows({ of, chosen }: { of: Result[]; chosen: string }) {
         {
           title: 'Queues',
           wraps: true,
-          cell: ({ queues, dead_lettered: dead, retained }) => (
+          cell: ({ queues, dead_lettered: dead, retained, vhost }) => (
             <>
               {dead && <Chip kind="warn">dead letter</Chip>} {retained && <Chip>retained</Chip>}{' '}
-              {queues?.length ? <Names of={queues} /> : <span class="dim">none</span>}
+              {queues?.length ? <Names of={queues} /> : <span class="dim">none</span>} {withHosts && <HostChip of={vhost} />}
             </>
           ),
         },

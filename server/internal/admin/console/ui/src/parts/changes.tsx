@@ -4,6 +4,7 @@ import { timeOf, useAnswer } from '../log';
 import type { Action as Request } from '../plan';
 import { href, queryOf } from '../route';
 import { useScope } from '../scope';
+import { withLocalTimes } from '../zone';
 import type { Gap } from './gap';
 import { Chip, Panel } from './panel';
 import { openUndo, useApplied } from './plan';
@@ -100,7 +101,7 @@ export function ChangeRows({ of, brief }: { of: Change[]; brief?: boolean }) {
         { title: 'Time', cell: ({ time }) => timeOf(time).slice(0, -4) },
         { title: 'Change', cell: ({ did }) => did },
         ...(brief ? [] : subjects),
-        text('Details', ({ detail, title, result }) => (result ? `${title}: ${result}` : detail)),
+        text('Details', ({ detail, title, result }) => (result ? `${withLocalTimes(title ?? '')}: ${result}` : detail)),
         { title: 'Undo', untitled: true, wraps: true, cell: (change) => <UndoCell {...change} /> },
       ]}
     />

@@ -6,6 +6,7 @@ import { visible } from './text';
 
 export interface Notice {
   text: string;
+  about?: string; // the action and its place, since the notice outlives its page
   bad?: boolean;
   stays?: boolean; // until it is dismissed
   actions?: [label: string, does: () => void][];
@@ -133,6 +134,7 @@ export function Notices() {
                 {label}
               </button>
             ))}
+            {notice.about && <small>{notice.about}</small>}
           </p>
         )}
       </div>

@@ -1,6 +1,8 @@
 import type { ComponentChildren } from 'preact';
 import { useEffect, useRef } from 'preact/hooks';
 import type { Failure } from '../api';
+import { useScope } from '../scope';
+import { shortened, visible } from './text';
 
 export function Head({
   title,
@@ -65,6 +67,16 @@ export function Chip({ kind = '', title, children }: ChipProps) {
     <span class={`chip ${kind}`} title={title}>
       {children}
     </span>
+  );
+}
+
+/** HostChip tells apart the objects that have the same name in several virtual hosts. */
+export function HostChip({ of = '' }: { of: string | undefined }) {
+  if (useScope().hosts.length < 2 || !of) return null;
+  return (
+    <Chip kind="accent" title={`Virtual host ${visible(of)}`}>
+      in <bdi>{shortened(of)}</bdi>
+    </Chip>
   );
 }
 

@@ -1,14 +1,15 @@
 // The dialog for every action that removes, moves or sends messages, or takes a setting or a right away.
 import type { ComponentChildren } from 'preact';
 import { useEffect, useId, useLayoutEffect, useRef, useState } from 'preact/hooks';
-import { reason } from '../api';
+import { Failure, reason } from '../api';
 import { counted } from '../format';
 import { refresh } from '../live';
 import { type Action, apply, type Outcome, type Plan, planOf, type Step, stop } from '../plan';
 import { useRoute } from '../route';
+import { withLocalTimes } from '../zone';
 import { fieldsOf } from './dialog';
 import { addTask, type Notice, notify, soon } from './notice';
-import { PlanView, resultLines, sentence } from './plan_view';
+import { PlanView, resultLines, sentence, subjectOf } from './plan_view';
 import { UndoDialog } from './restore';
 import { Name } from './text';
 
@@ -102,7 +103,7 @@ export function PlanDialog(props: Props) {
     <dialog ref={dialog} onClose={onClose} aria-labelledby={heading}>
       <form ref={form} onSubmit={onSubmit} onKeyDown={onKeyDown}>
         <h2 id={heading}>
-          <Name of={name} />
+          <Name of={withLocalTimes(name)} />
         </h2>
         <div class="plan-fields" onInput={() => (live ? plan(typingPause) : withdraw())}>
           {children}
@@ -186,17 +187,18 @@ function usePlan(props: Props, dialog: Ref<HTMLDialogElement>, form: Ref<HTMLFor
     const show = (next: State) => signal.aborted || setState(next);
     show({ work: { text: 'Planning…' } });
     setTimeout(async () => {
+      let action: Action | undefined;
       try {
         if (signal.aborted) return;
         const [given, fields] = [own.props.action, fieldsNow()];
-        const action = typeof given === 'function' ? await given(fields) : given;
+        action = typeof given === 'function' ? await given(fields) : given;
         if (!action) return show({});
         const plan = await planOf(action, signal, (text) => show({ work: { text } }));
         const offer = { action, plan, fields: JSON.stringify(fields) };
         if (mayApply && isHarmless(plan) && !signal.aborted) await confirm(offer, false, false);
         else show({ offer });
       } catch (failed) {
-        show({ fault: reason(failed) });
+        show({ fault: faultOf(failed, action) });
       }
     }, after);
   }
@@ -217,7 +219,7 @@ function usePlan(props: Props, dialog: Ref<HTMLDialogElement>, form: Ref<HTMLFor
       if (task) task.tell(`${offer.plan.title}: ${text}`);
       else if (performance.now() - began > soon) dialog.current?.close();
       else show();
-    }).catch((failed): Outcome => ({ reason: reason(failed) }));
+    }).catch((failed): Outcome => ({ reason: faultOf(failed, offer.action) }));
     own.detach = undefined;
     task?.end();
     refresh();
@@ -247,6 +249,12 @@ function usePlan(props: Props, dialog: Ref<HTMLDialogElement>, form: Ref<HTMLFor
   return { ...state, plan, withdraw, confirm };
 }
 
+/** faultOf adds the way out if an object has changed since its form opened. */
+const faultOf = (failed: unknown, action: Action | undefined) =>
+  failed instanceof Failure && failed.status === 412 && action?.headers?.['If-Match']
+    ? `${sentence(reason(failed))} Cancel, and open the form again to see the current settings.`
+    : reason(failed);
+
 /** noticeOf says what an apply has and has not done, and offers what can follow. */
 function noticeOf(result: Plan, { error, reason }: Outcome, action: Action, { submit, done, follows }: Props): Notice {
   const { undo, incomplete, rest = action } = result;
@@ -257,7 +265,7 @@ function noticeOf(result: Plan, { error, reason }: Outcome, action: Action, { su
   if (incomplete) actions.push(['Do the rest…', () => openPlan(rest, submit)]);
   if (undo.action) actions.push(['Undo…', () => undo.action && openUndo(undo.action)]);
   const stays = !!incomplete || result.steps.some(({ kind }) => kind === 'skips');
-  return { text: lines.join('\n'), bad: !!incomplete && error !== 'stopped', stays, actions };
+  return { text: lines.join('\n'), about: subjectOf(result), bad: !!incomplete && error !== 'stopped', stays, actions };
 }
 
 let open = (_: (close: () => void) => ComponentChildren) => {};

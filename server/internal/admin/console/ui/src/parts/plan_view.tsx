@@ -1,9 +1,12 @@
 // A plan and a result, in the broker's words.
 import { count, counted } from '../format';
 import type { Plan, Step } from '../plan';
+import { withLocalTimes } from '../zone';
 import { type Fact, Facts } from './panel';
 import { Names, visible } from './text';
 import './plan.css';
+
+const readable = (text: string) => visible(withLocalTimes(text));
 
 /** sentence starts a text with a capital letter, and ends it with a full stop. */
 export const sentence = (text: string): string =>
@@ -31,11 +34,11 @@ export function PlanView({ plan, titled }: { plan: Plan; titled: boolean }) {
   const { vhosts = [], filters = [], steps, samples = [], notes = [], undo } = plan;
   const scope: Fact[] = [
     [vhosts.length > 1 ? 'Virtual hosts' : 'Virtual host', vhosts.length > 0 && <Names of={vhosts} />],
-    ['Only', filters.length > 0 && filters.map((filter) => <p key={filter}>{visible(filter)}</p>)],
+    ['Only', filters.length > 0 && filters.map((filter) => <p key={filter}>{readable(filter)}</p>)],
   ];
   return (
     <section class="plan" aria-label="Plan">
-      {titled && <h3>{visible(plan.title)}</h3>}
+      {titled && <h3>{readable(plan.title)}</h3>}
       {vhosts.length + filters.length > 0 && <Facts of={scope} />}
       {steps.length === 0 ? (
         <p>Nothing would change.</p>
@@ -66,13 +69,17 @@ export function PlanView({ plan, titled }: { plan: Plan; titled: boolean }) {
       )}
       {notes.map((text) => (
         <p key={text} class={text.startsWith('Warning:') ? 'warning' : ''}>
-          {visible(text)}
+          {readable(text)}
         </p>
       ))}
       {undo.text && <p class={undo.reach === 'full' ? 'hint' : 'warning'}>{visible(undo.text)}</p>}
     </section>
   );
 }
+
+/** subjectOf names an action and its virtual host. The steps name the virtual hosts if there are several. */
+export const subjectOf = ({ title, vhosts = [] }: Plan): string =>
+  readable(vhosts.length === 1 ? `${title} · virtual host ${vhosts[0]}` : title);
 
 const stepsInNotice = 6;
 
@@ -85,7 +92,7 @@ export function resultLines(result: Plan, summary: string | undefined): string[]
   return [
     ...(lines.length > 0 ? lines : ['Nothing was changed.']),
     ...totalsOf({ ...result, steps }, listed.length),
-    ...(result.notes ?? []).map(visible),
+    ...(result.notes ?? []).map(readable),
     ...(result.undo.reach === 'partial' ? [visible(result.undo.text ?? '')] : []),
   ];
 }

@@ -112,6 +112,7 @@ export function RescueDialog({ hosts, group, select, onClose }: RescueProps) {
       onPlanned={onPlanned}
       onClose={onClose}
     >
+      <p class="hint">The messages are routed by the current bindings, so bind a queue first.</p>
       <HostChoice of={hosts} />
       {options}
     </PlanDialog>

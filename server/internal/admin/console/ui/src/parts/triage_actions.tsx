@@ -25,6 +25,11 @@ export function TriageDialog({ address, verb, choice, edits, onDone, onClose }: 
     path: `${address}/${verb.toLowerCase()}`,
     body: {
       ...choice,
+      // The plan would list an empty field as a filter.
+      text: choice.text || undefined,
+      selector: choice.selector || undefined,
+      header: choice.header || undefined,
+      value: choice.header ? choice.value : undefined,
       decode_as: decodeAs(),
       to_queue: to_queue || undefined,
       limit: numberOf(limit, 'limit'),

@@ -109,6 +109,7 @@ export default async function (test) {
           'Cancel all…',
         ],
         [`${queuePage}?at=${at}`, exchange],
+        [`${queuePage}/messages`, `in ${vhost}`],
         ['exchanges', 'amq.topic', 'New exchange'],
         [`exchanges/${vhost}/${exchange}?try=key&key=${key}`, 'Routes to', 'Bind…', 'Publish'],
         ['connections', 'neutron-server'],

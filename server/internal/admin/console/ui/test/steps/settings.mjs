@@ -222,7 +222,7 @@ async function topology({ step, page, broker, api, dialog, button, open, heading
     await button('Close…').click();
     await fill({ Reason: 'maintenance' });
     await seen(/exclusive queue .* 2 messages/i, dialog);
-    await button('Close', dialog).click();
+    await button('Close connection', dialog).click();
     await heading('Connections');
     await eventually(async () => (await api('GET', '/api/connections')).length === 0);
   });
