@@ -68,11 +68,11 @@ func inGroups(first, each action) action {
 }
 
 // byGroups makes an action that every group of the path's virtual host performs for its own objects. The groups are not atomic: the
-// result has the steps of those that have acted, and each of them has the audit entry of its own. A group that has none of the objects may return notFound.
+// result has the steps of those that have acted, and each writes its own audit entry. A group without any of the objects may return notFound.
 func byGroups(each action) action {
 	return func(r *request, p *plan.Plan) error {
 		switch {
-		case isPart(r.Request) || !r.api.hasGroups():
+		case isPart(r.Request) || slices.Equal(r.groupsOf(r.place), []int{r.api.Group}):
 			return each(r, p)
 		case p.DryRun:
 			return r.gatherPlans(p, api.PlanPrefix)

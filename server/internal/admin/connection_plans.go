@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/millrace-mq/millrace/internal/api"
@@ -9,6 +10,16 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/admin/plan"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 )
+
+// closeNamed needs only the group that has the connection, so another group's outage does not refuse it.
+func closeNamed(r *request, p *plan.Plan) error {
+	err := byGroups(described(describeClose, closeConnection))(r, p)
+	if f, ok := errors.AsType[*failure](err); ok && f.kind == "no_leader" && len(p.Steps) > 0 {
+		r.header.Del(api.MissingHeader)
+		return nil
+	}
+	return err
+}
 
 func describeClose(r *request, p *plan.Plan) error {
 	c, err := r.closableConnection()

@@ -25,8 +25,8 @@ func removalActions() actionTable {
 		"DELETE /api/stream-offsets/{vhost}/{queue}":   removeOffsets,
 		"DELETE /api/stream-sequences/{vhost}/{queue}": removePublishers,
 
-		"DELETE /api/connections/{connection}":                byGroups(described(describeClose, closeConnection)),
-		"DELETE /api/stream/connections/{vhost}/{connection}": byGroups(described(describeClose, closeConnection)),
+		"DELETE /api/connections/{connection}":                closeNamed,
+		"DELETE /api/stream/connections/{vhost}/{connection}": closeNamed,
 		"DELETE /api/connections/username/{user}":             byGroups(described(describeCloseAll, closeConnections)),
 	}
 }
