@@ -67,6 +67,10 @@ var operationCases = []operationCase{
 		c.LogRemoval(state.RemovalNote{How: schema.Taken, Name: "q", Count: 1})
 		return nil
 	}},
+	{schema.NotePlan, func(c *coretest.Client) error {
+		_, err := c.F.Broker.Registry().LogPlan(&schema.PlanNote{First: 1, Title: "Purge", Result: "1 message purged"}, access.Author{User: "guest", Plan: 7})
+		return err
+	}},
 	{schema.PutPolicy, func(c *coretest.Client) error {
 		return c.SetPolicy(policy.Policy{Name: "p", Pattern: "^q$", Definition: map[string]any{"max-length": int64(5)}})
 	}},
