@@ -28,11 +28,12 @@ func targetFlags(c *cobra.Command) {
 
 // client sends the requests of one command, and notes whether they have changed the broker.
 type client struct {
-	broker  *remote.Broker
-	chosen  choice.Choice
-	changed atomic.Bool
-	dryRun  bool // requests that would change the broker are not sent
-	live    bool // the command refreshes its output, so one incomplete answer is no failure
+	broker   *remote.Broker
+	chosen   choice.Choice
+	changed  atomic.Bool
+	dryRun   bool // requests that would change the broker are not sent
+	consents bool // as with --yes
+	live     bool // the command refreshes its output, so one incomplete answer is no failure
 }
 
 // connect returns a client for the broker that the user has selected. Warnings go to stderr.

@@ -61,7 +61,7 @@ func offsetSet() *cobra.Command {
 		if err != nil {
 			return command.Usagef("the offset must be a number, 0 or more, not %q", args[2])
 		}
-		return a.act(ctx, c, newAction(http.MethodPut, path("stream-offsets", *vhost, args[0]), object{"name": args[1], "offset": offset, "protocol": *protocol}))
+		return a.setQuietly(ctx, c, newAction(http.MethodPut, path("stream-offsets", *vhost, args[0]), object{"name": args[1], "offset": offset, "protocol": *protocol}))
 	})
 }
 
@@ -89,6 +89,7 @@ func offsetDelete() *cobra.Command {
 			return command.Usagef("specify one of a name, --prefix, --expired or --all")
 		}
 		action := newAction(http.MethodDelete, path("stream-offsets", *vhost, args[0])+"?"+query.Encode(), nil)
+		a.consents = true // no message is lost, and a plan before the apply would replace the dry run that the broker remembers
 		return a.actAndCount(ctx, c, action, "offset", "deleted")
 	})
 }

@@ -76,7 +76,7 @@ func (a *client) perform(ctx context.Context, c *cobra.Command, action *api.Acti
 		return line.Plan, err
 	}
 	header := http.Header{}
-	if yes, _ := c.Flags().GetBool("yes"); yes {
+	if yes, _ := c.Flags().GetBool("yes"); yes || a.consents {
 		header.Set(api.TokenHeader, api.AnyPlan)
 	}
 	for {
@@ -90,6 +90,15 @@ func (a *client) perform(ctx context.Context, c *cobra.Command, action *api.Acti
 		header.Set(api.TokenHeader, line.Plan.Token)
 		header.Set(api.GrowthHeader, fmt.Sprint(line.Error == api.PlanChanged))
 	}
+}
+
+// setQuietly is act for an action whose result would only repeat the command line.
+func (a *client) setQuietly(ctx context.Context, c *cobra.Command, action *api.Action) error {
+	outcome, err := a.perform(ctx, c, action)
+	if a.dryRun {
+		return a.report(c, outcome, err)
+	}
+	return err
 }
 
 // applyAtOnce performs an action whatever its plan is, as RabbitMQ's tools do. It prints the losses that would have needed consent.

@@ -93,7 +93,7 @@ func userPassword() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return a.set(ctx, c, newAction(http.MethodPut, path("users", args[0]), object{"password": password, "tags": u.at("tags")}))
+		return a.setQuietly(ctx, c, newAction(http.MethodPut, path("users", args[0]), object{"password": password, "tags": u.at("tags")}))
 	})
 }
 

@@ -79,7 +79,7 @@ func changeHost(ctx context.Context, c *cobra.Command, a *client, name string, s
 	if err := a.do(ctx, http.MethodGet, path("vhosts", name), nil, nil); err != nil {
 		return err
 	}
-	return a.set(ctx, c, newAction(http.MethodPut, path("vhosts", name), settings))
+	return a.setQuietly(ctx, c, newAction(http.MethodPut, path("vhosts", name), settings))
 }
 
 // headerSettings are the settings of a virtual host that turn headers off.

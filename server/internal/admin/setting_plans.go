@@ -184,6 +184,9 @@ func (r *request) undoOfImport(p *plan.Plan, c *proposal) {
 			named = one
 		}
 	}
+	if named != nil && p.Undo.Reach == api.FullUndo && slices.ContainsFunc(p.Steps, func(s api.Step) bool { return s.Verb == "created" }) {
+		p.Notef("An undo reverses the policies, and keeps the queues, exchanges and bindings.")
+	}
 	if named != nil && !p.DryRun && r.api.hasGroups() {
 		p.Undo.Action = api.UndoOf(named.VHost, 0)
 		p.Undo.Action.Body, _ = json.Marshal(object{"policy": named.Name, "operator": named.Operator, "time": r.api.Broker.Now()}) // plain values

@@ -45,7 +45,7 @@ func TestRestoredBridgesWaitForAnOperator(t *testing.T) {
 	near.take("to", "expired")
 	far.fill("from", "kept")
 	near.Must(near.Stop())
-	_, err = server.Compact(t.Context(), near.Server.Config.Data, nil)
+	_, err = server.Compact(t.Context(), near.Server.Config.Data, true, nil)
 	near.Must(err)
 	near.Must(os.RemoveAll(filepath.Join(near.Server.Config.Data, "index")))
 	near = near.restart()
