@@ -36,17 +36,19 @@ func actions() actionTable {
 // described makes an action of a function that only describes, and of the endpoint's handler, which does all of that or nothing.
 func described(describe action, serve func(*request) (any, error)) action {
 	return func(r *request, p *plan.Plan) error {
+		var answer any = done{}
 		err := describe(r, p)
-		if err != nil || p.DryRun {
+		if err == nil && !p.DryRun {
+			answer, err = serve(r)
+		}
+		if err != nil {
+			p.Steps = nil
 			return err
 		}
-		answer, err := serve(r)
-		if _, empty := answer.(done); err != nil {
-			p.Steps = nil
-		} else if !empty {
-			err = p.SetAnswer(answer)
+		if _, empty := answer.(done); empty {
+			return nil
 		}
-		return err
+		return p.SetAnswer(answer)
 	}
 }
 
