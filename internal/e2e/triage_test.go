@@ -123,8 +123,10 @@ func TestActionTouchesOnlyTheMessagesThatItShowed(t *testing.T) {
 	check(t, unacked.Reject(true))
 	in.c.WantBodies("dead", "a1", "late")
 
+	ops := in.user("ops", "management")
 	purge := in.run("queue publish a x", "") + in.run("queue purge a", "") + in.run("undo --queue a --kind purge", `record (\d+)`)
-	in.run("undo --queue a --yes "+purge+in.user("ops", "management"), "1 message restored")
+	in.run("undo --queue a --yes "+purge+in.user("newcomer", "management"), "no such loss that you may undo")
+	in.run("undo --queue a --yes "+purge+ops, "1 message restored")
 }
 
 func TestPublisherIsShownToThoseWhoMaySeeItsConnection(t *testing.T) {
