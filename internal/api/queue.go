@@ -4,18 +4,18 @@ import "fmt"
 
 // QueueDetails is the field millrace of GET /api/queues/{vhost}/{queue}.
 type QueueDetails struct {
-	Growth             float64           `json:"growth"`                      // messages per second
-	Removed            map[string]uint64 `json:"removed"`                     // by cause
-	OldestAge          *float64          `json:"oldest_message_age,omitzero"` // seconds
-	UndoLacks          int64             `json:"undo_lacks_bytes,omitzero"`   // the disk is short of this much, so an undo may be partial
-	HistorySince       string            `json:"history_since,omitzero"`      // the log has all its messages from then on
-	HeadReturns        int               `json:"head_message_returns,omitzero"`
-	EmptyIn            *float64          `json:"empty_in_seconds,omitzero"`
-	DeadLetterExchange *string           `json:"dead_letter_exchange,omitzero"`
-	DeadLetterKey      *string           `json:"dead_letter_routing_key,omitzero"`
-	Warnings           []Warning         `json:"warnings,omitzero"`
-	NamedConsumers     []NamedConsumer   `json:"named_consumers,omitzero"`
-	Parts              *StreamParts      `json:"parts,omitzero"` // of a stream with local-bytes or a cold part
+	Growth    float64           `json:"growth"`                      // messages per second
+	Removed   map[string]uint64 `json:"removed"`                     // by cause
+	OldestAge *float64          `json:"oldest_message_age,omitzero"` // seconds
+
+	HistorySince       string          `json:"history_since,omitzero"` // the log has all its messages from then on
+	HeadReturns        int             `json:"head_message_returns,omitzero"`
+	EmptyIn            *float64        `json:"empty_in_seconds,omitzero"`
+	DeadLetterExchange *string         `json:"dead_letter_exchange,omitzero"`
+	DeadLetterKey      *string         `json:"dead_letter_routing_key,omitzero"`
+	Warnings           []Warning       `json:"warnings,omitzero"`
+	NamedConsumers     []NamedConsumer `json:"named_consumers,omitzero"`
+	Parts              *StreamParts    `json:"parts,omitzero"` // of a stream with local-bytes or a cold part
 }
 
 // StreamParts divides a stream into the messages that only the backup's target has, and those on the disks.

@@ -215,5 +215,6 @@ type Rescue struct {
 	Withheld  int            `json:"withheld"` // another user has redeclared their queue or exchange
 	// BeforeSubscription counts the messages that MQTT clients do not get, because they subscribed later.
 	BeforeSubscription int         `json:"before_subscription"`
+	Undecoded          Undecoded   `json:"undecoded,omitzero"`
 	Gap                *HistoryGap `json:"history_gap,omitzero"`
 }

@@ -265,19 +265,3 @@ func (e *eraser) printStatus(ctx context.Context, a *client) error {
 	}
 	return nil
 }
-
-// tally is a count and its label.
-type tally struct {
-	n     int
-	label string
-}
-
-// appendCounts appends a line for each count that is not zero.
-func appendCounts(lines []string, counts []tally) []string {
-	for _, c := range counts {
-		if c.n > 0 {
-			lines = append(lines, fmt.Sprintf("  %s: %d", c.label, c.n))
-		}
-	}
-	return lines
-}

@@ -128,12 +128,6 @@ func queuePurge() *cobra.Command {
 	})
 }
 
-// readyAndWaiting counts the messages of a queue that no consumer holds.
-func readyAndWaiting(q object) int {
-	w := api.As[api.WaitingCounts](q)
-	return int(q.number("messages_ready")) + w.Scheduled + w.Retrying + w.Parked
-}
-
 func queuePause(verb, about string) *cobra.Command {
 	c := &cobra.Command{Use: verb + " NAME", Short: about, Args: command.Args("NAME")}
 	vhost := vhostFlag(c)

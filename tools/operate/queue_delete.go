@@ -111,10 +111,3 @@ func (d *queueDeletion) report(c *cobra.Command, outcomes []*api.Plan, dryRun bo
 	}
 	return err
 }
-
-// noteSkipped reports the matches that a deletion leaves out.
-func noteSkipped(c *cobra.Command, n int, item string) {
-	if n > 0 {
-		note(c, "Skipped %s that the dry run did not show. Repeat the command to delete all matches.", units.Count(n, item))
-	}
-}

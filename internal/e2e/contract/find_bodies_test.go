@@ -80,7 +80,7 @@ func writeShopSchema(t *testing.T) string {
 }
 
 // publishEvery fills the queue orders. A message's id is its name between dots.
-func (c *cell) publishEvery(orders []sample) {
+func (c *cell) publishEvery(orders []sample, exchange string) {
 	c.must("PUT /api/queues/$vhost/orders {\"durable\":true}")
 	c.must("PUT /api/queues/$vhost/chosen {\"durable\":true}")
 	address, err := url.Parse(c.site.broker.URL)
@@ -100,6 +100,6 @@ func (c *cell) publishEvery(orders []sample) {
 		if o.Compression != "" {
 			m.Headers = amqp.Table{"compression": o.Compression}
 		}
-		c.SendConfirmed("", "orders", m)
+		c.SendConfirmed(exchange, "orders", m)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -22,6 +23,8 @@ type finder struct {
 	then    string   // prints the chosen messages, if run does not
 	exit    int      // the exit code, given that some bodies are unreadable
 	most    int      // it shows no more messages than this; 0 is all
+	// unroutable has the orders reach no queue. Those of AMQP 1.0 are left out, because their sender would get them back.
+	unroutable bool
 }
 
 var (
@@ -51,6 +54,7 @@ var finders = []finder{
 	{run: "GET /api/search?vhost=$vhost&limit=100&$query", filters: []string{"selector", "text"}},
 	{run: "GET /api/log/cat?vhost=$vhost&$query", filters: logFilters},
 	{run: `POST /api/replay/$vhost {"to_queue":"chosen","select":{$flags}}`, filters: logFilters, then: listChosen},
+	{run: `POST /api/rescue/$vhost {"select":{$flags}}`, filters: logFilters, then: listChosen, unroutable: true},
 	{run: `POST /api/queues/$vhost/orders/messages/list {"count":100,$fields}`, filters: queueFilters},
 	{run: `POST /api/queues/$vhost/orders/messages/download {$fields}`, filters: queueFilters},
 	{run: `POST /api/queues/$vhost/orders/messages/groups {$fields}`, filters: queueFilters, count: "matched"},
@@ -121,7 +125,12 @@ func TestFind(t *testing.T) {
 							}
 							c := s.newCell(t)
 							c.variables["schema"] = schema
-							c.publishEvery(orders)
+							orders, exchange := orders, ""
+							if f.unroutable {
+								orders, exchange = slices.DeleteFunc(slices.Clone(orders), func(o sample) bool { return o.value != nil }), "amq.fanout"
+							}
+							c.publishEvery(orders, exchange)
+							c.must("POST /api/bindings/$vhost/e/amq.fanout/q/chosen {}")
 							c.wantFound(f, q, orders)
 						})
 					}

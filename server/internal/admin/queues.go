@@ -198,7 +198,7 @@ func showQueue(r *request) (any, error) {
 	own := api.QueueDetails{
 		Growth: q.Growth(), Removed: q.Removed(), HeadReturns: int(head.Returns), NamedConsumers: q.NamedConsumers(), Parts: q.StreamParts(),
 		OldestAge: optional(time.Since(head.Oldest).Seconds(), !head.Oldest.IsZero()), EmptyIn: optional(left.Seconds(), drains),
-		HistorySince: timeText(r.api.Monitor.HistorySince(&q).UnixMilli()), UndoLacks: r.api.Broker.HistoryReach().Lacks,
+		HistorySince: timeText(r.api.Monitor.HistorySince(&q).UnixMilli()),
 	}
 	if to, key, ok := q.DeadLetters(); ok {
 		own.DeadLetterExchange, own.DeadLetterKey = &to, &key

@@ -27,7 +27,8 @@ func rescue(r *request, p *plan.Plan) error {
 	if err != nil {
 		return err
 	}
-	asked, err := r.rescueRequest(p, b)
+	var answer api.Rescue
+	asked, err := r.rescueRequest(p, b, &answer.Undecoded)
 	if err != nil {
 		return err
 	}
@@ -41,7 +42,7 @@ func rescue(r *request, p *plan.Plan) error {
 	}
 	rescued()
 	p.Title = "Rescue unroutable messages"
-	answer := api.Rescue{Queues: map[string]int{}, Left: found.Left, Forbidden: found.Forbidden, Withheld: found.Withheld}
+	answer.Queues, answer.Left, answer.Forbidden, answer.Withheld = map[string]int{}, found.Left, found.Forbidden, found.Withheld
 	answer.DryRun, answer.NoDryRun, answer.BeforeSubscription = p.DryRun, found.NoDryRun, found.BeforeSubscription
 	answer.Gap = r.gapAfter(c, asked.From)
 	for _, q := range slices.SortedFunc(maps.Keys(found.Forecasts), func(a, b *queue.Queue) int { return cmp.Compare(a.Name, b.Name) }) {
@@ -59,11 +60,12 @@ func rescue(r *request, p *plan.Plan) error {
 	describeUnrescued(stepsFor(p, c.Host.Name, "", ""), found, answer.Gap)
 	// Without a selection, the other unroutable messages are not what was asked for.
 	p.Incomplete = !p.DryRun && (found.Forbidden+found.Withheld > 0 || b.has("select") && found.Left > 0)
+	r.leave(p, int(answer.Undecoded.Bodies), "left out", "the filter cannot decode the body")
 	return p.SetAnswer(answer)
 }
 
 // rescueRequest reads which messages a rescue is for, and adds those filters to the plan.
-func (r *request) rescueRequest(p *plan.Plan, b *body) (asked topology.RescueRequest, err error) {
+func (r *request) rescueRequest(p *plan.Plan, b *body, undecoded *api.Undecoded) (asked topology.RescueRequest, err error) {
 	matcher := func(field, noun string) func([]byte, bool) bool {
 		given, wanted := b.has(field), b.text(field)
 		if asked.Named = asked.Named || given; given {
@@ -91,7 +93,7 @@ func (r *request) rescueRequest(p *plan.Plan, b *body) (asked topology.RescueReq
 		selection.Del("unroutable") // as the title says
 		p.Filters = append(p.Filters, selectionFilters(selection)...)
 		var listed *roaring64.Bitmap
-		listed, err = r.listUnroutable(selection)
+		listed, err = r.listUnroutable(selection, undecoded)
 		asked.Named = asked.Named || selection.Has("exchange") || selection.Has("key")
 		asked.Selected = func(lsn segment.LSN) bool { return lsn <= p.UpTo && listed.Contains(uint64(lsn)) }
 	}
@@ -100,7 +102,8 @@ func (r *request) rescueRequest(p *plan.Plan, b *body) (asked topology.RescueReq
 }
 
 // listUnroutable returns the records of the unroutable messages that the log's list shows for a selection, in the path's virtual host.
-func (r *request) listUnroutable(selection url.Values) (*roaring64.Bitmap, error) {
+// It counts the bodies that the selection could not read.
+func (r *request) listUnroutable(selection url.Values, undecoded *api.Undecoded) (*roaring64.Bitmap, error) {
 	if r.api.LogTool == nil {
 		return nil, notFound
 	}
@@ -115,6 +118,9 @@ func (r *request) listUnroutable(selection url.Values) (*roaring64.Bitmap, error
 	q.Scope = logquery.WholeLog
 	listed := roaring64.New()
 	err = r.api.runLogTool(r.Context(), q, func(f logquery.Frame) error {
+		if f.Planned != nil {
+			undecoded.Add(f.Planned.Undecoded)
+		}
 		for _, m := range f.Send {
 			listed.Add(m.LSN)
 		}
