@@ -12,13 +12,20 @@ import (
 // Erased names what an erasure removes from one record. Without Offsets and Keep, that is the whole message.
 type Erased struct {
 	LSN LSN
-	// Time is the record's. After a restore to an earlier time, another record may have the same number.
+	// Time is the record's. After a restore to an earlier time, another record may have the same number. It is [UnknownTime] for
+	// an original that only a link names, because the log no longer has it.
 	Time int64
 	// Offsets has the stream offsets of some messages of a bundle, in ascending order.
 	Offsets []uint64
 	// Keep says that the record wraps the message, and how many bytes at the start of its body stay. The rest becomes zeros.
 	Keep int
 }
+
+// UnknownTime in an [Erased] stands for the time of whichever record has that number in the history of the erasure.
+const UnknownTime = 0
+
+// IsAt reports whether the erased record may be the one with its number and a time.
+func (e *Erased) IsAt(timeMs int64) bool { return e.Time == timeMs || e.Time == UnknownTime }
 
 // AppendErasure adds a record that erases earlier messages, which must be in ascending order.
 func (b *Batch) AppendErasure(timeMs int64, all []Erased) {

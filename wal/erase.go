@@ -147,7 +147,8 @@ func (r *Reader) Stored(listed *erasure.Set) (found []segment.Erased) {
 	for _, message := range listed.All() {
 		v.sawErased = false
 		_ = v.Read(message.LSN, func(r segment.Record) error { // nothing can read a damaged record
-			if _, has := listed.Apply(r); r.Time() == message.Time && (has || v.sawErased) {
+			if _, has := listed.Apply(r); message.IsAt(r.Time()) && (has || v.sawErased) {
+				message.Time = r.Time()
 				found = append(found, message)
 			}
 			return nil

@@ -25,7 +25,7 @@ func (s *Set) With(more []segment.Erased) *Set {
 	slices.SortStableFunc(all, func(a, b segment.Erased) int { return cmp.Or(cmp.Compare(a.LSN, b.LSN), cmp.Compare(a.Time, b.Time)) })
 	merged := all[:0]
 	for _, e := range all {
-		if n := len(merged); n > 0 && merged[n-1].LSN == e.LSN && merged[n-1].Time == e.Time {
+		if n := len(merged); n > 0 && merged[n-1].LSN == e.LSN && merged[n-1].IsAt(e.Time) { // an unknown time sorts first
 			e.Offsets, merged = slices.Concat(merged[n-1].Offsets, e.Offsets), merged[:n-1]
 		}
 		e.Offsets = slices.Compact(slices.Sorted(slices.Values(e.Offsets)))
@@ -68,7 +68,7 @@ func (s *Set) Find(lsn segment.LSN) []segment.Erased {
 // Apply returns a record without its erased messages, and whether it still had one. It does not change r.
 func (s *Set) Apply(r segment.Record) (_ segment.Record, changed bool) {
 	for _, e := range s.Find(r.LSN()) {
-		if e.Time == r.Time() {
+		if e.IsAt(r.Time()) {
 			return apply(&e, r)
 		}
 	}

@@ -88,7 +88,7 @@ func (s *copySearch) countListed() error {
 	for _, e := range s.found.All() {
 		id := s.coldHosts[uint64(e.LSN)]
 		err := view.Read(e.LSN, func(r segment.Record) error {
-			if id = r.VHost(); r.Time() != e.Time {
+			if id = r.VHost(); !e.IsAt(r.Time()) {
 				return errChanged(e.LSN)
 			}
 			return nil
@@ -97,7 +97,9 @@ func (s *copySearch) countListed() error {
 		if err != nil && !errors.Is(err, segment.ErrGone) {
 			return err
 		}
-		s.counts[id] += max(len(e.Offsets), 1)
+		if err == nil || e.Time != segment.UnknownTime {
+			s.counts[id] += max(len(e.Offsets), 1)
+		}
 	}
 	return nil
 }
