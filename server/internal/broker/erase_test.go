@@ -21,6 +21,7 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/broker/past"
 	"github.com/millrace-mq/millrace/server/internal/broker/topology"
 	"github.com/millrace-mq/millrace/server/internal/rigs/coretest"
 	"github.com/millrace-mq/millrace/server/internal/rigs/powercut"
@@ -100,6 +101,21 @@ func TestAnErasureEndsOnceNoFileHasTheMessage(t *testing.T) {
 	f.Crash(f.Verifies(), coretest.LoseIndex)
 	coretest.Want(t, "queue", f.Client().InOrder("q"), "a b")
 	coretest.Want(t, "unfinished", f.Broker.Eraser.Unfinished(), nil)
+}
+
+func TestTheUndoOfASeekDoesNotMissErasedMessages(t *testing.T) {
+	t.Parallel()
+	for _, others := range [][]string{nil, {"a"}} {
+		f := coretest.OpenKeeping(t)
+		c := f.Client()
+		c.SendConfirmed(c.Durable("q"), append(others, leaked)...)
+		seek := c.MustSeek("q", coretest.FarAhead)
+		eraseBody(f, leaked)
+		undone, err := c.Undo(past.Query{Record: seek.Record}, false)
+		f.Succeeds(err)
+		coretest.Want(t, "partial", undone.Partial, false)
+		coretest.Want(t, "queue", c.InOrder("q"), strings.Join(others, " "))
+	}
 }
 
 func TestAMessageThatWasRewrittenInFlightIsSettledAfterACrash(t *testing.T) {

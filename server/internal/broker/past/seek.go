@@ -256,7 +256,7 @@ func (h History) skipped(l *Loss) (*Lost, error) {
 		return found, err
 	}
 	restorable := h.restorable(l, found.Into)
-	err = h.messages(span.From, span.To, func(p *published) error {
+	err = messagesOrErased(h, span.From, span.To, func(p *published) error {
 		if !removed.Contains(uint64(p.LSN)) || !restorable(p) {
 			return nil
 		}
@@ -264,7 +264,7 @@ func (h History) skipped(l *Loss) (*Lost, error) {
 		p.Redelivered = p.LSN <= l.Seek.Delivered
 		return found.add(p, repeats[0])
 	})
-	if found.Partial = found.Missing > 0; err == nil && found.Count+found.Repeats+found.Sought == 0 {
+	if found.Partial = found.Missing > 0; err == nil && found.Partial && found.Count+found.Repeats+found.Sought == 0 {
 		err = h.gone(l, span.From)
 	}
 	return found, err
