@@ -31,6 +31,17 @@ type Erasable struct {
 	// Elsewhere are left only in the log files of other nodes than the leader.
 	Elsewhere int `json:"elsewhere"`
 
+	// Originals are not among Messages. Links name them, but only a backup or a cold object may still have them.
+	Originals int `json:"originals"`
+	// Guessed have no link, but the id and body of a message to erase. They are among Messages only if the request includes guesses.
+	Guessed int            `json:"guessed"`
+	Guesses []ErasedRecord `json:"guesses"` // the oldest of them
+	// Near stay: they have the text only inside longer words, or its words apart from each other.
+	Near int `json:"near"`
+	// Waiting counts those of Messages that are still in a queue, and Queued has the fullest of those queues.
+	Waiting int           `json:"waiting"`
+	Queued  []ErasedPlace `json:"queued"`
+
 	Shown  []ErasedRecord `json:"shown"`  // the oldest
 	Places []ErasedPlace  `json:"places"` // the queues to which they were routed; the fullest ones
 
@@ -51,16 +62,29 @@ type UnknownName struct {
 func (e *Erasable) Add(other *Erasable) {
 	e.Messages, e.Copies, e.Batched, e.Elsewhere = e.Messages+other.Messages, e.Copies+other.Copies, e.Batched+other.Batched, e.Elsewhere+other.Elsewhere
 	e.Shown, e.Places, e.Doubts = append(e.Shown, other.Shown...), append(e.Places, other.Places...), append(e.Doubts, other.Doubts...)
-	e.Shown = e.Shown[:min(len(e.Shown), ErasedShown)]
+	e.Originals, e.Guessed, e.Near, e.Waiting = e.Originals+other.Originals, e.Guessed+other.Guessed, e.Near+other.Near, e.Waiting+other.Waiting
+	e.Guesses, e.Queued = append(e.Guesses, other.Guesses...), append(e.Queued, other.Queued...)
+	e.Shown, e.Guesses = e.Shown[:min(len(e.Shown), ErasedShown)], e.Guesses[:min(len(e.Guesses), ErasedShown)]
 	e.TrimPlaces()
 }
 
-// TrimPlaces sorts the places, and keeps the fullest ones.
-func (e *Erasable) TrimPlaces() {
-	slices.SortFunc(e.Places, func(a, b ErasedPlace) int {
-		return cmp.Or(cmp.Compare(b.Messages, a.Messages), cmp.Compare(a.VHost, b.VHost), cmp.Compare(a.Queue, b.Queue))
+// TrimPlaces sorts the places and the queues, and keeps the fullest ones.
+func (e *Erasable) TrimPlaces() { e.Places, e.Queued = fullest(e.Places), fullest(e.Queued) }
+
+func fullest(places []ErasedPlace) []ErasedPlace {
+	slices.SortFunc(places, func(a, b ErasedPlace) int {
+		return cmp.Or(cmp.Compare(a.VHost, b.VHost), cmp.Compare(a.Queue, b.Queue))
 	})
-	e.Places = e.Places[:min(len(e.Places), ErasedShown)]
+	merged := places[:0]
+	for _, p := range places {
+		if n := len(merged) - 1; n >= 0 && merged[n].VHost == p.VHost && merged[n].Queue == p.Queue {
+			merged[n].Messages += p.Messages
+		} else {
+			merged = append(merged, p)
+		}
+	}
+	slices.SortStableFunc(merged, func(a, b ErasedPlace) int { return cmp.Compare(b.Messages, a.Messages) })
+	return merged[:min(len(merged), ErasedShown)]
 }
 
 // ErasedRecord describes a record with messages to erase.
@@ -75,6 +99,9 @@ type ErasedRecord struct {
 	Messages  int      `json:"messages"`
 	// Why is empty for a selected message. Otherwise it is a phrase such as "copy of 12".
 	Why string `json:"why,omitzero"`
+	// Matches shows where a selected message has the text, such as "body: dear Ann Lee,". Only a dry run has it, and WaitsIn.
+	Matches []string `json:"matches,omitzero"`
+	WaitsIn []string `json:"waits_in,omitzero"` // the queues that still have the message
 }
 
 // ErasedPlace counts the messages to erase that were routed to a queue. Queue is empty for those that reached none.
@@ -84,11 +111,21 @@ type ErasedPlace struct {
 	Messages int    `json:"messages"`
 }
 
-// EraseSearch is what one node has found to erase.
+// EraseSearch is what one node has found to erase. Each list of bytes is the payload of an erasure record.
 type EraseSearch struct {
+	EraseList
+	Guesses EraseList      `json:"guess_list"`
+	Gone    []byte         `json:"gone"`   // the originals that the log no longer has
+	Abroad  map[int][]byte `json:"abroad"` // those in other groups
+	Last    uint64         `json:"last"`   // the last record that was searched
+	// CompleteFrom is where the node's complete history begins. It is 0 from release 40f479cc, whose selection is wider.
+	CompleteFrom uint64 `json:"complete_from"`
+}
+
+// EraseList lists and describes messages.
+type EraseList struct {
 	Erasable
-	Listed []byte `json:"listed"` // the payload of an erasure record
-	Last   uint64 `json:"last"`   // the last record that was searched
+	Listed []byte `json:"listed"`
 	// ColdHosts has the id of the virtual host for each record from a cold part, because the log cannot tell.
 	ColdHosts map[uint64]uint32 `json:"cold_hosts,omitempty"`
 }
@@ -101,9 +138,10 @@ type Erase struct {
 	// BackupExpires is when a continuous backup has deleted the last object with the messages, if the erasure ends now.
 	BackupExpires time.Time `json:"backup_expires,omitzero"`
 
-	// Only nodes tell each other these two, for a plan. Digest is the sum of the hashes of the selected records.
-	Digest  uint64   `json:"digest,omitzero"`
-	Samples []Sample `json:"samples,omitzero"`
+	// Only nodes tell each other these two. Digest is the sum of the hashes of the selected records, for a plan. Linked has those records and
+	// the originals that they name, by group, as the payloads of erasure records.
+	Digest uint64         `json:"digest,omitzero"`
+	Linked map[int][]byte `json:"linked,omitzero"`
 }
 
 // Erasure is an erasure in one group. [ErasuresPath] lists those that are not finished.

@@ -62,12 +62,16 @@ type Decoder struct {
 	// Limit is the most bytes that a body may have after each step. It also sets the number of values: one for every 32 bytes. A text that
 	// only needs another character set, or its escapes removed, may be four times as long.
 	Limit int
+	// Normalizes gives every reading the form of [AppendNormal], and adds the readings without a URL's escapes. An erasure compares so.
+	Normalizes bool
 
 	inflater  inflater
 	out       writer
 	labels    labels
 	container containerSchema // of the last Avro container
 	unescaped [2][]byte       // one is read while the other is written
+	unquoted  [2][]byte       // without one and two layers of a URL's escapes
+	normal    []byte
 }
 
 func (d *Decoder) limit() int     { return cmp.Or(d.Limit, DefaultLimit) }

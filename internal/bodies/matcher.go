@@ -125,7 +125,11 @@ func Indent(data []byte) (_ []byte, ok bool) {
 
 // Contains reports whether a reading of the body contains text. Bytes that are not UTF-8 are also looked for as they are stored.
 func (m *Matcher) Contains(text []byte) bool {
-	has := func(reading []byte) bool { return bytes.Contains(reading, text) }
+	return m.Finds(text, func(reading []byte) bool { return bytes.Contains(reading, text) })
+}
+
+// Finds is [Matcher.Contains] with the caller's test of whether a reading has the text.
+func (m *Matcher) Finds(text []byte, has func(reading []byte) bool) bool {
 	if !utf8.Valid(text) && has(m.stored) || m.Holds(m.Body(), has) || m.anyIndented(text, has) {
 		return true
 	}

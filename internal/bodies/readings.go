@@ -21,6 +21,9 @@ const maxEscapes = 3
 // AnyReading reports whether test holds for a text as it is written, or as its sender meant it: without JSON's escapes, and as Windows-1252
 // if it is not UTF-8. test must not keep its argument.
 func (d *Decoder) AnyReading(text []byte, test func([]byte) bool) bool {
+	if d.Normalizes {
+		test = d.normalizing(test)
+	}
 	if test(text) {
 		return true
 	}

@@ -125,7 +125,7 @@ func (q *Query) bindingsFlags(f *pflag.FlagSet) {
 func (q *Query) erasableFlags(f *pflag.FlagSet) {
 	f.StringVar(&q.MessageID, "message-id", q.MessageID, "select messages with this `id`; this is the fastest selection")
 	f.StringVar(&q.Publisher, "publisher", q.Publisher, "select messages published by the user, connection or address with this `name`")
-	f.BoolVar(&q.Partial, "partial", q.Partial, "also match TEXT inside longer numbers")
+	f.BoolVar(&q.Partial, "partial", q.Partial, "also match TEXT and --body inside longer words, numbers and addresses")
 	q.selectionFlagsWithout(f, "kind", "limit")
 }
 

@@ -18,7 +18,9 @@ const Argument = "argument"
 // SetArguments takes a command's arguments: a search text, a record number or a queue's name.
 func (q *Query) SetArguments(args []string) (err error) {
 	switch {
-	case q.View == Search, q.View == Erasable:
+	case q.View == Erasable:
+		q.Phrases = args
+	case q.View == Search:
 		q.Text = strings.Join(args, " ")
 	case q.View == Queue && len(args) == 1:
 		q.Queues = args
@@ -39,6 +41,8 @@ func (q *Query) arguments() []string {
 	switch {
 	case q.View == Queue:
 		return q.Queues
+	case q.View == Erasable:
+		return q.Phrases
 	case q.Text != "":
 		return []string{q.Text}
 	case q.Record != 0:

@@ -51,6 +51,7 @@ type Query struct {
 	Held bool
 
 	Text      string
+	Phrases   []string // the texts of an erasure, which a message must all have
 	Partial   bool
 	Publisher string
 
@@ -74,7 +75,12 @@ type Query struct {
 	Changes uint // the most changes of the audit trail to show
 
 	// Cold has an erasure search the cold parts of streams too. Only the leader sets it, because all members have the same.
-	Cold   bool
+	Cold bool
+	// Linked has the messages of an erasure that other groups have found or named, by group, as the payloads of erasure records. With
+	// OnlyLinked, the erasure selects nothing else.
+	Linked     map[int][]byte
+	OnlyLinked bool
+
 	Replay Replay
 }
 

@@ -30,6 +30,8 @@ type Selection struct {
 	Decoding *bodies.Options // turns on the binary formats; it may be nil
 	// IncludeUndecoded lets a test for missing content select a body that could not be decoded.
 	IncludeUndecoded bool
+	// Normalized compares texts after Unicode normalisation, as an erasure does. No flag sets it.
+	Normalized bool
 }
 
 // NamesConsumers reports whether the selection asks who has acked or rejected a message.

@@ -27,23 +27,28 @@ import (
 // erasurePoll is the time between two questions about an erasure.
 const erasurePoll = 200 * time.Millisecond
 
-const outOfReach = "Out of reach: one-off backups, archives, bridged brokers, folders that a restore has set aside, removed nodes, and the disks' own remapped blocks."
+const outOfReach = "Out of reach: one-off backups, archives, bridged brokers, folders that a restore has set aside, removed nodes, and the disks' free " +
+	"blocks and snapshots. Delete those copies, run fstrim on each node, and revoke a leaked key."
 
 // eraser holds the flags of 'millrace erase'.
 type eraser struct {
-	command      *cobra.Command
-	query        *logquery.Query
-	yes, asJSON  *bool
-	status       bool
-	count, group int
-	wait         time.Duration
+	command         *cobra.Command
+	query           *logquery.Query
+	yes, asJSON     *bool
+	status, guesses bool
+	count, group    int
+	wait            time.Duration
 }
 
 func eraseCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "erase [TEXT…]", Short: "erase messages from all queues, history and disks, for good", Args: command.Args("[TEXT…]"),
 		Long: `Erase messages, with their dead letters and moved copies, from all queues, the history and the disks of all nodes.
-There is no undo. TEXT and the filters select as in 'millrace log search'. Without --yes, this is a dry run.
+There is no undo. Without --yes, this is a dry run.
+
+A message must have each TEXT as whole words, in upper or lower case. An argument with several words is a phrase.
+An address or a key is one word, so ann@example.org is not joann@example.org; --partial takes that too.
+The filters are those of 'millrace log search'.
 
 Nothing returns the messages once the erasure is logged. The command then waits until every node has rewritten its
 files. It exits with 0 only if none has the bytes any more, and every body could be searched. A dry run
@@ -57,6 +62,7 @@ exits with 1 too if its search was not complete.`,
 	}
 	e, flags := &eraser{command: c, query: logquery.New(logquery.Erasable), yes: applyFlag(c), asJSON: jsonFlag(c)}, c.Flags()
 	flags.IntVar(&e.count, "count", 0, fmt.Sprintf("erase only if the selection has this `number` of messages; required above %d", api.EraseWithoutCount))
+	flags.BoolVar(&e.guesses, "include-guesses", false, "also erase the possible copies that have no link, but the same id and body")
 	flags.DurationVar(&e.wait, "wait", 2*time.Minute, "stop waiting if nothing changes for this long; the erasure goes on")
 	flags.BoolVar(&e.status, "status", false, "show what still has the bytes of earlier erasures")
 	selection.AddFlags(flags, e.query.Flags(), &e.query.Selection)
@@ -86,8 +92,7 @@ func (e *eraser) run(ctx context.Context, c *cobra.Command, a *client, words []s
 		if len(outcome.Steps) > 0 {
 			outcome.Steps[0].Text = messages(answer.Messages) + " to erase" // the nodes may take long over it
 		}
-		outcome.Samples = nil // the terminal and its log must not keep what is erased
-		outcome.Notes = append(describeRecords(&answer.Erasable), outcome.Notes...)
+		outcome.Notes = append(e.describeLists(&answer.Erasable), outcome.Notes...)
 		printPlan(c.OutOrStdout(), outcome, a.dryRun)
 	}
 	if !answer.DryRun {
@@ -120,8 +125,13 @@ func (e *eraser) request(words []string) (object, error) {
 	if e.command.Flag("count").Changed {
 		ask["count"] = e.count
 	}
-	if len(words) > 0 {
-		ask["text"] = strings.Join(words, " ")
+	if e.guesses {
+		ask["include_guesses"] = true
+	}
+	if len(words) == 1 {
+		ask["text"] = words[0]
+	} else if len(words) > 1 {
+		ask["text"] = words
 	}
 	return ask, err
 }
@@ -136,17 +146,33 @@ func (e *eraser) print(lines ...string) {
 	}
 }
 
-func describeRecords(found *api.Erasable) (lines []string) {
-	shown := found.Elsewhere
-	for _, r := range found.Shown {
+func (e *eraser) describeLists(found *api.Erasable) []string {
+	sure := found.Messages - found.Elsewhere
+	if e.guesses {
+		sure -= found.Guessed
+	}
+	lines := describeRecords(found.Shown, sure)
+	if found.Guessed > 0 {
+		lines = append(append(lines, "Guessed copies"+onlyIf(!e.guesses, ", which stay")+":"), describeRecords(found.Guesses, found.Guessed)...)
+	}
+	return lines
+}
+
+// describeRecords lists the first records of a number of messages.
+func describeRecords(records []api.ErasedRecord, left int) (lines []string) {
+	for _, r := range records {
 		line := fmt.Sprintf("  record %d%s  %s  %s", r.LSN, onlyIf(r.Group > 0, fmt.Sprint(" of group ", r.Group)), r.Time, cmp.Or(strings.Join(r.Queues, ", "), "(no queue)"))
 		if len(r.Offsets) > 0 {
 			line += fmt.Sprintf("  %s from offset %d", messages(r.Messages), r.Offsets[0])
 		}
-		lines, shown = append(lines, line+onlyIf(r.MessageID != "", "  id "+r.MessageID)+onlyIf(r.Why != "", "  ("+r.Why+")")), shown+r.Messages
+		line += onlyIf(r.MessageID != "", "  id "+r.MessageID) + onlyIf(r.Why != "", "  ("+r.Why+")")
+		lines, left = append(lines, line+onlyIf(len(r.WaitsIn) > 0, "  waits in "+strings.Join(r.WaitsIn, ", "))), left-r.Messages
+		for _, match := range r.Matches {
+			lines = append(lines, "    "+match)
+		}
 	}
-	if shown < found.Messages {
-		lines = append(lines, fmt.Sprintf("  … and %d more", found.Messages-shown))
+	if left > 0 {
+		lines = append(lines, fmt.Sprintf("  … and %d more", left))
 	}
 	return lines
 }
@@ -154,7 +180,8 @@ func describeRecords(found *api.Erasable) (lines []string) {
 // finish waits for an erasure, and says what has become of it.
 func (e *eraser) finish(ctx context.Context, a *client, answer *api.Erase) error {
 	left, err := e.await(ctx, a, answer.Erasures)
-	complete := err == nil && len(holdersOf(left)) == 0 && len(answer.Doubts) == 0
+	leavesGuesses := answer.Guessed > 0 && !e.guesses
+	complete := err == nil && len(holdersOf(left)) == 0 && len(answer.Doubts) == 0 && !leavesGuesses
 	if *e.asJSON {
 		if err := display.JSON(e.command.OutOrStdout(), struct {
 			*api.Erase
@@ -173,6 +200,8 @@ func (e *eraser) finish(ctx context.Context, a *client, answer *api.Erase) error
 		return fmt.Errorf("the erasure is not finished, and goes on; to follow it: %s", command.Suggest(e.command, "erase", "--status"))
 	case answer.Messages == 0:
 		return errors.New("no message in the log matches; the nodes have only cleared their unused files")
+	case leavesGuesses && len(answer.Doubts) == 0:
+		return errors.New("the selected messages are gone from all nodes, but the guessed copies stay; erase each by its record, with --from and --to")
 	case !complete:
 		return errors.New("the messages that were found are gone from all nodes, but the search was not complete")
 	}

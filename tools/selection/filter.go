@@ -6,6 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"golang.org/x/text/unicode/norm"
+
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/bodies"
 	"github.com/millrace-mq/millrace/internal/logquery"
@@ -66,7 +68,7 @@ func Compile(s *logquery.Selection, now time.Time, names Names) (*Filter, error)
 	if err != nil {
 		return nil, err
 	}
-	f.text.Formats, f.text.IncludeUnread = formats, s.IncludeUndecoded
+	f.text.Formats, f.text.IncludeUnread, f.text.Normalizes = formats, s.IncludeUndecoded, s.Normalized
 	if f.bounds, err = boundsOf(s, now); err != nil {
 		return nil, err
 	}
@@ -80,20 +82,24 @@ func Compile(s *logquery.Selection, now time.Time, names Names) (*Filter, error)
 		}
 	}
 	if len(s.Keys) > 0 {
-		if f.keys, err = newKeyMatcher(s.Keys); err != nil {
+		if f.keys, err = newKeyMatcher(f.composedAll(s.Keys)); err != nil {
 			return nil, fmt.Errorf("--key: %w", err)
 		}
+		f.keys.composes = s.Normalized
 	}
 	for _, text := range s.Headers {
 		test, err := parseHeaderTest(text)
 		if err != nil {
 			return nil, err
 		}
+		test.value, test.composes = f.composed(test.value), s.Normalized
 		f.headers = append(f.headers, test)
 	}
-	f.body = []byte(s.Body)
+	if f.body = []byte(s.Body); s.Normalized {
+		f.body = bodies.AppendNormal(nil, f.body)
+	}
 	if s.BodyLike != "" {
-		if f.bodyLike, err = regexp.Compile(s.BodyLike); err != nil {
+		if f.bodyLike, err = regexp.Compile(f.composed(s.BodyLike)); err != nil {
 			return nil, fmt.Errorf("--body-regexp: %w", err)
 		}
 	}
@@ -111,6 +117,21 @@ func Compile(s *logquery.Selection, now time.Time, names Names) (*Filter, error)
 	f.messages = len(f.exchange) > 0 || f.keys != nil || len(f.headers) > 0 || len(f.body) > 0 || f.bodyLike != nil || f.selector != nil ||
 		f.TestsOutcomes()
 	return f, nil
+}
+
+// composed returns a text in Unicode's form NFC if the selection is normalized. The filters for whole values compare that form.
+func (f *Filter) composed(text string) string {
+	if f.source.Normalized {
+		return norm.NFC.String(text)
+	}
+	return text
+}
+
+func (f *Filter) composedAll(texts []string) (all []string) {
+	for _, text := range texts {
+		all = append(all, f.composed(text))
+	}
+	return all
 }
 
 // Start is the record to begin with; find returns the first that the log took in at a time or later.

@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"strings"
 
+	"golang.org/x/text/unicode/norm"
+
 	"github.com/millrace-mq/millrace/internal/bodies"
 	"github.com/millrace-mq/millrace/internal/message/routingkey"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
@@ -20,6 +22,8 @@ type keyMatcher struct {
 	// routes reports whether a pattern matches message. It hides the generic router, which every importer would compile again.
 	routes func() bool
 	topics *keyMatcher // has the patterns that are MQTT topic filters; nil if there are none
+
+	composes bool // see [Filter.composed]
 }
 
 // newKeyMatcher takes binding keys. One that is written with slashes, such as plant/+/temperature, also matches as an MQTT topic filter.
@@ -67,6 +71,9 @@ func (m *keyMatcher) match(p *segment.Publish, flags segment.Flags) bool {
 	if header, err := amqp.ParseHeader(p.Header); err == nil {
 		m.message.ExtraKeys = routingkey.Further(&header, flags, m.message.Key)
 	}
+	if m.composes {
+		m.message.Key = norm.NFC.Bytes(m.message.Key)
+	}
 	if m.topics != nil && slices.Contains(m.message.Key, '/') { // the publisher wrote the key as a topic
 		if m.topics.message.Key = []byte(routingkey.OfFilter(string(m.message.Key))); m.topics.routes() {
 			return true
@@ -84,6 +91,7 @@ func (f *Filter) satisfies(s *selector.Selector, p *segment.Publish, flags segme
 type headerTest struct {
 	name, value string
 	any         bool // the value does not matter
+	composes    bool // see [Filter.composed]
 }
 
 func parseHeaderTest(text string) (headerTest, error) {
@@ -91,7 +99,7 @@ func parseHeaderTest(text string) (headerTest, error) {
 	if name == "" {
 		return headerTest{}, fmt.Errorf("--header %q has no header name; use name=value, or only the name", text)
 	}
-	return headerTest{name, value, !valued}, nil
+	return headerTest{name: name, value: value, any: !valued}, nil
 }
 
 func (f *Filter) matchHeaders(raw []byte) bool {
@@ -114,7 +122,7 @@ func (t *headerTest) holds(table amqp.RawTable) bool {
 		return err == nil && found
 	}
 	if text, ok := value.Longstr(); ok {
-		return string(text) == t.value
+		return string(text) == t.value || t.composes && string(norm.NFC.Bytes(text)) == t.value
 	}
 	return t.equals(value)
 }

@@ -58,7 +58,7 @@ func (b *Builder) publish(r segment.Record) bool {
 		return false
 	}
 	b.ids(&h)
-	if link, _ := p.Link(); link.Original != 0 && !link.IsPlain() && !link.InOtherGroup { // a plain copy has its original's id or settlement
+	if link, _ := p.Link(); link.Original != 0 && !link.IsPlain() { // a plain copy has its original's id or settlement
 		b.add(Derived(link.Original))
 	}
 	if id := TracedID(p.Keys, &h); len(id) > 0 {

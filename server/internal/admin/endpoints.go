@@ -74,7 +74,7 @@ func endpoints() []endpoint {
 		{post, backupstream.Path, administrator, ofNode, "Stream a backup of all groups to 'millrace backup'", sendBackup},
 		{post, "/api/replay/{vhost}", administrator, ofHost, "Replay messages from the log: queue and at, or select; to_queue, or to_exchange and routing_key, or to_origin; missing, rate, after, resumes, dry_run", replayMessages},
 		{post, "/api/undo/{vhost}", inside, ofHost, "Undo a purge, a deletion, the change of a policy or another loss: record, exchange, policy with operator and time, or queue and kind; up_to, include_finished, force, dry_run", serveUndo},
-		{post, api.ErasePath, administrator, scope{atLog, mergeErase}, "Erase messages and their copies from all nodes, for good: text, select, count; dry_run, which is the default; group", erase},
+		{post, api.ErasePath, administrator, scope{atLog, mergeErase}, "Erase messages and their copies from all nodes, for good: text, select, count, include_guesses; dry_run, which is the default; group", erase},
 		{get, api.ErasuresPath, administrator, scope{atLog, mergeErasures}, "List the unfinished erasures, with what still has their bytes: group", listErasures},
 		{post, "/api/rescue/{vhost}", administrator, ofHost, "Route unroutable messages again with the current bindings: exchange, routing_key, from, select, force, dry_run", serveRestore(rescue)},
 		{get, "/api/extensions", management, ofAny, "List the scripts by which tools recognize the shovel and federation plugins", extensions},

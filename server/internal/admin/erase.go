@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"net/http"
 	"net/url"
@@ -21,15 +22,19 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 )
 
-// eraseRequest is a response that searches for messages and erases them. It is one line of JSON, which may take long.
+// eraseRequest is a response that searches for messages and erases them. The response is one JSON line, sent after a search that may be slow.
 type eraseRequest struct {
-	Text   string     `json:"text,omitzero"`
-	Select url.Values `json:"select"`
-	Count  *int64     `json:"count,omitzero"`
-	DryRun bool       `json:"dry_run"`
+	Text           any        `json:"text,omitzero"` // a phrase, or a list of them
+	Select         url.Values `json:"select"`
+	Count          *int64     `json:"count,omitzero"`
+	IncludeGuesses bool       `json:"include_guesses,omitzero"`
+	DryRun         bool       `json:"dry_run"`
+	// Only groups send each other these two: see [logquery.Query.Linked].
+	Linked     map[int][]byte `json:"linked,omitzero"`
+	OnlyLinked bool           `json:"only_linked,omitzero"`
 
 	query  *logquery.Query
-	groups []int  // to ask; nil is this one
+	groups []int  // to select in; nil is this one, without asking others
 	agreed string // the digest that a plan has shown, which replaces Count; or empty
 }
 
@@ -49,24 +54,29 @@ func (r *request) readErase() (*eraseRequest, error) {
 	if err != nil {
 		return nil, err
 	}
-	e := &eraseRequest{Text: b.text("text"), Select: url.Values{}, DryRun: b.flag("dry_run", r.stage == 0)}
-	if unknown := b.unknown("text", "select", "count", "dry_run"); len(unknown) > 0 {
+	e := &eraseRequest{Text: b.fields["text"], Select: url.Values{}, IncludeGuesses: b.flag("include_guesses", false), DryRun: b.flag("dry_run", r.stage == 0)}
+	fields := []string{"text", "select", "count", "include_guesses", "dry_run"}
+	if isPart(r.Request) {
+		fields, e.OnlyLinked = append(fields, "linked", "only_linked"), b.flag("only_linked", false)
+		linked, _ := json.Marshal(b.fields["linked"]) // it has just been decoded
+		if err := json.Unmarshal(linked, &e.Linked); err != nil {
+			return nil, badRequest("linked: " + err.Error())
+		}
+	}
+	phrases := b.texts("text")
+	isBad := func(text string) bool { return strings.TrimSpace(text) == "" || strings.ContainsRune(text, 0) }
+	if unknown := b.unknown(fields...); len(unknown) > 0 {
 		return nil, badRequest(fmt.Sprintf("unknown field %.100q", unknown[0]))
-	} else if _, given := b.fields["text"]; given && (strings.TrimSpace(e.Text) == "" || strings.ContainsRune(e.Text, 0)) {
+	} else if _, given := b.fields["text"]; given && (len(phrases) == 0 || slices.ContainsFunc(phrases, isBad)) {
 		return nil, badRequest("the text is empty, or contains a NUL character")
 	}
 	if b.has("count") {
 		e.Count = new(b.number("count", 0))
 	}
-	filters, selects := b.nested("select"), e.Text != ""
+	filters, selects := b.nested("select"), len(phrases) > 0 || e.OnlyLinked
 	known := logquery.New(logquery.Erasable).Flags()
-	for name, value := range filters.fields {
-		var values []string
-		if text, ok := value.(string); ok {
-			values = []string{text}
-		} else {
-			values = filters.list(name)
-		}
+	for name := range filters.fields {
+		values := filters.texts(name)
 		switch {
 		case known.Lookup(name) == nil:
 			return nil, badRequest(fmt.Sprintf("select has no field %.100q", name))
@@ -87,8 +97,19 @@ func (r *request) readErase() (*eraseRequest, error) {
 	if e.query, err = parseQuery(logquery.Erasable, e.Select); err != nil {
 		return nil, err
 	}
-	e.query.Scope, e.query.Text = logquery.WholeLog, e.Text
+	e.query.Scope, e.query.Phrases, e.query.Linked, e.query.OnlyLinked = logquery.WholeLog, phrases, e.Linked, e.OnlyLinked
+	if r.api.hasGroups() && !isPart(r.Request) {
+		e.groups = []int{r.api.Group} // its messages may have copies in the others
+	}
 	return e, nil
+}
+
+// texts reads a text, or a list of texts.
+func (b *body) texts(name string) []string {
+	if text, ok := b.fields[name].(string); ok {
+		return []string{text}
+	}
+	return b.list(name)
 }
 
 func erase(r *request) (any, error) {
@@ -132,13 +153,15 @@ func (e *eraseRequest) write(w http.ResponseWriter, r *request) error {
 		return err
 	}
 	if !isPart(r.Request) {
-		answer.Digest, answer.Samples = 0, nil
+		answer.Digest, answer.Linked = 0, nil
 	}
 	return out.send(answer)
 }
 
 func (e *eraseRequest) run(ctx context.Context, r *request) (*api.Erase, error) {
-	answer := &api.Erase{Erasable: api.Erasable{Shown: []api.ErasedRecord{}, Places: []api.ErasedPlace{}, Doubts: []string{}}, DryRun: e.DryRun, Erasures: []api.Erasure{}}
+	answer := &api.Erase{DryRun: e.DryRun, Erasures: []api.Erasure{}}
+	answer.Shown, answer.Guesses, answer.Doubts = []api.ErasedRecord{}, []api.ErasedRecord{}, []string{}
+	answer.Places, answer.Queued = []api.ErasedPlace{}, []api.ErasedPlace{}
 	run := e.here
 	if e.groups != nil {
 		run = e.inGroups
@@ -175,69 +198,9 @@ func checkNames(unknown []api.UnknownName, elsewhere int) error {
 	return badRequest("the log has " + unknown[0].Text)
 }
 
-// unknownToBoth returns the names that are in both lists. Each has the longer of its texts, because only one group may have a suggestion.
-func unknownToBoth(these, those []api.UnknownName) (both []api.UnknownName) {
-	for _, u := range these {
-		if i := slices.IndexFunc(those, func(o api.UnknownName) bool { return o.Filter == u.Filter && o.Name == u.Name }); i >= 0 {
-			if len(those[i].Text) > len(u.Text) {
-				u = those[i]
-			}
-			both = append(both, u)
-		}
-	}
-	return both
-}
-
-// inGroups erases nothing until all groups have answered a dry run.
-func (e *eraseRequest) inGroups(_ context.Context, r *request, answer *api.Erase) error {
-	ask := func(part eraseRequest, group int) (found api.Erase, err error) {
-		r.partBody, _ = json.Marshal(part) // texts and numbers always encode
-		err = r.awaitAnswer(r.ask(group, url.Values{"group": {fmt.Sprint(group)}}, nil), &found)
-		return found, err
-	}
-	counts, total, elsewhere := make([]*int64, len(e.groups)), 0, 0
-	var unknown []api.UnknownName // to all groups so far
-	for i, group := range e.groups {
-		found, err := ask(eraseRequest{Text: e.Text, Select: e.Select, DryRun: true}, group)
-		if err != nil {
-			return err
-		}
-		if e.Count != nil || e.agreed != "" { // otherwise the selection is small, and may still grow
-			counts[i] = new(int64(found.Messages))
-		}
-		if i == 0 {
-			unknown = found.Unknown
-		} else {
-			unknown = unknownToBoth(unknown, found.Unknown)
-		}
-		elsewhere, answer.Digest = elsewhere+found.Elsewhere, answer.Digest+found.Digest
-		if total += found.Messages; e.DryRun {
-			answer.Add(&found.Erasable)
-			answer.Samples = append(answer.Samples, found.Samples...)
-		}
-	}
-	if err := checkNames(unknown, elsewhere); err != nil {
-		return err
-	}
-	if err := e.check(total, answer.Digest); err != nil || e.DryRun {
-		return err
-	}
-	for i, group := range e.groups {
-		done, err := ask(eraseRequest{Text: e.Text, Select: e.Select, Count: counts[i]}, group)
-		if err != nil && i == 0 {
-			return err
-		} else if err != nil {
-			done.Doubts = []string{fmt.Sprintf("group %d has failed, so repeat the command: %v", group, err)}
-		}
-		answer.Add(&done.Erasable)
-		answer.Erasures = append(answer.Erasures, done.Erasures...)
-	}
-	return nil
-}
-
 // here erases the messages of this group. Without any it still logs an erasure, which removes what reused files have of former messages.
 func (e *eraseRequest) here(ctx context.Context, r *request, answer *api.Erase) error {
-	found, listed, err := e.search(ctx, r)
+	found, err := e.search(ctx, r)
 	if err != nil {
 		return err
 	}
@@ -246,21 +209,30 @@ func (e *eraseRequest) here(ctx context.Context, r *request, answer *api.Erase) 
 	} else if err := checkNames(found.Unknown, found.Elsewhere); err != nil {
 		return err
 	}
+	found.describe(r, e.DryRun)
 	answer.Add(&found.Erasable)
-	answer.Digest = digestOf(listed.All())
-	if e.DryRun {
-		answer.Samples = r.samplesOfErased(found.Shown)
+	all := found.listed.With(found.gone).All()
+	if answer.Digest = digestOf(found.listed.All()); e.DryRun && isPart(r.Request) {
+		answer.Linked = map[int][]byte{r.api.Group: segment.AppendErased(nil, all)}
+		maps.Copy(answer.Linked, found.Abroad)
 	}
 	if err := cmp.Or(e.check(found.Messages, answer.Digest), r.rights.check()); err != nil || e.DryRun {
 		return err
 	}
-	record, err := r.api.Broker.Eraser.EraseWithCold(ctx, listed.All(), found.ColdHosts, segment.LSN(found.Last), r.author())
+	record, err := r.api.Broker.Eraser.EraseWithCold(ctx, all, found.ColdHosts, segment.LSN(found.Last), r.author())
 	answer.Erasures = append(answer.Erasures, api.Erasure{Group: r.api.Group, Record: uint64(record)})
 	return err
 }
 
+// erasable is what the members of a group have found.
+type erasable struct {
+	*api.EraseSearch // the leader's, with the counts of all
+	listed, guessed  *erasure.Set
+	gone             []segment.Erased
+}
+
 // search asks every member of the group, because each compacts its own files: one may have a message that the leader no longer has.
-func (e *eraseRequest) search(ctx context.Context, r *request) (found api.EraseSearch, listed *erasure.Set, err error) {
+func (e *eraseRequest) search(ctx context.Context, r *request) (*erasable, error) {
 	a, others := r.api, r.api.Broker.Eraser.Others()
 	answers := make([]*api.EraseSearch, 1+len(others)) // nil for a node that has not answered
 	into := func(i int) logquery.Emit {
@@ -285,39 +257,95 @@ func (e *eraseRequest) search(ctx context.Context, r *request) (found api.EraseS
 		}
 	}
 	if err := a.runPrepared(ctx, &withCold, into(0)); errors.Is(err, logquery.Usage) {
-		return found, nil, badRequest(err.Error() + "; see 'millrace erase --help'")
+		return nil, badRequest(err.Error() + "; see 'millrace erase --help'")
 	} else if err != nil {
-		return found, nil, queryFailure(ctx, err)
+		return nil, queryFailure(ctx, err)
 	}
 	searching.Wait()
-	found, own, err := readEraseSearch(answers[0])
+	found, err := readEraseSearch(answers[0])
 	if err != nil {
-		return found, nil, err
+		return nil, err
 	}
-	listed = listed.With(own)
 	for i, m := range others {
-		theirs, more, err := readEraseSearch(answers[1+i])
-		if err != nil {
-			found.Doubts = append(found.Doubts, fmt.Sprintf("node %s could not be searched, and may have older messages than the others; repeat the command when it is back", m.Node))
-		} else if len(found.Doubts) == 0 {
-			found.Doubts = theirs.Doubts
-		}
-		listed = listed.With(slices.DeleteFunc(more, func(e segment.Erased) bool { return uint64(e.LSN) > found.Last }))
+		found.addMember(m.Node, answers[1+i])
 	}
-	found.Elsewhere = listed.Messages() - found.Messages
-	found.Messages += found.Elsewhere
-	for i := range found.Shown {
-		found.Shown[i].Group = a.Group
-	}
-	return found, listed, nil
+	found.count(e.IncludeGuesses)
+	return found, nil
 }
 
-func readEraseSearch(answer *api.EraseSearch) (found api.EraseSearch, listed []segment.Erased, err error) {
+func readEraseSearch(answer *api.EraseSearch) (*erasable, error) {
 	if answer == nil {
-		return found, nil, logquery.CutOff
+		return nil, logquery.CutOff
 	}
-	listed, err = segment.DecodeErased(answer.Listed, math.MaxInt64)
-	return *answer, listed, err
+	listed, err := segment.DecodeErased(answer.Listed, math.MaxInt64)
+	guessed, guessedErr := segment.DecodeErased(answer.Guesses.Listed, math.MaxInt64)
+	gone, goneErr := segment.DecodeErased(answer.Gone, math.MaxInt64)
+	var none *erasure.Set
+	return &erasable{answer, none.With(listed), none.With(guessed), gone}, cmp.Or(err, guessedErr, goneErr)
+}
+
+// addMember adds what another member has found. Its answer may be nil.
+func (f *erasable) addMember(node string, answer *api.EraseSearch) {
+	theirs, err := readEraseSearch(answer)
+	switch {
+	case err != nil:
+		f.Doubts = append(f.Doubts, fmt.Sprintf("node %s could not be searched, and may have older messages than the others; repeat the command when it is back", node))
+		return
+	case theirs.CompleteFrom == 0:
+		if slices.ContainsFunc(theirs.listed.All(), func(e segment.Erased) bool { return uint64(e.LSN) < f.CompleteFrom && len(f.listed.Find(e.LSN)) == 0 }) {
+			f.Doubts = append(f.Doubts, fmt.Sprintf("node %s may have older matches than the others, but its version cannot tell; repeat the command when it is upgraded", node))
+		}
+		return
+	case len(f.Doubts) == 0:
+		f.Doubts = theirs.Doubts
+	}
+	searched := segment.Range{From: 1, To: segment.LSN(f.Last)}
+	f.listed, f.guessed = f.listed.With(theirs.listed.Within(searched)), f.guessed.With(theirs.guessed.Within(searched))
+	f.gone = append(f.gone, slices.DeleteFunc(theirs.gone, func(e segment.Erased) bool { return e.LSN > searched.To })...)
+}
+
+// count completes the numbers once all members have answered.
+func (f *erasable) count(includeGuesses bool) {
+	withGuesses := f.listed.With(f.guessed.All())
+	f.Elsewhere, f.Guessed = f.listed.Messages()-f.Messages, withGuesses.Messages()-f.listed.Messages()
+	f.Erasable.Guesses = f.Guesses.Shown
+	if includeGuesses {
+		f.listed, f.Places, f.Batched = withGuesses, append(f.Places, f.Guesses.Places...), f.Batched+f.Guesses.Batched
+		if f.ColdHosts == nil {
+			f.ColdHosts = map[uint64]uint32{}
+		}
+		maps.Copy(f.ColdHosts, f.Guesses.ColdHosts)
+	}
+	f.gone = slices.DeleteFunc(f.gone, func(e segment.Erased) bool { return len(e.Offsets) == 0 && len(f.listed.Find(e.LSN)) > 0 })
+	f.Messages = f.listed.Messages()
+	f.Originals = f.listed.With(f.gone).Messages() - f.Messages
+}
+
+// describe adds what only the broker knows. Only a dry run keeps the matches, so that no result has an erased text.
+func (f *erasable) describe(r *request, dryRun bool) {
+	records, waiting := map[segment.LSN]*api.ErasedRecord{}, map[segment.LSN]bool{}
+	for _, shown := range [][]api.ErasedRecord{f.Shown, f.Erasable.Guesses} {
+		for i := range shown {
+			if shown[i].Group, records[segment.LSN(shown[i].LSN)] = r.api.Group, &shown[i]; !dryRun {
+				shown[i].Matches = nil
+			}
+		}
+	}
+	for _, h := range r.api.Broker.Hosts() {
+		for name, queued := range h.QueuedAmong(f.listed.All()) {
+			f.Queued = append(f.Queued, api.ErasedPlace{VHost: h.Name, Queue: name, Messages: len(queued)})
+			for _, lsn := range queued {
+				if record := records[lsn]; record != nil && dryRun && len(record.WaitsIn) < api.ErasedShown {
+					record.WaitsIn = append(record.WaitsIn, name)
+				}
+				waiting[lsn] = true
+			}
+		}
+	}
+	for _, record := range records {
+		slices.Sort(record.WaitsIn)
+	}
+	f.Waiting = len(waiting)
 }
 
 func listErasures(r *request) (any, error) {

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"hash/fnv"
 	"slices"
-	"strings"
 
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/units"
@@ -30,21 +29,21 @@ func eraseAction(r *request, p *plan.Plan) error {
 	if err != nil {
 		return err
 	}
-	p.Title, p.Choice, p.Samples = "Erase messages", fmt.Sprint(answer.Digest), answer.Samples
-	if e.Text != "" {
-		p.Filters = []string{fmt.Sprintf("text %.300q", e.Text)}
+	p.Title, p.Choice = "Erase messages", fmt.Sprint(answer.Digest)
+	for _, phrase := range e.query.Phrases {
+		p.Filters = append(p.Filters, fmt.Sprintf("text %.300q", phrase))
 	}
 	p.Filters = append(p.Filters, selectionFilters(e.Select)...)
 	p.VHosts = slices.Clone(e.Select["vhost"])
 	p.Add(api.Step{Kind: api.Loses, Subject: units.Count(answer.Messages, "message"), Verb: "erased", ID: p.Choice, Messages: answer.Messages})
 	p.LimitUndo(api.NoUndo, "An erasure cannot be undone.")
-	describeErasable(p, &answer.Erasable)
-	p.Incomplete = !p.DryRun && len(answer.Doubts) > 0
-	answer.Digest, answer.Samples = 0, nil
+	describeErasable(p, &answer.Erasable, e.IncludeGuesses)
+	p.Incomplete = !p.DryRun && (len(answer.Doubts) > 0 || answer.Guessed > 0 && !e.IncludeGuesses)
+	answer.Digest, answer.Linked = 0, nil
 	return p.SetAnswer(answer)
 }
 
-func describeErasable(p *plan.Plan, found *api.Erasable) {
+func describeErasable(p *plan.Plan, found *api.Erasable, includesGuesses bool) {
 	count := func(n int, what string) {
 		if n > 0 {
 			p.Notef("%d of them %s.", n, what)
@@ -53,11 +52,30 @@ func describeErasable(p *plan.Plan, found *api.Erasable) {
 	count(found.Copies, "copies or originals of the selected ones")
 	count(found.Batched, "not selected, but in a client's compressed batch that can only go as a whole")
 	count(found.Elsewhere, "left only in the history of other nodes than the leader")
+	if includesGuesses {
+		count(found.Guessed, "only guessed to be copies, by their ids and bodies")
+	}
+	if found.Originals > 0 {
+		p.Notef("The log no longer has %s of these. Backups and cold objects lose them too.", units.Count(found.Originals, "original"))
+	}
 	for _, place := range found.Places {
 		if place.VHost != "" {
 			p.VHosts = append(p.VHosts, place.VHost)
 		}
 		p.Notef("Routed to %s in virtual host %s: %d", cmp.Or(place.Queue, "no queue"), cmp.Or(place.VHost, "(deleted)"), place.Messages)
+	}
+	for _, place := range found.Queued {
+		if p.DryRun {
+			p.Notef("Still waiting in %s in virtual host %s: %d", place.Queue, place.VHost, place.Messages)
+		} else {
+			p.Notef("Removed from %s in virtual host %s: %d", place.Queue, place.VHost, place.Messages)
+		}
+	}
+	if found.Near > 0 {
+		p.Notef("Near matches that stay: %d. They have the text only inside a longer word, which --partial takes, or a phrase's words apart.", found.Near)
+	}
+	if found.Guessed > 0 && !includesGuesses {
+		p.Notef("Warning: possible copies that stay: %d. They have no link, only the same id and body; --include-guesses takes them.", found.Guessed)
 	}
 	for _, doubt := range found.Doubts {
 		p.Notef("Warning: %s", doubt)
@@ -73,13 +91,4 @@ func digestOf(all []segment.Erased) (sum uint64) {
 		sum += h.Sum64()
 	}
 	return sum
-}
-
-// samplesOfErased reads the first records for a plan. Like the log views, it needs only the administrator tag.
-func (r *request) samplesOfErased(shown []api.ErasedRecord) []api.Sample {
-	p := &plan.Plan{DryRun: true}
-	for _, record := range shown {
-		r.sampleMessage(p, strings.Join(record.Queues, ", "), segment.LSN(record.LSN), append(record.Offsets, 0)[0])
-	}
-	return p.Samples
 }

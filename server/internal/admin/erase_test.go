@@ -54,7 +54,7 @@ func TestAnUnclearSelectionIsRefusedBeforeTheSearch(t *testing.T) {
 		`"text": "a", "queue": "q"`:                       "unknown field",
 		`"text": "a", "select": "q"`:                      "select",
 		`"text": null, "select": {"queue": "q"}`:          "text",
-		`"text": ["a"], "select": {"queue": "q"}`:         "text",
+		`"text": [""], "select": {"queue": "q"}`:          "text",
 		`"text": "a", "count": "many"`:                    "count",
 		`"text": "a", "select": {"queue": ["q", {}]}`:     "queue",
 		`"text": "a", "select": {"message-id": {"a": 1}}`: "message-id",

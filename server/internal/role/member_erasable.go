@@ -7,6 +7,7 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"strconv"
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/api"
@@ -65,13 +66,18 @@ func encodeErasable(q *logquery.Query) []byte {
 	if q.Group.Given {
 		parameters.Set("group", q.Group.String())
 	}
+	if len(q.Linked) > 0 { // only nodes that know this parameter make links between groups
+		linked, _ := json.Marshal(q.Linked) // numbers and bytes always encode
+		parameters.Set("linked", string(linked))
+		parameters.Set("only-linked", strconv.FormatBool(q.OnlyLinked))
+	}
 	for name, values := range parameters {
 		for _, value := range values {
 			list = append(list, "--"+name+"="+value)
 		}
 	}
-	if q.Text != "" {
-		list = append(list, "--", q.Text)
+	if len(q.Phrases) > 0 {
+		list = append(append(list, "--"), q.Phrases...)
 	}
 	request, _ := json.Marshal(list) // texts always encode
 	return request
@@ -87,6 +93,8 @@ func decodeErasable(request io.Reader) (*logquery.Query, error) {
 	flags := q.Flags()
 	flags.Var(&q.Group, "group", "")
 	flags.StringArrayVar(&q.Decoding.Library, "broker-schema", nil, "")
+	flags.Func("linked", "", func(text string) error { return json.Unmarshal([]byte(text), &q.Linked) })
+	flags.BoolVar(&q.OnlyLinked, "only-linked", false, "")
 	flags.SetOutput(io.Discard)
 	err := flags.Parse(list[1:])
 	return q, cmp.Or(err, q.SetArguments(flags.Args()))

@@ -156,6 +156,23 @@ func (h *Host) RemoveErased(listed []segment.Erased) (inFlight int, err error) {
 	return inFlight, err
 }
 
+// QueuedAmong returns those of some messages that still wait in the host's queues, by the name of the queue.
+func (h *Host) QueuedAmong(listed []segment.Erased) map[string][]segment.LSN {
+	records, found := make([]segment.LSN, len(listed)), make(map[string][]segment.LSN)
+	for i := range listed {
+		records[i] = listed[i].LSN
+	}
+	for q := range h.QueuesInTurn {
+		if q.Stream {
+			continue
+		}
+		if queued := queuedAmong(q, records); len(queued) > 0 {
+			found[q.Name] = queued
+		}
+	}
+	return found
+}
+
 // queuedAmong returns those of some ascending records that a queue has. It reads only the chunks of the index that may have one.
 func queuedAmong(q *queue.Queue, records []segment.LSN) (found []segment.LSN) {
 	var chunk []segment.LSN

@@ -1,50 +1,56 @@
 package inspect
 
 import (
-	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
+	"time"
+
+	"golang.org/x/text/unicode/norm"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/bodies"
 	"github.com/millrace-mq/millrace/internal/logquery"
-	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/history"
 	"github.com/millrace-mq/millrace/tools/internal/logscan"
-	"github.com/millrace-mq/millrace/tools/internal/search"
+	"github.com/millrace-mq/millrace/tools/render"
 	"github.com/millrace-mq/millrace/tools/selection"
 	"github.com/millrace-mq/millrace/wal/lookup"
 )
 
-// erasable finds the messages of an erasure in two passes: the first applies the selection, and the second adds the copies. With a message
-// id both read only the parts of the log that may have it.
+// erasable finds the messages of an erasure in passes: the first applies the selection, and the others add the copies. With a message id
+// they read only the parts of the log that may have it.
 type erasable struct {
+	*logquery.Query
 	log    *logscan.Reader
 	filter *selection.Filter
-	term   *search.Term // nil without a text
-	id     *lookup.ID   // or nil
-	by     string       // the publisher, or ""
+	text   *namedText
+	id     *lookup.ID // or nil
 
 	coldFaults []string // why cold parts could not be read
 	filters    *logscan.Filters
-	found      family
+	found      *family
+	near       map[storedRef]bool
 	internal   int // records of the broker's own that have the text
 	unsearched int // messages that have it only where a search does not look
 }
 
 // findErasable sends the records that an erasure removes.
 func findErasable(j *logscan.Job) (err error) {
-	e, selected := &erasable{by: j.Publisher}, &j.Selection
+	query := *j.Query
+	query.Normalized = true
+	e, selected := &erasable{Query: &query, found: newFamily(), near: map[storedRef]bool{}}, &query.Selection
 	if e.log, err = logscan.Open(j); err != nil {
 		return err
 	}
 	defer e.log.Close()
-	if err := e.compile(j.Query); err != nil {
+	if err := e.compile(); err != nil {
 		return err
 	}
 	if j.Cold {
@@ -64,21 +70,22 @@ func findErasable(j *logscan.Job) (err error) {
 	return j.Emit(logquery.Frame{Erasable: &result})
 }
 
-func (e *erasable) compile(q *logquery.Query) (err error) {
-	options, selected, id := search.Options{Partial: q.Partial}, &q.Selection, q.MessageID
-	if options.Formats, err = selected.Decoding.Load(); err == nil && q.Text != "" {
-		e.term, err = search.Compile(q.Text, options)
-	}
-	if err == nil && id != "" {
+func (e *erasable) compile() (err error) {
+	if e.text, err = compileNamedText(e.Query); err == nil && e.MessageID != "" {
 		e.id = new(lookup.ID)
-		*e.id, err = lookup.ParseID(lookup.MessageID, id)
+		*e.id, err = lookup.ParseID(lookup.MessageID, e.MessageID)
 	}
 	if err != nil {
 		return command.Usage(err)
 	}
+	if e.id != nil {
+		e.found.keys, e.found.needsScan = e.id.Keys(), !bodies.IsASCII([]byte(e.MessageID)) // filters have the bytes of one spelling
+	} else {
+		e.found.needsScan = !e.OnlyLinked
+	}
 	e.filters = logscan.NewFilters(e.log)
-	e.filter, err = e.log.Filter(selected)
-	e.log.IncludeRestored(1, selected.Queues)
+	e.filter, err = e.log.Filter(&e.Selection)
+	e.log.IncludeRestored(1, e.Queues)
 	return err
 }
 
@@ -93,26 +100,19 @@ func (e *erasable) noteColdFault(err error) {
 
 func (e *erasable) search() (result api.EraseSearch, err error) {
 	last := e.log.Log.Last()
-	if err := e.selectMessages(last); err != nil {
+	if !e.OnlyLinked {
+		if err := e.selectMessages(last); err != nil {
+			return result, err
+		}
+	}
+	if err := e.addLinked(); err != nil {
 		return result, err
 	}
-	list := newEraseList(e.log)
-	if len(e.found.selected) > 0 {
-		e.found.addOriginals(e.log)
-		if err := e.log.WidenCold(); err != nil { // copies may be in any stream
-			return result, err
-		}
-		if e.found.traced && len(e.found.files) > 0 {
-			if err := e.each(e.found.first(), last, nil, e.found.addPiece); err != nil {
-				return result, err
-			}
-		}
-		if err := e.each(e.found.first(), last, nil, func(m *storedMessage) error { return list.add(m, &e.found) }); err != nil {
-			return result, err
-		}
+	if result, err = e.listFamily(last); err != nil {
+		return result, err
 	}
-	result = list.finish()
-	result.Last, result.Doubts = uint64(last), append(result.Doubts, e.coldFaults...)
+	result.Last, result.CompleteFrom, result.Near = uint64(last), uint64(max(e.log.CompleteFrom(), 1)), len(e.near)
+	result.Doubts = append(result.Doubts, e.coldFaults...)
 	if u := e.filter.Undecoded(); u.Bodies > 0 {
 		result.Doubts = append(result.Doubts, u.Warning())
 	}
@@ -135,61 +135,181 @@ func (e *erasable) search() (result api.EraseSearch, err error) {
 	return result, err
 }
 
+// clockSkew is more than the clocks of two nodes differ.
+const clockSkew = time.Hour
+
+// addLinked adds the members that other groups have found, and those that they have named in this one.
+func (e *erasable) addLinked() error {
+	f := e.found
+	for group, listed := range e.Linked {
+		all, err := segment.DecodeErased(listed, math.MaxInt64)
+		if err != nil {
+			return err
+		}
+		oldest := int64(math.MaxInt64)
+		for _, entry := range all {
+			for _, ref := range refsOf(entry) {
+				if group == e.Group.Value {
+					f.addOriginal(ref, 0)
+					f.needsScan = true
+				} else if _, known := f.abroad[groupRef{group, ref}]; !known {
+					f.abroad[groupRef{group, ref}], oldest = false, min(oldest, entry.Time)
+					f.addKeys(ref.lsn, nil)
+				}
+			}
+		}
+		if oldest == math.MaxInt64 {
+			continue
+		}
+		if from := e.log.Log.Find(time.UnixMilli(oldest).Add(-clockSkew)); from > e.log.CompleteFrom() {
+			f.reopen(from)
+		} else {
+			f.reopen(1)
+		}
+	}
+	return nil
+}
+
+// listFamily lists the selected messages with their copies and originals.
+func (e *erasable) listFamily(last segment.LSN) (result api.EraseSearch, err error) {
+	f, sure, guessed := e.found, newEraseList(e.log), newEraseList(e.log)
+	if f.stale = f.from <= last; f.stale {
+		if err := e.log.WidenCold(); err != nil { // copies may be in any stream
+			return result, err
+		}
+	}
+	inLog := map[segment.LSN]bool{}
+	for f.stale {
+		f.followOriginals(e.log, func(ref storedRef) bool { return !inLog[ref.lsn] }, func(r segment.Record) {
+			p, _ := r.Publish() // other records have no id
+			header, _ := amqp.ParseHeader(p.Header)
+			inLog[r.LSN()], f.needsScan = true, f.needsScan || e.id == nil || !e.id.In(&header)
+		})
+		f.beginPass()
+		sure, guessed = newEraseList(e.log), newEraseList(e.log)
+		if err := e.each(f.from, last, nil, func(m *storedMessage) error { return e.list(m, sure, guessed) }); err != nil {
+			return result, err
+		}
+	}
+	result.EraseList, result.Guesses = sure.finish(), guessed.finish()
+	var gone []segment.Erased
+	for ref := range f.originals {
+		if _, met := f.members[ref]; !met && !inLog[ref.lsn] && ref.lsn <= last {
+			gone = append(gone, ref.entry())
+		}
+	}
+	result.Gone, result.Abroad = encodeErased(gone), f.namedAbroad()
+	return result, nil
+}
+
+// list adds the reader's current message to one of two lists, if it belongs to the family.
+func (e *erasable) list(m *storedMessage, sure, guessed *eraseList) error {
+	k, related := e.found.take(m, e.log)
+	if !related {
+		return nil
+	}
+	list := sure
+	if k.guessed {
+		list = guessed
+	} else {
+		delete(e.near, m.ref)
+	}
+	if list.add(m, k.why) {
+		e.found.addKeys(m.LSN(), m.queues)
+		if k.why == "" && len(list.result.Shown) < api.ErasedShown {
+			list.last.Matches = e.text.contexts(m)
+		}
+	}
+	if list.result.Messages > api.MaxErased {
+		return errTooManyToErase
+	}
+	return nil
+}
+
 func (e *erasable) selectMessages(last segment.LSN) (err error) {
 	from := e.filter.Start(e.log.Log.Find)
 	scan := &logscan.Scan{Reader: e.log, Filter: e.filter}
-	if e.term != nil {
-		scan.NewTerm = func() logscan.Term { return orHeld{e.term.Clone()} }
+	if e.text.wide != nil {
+		unused := e.text.wide.Clone()
+		scan.NewTerm = func() logscan.Term { return orHeld{unused.Clone()} }
 	}
-	if e.by != "" {
-		if scan.Only, err = e.log.PublishedBy(e.by, from, e.log.Interrupted); err != nil {
+	if e.Publisher != "" {
+		if scan.Only, err = e.log.PublishedBy(e.Publisher, from, e.log.Interrupted); err != nil {
 			return err
 		}
 	}
 	err = e.each(from, last, scan, func(m *storedMessage) error {
-		if scan.Only != nil && !scan.Only.Contains(uint64(m.LSN())) || !e.selects(m) {
-			return nil
+		switch {
+		case scan.Only != nil && !scan.Only.Contains(uint64(m.LSN())), !e.hasID(m), !e.mayMatch(m):
+		case e.text.in(m):
+			return e.found.add(m, e.log)
+		case len(e.near) < api.MaxErased && !m.internal:
+			e.near[m.ref] = true
 		}
-		return e.found.add(m, e.log)
+		return nil
 	})
 	return cmp.Or(err, e.filter.Err())
 }
 
-func (e *erasable) selects(m *storedMessage) bool {
-	if e.id != nil && !e.id.In(&m.header) && !e.id.Is(m.id()) {
-		return false
-	}
-	hasText := e.term == nil || e.term.In(&m.parts, m.flags)
+func (e *erasable) hasID(m *storedMessage) bool {
+	return e.id == nil || e.id.In(&m.header) || e.id.Is(m.id()) || e.found.needsScan && string(norm.NFC.Bytes(m.id())) == norm.NFC.String(e.MessageID)
+}
+
+// mayMatch reports whether a message passes the filter, and has the texts at least as a near match. It counts the doubts.
+func (e *erasable) mayMatch(m *storedMessage) bool {
+	wide, exact := e.text.wide, e.text.exact
 	if m.internal {
-		isNote := m.duplicate != nil
-		if !isNote && hasText && e.term != nil {
-			e.internal++
-		}
-		return isNote && hasText && (e.term != nil || e.id != nil)
+		return e.mayMatchInternal(m)
 	}
-	if !hasText && e.term.Failure() == "" {
-		if e.term.InRawHeader(&m.parts) && e.filter.Match(m.Record, e.log.Time, e.log.Queues) {
-			e.unsearched++
+	hasText, failure := true, ""
+	if wide != nil {
+		hasText = wide.In(&m.parts, m.flags)
+		if hasText && !exact.In(&m.parts, m.flags) {
+			failure = exact.Failure()
+		} else if !hasText {
+			failure = wide.Failure()
 		}
+	}
+	inOtherFields := exact != nil && exact.InOtherFields(&m.parts) && !exact.In(&m.parts, m.flags)
+	if !hasText && failure == "" && !inOtherFields {
 		return false
 	}
 	before := e.filter.Undecoded().Bodies
-	matches := e.filter.Match(m.Record, e.log.Time, e.log.Queues)
-	if matches && !hasText && e.filter.Undecoded().Bodies == before {
-		e.filter.CountUndecoded(m.LSN(), e.term.Failure())
+	switch {
+	case !e.filter.Match(m.Record, e.log.Time, e.log.Queues):
+		return false
+	case inOtherFields:
+		e.unsearched++
+	case failure != "" && e.filter.Undecoded().Bodies == before:
+		e.filter.CountUndecoded(m.LSN(), failure)
 	}
-	return matches && hasText
+	return hasText
 }
 
-// each visits the messages in a range of records. It may skip those that lack the id, or that scan rules out. With a scan, which may be
-// nil, its filter says where the cold messages begin.
+// mayMatchInternal is mayMatch for a record of the broker's own. Only the note of a duplicate can be erased, and only the virtual host and
+// the range apply to it.
+func (e *erasable) mayMatchInternal(m *storedMessage) bool {
+	host, _ := e.log.VHostName(m.VHost())
+	exact := e.text.exact
+	if len(e.VHosts) > 0 && !slices.Contains(e.VHosts, host) || e.filter.Before(m.LSN(), e.log.Time) || e.filter.Past(m.LSN(), e.log.Time) ||
+		exact != nil && !exact.In(&m.parts, m.flags) {
+		return false
+	}
+	if m.duplicate == nil && exact != nil {
+		e.internal++
+	}
+	return m.duplicate != nil && (exact != nil || e.id != nil)
+}
+
+// each visits the messages in a range of records. It may skip those that lack the family's keys, or that scan rules out. With a scan,
+// which may be nil, its filter says where the cold messages begin.
 func (e *erasable) each(from, last segment.LSN, scan *logscan.Scan, visit func(*storedMessage) error) error {
 	coldRange := segment.Range{From: from, To: last}
 	if scan != nil {
 		coldRange.From = 1
 	}
 	switch coldEnd := e.log.ColdEnd(); {
-	case e.id != nil && (scan != nil || len(e.found.files) == 0): // no filter leads to the pieces of a file
+	case !e.found.needsScan:
 		if coldEnd >= coldRange.From { // a trail cannot skip there
 			e.log.Begin(max(from, e.log.Log.First()))
 			e.log.MergeCold(coldRange)
@@ -198,7 +318,6 @@ func (e *erasable) each(from, last segment.LSN, scan *logscan.Scan, visit func(*
 			}
 			from = max(from, coldEnd+1)
 		}
-		e.found.keys = append(e.found.keys, e.id.Keys()...)
 		trail := e.filters.Trail(max(from, e.log.Log.First()), 0, func() lookup.Query { return lookup.Query{Keys: e.found.keys} })
 		return e.visitAll(trail.NextMessage, from, last, visit)
 	case scan != nil:
@@ -222,22 +341,6 @@ func (e *erasable) visitAll(next func() bool, from, last segment.LSN, visit func
 	return cmp.Or(e.log.Interrupted(), e.log.Err())
 }
 
-// orHeld lets the messages of prepared transactions pass a scan. Their records wrap them, which may hide a text.
-type orHeld struct{ *search.Term }
-
-var heldKeys = amqp.MakeKeys("", schema.BranchHeld.String())
-
-// In implements [logscan.Term].
-func (t orHeld) In(p *segment.Publish, flags segment.Flags) bool {
-	return bytes.Equal(p.Keys, heldKeys) || t.InRawHeader(p) || t.Term.In(p, flags)
-}
-
-// Excludes implements [logscan.Term].
-func (t orHeld) Excludes(r segment.Record) bool {
-	p, _ := r.Publish() // a malformed one has no keys
-	return !bytes.Equal(p.Keys, heldKeys) && t.Term.Excludes(r)
-}
-
 // storedMessage is a reader's current message. Of a prepared transaction, it is the message that the record wraps.
 type storedMessage struct {
 	segment.Record
@@ -246,6 +349,8 @@ type storedMessage struct {
 	flags  segment.Flags
 	queues []segment.QueueID
 
+	ref       storedRef
+	logged    int64 // when the log took it in, in ms
 	link      segment.Link
 	keep      int // see [segment.Erased]
 	internal  bool
@@ -260,7 +365,10 @@ func (m *storedMessage) read(log *logscan.Reader) bool {
 		return false
 	}
 	link, _ := p.Link() // a malformed one links nothing
-	*m = storedMessage{Record: r, parts: p, flags: r.Flags(), queues: log.Queues, link: link}
+	*m = storedMessage{Record: r, parts: p, flags: r.Flags(), queues: log.Queues, link: link, ref: storedRef{lsn: r.LSN()}, logged: log.Time.UnixMilli()}
+	if offset := render.OffsetOf(&p); offset != nil && log.Bundle() != nil {
+		m.ref.offset, m.ref.inBundle = *offset, true
+	}
 	if log.IsBranchRecord(r, log.Queues) {
 		b, err := history.ReadBranchRecord(r)
 		if err != nil || !b.IsHeld() || b.Erased() {

@@ -1,40 +1,46 @@
 package inspect
 
 import (
-	"cmp"
 	"fmt"
-	"hash/maphash"
+	"maps"
 	"math"
 	"slices"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/erasure"
 	"github.com/millrace-mq/millrace/internal/policy"
-	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/tools/history"
 	"github.com/millrace-mq/millrace/tools/internal/logscan"
-	"github.com/millrace-mq/millrace/tools/render"
 	"github.com/millrace-mq/millrace/wal/lookup"
 )
 
 // family knows the selected messages, and recognizes the other records that have their bodies. It follows links of every kind.
+//
+// A pass shows it the messages in log order, so an original comes before its copies. If a pass teaches it something about earlier
+// records, it is stale, and needs another.
 type family struct {
 	selected map[storedRef]bool
-	// linked has the messages that links connect with a selected one, each with the next on that way. The log may no longer have them.
-	linked map[storedRef]segment.LSN
+	// originals has the messages that links lead to from the members, each with its copy, or 0 if that is in another group. The log may no
+	// longer have them.
+	originals map[storedRef]segment.LSN
 	// files has the streams with the pieces of files, each with the member that led there.
 	files map[segment.QueueID]segment.LSN
-	// twins has the content of the selected messages, for the copies without a link. Those are in older records, or have passed through a
-	// client, as in an import.
-	twins map[uint64]twin
-	// traced says that a selected message may have been traced. The trace of a publish in a transaction precedes it, and has no link.
-	traced bool
+	// abroad has the members in other groups. Those that this group's links name are true.
+	abroad map[groupRef]bool
+	unlinked
 
-	duplicates []func(*history.Duplicate) bool // for the first few; there is no index of them
-	ids        map[string]segment.LSN
+	duplicates []duplicateTest // for the first few; there is no index of them
+	ids        map[hostID]bool
 
-	keys []lookup.Key // lead a trail to the family
+	keys      []lookup.Key // lead a trail to the family
+	needsScan bool         // a member has none of the keys
+	from      segment.LSN  // no member is older
+
+	// Of the current pass:
+	members map[storedRef]bool // so far; true for a guess
+	stale   bool
 }
 
 // storedRef names a message of the log.
@@ -44,236 +50,255 @@ type storedRef struct {
 	inBundle bool
 }
 
-// originalOf returns the message of this log that a link names, or zero.
-func originalOf(l segment.Link) storedRef {
-	if l.InOtherGroup || l.Kind == segment.LinkFile {
-		return storedRef{}
-	}
-	return storedRef{l.Original, l.Offset, l.InBundle}
+// groupRef names a message of another group's log.
+type groupRef struct {
+	group int
+	storedRef
 }
 
-type twin struct {
-	lsn   segment.LSN
+type hostID struct {
 	vhost uint32
-	// seeksOriginal is set for an unlinked copy with an id. Without an id, any earlier message with the same body could be its original.
-	seeksOriginal bool
-	onlyTraces    bool // it is the piece of a file, and was not selected
+	id    string
+}
+
+type duplicateTest struct {
+	vhost uint32
+	is    func(*history.Duplicate) bool
+}
+
+// kinship says how a message belongs to a family.
+type kinship struct {
+	why     string // empty if it is selected
+	guessed bool
 }
 
 // maxDuplicateTests bounds the messages whose duplicates are recognized by other headers than the id.
 const maxDuplicateTests = 1000
 
-// maxFollowedKeys bounds the query of a trail. Beyond it, only copies that have kept the id are found.
+// maxFollowedKeys bounds the query of a trail. Beyond it, the log is scanned.
 const maxFollowedKeys = 100_000
 
 var errTooManyToErase = fmt.Errorf("the selection has over %d messages; erase it in parts, with --from and --to", api.MaxErased)
 
-var contentSeed = maphash.MakeSeed()
-
-// id returns the id of the message, or of the one that it is a trace of.
-func (m *storedMessage) id() []byte {
-	if m.isTrace() {
-		return lookup.TracedID(m.parts.Keys, &m.header)
+func newFamily() *family {
+	return &family{
+		selected: map[storedRef]bool{}, originals: map[storedRef]segment.LSN{}, files: map[segment.QueueID]segment.LSN{}, abroad: map[groupRef]bool{},
+		unlinked: unlinked{twins: map[twinKey]twin{}, stamps: map[stamp]twinOf{}}, ids: map[hostID]bool{}, from: math.MaxUint64,
 	}
-	return m.header.Shortstr(amqp.PropertyMessageID)
 }
 
-func (m *storedMessage) isTrace() bool {
-	return string(amqp.Keys(m.parts.Keys).Exchange()) == router.TraceExchange
-}
+func namedBy(l segment.Link) storedRef { return storedRef{l.Original, l.Offset, l.InBundle} }
 
-func (m *storedMessage) content() uint64 {
-	return maphash.Comparable(contentSeed, [2]uint64{maphash.Bytes(contentSeed, m.id()), maphash.Bytes(contentSeed, m.parts.Body)})
-}
-
-func (m *storedMessage) isUnlinkedCopy() bool {
-	return m.flags&segment.FlagMoved != 0 && originalOf(m.link).lsn == 0
-}
-
-// offset returns the message's place in its bundle, or nil if it has a record of its own.
-func (m *storedMessage) offset(log *logscan.Reader) *uint64 {
-	if log.Bundle() == nil {
-		return nil
+// refsOf returns the messages of an entry of an erasure.
+func refsOf(e segment.Erased) (refs []storedRef) {
+	for _, offset := range e.Offsets {
+		refs = append(refs, storedRef{e.LSN, offset, true})
 	}
-	return render.OffsetOf(&m.parts)
+	if refs == nil {
+		return []storedRef{{lsn: e.LSN}}
+	}
+	return refs
 }
 
-func (m *storedMessage) ref(log *logscan.Reader) storedRef {
-	if offset := m.offset(log); offset != nil {
-		return storedRef{m.LSN(), *offset, true}
+// entry returns the entry of an erasure for a message whose record is not at hand.
+func (r storedRef) entry() segment.Erased {
+	e := segment.Erased{LSN: r.lsn, Time: segment.UnknownTime}
+	if r.inBundle {
+		e.Offsets = []uint64{r.offset}
 	}
-	return storedRef{lsn: m.LSN()}
+	return e
 }
 
 // add selects the reader's current message.
 func (f *family) add(m *storedMessage, log *logscan.Reader) error {
-	if f.selected == nil {
-		f.selected, f.linked, f.files = map[storedRef]bool{}, map[storedRef]segment.LSN{}, map[segment.QueueID]segment.LSN{}
-		f.twins, f.ids = map[uint64]twin{}, map[string]segment.LSN{}
-	}
-	if f.selected[m.ref(log)] = true; len(f.selected) > api.MaxErased {
+	if f.selected[m.ref] = true; len(f.selected) > api.MaxErased {
 		return errTooManyToErase
 	}
+	f.from = min(f.from, m.LSN())
 	if m.duplicate != nil {
 		return nil
 	}
-	lsn := m.LSN()
-	f.addLink(lsn, m.link)
-	if routes := log.Topology.Router(m.VHost()); routes != nil && !f.traced {
-		f.traced, _ = routes.InUse(router.TraceExchange) // an error means that there is no such exchange
-	}
-	for _, id := range m.queues {
-		if q := log.Topology.Queue(id); q != nil && q.Stream && q.Arguments[policy.ArgFile] != nil { // a file is of no use without a piece
-			f.files[q.ID] = lsn
-		}
-	}
-	if key := m.content(); !f.twins[key].seeksOriginal {
-		f.twins[key] = twin{lsn: lsn, vhost: m.VHost(), seeksOriginal: m.isUnlinkedCopy() && len(m.id()) > 0}
-	}
+	f.learn(m, log)
 	if len(m.id()) > 0 {
-		f.ids[string(m.id())] = lsn
+		f.ids[hostID{m.VHost(), string(m.id())}] = true
 	}
 	if len(f.duplicates) < maxDuplicateTests {
-		f.duplicates = append(f.duplicates, history.DuplicatesOf(m.Record))
+		f.duplicates = append(f.duplicates, duplicateTest{m.VHost(), history.DuplicatesOf(m.Record)})
 		f.keys = append(f.keys, lookup.Duplicates(&m.header)...)
 	}
 	return nil
 }
 
-// addLink adds what the link of a member names. It returns the record of an original that was not known, or 0.
-func (f *family) addLink(member segment.LSN, link segment.Link) segment.LSN {
-	if link.Kind == segment.LinkFile {
-		f.files[segment.QueueID(link.Original)] = member
+// learn notes what a member says about other records.
+func (f *family) learn(m *storedMessage, log *logscan.Reader) {
+	f.addLink(m.LSN(), m.link)
+	for _, id := range m.queues {
+		if q := log.Topology.Queue(id); q != nil && q.Stream && q.Arguments[policy.ArgFile] != nil { // a file is of no use without a piece
+			f.addFile(q.ID, m.LSN())
+		}
 	}
-	original := originalOf(link)
-	if original.lsn == 0 || f.linked[original] != 0 {
-		return 0
+	traced := false
+	if routes := log.Topology.Router(m.VHost()); routes != nil {
+		traced, _ = routes.InUse(router.TraceExchange) // an error means that there is no such exchange
 	}
-	f.linked[original] = member
-	return original.lsn
+	if from := f.addTwin(m, traced); from != 0 {
+		f.reopen(from)
+	}
 }
 
-// addOriginals follows the links of the selected messages to their first originals.
-func (f *family) addOriginals(log *logscan.Reader) {
-	var next []segment.LSN
-	for ref := range f.linked {
-		next = append(next, ref.lsn)
+// reopen notes that records from one on may belong to the family, although the current pass has not taken them.
+func (f *family) reopen(from segment.LSN) { f.from, f.stale = min(f.from, from), true }
+
+// addLink adds what the link of a member names.
+func (f *family) addLink(member segment.LSN, link segment.Link) {
+	switch {
+	case link.InOtherGroup:
+		f.abroad[groupRef{int(link.Group), namedBy(link)}] = true
+	case link.Kind == segment.LinkFile:
+		f.addFile(segment.QueueID(link.Original), member)
+	case link.Original != 0:
+		f.addOriginal(namedBy(link), member)
 	}
-	for len(next) > 0 {
-		slices.Sort(next)
-		wanted := slices.Compact(next)
-		next = nil
-		for _, lsn := range wanted {
-			f.addKeys(lsn, nil) // for the traces of an original that the log no longer has
+}
+
+func (f *family) addFile(stream segment.QueueID, member segment.LSN) {
+	if f.files[stream] == 0 {
+		f.files[stream], f.needsScan = member, true // no filter leads to the pieces
+		f.reopen(segment.LSN(stream))
+	}
+}
+
+func (f *family) addOriginal(ref storedRef, copied segment.LSN) {
+	_, known := f.originals[ref]
+	if guessed, met := f.members[ref]; !known && !f.selected[ref] && (!met || guessed) {
+		f.originals[ref] = copied
+		f.addKeys(ref.lsn, nil) // for the traces of an original that the log no longer has
+		f.reopen(ref.lsn)
+	}
+}
+
+// followOriginals follows links to the first originals in a log, which spares a pass for each step. visit gets their records.
+func (f *family) followOriginals(log *logscan.Reader, among func(storedRef) bool, visit func(segment.Record)) {
+	for looked := map[segment.LSN]bool{}; ; {
+		wanted := map[segment.LSN]bool{}
+		for ref := range f.originals {
+			if !looked[ref.lsn] && among(ref) {
+				wanted[ref.lsn], looked[ref.lsn] = true, true
+			}
 		}
-		for cursor, found := range log.Lookup(slices.Values(wanted)) {
-			if !found || !cursor.Record().IsRouted() {
+		if len(wanted) == 0 {
+			return
+		}
+		for cursor, found := range log.Lookup(slices.Values(slices.Sorted(maps.Keys(wanted)))) {
+			if !found {
 				continue
 			}
-			p, _ := cursor.Record().Routed() // a malformed one links nothing
-			link, _ := p.Link()
-			if original := f.addLink(cursor.LSN(), link); original != 0 {
-				next = append(next, original)
+			visit(cursor.Record())
+			if cursor.Record().IsRouted() {
+				p, _ := cursor.Record().Routed() // a malformed one links nothing
+				link, _ := p.Link()
+				f.addLink(cursor.LSN(), link)
 			}
 		}
 	}
-}
-
-// addPiece notes the content of a message if it is a piece of one of the files, so that its traces are found.
-func (f *family) addPiece(m *storedMessage) error {
-	if f.fileOf(m) != 0 && f.twins[m.content()].lsn == 0 {
-		f.twins[m.content()] = twin{lsn: m.LSN(), vhost: m.VHost(), onlyTraces: true}
-	}
-	return nil
-}
-
-// fileOf returns the member of whose file a message is a piece, or 0.
-func (f *family) fileOf(m *storedMessage) segment.LSN {
-	for _, id := range m.queues {
-		if member := f.files[id.Plain()]; member != 0 {
-			return member
-		}
-	}
-	return 0
-}
-
-// first returns the oldest record that may belong to the family.
-func (f *family) first() segment.LSN {
-	if f.traced {
-		return 1
-	}
-	for _, t := range f.twins {
-		if t.seeksOriginal {
-			return 1
-		}
-	}
-	first := segment.LSN(math.MaxUint64)
-	for ref := range f.selected {
-		first = min(first, ref.lsn)
-	}
-	for ref := range f.linked {
-		first = min(first, ref.lsn)
-	}
-	for stream := range f.files {
-		first = min(first, segment.LSN(stream))
-	}
-	return first
 }
 
 // addKeys has a trail stop where a message leaves its queues, because a retry may have given the copy another id, and at its traces.
 func (f *family) addKeys(lsn segment.LSN, queues []segment.QueueID) {
 	if len(f.keys) < maxFollowedKeys {
 		f.keys = lookup.AppendFate(f.keys, lsn, queues)
+	} else if !f.needsScan {
+		f.needsScan, f.stale = true, true
 	}
 }
 
-// relation reports whether a message belongs to the family, and how unless it is selected. It must see the messages in log order.
-func (f *family) relation(m *storedMessage, ref storedRef) (why string, related bool) {
-	switch {
-	case f.selected[ref]:
-		return "", true
-	case m.internal:
-		return "note of a duplicate", m.duplicate != nil && f.hasDuplicate(m.duplicate)
-	case f.linked[ref] != 0:
-		return fmt.Sprint("original of ", f.linked[ref]), true
-	}
-	if why = cmp.Or(f.linkedAs(m), f.guessedAs(m)); why != "" {
-		f.linked[ref] = ref.lsn // for its own copies
-	}
-	return why, why != ""
-}
+func (f *family) beginPass() { f.members, f.stale = map[storedRef]bool{}, false }
 
-// linkedAs says what a link makes of a message, or returns "".
-func (f *family) linkedAs(m *storedMessage) string {
-	if original := originalOf(m.link); f.selected[original] || f.linked[original] != 0 {
-		if m.link.Kind == segment.LinkTrace {
-			return fmt.Sprint("trace of ", original.lsn)
+// take reports whether the next message of a pass belongs to the family, and how.
+func (f *family) take(m *storedMessage, log *logscan.Reader) (k kinship, related bool) {
+	if m.internal {
+		if f.selected[m.ref] {
+			return k, true
 		}
-		return fmt.Sprint("copy of ", original.lsn)
+		return kinship{why: "note of a duplicate"}, m.duplicate != nil && f.hasDuplicate(m)
 	}
-	if member := f.files[segment.QueueID(m.link.Original)]; member != 0 && m.link.Kind == segment.LinkFile {
-		return fmt.Sprint("announces the file of ", member)
+	if k, related = f.linkedAs(m); !related && !m.isLinked() {
+		k, related = f.unlinkedAs(m)
 	}
-	if member := f.fileOf(m); member != 0 {
-		return fmt.Sprint("piece of the file of ", member)
+	if related {
+		f.members[m.ref] = k.guessed
 	}
-	return ""
+	if related && !k.guessed {
+		f.learn(m, log)
+	} else if f.addStranger(m) {
+		f.reopen(1)
+	}
+	return k, related
 }
 
-// guessedAs says what its id and body make of a message, where a link is missing. It returns "" for all others.
-func (f *family) guessedAs(m *storedMessage) string {
-	switch t := f.twins[m.content()]; {
-	case t.lsn == 0:
-	case m.isTrace() && m.link.Original == 0 && m.VHost() == t.vhost:
-		return fmt.Sprint("trace of ", t.lsn)
-	case m.isUnlinkedCopy() && !t.onlyTraces:
-		return fmt.Sprint("copy of ", t.lsn)
-	case t.seeksOriginal && m.LSN() < t.lsn:
-		return fmt.Sprint("original of ", t.lsn)
+// linkedAs says what the selection or a link makes of a message.
+func (f *family) linkedAs(m *storedMessage) (_ kinship, related bool) {
+	as := func(format string, args ...any) (kinship, bool) {
+		return kinship{why: fmt.Sprintf(format, args...)}, true
 	}
-	return ""
+	copied, isOriginal := f.originals[m.ref]
+	switch {
+	case f.selected[m.ref]:
+		return kinship{}, true
+	case isOriginal && copied == 0:
+		return as("original of a copy in another group")
+	case isOriginal:
+		return as("original of %d", copied)
+	}
+	what, named := "copy", namedBy(m.link)
+	if m.link.Kind == segment.LinkTrace {
+		what = "trace"
+	}
+	_, ofOriginal := f.originals[named]
+	_, ofAbroad := f.abroad[groupRef{int(m.link.Group), named}]
+	guessed, ofMember := f.members[named]
+	switch file := f.files[segment.QueueID(m.link.Original)]; {
+	case m.link.InOtherGroup && ofAbroad:
+		if !f.needsScan { // its own copies may have nothing but its id
+			f.needsScan, f.stale = true, true
+		}
+		return as("%s of %d in group %d", what, named.lsn, m.link.Group)
+	case m.link.InOtherGroup:
+	case file != 0 && m.link.Kind == segment.LinkFile:
+		return as("announces the file of %d", file)
+	case file != 0: // the announcement's link has passed to its trace
+		return as("%s of the announcement of the file of %d", what, file)
+	case ofOriginal, ofMember && !guessed:
+		return as("%s of %d", what, named.lsn)
+	}
+	for _, id := range m.queues {
+		if member := f.files[id.Plain()]; member != 0 {
+			return as("piece of the file of %d", member)
+		}
+	}
+	return kinship{fmt.Sprintf("%s of %d", what, named.lsn), true}, ofMember && !m.link.InOtherGroup
 }
 
-func (f *family) hasDuplicate(d *history.Duplicate) bool {
-	return f.ids[d.MessageID] != 0 || len(d.Headers) > 0 && slices.ContainsFunc(f.duplicates, func(is func(*history.Duplicate) bool) bool { return is(d) })
+func (f *family) hasDuplicate(m *storedMessage) bool {
+	return f.ids[hostID{m.VHost(), m.duplicate.MessageID}] || len(m.duplicate.Headers) > 0 &&
+		slices.ContainsFunc(f.duplicates, func(t duplicateTest) bool { return t.vhost == m.VHost() && t.is(m.duplicate) })
+}
+
+// namedAbroad returns the originals in other groups that the members name, by group.
+func (f *family) namedAbroad() map[int][]byte {
+	entries, encoded := map[int][]segment.Erased{}, map[int][]byte{}
+	for ref, named := range f.abroad {
+		if named {
+			entries[ref.group] = append(entries[ref.group], ref.entry())
+		}
+	}
+	for group, all := range entries {
+		encoded[group] = encodeErased(all)
+	}
+	return encoded
+}
+
+// encodeErased returns the payload of an erasure record. The entries may be in any order.
+func encodeErased(all []segment.Erased) []byte {
+	return segment.AppendErased(nil, (*erasure.Set)(nil).With(all).All())
 }

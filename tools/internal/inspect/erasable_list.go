@@ -28,28 +28,19 @@ func newEraseList(log *logscan.Reader) *eraseList {
 	return &eraseList{log: log, places: make(map[api.ErasedPlace]int), coldHosts: make(map[uint64]uint32)}
 }
 
-// add adds the reader's current message if it belongs to a family.
-func (l *eraseList) add(m *storedMessage, f *family) error {
-	offset := m.offset(l.log)
-	why, related := f.relation(m, m.ref(l.log))
-	if !related {
-		return nil
-	}
-	if uint64(m.LSN()) != l.last.LSN {
+// add adds the reader's current message, and reports whether it is the first of its record.
+func (l *eraseList) add(m *storedMessage, why string) (begins bool) {
+	if begins = uint64(m.LSN()) != l.last.LSN; begins {
 		l.endRecord()
 		l.beginRecord(m, why)
-		f.addKeys(m.LSN(), m.queues)
 	}
-	if e := &l.listed[len(l.listed)-1]; offset != nil {
-		e.Offsets = append(e.Offsets, *offset)
+	if e := &l.listed[len(l.listed)-1]; m.ref.inBundle {
+		e.Offsets = append(e.Offsets, m.ref.offset)
 	}
 	if l.last.Messages++; why != "" {
 		l.result.Copies++
 	}
-	if l.result.Messages > api.MaxErased {
-		return errTooManyToErase
-	}
-	return nil
+	return begins
 }
 
 func (l *eraseList) beginRecord(m *storedMessage, why string) {
@@ -101,12 +92,12 @@ func (l *eraseList) endRecord() {
 	}
 }
 
-func (l *eraseList) finish() api.EraseSearch {
+func (l *eraseList) finish() api.EraseList {
 	l.endRecord()
 	for place, n := range l.places {
 		place.Messages = n
 		l.result.Places = append(l.result.Places, place)
 	}
 	l.result.TrimPlaces()
-	return api.EraseSearch{Erasable: l.result, Listed: segment.AppendErased(nil, l.listed), ColdHosts: l.coldHosts}
+	return api.EraseList{Erasable: l.result, Listed: segment.AppendErased(nil, l.listed), ColdHosts: l.coldHosts}
 }

@@ -2,7 +2,9 @@ package search
 
 import (
 	"bytes"
+	"unicode/utf8"
 
+	"github.com/millrace-mq/millrace/internal/bodies"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/segment"
 )
@@ -18,7 +20,7 @@ func (t *Term) Excludes(r segment.Record) bool {
 		return false
 	}
 	w := &t.words[t.missing]
-	if w.mayBeIn(r.Payload()) || w.slashes && t.inKeys[t.missing].mayBeIn(p.Keys) || w.binary != nil && w.binaryProbe.mayBeIn(p.Header) {
+	if t.mayBeIn(w, r.Payload()) || w.slashes && t.mayBeIn(&t.inKeys[t.missing], p.Keys) || w.binary != nil && w.binaryProbe.mayBeIn(p.Header) {
 		return false
 	}
 	if !w.scalar {
@@ -32,7 +34,7 @@ func (t *Term) Excludes(r segment.Record) bool {
 func (t *Term) mayMatch(p *segment.Publish, flags segment.Flags, header *amqp.Header, body []byte) bool {
 	for range t.words {
 		switch w, inKey := &t.words[t.missing], &t.inKeys[t.missing]; {
-		case w.mayBeIn(p.Keys), w.mayBeIn(p.Header), w.mayBeIn(body), w.slashes && inKey.mayBeIn(p.Keys):
+		case t.mayBeIn(w, p.Keys), t.mayBeIn(w, p.Header), t.mayBeIn(w, body), w.slashes && t.mayBeIn(inKey, p.Keys):
 		case w.binary != nil && w.binaryProbe.mayBeIn(p.Header) && bytes.Contains(p.Header, w.binary):
 		case w.scalar && t.mayBeInScalars(w, header, flags):
 		default:
@@ -55,10 +57,19 @@ func (t *Term) mayBeInScalars(w *word, header *amqp.Header, flags segment.Flags)
 		case 'F', 'A':
 			return true
 		default:
-			if w.mayBeIn(t.text(v)) {
+			if t.mayBeIn(w, t.text(v)) {
 				return true
 			}
 		}
 	}
 	return false
+}
+
+// mayBeIn reports false only if no reading of text has a word.
+func (t *Term) mayBeIn(w *word, text []byte) bool {
+	if w.mayBeIn(text) {
+		return true
+	}
+	// A ligature has fewer bytes than its letters, but never half as many.
+	return t.options.Normalized && (w.spaces || bodies.AnyEncodedRun(text, utf8.RuneCount(w.text)/2, func(run []byte) bool { return t.contains(w, run) }))
 }

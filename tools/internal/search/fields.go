@@ -28,6 +28,27 @@ var searchedProperties = [...]struct {
 	{amqp.PropertyAppID, "app_id"},
 }
 
+// otherProperties are the remaining ones that have a text.
+var otherProperties = []amqp.Property{amqp.PropertyContentType, amqp.PropertyContentEncoding, amqp.PropertyExpiration, amqp.PropertyClusterID}
+
+// anyName reports whether test holds for the name of a field in a table or array.
+func anyName(v amqp.Value, depth int, test func([]byte) bool) bool {
+	if table, ok := v.Table(); ok && depth <= maxDepth {
+		for s := table.Scan(); s.Next(); {
+			if test(s.Key()) || anyName(s.Value(), depth+1, test) {
+				return true
+			}
+		}
+	} else if array, ok := v.Array(); ok && depth <= maxDepth {
+		for array.Next() {
+			if anyName(array.Value(), depth+1, test) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
 func (t *Term) properties(header *amqp.Header) {
 	for _, p := range searchedProperties {
 		if header.Has(p.property) {

@@ -35,6 +35,10 @@ type Options struct {
 	SkipBlindCopies bool
 	// Formats lets a term match the JSON form of binary bodies. It may be nil.
 	Formats *bodies.Formats
+	// Normalized compares texts after Unicode normalisation, and also without a URL's escapes.
+	Normalized bool
+	// Whole matches only whole words: see [bodies.IsWhole].
+	Whole bool
 }
 
 // Term is a compiled search term. The zero Term matches every message.
@@ -59,32 +63,71 @@ type Term struct {
 
 // Any returns a term that matches every message.
 func Any(options Options) *Term {
-	return &Term{options: options, decoder: bodies.Decoder{Formats: options.Formats}}
+	return &Term{options: options, decoder: bodies.Decoder{Formats: options.Formats, Normalizes: options.Normalized}}
 }
 
 // Compile parses a term.
 func Compile(text string, options Options) (*Term, error) {
 	if len(text) > maxTerm {
-		return nil, fmt.Errorf("the search text is longer than %d bytes", maxTerm)
+		return nil, errTooLong
 	}
-	text = strings.TrimSpace(text)
 	words := strings.Fields(text)
-	if len(text) > 2 && text[0] == '"' && strings.IndexByte(text[1:], '"') == len(text)-2 {
-		words = []string{text[1 : len(text)-1]}
+	if phrase := Unquote(text); len(phrase) < len(strings.TrimSpace(text)) {
+		words = []string{phrase}
 	}
-	switch {
-	case len(words) == 0:
-		return nil, errors.New("the search text is empty")
-	case len(words) > maxWords:
+	if len(words) > maxWords {
 		return nil, fmt.Errorf("the search text has more than %d words; put it in double quotes to search for a phrase", maxWords)
 	}
-	slices.SortStableFunc(words, func(a, b string) int { return cmp.Compare(len(b), len(a)) })
+	return CompilePhrases(words, options)
+}
+
+var errTooLong = fmt.Errorf("the search text is longer than %d bytes", maxTerm)
+
+// Unquote removes the white space around a text, and the double quotes that make it a phrase.
+func Unquote(text string) string {
+	text = strings.TrimSpace(text)
+	if len(text) > 2 && text[0] == '"' && strings.IndexByte(text[1:], '"') == len(text)-2 {
+		return text[1 : len(text)-1]
+	}
+	return text
+}
+
+// CompilePhrases returns a term that needs each of some words or phrases.
+func CompilePhrases(phrases []string, options Options) (*Term, error) {
+	switch {
+	case len(phrases) == 0 || slices.Contains(phrases, ""):
+		return nil, errors.New("the search text is empty")
+	case len(phrases) > maxWords:
+		return nil, fmt.Errorf("the search text has more than %d words or phrases", maxWords)
+	case len(strings.Join(phrases, "")) > maxTerm:
+		return nil, errTooLong
+	}
 	t := Any(options)
-	for _, w := range words {
-		t.words = append(t.words, newWord(w, options.Partial))
-		t.inKeys = append(t.inKeys, newWord(strings.ReplaceAll(w, "/", "."), options.Partial))
+	for _, text := range slices.SortedStableFunc(slices.Values(phrases), func(a, b string) int { return cmp.Compare(len(b), len(a)) }) {
+		if options.Normalized {
+			text = string(bodies.AppendNormal(nil, []byte(text)))
+		}
+		w, inKey := newWord(text, options.Partial), newWord(strings.ReplaceAll(text, "/", "."), options.Partial)
+		if options.Whole {
+			w.joiners, inKey.joiners = bodies.Joiners, bodies.KeyJoiners
+		}
+		t.words, t.inKeys = append(t.words, w), append(t.inKeys, inKey)
 	}
 	return t, nil
+}
+
+// Widened returns a term that finds all that t finds, and also its words apart from each other and inside longer ones.
+func (t *Term) Widened() *Term {
+	var words []string
+	for i := range t.words {
+		words = append(words, strings.Fields(string(t.words[i].text))...)
+	}
+	options := t.options
+	options.Whole, options.Partial = false, true
+	if wide, err := CompilePhrases(words[:min(len(words), maxWords)], options); err == nil {
+		return wide
+	}
+	return t.Clone()
 }
 
 // In reports whether a message with these record flags matches.
@@ -92,11 +135,23 @@ func (t *Term) In(p *segment.Publish, flags segment.Flags) bool {
 	return len(t.words) == 0 || t.search(p, flags, false)
 }
 
-// InRawHeader reports whether the encoded properties have all words, also where In does not look: in a header's name, or a property such
-// as the content type.
-func (t *Term) InRawHeader(p *segment.Publish) bool {
+// InOtherFields reports whether the properties have all words where In does not look: in the names of headers, or in a property such as
+// the content type.
+func (t *Term) InOtherFields(p *segment.Publish) bool {
+	var header amqp.Header
 	for i := range t.words {
-		if _, end := t.words[i].find(p.Header, false, &t.folded); end <= 0 {
+		w := &t.words[i]
+		if !t.mayBeIn(w, p.Header) || header.Parse(p.Header) != nil {
+			return false
+		}
+		has := func(text []byte) bool {
+			return t.decoder.AnyReading(text, func(reading []byte) bool {
+				_, end := w.find(reading, false, &t.folded)
+				return end > 0
+			})
+		}
+		table, _ := header.Headers()
+		if !slices.ContainsFunc(otherProperties, func(p amqp.Property) bool { return has(header.Shortstr(p)) }) && !anyName(amqp.Value{Type: 'F', Data: table}, 0, has) {
 			return false
 		}
 	}
@@ -120,7 +175,7 @@ func (t *Term) summary(p *segment.Publish) []logquery.Match {
 	if header, err := amqp.ParseHeader(p.Header); err == nil {
 		id = header.Shortstr(amqp.PropertyMessageID)
 	}
-	start := newMatch("body", nil, t.Body(p).Data, 0, 0, 2*margin)
+	start := excerpt("body", nil, t.Body(p).Data, 0, 0, 2*margin)
 	return slices.DeleteFunc([]logquery.Match{{Field: "message_id", After: oneLine(id)}, start}, func(m logquery.Match) bool { return m.After == "" })
 }
 
@@ -223,14 +278,19 @@ func (t *Term) reading(words []word, found uint64, field string, name, value []b
 		isNew := t.seen&(1<<i) == 0
 		t.seen, t.inValue, found = t.seen|1<<i, true, found|1<<i
 		if t.report && len(t.matches) < maxMatches && (shownTo == 0 || isNew && (start < shownFrom || end > shownTo)) {
-			t.matches = append(t.matches, newMatch(field, name, text, start, end, margin))
+			t.matches = append(t.matches, NewMatch(field, name, text, start, end))
 			shownFrom, shownTo = start-margin, end+margin
 		}
 	}
 	return found
 }
 
-func newMatch(field string, name, value []byte, start, end, margin int) logquery.Match {
+// NewMatch describes value[start:end] in its context.
+func NewMatch(field string, name, value []byte, start, end int) logquery.Match {
+	return excerpt(field, name, value, start, end, margin)
+}
+
+func excerpt(field string, name, value []byte, start, end, margin int) logquery.Match {
 	from, to := max(0, start-margin), min(end+margin, len(value))
 	for from > 0 && from < start && !utf8.RuneStart(value[from]) {
 		from++

@@ -25,6 +25,9 @@ type word struct {
 	anchor      probe
 	binaryProbe probe
 	slashes     bool // a routing key may spell it with dots
+	spaces      bool // it is a phrase
+
+	joiners string // unless it is empty, the word must be whole: see [bodies.IsWhole]
 
 	// The word starts or ends with a number, which must not continue in the text.
 	startsWhole, endsWhole bool
@@ -44,7 +47,7 @@ func newWord(text string, partial bool) word {
 	}
 	w := word{
 		scalar: strings.Trim(text, digits+".-") == "" || strings.EqualFold(text, "true") || strings.EqualFold(text, "false"),
-		wide:   strings.ContainsFunc(text, isCased), slashes: strings.Contains(text, "/"),
+		wide:   strings.ContainsFunc(text, isCased), slashes: strings.Contains(text, "/"), spaces: strings.ContainsFunc(text, unicode.IsSpace),
 	}
 	w.text = foldWide(lowerASCII(make([]byte, len(text)), []byte(text)))
 	w.letters = slices.ContainsFunc(w.text, func(c byte) bool { return 'a' <= c && c <= 'z' })
@@ -74,7 +77,7 @@ func (w *word) mayBeIn(text []byte) bool {
 	return !w.wide || !bodies.IsASCII(text) || bodies.MayEscape(text, w.text)
 }
 
-// find returns the position of the word in text; end is 0 if it is not there. With anywhere it may be part of a longer number.
+// find returns the position of the word in text; end is 0 if it is not there. With anywhere it may be part of a longer one.
 func (w *word) find(text []byte, anywhere bool, scratch *[]byte) (start, end int) {
 	for base := 0; base < len(text); base += window {
 		part := text[base:min(base+window+len(w.text)-1, len(text))]
@@ -91,12 +94,19 @@ func (w *word) find(text []byte, anywhere bool, scratch *[]byte) (start, end int
 				break
 			}
 			from += at
-			if start, end = base+from, base+from+len(w.text); !splitsEscape(text, start) && (anywhere || !w.splitsNumber(text, start, end)) {
+			if start, end = base+from, base+from+len(w.text); !splitsEscape(text, start) && (anywhere || w.isWhole(text, start, end)) {
 				return start, end
 			}
 		}
 	}
 	return 0, 0
+}
+
+func (w *word) isWhole(text []byte, start, end int) bool {
+	if w.joiners != "" {
+		return bodies.IsWhole(text, start, end, w.joiners)
+	}
+	return !w.splitsNumber(text, start, end)
 }
 
 // splitsEscape reports whether a position is among the digits of an escape such as \u4711. Another reading has its character.

@@ -1,0 +1,69 @@
+package search
+
+import (
+	"testing"
+
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
+	"github.com/millrace-mq/millrace/segment"
+)
+
+// namedCases has, for the text of an erasure, the bodies that it takes and those that are only near matches.
+var namedCases = []struct {
+	text        string
+	whole, near []string
+}{
+	{
+		"ann@example.org",
+		[]string{
+			"ann@example.org", "Write to Ann@Example.org.", "to ann@example.org, now", "'ann@example.org'", "Ann <ann@example.org>", "mailto:ann@example.org",
+			`{"to":"ann\u0040example.org"}`, `{"to":"\u003cann@example.org\u003e"}`, `{"a":"dear\nann@example.org\n"}`, `{"a":"{\"to\":\"ann@example.org\"}"}`,
+			"/u?to=ann@example.org&x=1", "/u?to=ann%40example.org&x=1", "/u?next=%2Fv%3Fto%3Dann%2540example.org", "7,ann@example.org,8", "wait...ann@example.org",
+			"ａｎｎ＠ｅｘａｍｐｌｅ．ｏｒｇ", "请联系ann@example.org谢谢", "\x0a\x0fann@example.org2\x01x", "joann@example.org and ann@example.org", "b'ann@example.org'",
+		},
+		[]string{
+			"joann@example.org", "jo.ann@example.org", "jo-ann@example.org", "jo_ann@example.org", "jo+ann@example.org", "o'ann@example.org", "ann@example.org.uk",
+			"ann@example.organic", "ann@example.org-mail.com", "éann@example.org", "\xe9ann@example.org", `{"to":"jo\u002eann@example.org"}`, `{"to":"\u00e9ann@example.org"}`,
+			`{"to":"ann@example.org\u002euk"}`, "?to=jo%2Eann%40example.org", "?to=ann@example.org%2Euk", "?to=jo+ann%40example.org", "\x0a\x11joann@example.org\x12\x01x",
+		},
+	},
+	{"nann@example.org", []string{`{"a":"\\nann@example.org"}`}, []string{`{"a":"\nann@example.org"}`}},
+	{"ann", []string{"Ann's order", "(ann)"}, []string{"ann@example.org", "ann%40example.org", "annual"}},
+	{"Ann Lee", []string{"Dear ann lee,", "Ann\u00a0Lee", "?name=Ann+Lee", "?name=Ann%20Lee"}, []string{"Ann Smith with Bruce Lee", "Joann Lee", "Ann Leeds", "Mary-Ann Lee"}},
+	{"sk_live_51Hx", []string{"KEY=sk_live_51Hx;", "Bearer sk_live_51Hx"}, []string{"sk_live_51Hxy", "sk_live_51Hx_2", "old_sk_live_51Hx", "sk_live_51Hx-b"}},
+	{"c-981", []string{`"c-981"`, "c-981 - paid", "c-981--paid"}, []string{"c-9810", "abc-981", "c-981-2", "x-c-981"}},
+	{"4711", []string{`{"n":4711}`, "1,4711,2", "#4711."}, []string{"14711", "04711", "4711.50", "0.4711", "order-4711", "a4711"}},
+	{"Jos\u00e9", []string{"Jose\u0301", "JOS\u00c9!", `{"n":"Jose\u0301"}`, "Jos%C3%A9", "Jos\xe9 wrote"}, []string{"Jos\u00e9e", "Jose\u0301phine"}},
+	{"Jose\u0301", []string{"Jos\u00e9", `{"n":"Jos\u00e9"}`}, nil},
+	{"Jos", nil, []string{"Jos\u00e9", `{"n":"Jos\u00e9"}`, "Jos%C3%A9"}},
+	{"Acme", []string{"Acme™"}, nil},
+	{"田中", []string{"田中さんへ", "「田中」"}, []string{"田中島さん", "山田中学校"}},
+	{"ガス", []string{"ｶﾞｽ", "カ\u3099スの"}, []string{"ガスコンロ"}},
+}
+
+func TestAnErasureTakesWholeWordsInAnySpelling(t *testing.T) {
+	for _, c := range namedCases {
+		exact, err := CompilePhrases([]string{c.text}, Options{Partial: true, Whole: true, Normalized: true})
+		if err != nil {
+			t.Fatal(err)
+		}
+		wide := exact.Widened()
+		for i, body := range append(c.whole, c.near...) {
+			var batch segment.Batch
+			header := amqp.AppendHeader(nil, uint64(len(body)), &amqp.Properties{})
+			batch.BeginPublish(&segment.PublishHead{Keys: amqp.MakeKeys("", "q"), Header: header, BodySize: len(body)})
+			batch.AppendBody([]byte(body))
+			batch.EndPublish()
+			batch.Seal(1, 0, 0, 0)
+			p, err := batch.Record(0).Publish()
+			if err != nil {
+				t.Fatal(err)
+			}
+			if wide.Excludes(batch.Record(0)) || !wide.In(&p, 0) {
+				t.Errorf("%q: the scan passes over %q", c.text, body)
+			}
+			if got, want := exact.In(&p, 0), i < len(c.whole); got != want {
+				t.Errorf("%q in %q is %v, want %v", c.text, body, got, want)
+			}
+		}
+	}
+}
