@@ -14,7 +14,8 @@ const (
 	LinkCopy LinkKind = iota
 	// LinkReplay is the message itself, which an operator has sent again from the log.
 	LinkReplay
-	// LinkTrace reports on a message, and has its body. It names no original if the message was not stored first.
+	// LinkTrace reports on a message, and has its body. It names no original if the message was not stored first. The packet that
+	// an MQTT session keeps of a message has this kind too.
 	LinkTrace
 	// LinkShovel is the message as a bridge has copied it, or has brought it from another virtual host or group.
 	LinkShovel

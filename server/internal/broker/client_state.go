@@ -133,7 +133,7 @@ func (c *Connection) Claim(d *queue.Delivery, from segment.QueueID, key string, 
 	var batch state.Batch
 	b := c.vhost.broker
 	if key != "" {
-		batch.Remember(c.host, key, value, b.Now())
+		batch.RememberMessage(c.host, key, value, d.LSN, b.Now())
 	}
 	batch.Vital = true // consumers free disk space, and each holds few such values
 	batch.AppendSettle(b.Now(), c.host.ID, from, segment.SettleAck, []segment.Range{{From: d.LSN, To: d.LSN}})

@@ -74,17 +74,22 @@ func ClientStateChange() *Change {
 
 // Remember adds a value to be kept under a key of at most 255 bytes. The host must hold client state.
 func (b *Batch) Remember(h *Host, key string, value []byte, now int64) {
-	b.stateRecord(h, key, [2][]byte{{stateValue}, value}, now)
+	b.stateRecord(h, key, [2][]byte{{stateValue}, value}, segment.Link{}, now)
+}
+
+// RememberMessage is Remember for a value that has the content of the message in a record. It links the two, so that an erasure finds both.
+func (b *Batch) RememberMessage(h *Host, key string, value []byte, original segment.LSN, now int64) {
+	b.stateRecord(h, key, [2][]byte{{stateValue}, value}, segment.Link{Kind: segment.LinkTrace, Original: original}, now)
 }
 
 // Forget adds a tombstone for a key.
 func (b *Batch) Forget(h *Host, key string, now int64) {
-	b.stateRecord(h, key, [2][]byte{{stateForgotten}}, now)
+	b.stateRecord(h, key, [2][]byte{{stateForgotten}}, segment.Link{}, now)
 }
 
-func (b *Batch) stateRecord(h *Host, key string, body [2][]byte, now int64) {
+func (b *Batch) stateRecord(h *Host, key string, body [2][]byte, link segment.Link, now int64) {
 	size := len(body[0]) + len(body[1])
-	p := message.Message{Keys: amqp.MakeKeys("", key), Body: body[:], Time: now, Expiration: -1}
+	p := message.Message{Keys: amqp.MakeKeys("", key), Body: body[:], Link: link, Time: now, Expiration: -1}
 	p.Header.DeliveryMode = amqp.Persistent
 	p.Header.Raw = amqp.AppendHeader(nil, uint64(size), &amqp.Properties{DeliveryMode: amqp.Persistent})
 	b.Publish(h, &p, h.ClientKeys.route.Load())

@@ -37,15 +37,15 @@ type erasable struct {
 	filters    *logscan.Filters
 	found      *family
 	near       map[storedRef]bool
-	internal   int // records of the broker's own that have the text
-	unsearched int // messages that have it only where a search does not look
+	internal   map[storedRef]bool // records of the broker's own that have the text
+	unsearched int                // messages that have it only where a search does not look
 }
 
 // findErasable sends the records that an erasure removes.
 func findErasable(j *logscan.Job) (err error) {
 	query := *j.Query
 	query.Normalized = true
-	e, selected := &erasable{Query: &query, found: newFamily(), near: map[storedRef]bool{}}, &query.Selection
+	e, selected := &erasable{Query: &query, found: newFamily(), near: map[storedRef]bool{}, internal: map[storedRef]bool{}}, &query.Selection
 	if e.log, err = logscan.Open(j); err != nil {
 		return err
 	}
@@ -126,8 +126,8 @@ func (e *erasable) search() (result api.EraseSearch, err error) {
 		result.Doubts = append(result.Doubts, fmt.Sprintf("the text is in a header's name or a property of %s, which a text does not select; use --header or --selector",
 			units.Count(e.unsearched, "further message")))
 	}
-	if e.internal > 0 {
-		result.Doubts = append(result.Doubts, fmt.Sprintf("the text is in %s of the broker's own, such as an MQTT will, which only --max-history-time removes", units.Count(e.internal, "record")))
+	if len(e.internal) > 0 {
+		result.Doubts = append(result.Doubts, fmt.Sprintf("the text is in %s of the broker's own, such as an MQTT will, which only --max-history-time removes", units.Count(len(e.internal), "record")))
 	}
 	if err = e.log.End(); errors.Is(err, command.ErrFaults) {
 		result.Doubts, err = append(result.Doubts, "part of the log is damaged; see 'millrace log verify'"), nil
@@ -213,6 +213,7 @@ func (e *erasable) list(m *storedMessage, sure, guessed *eraseList) error {
 		list = guessed
 	} else {
 		delete(e.near, m.ref)
+		delete(e.internal, m.ref)
 	}
 	if list.add(m, k.why) {
 		e.found.addKeys(m.LSN(), m.queues)
@@ -286,7 +287,7 @@ func (e *erasable) mayMatch(m *storedMessage) bool {
 	return hasText
 }
 
-// mayMatchInternal is mayMatch for a record of the broker's own. Only the note of a duplicate can be erased, and only the virtual host and
+// mayMatchInternal is mayMatch for a record of the broker's own. Only the note of a duplicate can be selected, and only the virtual host and
 // the range apply to it.
 func (e *erasable) mayMatchInternal(m *storedMessage) bool {
 	host, _ := e.log.VHostName(m.VHost())
@@ -296,7 +297,7 @@ func (e *erasable) mayMatchInternal(m *storedMessage) bool {
 		return false
 	}
 	if m.duplicate == nil && exact != nil {
-		e.internal++
+		e.internal[m.ref] = true
 	}
 	return m.duplicate != nil && (exact != nil || e.id != nil)
 }

@@ -220,6 +220,11 @@ func (f *family) take(m *storedMessage, log *logscan.Reader) (k kinship, related
 		if f.selected[m.ref] {
 			return k, true
 		}
+		if m.link.Original != 0 {
+			k, related = f.linkedAs(m)
+			k.why = fmt.Sprint("an MQTT session's copy of ", m.link.Original)
+			return k, related
+		}
 		return kinship{why: "note of a duplicate"}, m.duplicate != nil && f.hasDuplicate(m)
 	}
 	if k, related = f.linkedAs(m); !related && !m.isLinked() {

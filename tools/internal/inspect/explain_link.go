@@ -60,7 +60,7 @@ func (e *explanation) derived() (found []segment.LSN) {
 	_, offset := e.publish.StreamOffsets().First()
 	trail := e.filters.Trail(lsn, 0, func() lookup.Query { return lookup.Query{Keys: []lookup.Key{lookup.Derived(lsn)}} })
 	for len(found) < maxExplained && trail.Next() {
-		if reader.Record().Kind() != segment.KindPublish || reader.Hidden() {
+		if reader.Record().Kind() != segment.KindPublish || reader.Hidden() || reader.IsInternal() {
 			continue
 		}
 		p, _ := reader.Record().Publish() // a malformed one has no link

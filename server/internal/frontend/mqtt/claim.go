@@ -50,6 +50,19 @@ func (c *conn) forgetClaim(id uint16, one sent) {
 	}
 }
 
+// releaseErasedClaims ends the claims whose messages have been erased. The client may have received one, so it needs a PUBREL to free the
+// packet identifier.
+func (c *conn) releaseErasedClaims() {
+	s := c.session
+	s.claimed = slices.DeleteFunc(s.claimed, func(id uint16) bool {
+		erased := c.Client.VHost().ClientKeys.Record(packetKey(schema.MQTTClaimed, s.key.name, id)) == 0
+		if erased {
+			s.released = append(s.released, id)
+		}
+		return erased
+	})
+}
+
 // resendClaimed resends, in their original order, the claimed messages that the client may not have received.
 func (c *conn) resendClaimed() error {
 	s, vh := c.session, c.Client.VHost()

@@ -15,6 +15,7 @@ func (c *conn) resume() error {
 			return err
 		}
 	}
+	c.releaseErasedClaims()
 	o.mu.Lock()
 	for _, id := range s.released {
 		o.beginLocked(id, sent{qos: 2, released: true})
