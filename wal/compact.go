@@ -49,11 +49,12 @@ type Compaction struct {
 	Urgent bool
 	// DryRun only passes the records to Filter and History.
 	DryRun bool
+	// Erased, if set, has messages to leave out. Their erasures must be safe. Filter gets what is left of their records.
+	Erased *erasure.Set
 
 	complete bool // see Regroup
 	// verbatim keeps all records of one file as they are, except for the erased messages: see Eraser.Rewrite.
 	verbatim bool
-	erased   *erasure.Set
 }
 
 // Compact replaces adjacent sealed files by one old-generation file, which holds the records that filter keeps. from is the first
@@ -222,7 +223,7 @@ func (r *compaction) run(inputs []*segmentFile, path string) (*segmentFile, erro
 	if (r.complete || r.verbatim) && newest.reusedIDs { // its records still mean what they meant to the version that wrote them
 		header.Required &^= segment.FeatureWholeState
 	}
-	if r.verbatim || slices.ContainsFunc(inputs, func(s *segmentFile) bool { return s.rewritten }) {
+	if r.verbatim || r.Erased != nil || slices.ContainsFunc(inputs, func(s *segmentFile) bool { return s.rewritten }) {
 		header.Required |= segment.FeatureErased
 	}
 	var err error
@@ -279,8 +280,7 @@ func (r *compaction) open(path string, header segment.OldHeader) (*segmentFile, 
 
 // record writes one record if it is to be kept.
 func (r *compaction) record(record segment.Record, timeMs int64) error {
-	if r.verbatim {
-		record, _ = r.erased.Apply(record)
+	if record, _ = r.Erased.Apply(record); r.verbatim {
 		return r.add(record, timeMs)
 	}
 	switch record.Kind() {

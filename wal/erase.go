@@ -125,20 +125,14 @@ func (e *Eraser) syncDir() error {
 	return err
 }
 
-// Holding returns the files that still have one of some hidden messages. A file counts if the message cannot be read.
-func (e *Eraser) Holding(listed *erasure.Set) (files []SegmentInfo) {
-	for _, s := range e.log.list() {
-		view := e.log.NewView()
-		for _, message := range listed.Within(segment.Range{From: s.base, To: s.lastLSN()}) {
-			err := view.Read(message.LSN, func(segment.Record) error { return nil })
-			if view.sawErased || err != nil && !errors.Is(err, ErrGone) {
-				files = append(files, s.info())
-				break
-			}
-		}
-		view.Release()
-	}
-	return files
+// Holds reports whether a file still has one of some hidden messages. It does if a message cannot be read.
+func (e *Eraser) Holds(file SegmentInfo, listed *erasure.Set) bool {
+	view := e.log.NewView()
+	defer view.Release()
+	return slices.ContainsFunc(listed.Within(segment.Range{From: file.Base, To: file.Last}), func(message segment.Erased) bool {
+		err := view.Read(message.LSN, func(segment.Record) error { return nil })
+		return view.sawErased || err != nil && !errors.Is(err, ErrGone)
+	})
 }
 
 // Stored returns those of some messages that the files have, hidden or not.
@@ -165,5 +159,5 @@ func (e *Eraser) Rewrite(ctx context.Context, file SegmentInfo, without *erasure
 	if s := e.log.find(file.Base); s == nil || s.base != file.Base || s.lastLSN() != file.Last {
 		return Compacted{}, fmt.Errorf("rewrite %s: %w", file.Path, ErrGone)
 	}
-	return e.log.RunCompaction(ctx, Compaction{From: file.Base, To: file.Last, Ready: ctx.Err, verbatim: true, erased: without})
+	return e.log.RunCompaction(ctx, Compaction{From: file.Base, To: file.Last, Ready: ctx.Err, verbatim: true, Erased: without})
 }

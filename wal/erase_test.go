@@ -78,7 +78,7 @@ func TestAHiddenMessageIsNotReadAlthoughItsFileHasIt(t *testing.T) {
 	if _, err := r.Publish(); !errors.Is(err, segment.ErrErased) || showsSecret(t, l.Cursor(1)) {
 		t.Errorf("the message can be read: %v", err)
 	}
-	if files := l.Eraser.Holding(secret); len(files) != 1 || files[0].Base != 1 {
+	if files := slices.DeleteFunc(l.Segments(), func(f SegmentInfo) bool { return !l.Eraser.Holds(f, secret) }); len(files) != 1 || files[0].Base != 1 {
 		t.Errorf("the message is said to be in %+v", files)
 	}
 }
@@ -107,7 +107,7 @@ func TestARewriteChangesOnlyTheErasedRecords(t *testing.T) {
 			}
 			_, err := l.Eraser.Rewrite(t.Context(), file, erased)
 			must(t, err)
-			if f := l.Segments()[0]; f.Compacted() != file.Compacted() || f.Last != file.Last || len(l.Eraser.Holding(erased)) > 0 {
+			if f := l.Segments()[0]; f.Compacted() != file.Compacted() || f.Last != file.Last || l.Eraser.Holds(f, erased) {
 				t.Errorf("the file was %+v, and is %+v", file, f)
 			}
 			closeLog(t, l)

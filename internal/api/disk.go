@@ -24,6 +24,9 @@ type DiskFile struct {
 	First  uint64         `json:"first"`
 	Bytes  int64          `json:"bytes"`
 	Claims []claims.Owner `json:"claims"`
+	// Rewrite is the reason for which the file is to be rewritten, if there is one, and WaitsFor what holds that up.
+	Rewrite  string `json:"rewrite,omitempty"`
+	WaitsFor string `json:"waits_for,omitempty"`
 }
 
 // PolicyLoss is an item in the answer to the dry run of a policy. The numbers are estimates.

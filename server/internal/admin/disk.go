@@ -17,7 +17,9 @@ func showDisk(r *request) (any, error) {
 	}
 	for _, f := range use.Files {
 		answer.Bytes += f.Bytes
-		answer.Files = append(answer.Files, api.DiskFile{Name: f.Name, First: uint64(f.From), Bytes: f.Bytes, Claims: append([]claims.Owner{}, f.Claims...)})
+		answer.Files = append(answer.Files, api.DiskFile{
+			Name: f.Name, First: uint64(f.From), Bytes: f.Bytes, Claims: append([]claims.Owner{}, f.Claims...), Rewrite: f.Rewrite.Reason, WaitsFor: f.Rewrite.Delay,
+		})
 	}
 	return answer, nil
 }

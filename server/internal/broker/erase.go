@@ -271,12 +271,12 @@ func (e *Eraser) Others() []group.MemberErasing {
 func (e *Eraser) holders(record segment.LSN, j *erasureJob, others []group.MemberErasing) (all []Holder) {
 	b := e.broker
 	for _, m := range append([]group.MemberErasing{{Erasing: b.store.Erasures.Progress(), Up: true}}, others...) {
-		switch {
-		case m.CleanTo >= record:
+		switch holds, clean := m.Of(record); {
+		case clean:
 		case !m.Up:
 			all = append(all, Holder{m.Node, "it is down, and removes them when it returns"})
-		case m.Holds != "":
-			all = append(all, Holder{m.Node, m.Holds})
+		case holds != "":
+			all = append(all, Holder{m.Node, holds})
 		default:
 			all = append(all, Holder{m.Node, "it has yet to check its files"})
 		}

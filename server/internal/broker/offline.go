@@ -150,7 +150,7 @@ func EraseRestored(ctx context.Context, cfg Config, stored *erasure.Set) error {
 		if _, err := b.state.CommitErasure(b.term, &state.Erasure{Listed: stored.All(), Counts: search.countsByHost()}); err != nil {
 			return err
 		}
-		return b.store.Erasures.RewriteNow(ctx)
+		return b.store.Erasures.Scour(ctx)
 	})
 }
 

@@ -18,8 +18,19 @@ type Erasing struct {
 	CleanTo segment.LSN `json:"clean_to,omitempty"`
 	// Holds says what still has the bytes of later ones. It is empty if the node knows of none.
 	Holds string `json:"holds,omitempty"`
+	// Later says that for single erasures after CleanTo, by their records. An empty text means that the node has no bytes of that one.
+	// Nodes below LevelDefaults neither send nor read it.
+	Later map[segment.LSN]string `json:"later,omitempty"`
 	// NeedsRecord says that the node cannot go on until the leader appends a record, of any kind.
 	NeedsRecord bool `json:"needs_record,omitempty"`
+}
+
+// Of reports whether the node has no bytes of an erasure, and otherwise what has them, if it knows.
+func (e *Erasing) Of(record segment.LSN) (holds string, clean bool) {
+	if holds, listed := e.Later[record]; listed {
+		return holds, holds == ""
+	}
+	return e.Holds, record <= e.CleanTo
 }
 
 // MemberErasing is the last report of another member.

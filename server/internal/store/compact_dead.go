@@ -13,7 +13,7 @@ import (
 	"github.com/millrace-mq/millrace/wal"
 )
 
-// pass is one survey of the log's files, and the compactions that follow from it.
+// pass is one survey of the log's files, and the jobs that follow from it.
 type pass struct {
 	*Compactor
 	files    []logFile   // all, as they were when the pass began
@@ -27,19 +27,24 @@ type pass struct {
 	pressure pressure
 	short    bool // see mustYield
 
+	asked    bool             // by a caller of Compact
+	wants    []want           // of all reasons but erasure
+	outcomes map[reason]error // of the reasons that have made an attempt
+	wait     time.Duration    // until the next pass
+	stopped  bool             // no further compaction may begin
+
 	replaced    int   // groups
 	awaitsSends bool  // unsent deliveries count for some file
 	weighed     int64 // bytes read by weighPins
 	lastWeighed *logFile
 	weighedMore bool // it has found a file that is not dead after all
 	yielded     bool // history or pins were given up at its end
-	faults      []error
 }
 
 // beginPass lists the files. The caller must hold r.passing.
 func (r *Compactor) beginPass() *pass {
 	s := r.store
-	p := &pass{Compactor: r}
+	p := &pass{Compactor: r, wait: never, outcomes: map[reason]error{toCompact: nil}}
 	p.unlogged, _ = s.Floor.raise()
 	p.files, p.kept, p.disk, p.pressure, p.short = logFiles(s.Log), s.Floor.protected(p.unlogged), s.Disk.own(), s.Disk.pressure(), s.Floor.mustYield()
 	r.maxLive.Store(p.pressure.maxLive())
@@ -61,19 +66,46 @@ func (r *Compactor) beginPass() *pass {
 	return p
 }
 
-// compactDead compacts the files that are dead enough for the pressure on the disk. It returns when the next pass is due.
-func (p *pass) compactDead(ctx context.Context) (time.Duration, error) {
+func (p *pass) lookAgain(wait time.Duration) { p.wait = min(p.wait, wait) }
+
+// postpone states a want for a file that is not ready, unless it never will be.
+func (p *pass) postpone(f *logFile, why reason, until delay, poll time.Duration) {
+	if poll != never {
+		p.wants = append(p.wants, want{fileGroup: fileGroup{f.first, f.last, f.size}, reason: why, delay: until, poll: poll})
+	}
+}
+
+// wantCompacted states the want to replace some neighbouring files by their needed records.
+func (p *pass) wantCompacted(why reason, files []logFile, poll time.Duration) {
+	w := want{fileGroup: fileGroup{from: files[0].first, to: files[len(files)-1].last}, reason: why, poll: poll}
+	for _, f := range files {
+		w.size, w.gain = w.size+f.size, w.gain+f.size-f.needed
+		if why == toCompress {
+			w.retry, w.gain = p.retries[retryKey{why, 0}], w.gain+max(f.needed-f.notes.compressed, 0)
+		}
+	}
+	w.run = func(ctx context.Context) error {
+		if err := p.replace(ctx, w.fileGroup, why == toCompress); why == toCompress || !isOutdatedGroup(err) {
+			return err
+		}
+		return nil
+	}
+	p.wants = append(p.wants, w)
+}
+
+// compactDead compacts the files that are dead enough for the pressure on the disk.
+func (p *pass) compactDead(ctx context.Context) {
 	pressed := p.short || p.pressure.urgent()
 	if len(p.files) == 0 || p.files[0].last >= p.picker.below && !pressed { // a closed log has no files
-		return never, nil
+		return
 	}
-	if err := p.survey(ctx); err != nil {
-		return never, err
+	if p.outcomes[toCompact] = p.survey(ctx); p.outcomes[toCompact] != nil {
+		return
 	}
 	wait, err := p.measureDoubtful(ctx)
 	tried := int64(0)
 	for _, maxLive := range p.percentages() {
-		if err == nil && p.replaced == 0 {
+		if err == nil && p.replaced == 0 && !p.stopped {
 			err, tried = p.compactUpTo(ctx, maxLive), maxLive
 		}
 	}
@@ -85,16 +117,20 @@ func (p *pass) compactDead(ctx context.Context) (time.Duration, error) {
 	if p.short && (p.replaced == 0 || tried > maxLiveBesidePromises) && ctx.Err() == nil {
 		p.yielded = p.yieldIfShort()
 	}
-	p.store.Disk.noteCompaction(p.replaced == 0 && !p.yielded && slices.ContainsFunc(p.faults, platform.IsDiskFull))
+	p.store.Disk.noteCompaction(p.replaced == 0 && !p.yielded && platform.IsDiskFull(p.outcomes[toCompact]))
 	switch {
 	case p.replaced > 0 || p.weighedMore || p.yielded: // small results may merge, and the pressure has changed
 		wait = 0
 	case p.awaitsSends:
 		wait = min(wait, sendTime)
-	case slices.ContainsFunc(p.candidates(), func(f logFile) bool { return !f.kept && !f.quiet && f.isHalfDead() }):
-		wait = min(wait, watchTime)
 	}
-	return wait, errors.Join(append(p.faults, err)...)
+	for _, f := range p.candidates() {
+		if !f.kept && !f.quiet && f.isHalfDead() {
+			p.postpone(&f, toCompact, "consumers may be about to empty it", watchTime)
+		}
+	}
+	p.lookAgain(wait)
+	p.outcomes[toCompact] = errors.Join(p.outcomes[toCompact], err)
 }
 
 // percentages returns the shares of live bytes up to which the pass compacts, in ascending order. If promises can yield, it also has
@@ -156,7 +192,7 @@ func (p *pass) compactUpTo(ctx context.Context, maxLive int64) error {
 	}
 	for _, estimated := range groups {
 		// Cheaper files may turn up meanwhile. The next survey takes longer in a larger log, so its passes do more.
-		if ctx.Err() != nil || costly && (p.replaced > len(p.files)/256 || p.store.Disk.pressure().maxLive() < maxLive) {
+		if ctx.Err() != nil || p.stopped || costly && (p.replaced > len(p.files)/256 || p.store.Disk.pressure().maxLive() < maxLive) {
 			break
 		}
 		files := within(p.files, estimated.from, estimated.to)
@@ -167,13 +203,9 @@ func (p *pass) compactUpTo(ctx context.Context, maxLive int64) error {
 			return err
 		}
 		for _, v := range p.picker.pick(files) {
-			switch err := p.replace(ctx, v, func() {}); {
-			case errors.Is(err, errJournalBlocked):
-				return err
-			case err != nil && ctx.Err() == nil && !isOutdatedGroup(err):
-				p.faults = append(p.faults, err)
-			}
+			p.wantCompacted(toCompact, within(files, v.from, v.to), never)
 		}
+		p.drain(ctx, toCompact)
 	}
 	return nil
 }

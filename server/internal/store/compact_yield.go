@@ -32,7 +32,7 @@ func (p *pass) reclaimable() (bytes int64) {
 // yieldIfShort gives up what the deciding disk lacks, and reports whether it did. It follows a pass that has found no cheap compaction.
 func (p *pass) yieldIfShort() bool {
 	s, logSize := p.store, unlimited
-	if len(p.faults) == 0 && !s.Floor.isOverdue() {
+	if (p.outcomes[toCompact] == nil || p.stopped) && !s.Floor.isOverdue() {
 		logSize = p.disk.log - p.reclaimable()
 	}
 	d := s.Disk.deciding(logSize)

@@ -12,10 +12,10 @@ import (
 	"github.com/millrace-mq/millrace/wal"
 )
 
-// Compactor replaces mostly dead log files with old-generation files that hold only the live records. The log's size then follows the
-// contents of the queues. Otherwise one slow queue would keep everything written since its oldest message. It also compresses the
-// segments of old backlogs and streams: see coldPicker. The fuller the disk, the fuller the files that it rewrites: see pressure. When
-// it has nothing else to do, it regroups scattered backlogs: see regroup.go.
+// Compactor rewrites the log's files, one job at a time. Each reason states its wants, plan picks the next, and execute.go carries it out.
+//
+// The main reason is compaction: it replaces mostly dead files with old-generation files that hold only the live records. Otherwise one slow
+// queue would keep everything written since its oldest message. The fuller the disk, the fuller the files that it takes: see pressure.
 //
 // A failed or interrupted compaction is harmless, because one rename installs the new file. Before that rename, the log has synced every
 // acknowledgement made before the live records were chosen. So neither an older index nor a rebuilt one brings an acknowledged message
@@ -38,17 +38,21 @@ import (
 type Compactor struct {
 	store *Store
 	kick  chan struct{} // capacity 1; requests a pass
+	erase chan struct{} // capacity 1; an erasure has begun or ended
 	full  chan struct{} // capacity 1; a segment filled up. Most files to compact are far older than the last checkpoint.
 
-	freeing freeing      // see PublishRate
-	maxLive atomic.Int64 // of the pressure when the last pass began
+	freeing  freeing                   // see PublishRate
+	maxLive  atomic.Int64              // of the pressure when the last pass began
+	rewrites atomic.Pointer[[]Rewrite] // see show
 
-	passing sync.Mutex                 // held during a pass; guards the fields below
-	notes   map[segment.LSN]*fileNotes // by a file's first record
-	checks  doubtChecks
-	watch   drainWatch
-	cold    coldState
+	passing  sync.Mutex                 // held during a pass; guards the fields below
+	notes    map[segment.LSN]*fileNotes // by a file's first record
+	checks   doubtChecks
+	watch    drainWatch
+	retries  map[retryKey]retry
+	surveyed []Rewrite // see show
 
+	floor      floorWatch
 	regrouping regroupState
 	bound      boundState
 
@@ -75,7 +79,10 @@ func (r *CompactionStats) Amplification() float64 {
 }
 
 func newCompactor(s *Store) *Compactor {
-	return &Compactor{store: s, kick: make(chan struct{}, 1), full: make(chan struct{}, 1), notes: make(map[segment.LSN]*fileNotes)}
+	return &Compactor{
+		store: s, kick: make(chan struct{}, 1), erase: make(chan struct{}, 1), full: make(chan struct{}, 1),
+		notes: make(map[segment.LSN]*fileNotes), retries: make(map[retryKey]retry),
+	}
 }
 
 func (r *Compactor) wake() { chans.Signal(r.kick) }
@@ -89,7 +96,7 @@ func (r *Compactor) CheckPressure() {
 	}
 }
 
-// Run makes passes until stop is closed.
+// Run makes passes until stop is closed. Erasures need no survey, so they also go on while the passes rest.
 func (r *Compactor) Run(stop <-chan struct{}) {
 	ctx, cancel := chans.Until(context.Background(), stop)
 	defer cancel()
@@ -97,59 +104,49 @@ func (r *Compactor) Run(stop <-chan struct{}) {
 	case <-r.full: // a start begins a segment without filling one
 	default:
 	}
-	pause := time.Duration(0)
-	var due <-chan time.Time // nil while only new records can call for a pass
-	if s := r.store; s.cfg.MaxHistoryTime > 0 || s.History().Bound.MaxAge > 0 {
-		due = time.After(leastRound)
-	} else if s.Follows() && s.Log.TotalsFrom(0).Files > 1 { // a follower's start causes no checkpoint
-		due = time.After(restTime)
+	var due, rested time.Time // due is zero while only new records can call for a pass
+	passIn := func(wait time.Duration) {
+		if at := time.Now().Add(max(wait, time.Until(rested))); wait != never && (due.IsZero() || at.Before(due)) {
+			due = at
+		}
 	}
-	for {
-		select {
-		case <-stop:
-			return
-		case <-r.kick:
-		case <-due:
-		case <-r.full:
-			if !chans.Sleep(ctx, fullSegmentDelay) {
-				return
-			}
+	if s := r.store; s.cfg.MaxHistoryTime > 0 || s.History().Bound.MaxAge > 0 {
+		passIn(leastRound)
+	} else if s.Follows() && s.Log.TotalsFrom(0).Files > 1 { // a follower's start causes no checkpoint
+		passIn(restTime)
+	}
+	for ctx.Err() == nil {
+		if !due.IsZero() && time.Until(due) <= 0 {
+			wait, rest := r.makePass(ctx)
+			due, rested = time.Time{}, time.Now().Add(rest)
+			passIn(wait)
+			chans.Signal(r.store.Filters.changed) // a pass follows each checkpoint and each full segment
 		}
-		due = nil
-		wait, rest, err := r.compactAndCompress(ctx)
-		chans.Signal(r.store.Filters.changed) // a pass follows each checkpoint and each full segment
-		if ctx.Err() != nil || r.store.cfg.handingOver() {
-			continue
+		wait := r.stepErasures(ctx)
+		if !due.IsZero() {
+			wait = min(wait, time.Until(due))
 		}
+		var timer <-chan time.Time
 		if wait != never {
-			due = time.After(wait)
+			timer = time.After(wait)
 		}
-		pause = r.pauseAfter(err, pause)
-		if rest = max(rest, pause); rest > 0 && !chans.Sleep(ctx, rest) {
-			return
+		select {
+		case <-ctx.Done():
+		case <-timer:
+		case <-r.erase:
+		case <-r.kick:
+			passIn(0)
+		case <-r.full:
+			passIn(fullSegmentDelay)
 		}
 	}
 }
 
-// A failed pass is retried with backoff, because the cause may last and segments can fill many times a second. The limit is low, because
-// compaction may be the only way to free a full disk.
-const (
-	compactionRetry    = time.Second
-	compactionRetryMax = 10 * time.Second
-)
-
-// pauseAfter returns the delay before the next pass. It logs the first of a series of failures, and the recovery.
-func (r *Compactor) pauseAfter(err error, pause time.Duration) time.Duration {
-	switch {
-	case err != nil && pause == 0:
-		r.store.cfg.Logger.Warn("compaction of log files failed; it will be retried. Until then the log takes more disk space", "error", err)
-	case err == nil && pause > 0:
-		r.store.cfg.Logger.Info("compaction of log files has resumed")
-	}
-	if err == nil {
-		return 0
-	}
-	return min(max(2*pause, compactionRetry), compactionRetryMax)
+// stepErasures is pass.step without a survey.
+func (r *Compactor) stepErasures(ctx context.Context) time.Duration {
+	r.passing.Lock()
+	defer r.passing.Unlock()
+	return (&pass{Compactor: r}).step(ctx)
 }
 
 // fullSegmentDelay lets one pass handle several full segments. Small ones can fill many times a second.
@@ -164,27 +161,40 @@ func (r *Compactor) Stats() CompactionStats {
 	return stats
 }
 
-// compactAndCompress makes one pass of Run. It returns when the next is due, and for how long none may begin.
-func (r *Compactor) compactAndCompress(ctx context.Context) (wait, rest time.Duration, err error) {
+// makePass has each reason state its wants, and carries out the jobs. It returns when the next pass is due, and for how long none may begin.
+// Compression and regrouping read files to find their wants, so they are asked last, and get one job at most.
+func (r *Compactor) makePass(ctx context.Context) (wait, rest time.Duration) {
 	r.passing.Lock()
 	defer r.passing.Unlock()
-	p := r.beginPass()
-	wait, err = p.compactDead(ctx)
-	if r.store.cfg.Offline || r.store.cfg.Failed() != nil || ctx.Err() != nil {
-		return never, 0, err
+	s, p := r.store, r.beginPass()
+	serves := func() bool { return !s.cfg.Offline && s.cfg.Failed() == nil && ctx.Err() == nil && !p.stopped }
+	r.floor.note(p.kept.Floor)
+	bound := time.Duration(p.kept.Bound.MaxAge) * time.Millisecond
+	if bound > 0 && serves() && time.Until(r.bound.due) <= 0 {
+		p.keepBound(ctx, bound)
+	} else {
+		p.compactDead(ctx)
 	}
-	next, replaced := r.keepBound(ctx, p.kept.Bound)
-	if wait = min(wait, next); replaced { // the pass's files are outdated
-		return 0, 0, err
+	if bound > 0 && serves() {
+		p.lookAgain(time.Until(r.bound.due))
 	}
-	r.cold.noteFloor(p.kept.Floor)
-	if !p.yielded && (p.replaced == 0 || !p.pressure.urgent()) { // dead files free space faster
-		wait = min(wait, p.compressCold(ctx))
+	if serves() && !p.yielded && (p.replaced == 0 || !p.pressure.urgent()) { // dead files free space faster
+		p.wantCompression()
 	}
-	if wait > 0 && err == nil { // otherwise the pass's files may be outdated
-		wait = min(wait, p.regroupScattered(ctx))
+	if serves() && p.wait > 0 && p.replaced == 0 && p.outcomes[toCompact] == nil { // otherwise the pass's files may be outdated
+		p.wantRegrouping(ctx)
 	}
-	return wait, restAfter(len(p.files), p.pressure), err
+	if p.step(ctx) == 0 || p.replaced > 0 || p.stopped || p.outcomes[toCompact] != nil {
+		p.lookAgain(0)
+	}
+	if ctx.Err() != nil || s.cfg.handingOver() {
+		return never, 0
+	}
+	for why, err := range p.outcomes {
+		r.note(retryKey{why, 0}, err)
+	}
+	_, wake := plan(p.wants, p.limits())
+	return min(p.wait, wake), max(restAfter(len(p.files), p.pressure), time.Until(r.retries[retryKey{toCompact, 0}].notBefore))
 }
 
 // restAfter returns the pause after a pass. A survey takes time for each file, so a longer log is surveyed less often, and its surveys
@@ -203,8 +213,9 @@ func (r *Compactor) Compact(ctx context.Context) error {
 	defer r.passing.Unlock()
 	for {
 		p := r.beginPass()
-		if _, err := p.compactDead(ctx); err != nil || !p.yielded {
-			return err
+		p.asked = true
+		if p.compactDead(ctx); p.outcomes[toCompact] != nil || !p.yielded {
+			return p.outcomes[toCompact]
 		}
 	}
 }

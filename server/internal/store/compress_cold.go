@@ -1,8 +1,6 @@
 package store
 
 import (
-	"context"
-	"errors"
 	"slices"
 	"time"
 
@@ -13,82 +11,46 @@ const (
 	// samplesPerPass limits the files whose compressed size one pass estimates. After a start, thousands may need an estimate.
 	samplesPerPass = 32
 	samplePause    = time.Second
-	// coldRetry is the pause after a rewrite that has failed. It doubles with each failure, up to coldAge.
-	coldRetry = time.Minute
 )
 
-// retry spaces the attempts of a rewrite that can wait.
-type retry struct {
-	notBefore time.Time
-	backoff   time.Duration
+// floorWatch knows when the history floor last rose.
+type floorWatch struct {
+	floor segment.LSN
+	rose  time.Time // zero if it has not since the first pass
 }
 
-// pause puts off the next attempt by d, and returns d.
-func (r *retry) pause(d time.Duration) time.Duration {
-	r.notBefore = time.Now().Add(d)
-	return d
-}
-
-// pauseAfter returns the pause after an attempt, and logs the first of a series of failures. interrupted is the pause after one that gave way.
-func (r *retry) pauseAfter(err error, s *Store, interrupted time.Duration, warning string) time.Duration {
-	switch {
-	case err == nil:
-		r.backoff = 0
-	case errors.Is(err, context.Canceled) || isOutdatedGroup(err) || s.cfg.handingOver():
-		return interrupted
-	default:
-		if r.backoff == 0 {
-			s.cfg.Logger.Warn(warning, "error", err)
-		}
-		r.backoff = min(max(2*r.backoff, coldRetry), coldAge)
+func (w *floorWatch) note(floor segment.LSN) {
+	if w.floor != 0 && w.floor != floor {
+		w.rose = time.Now()
 	}
-	return r.backoff
+	w.floor = floor
 }
 
-// coldState is what the compactor remembers in order to compress live segments. Guarded by Compactor.passing.
-type coldState struct {
-	retry
-	floor     segment.LSN
-	floorRose time.Time // zero if it has not since the first pass
-}
-
-func (c *coldState) noteFloor(floor segment.LSN) {
-	if c.floor != 0 && c.floor != floor {
-		c.floorRose = time.Now()
-	}
-	c.floor = floor
-}
-
-// compressCold compresses at most one group of cold segments, so that dead files always go first. It returns when to call it again.
-func (p *pass) compressCold(ctx context.Context) time.Duration {
-	c := &p.cold
-	if wait := time.Until(c.notBefore); wait > 0 {
-		return wait
-	}
+// wantCompression states the want to compress the oldest group of cold segments.
+func (p *pass) wantCompression() {
 	below := min(p.picker.below, p.picker.snapshot)
 	end := slices.IndexFunc(p.files, func(f logFile) bool { return f.last >= below })
-	switch {
-	case end < 0: // the log is closed
-		return never
-	case end > 0 && p.files[0].notes == nil: // the survey has failed
-		return coldRetry
+	if end < 0 || end > 0 && p.files[0].notes == nil { // the log is closed, or the survey has failed
+		return
 	}
-	picker := p.newColdPicker()
-	group, wait := picker.pick(within(p.files[:end], p.picker.from, below))
-	if group == nil {
-		return min(wait, p.untilCompactable(p.files[end:], p.kept.Floor))
+	picker, files := p.newColdPicker(), within(p.files[:end], p.picker.from, below)
+	group, wait := picker.pick(files)
+	if group != nil {
+		p.wantCompacted(toCompress, group, watchTime)
+		return
 	}
-	wait = p.compress(ctx, group)
-	if p.pressure.urgent() {
-		wait = min(wait, compactionRetryMax)
+	for _, f := range files {
+		if !f.old && !f.kept {
+			p.postpone(&f, toCompress, "it and its neighbours must be cold first", wait)
+		}
 	}
-	return c.pause(wait)
+	p.lookAgain(min(wait, p.untilCompactable(p.files[end:], p.kept.Floor)))
 }
 
 func (p *pass) newColdPicker() coldPicker {
-	s, c, samples := p.store, &p.cold, 0
+	s, samples := p.store, 0
 	return coldPicker{
-		now: time.UnixMilli(s.cfg.Now()), tight: p.pressure.maxLive() > maxLivePercent, tailWait: coldAge - time.Since(c.floorRose),
+		now: time.UnixMilli(s.cfg.Now()), tight: p.pressure.maxLive() > maxLivePercent, tailWait: coldAge - time.Since(p.floor.rose),
 		isBusy: func(f logFile) bool {
 			return !f.quiet && p.pressure.maxLive() < lastResortPercent || p.waitsForBackup(f)
 		},
@@ -125,26 +87,4 @@ func (r *Compactor) untilCompactable(files []logFile, floor segment.LSN) time.Du
 		return wait
 	}
 	return coldAge
-}
-
-// compress replaces a group, and returns the pause before the next. It gives way to a backup, a copy or an undo.
-func (p *pass) compress(ctx context.Context, group []logFile) time.Duration {
-	s, c := p.store, &p.cold
-	v := fileGroup{from: group[0].first, to: group[len(group)-1].last}
-	for _, f := range group {
-		v.size += f.size
-	}
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	giveWay := func() {
-		if s.Log.HoldWanted() || s.historyWanted.Load() > 0 {
-			cancel()
-		}
-	}
-	giveWay()
-	if ctx.Err() != nil {
-		return coldRetry
-	}
-	const warning = "compression of old log files failed; it will be retried. Until then the log takes more disk space"
-	return c.pauseAfter(p.replace(ctx, v, giveWay), s, coldRetry, warning)
 }

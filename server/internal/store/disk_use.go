@@ -31,8 +31,15 @@ type OwnerUse struct {
 type FileUse struct {
 	Name string
 	segment.Range
-	Bytes  int64
-	Claims []claims.Owner
+	Bytes   int64
+	Claims  []claims.Owner
+	Rewrite Rewrite // the first that the compactor wants, if any
+}
+
+// Rewrite says why some files are to be rewritten, and what that waits for. Delay is empty if it only waits for its turn, or is under way.
+type Rewrite struct {
+	segment.Range
+	Reason, Delay string
 }
 
 const maxOwners = 100
@@ -75,7 +82,14 @@ func (s *Store) DiskUse() DiskUse {
 		if owners = append(tiered.owners(i), owners...); shares[i].Records > 0 {
 			owners = slices.Insert(owners, 0, claims.Queue)
 		}
-		use.Files = append(use.Files, FileUse{filepath.Base(f.path), f.records(), f.size, owners})
+		use.Files = append(use.Files, FileUse{filepath.Base(f.path), f.records(), f.size, owners, Rewrite{}})
+	}
+	if all := s.Compactor.rewrites.Load(); all != nil {
+		for _, w := range slices.Backward(*all) {
+			for i := len(within(files, 0, w.To)) - 1; i >= 0 && files[i].first >= w.From; i-- {
+				use.Files[i].Rewrite = w
+			}
+		}
 	}
 	for owner, bytes := range wholeFiles {
 		use.Owners = append(use.Owners, OwnerUse{Owner: owner, Bytes: bytes})

@@ -39,7 +39,8 @@
 // the start of the log. The [Compactor] replaces others once that frees enough: see filePicker and pressure. [Store.DiskUse] lists each
 // file's claims. When room is short, the history and the pins yield: see floor_yield.go.
 //
-// [Erasures] removes the bytes of erased messages: see scour.go. history_bound.go removes all history beyond an age.
+// The Compactor rewrites files for five reasons, and plan.go chooses between their wants: erased messages (sweep.go), history beyond an age
+// (history_bound.go), dead records (compact_dead.go), cold segments (compress_cold.go) and scattered backlogs (regroup.go).
 //
 // # Design notes
 //

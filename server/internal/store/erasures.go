@@ -2,14 +2,13 @@ package store
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/chans"
-	"github.com/millrace-mq/millrace/internal/erasure"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/state"
@@ -21,7 +20,7 @@ const (
 	erasureRetryMax = 2 * time.Second
 )
 
-// Erasures removes the bytes of erased messages from this node's files. It stores no progress: after a start it reads the records again, so
+// Erasures has the [Compactor] remove the bytes of erased messages from this node's files. It stores no progress: after a start it reads the records again, so
 // it also notices the files that a repair or a copy has brought. It has no timer while the node is clean.
 //
 // An erasure is unfinished while the state lists it, or the log has its mark. The mark goes last, once both the state and a check since
@@ -30,18 +29,22 @@ type Erasures struct {
 	store *Store
 	kick  chan struct{} // capacity 1
 
-	clean map[segment.LSN]bool // the unfinished erasures of which this node has no bytes; owned by Run
+	begun atomic.Bool // an erasure has been marked since the compactor last asked for the wants
+
+	// Guarded by Compactor.passing.
+	sweeps []*sweep // ascending; record 0 stands for a scouring without messages
 
 	marking sync.Mutex // held while the marks change; before mu
 	mu      struct {
 		sync.Mutex
 		marked   []segment.LSN // immutable
 		progress group.Erasing
+		obstacle error // of the oldest erasure that is held up
 	}
 }
 
 func newErasures(s *Store) *Erasures {
-	return &Erasures{store: s, kick: make(chan struct{}, 1), clean: make(map[segment.LSN]bool)}
+	return &Erasures{store: s, kick: make(chan struct{}, 1)}
 }
 
 // open hides the messages of the unfinished erasures. It must precede the first read for a client.
@@ -54,11 +57,14 @@ func (e *Erasures) open() (err error) {
 	e.mu.Lock()
 	e.mu.marked = marked
 	e.mu.Unlock()
-	all, err := e.listed(e.unfinished(new(s.History())))
-	if err != nil && (!s.cfg.Repair || s.needsEveryRecord()) {
-		return fmt.Errorf("%w; start once with --repair to continue, and then erase its messages again", err)
+	var all []segment.Erased
+	for _, record := range e.unfinished(new(s.History())) {
+		listed, err := e.listed(record)
+		if all = append(all, listed...); err != nil && (!s.cfg.Repair || s.needsEveryRecord()) {
+			return fmt.Errorf("%w; start once with --repair to continue, and then erase its messages again", err)
+		}
 	}
-	s.Log.Eraser.Hide(all.All())
+	s.Log.Eraser.Hide(all)
 	return nil
 }
 
@@ -77,16 +83,12 @@ func (e *Erasures) unfinished(kept *state.History) []segment.LSN {
 	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(kept.Erasures, e.mu.marked))))
 }
 
-// listed reads the messages of some erasures. After an error it returns those that it could read.
-func (e *Erasures) listed(records []segment.LSN) (_ *erasure.Set, failure error) {
-	var all []segment.Erased
-	for _, record := range records {
-		listed, err := e.store.Log.Eraser.Listed(record)
-		if all = append(all, listed...); err != nil {
-			failure = fmt.Errorf("the unfinished erasure in record %d cannot be read: %w", record, err)
-		}
+func (e *Erasures) listed(record segment.LSN) ([]segment.Erased, error) {
+	listed, err := e.store.Log.Eraser.Listed(record)
+	if err != nil {
+		err = fmt.Errorf("the unfinished erasure in record %d cannot be read: %w", record, err)
 	}
-	return (*erasure.Set)(nil).With(all), failure
+	return listed, err
 }
 
 // Mark waits until an erasure is safe, and then tells the tools that read the folder of it.
@@ -123,83 +125,38 @@ func (e *Erasures) Progress() group.Erasing {
 	return e.mu.progress
 }
 
-// report changes the progress. CleanTo never falls.
-func (e *Erasures) report(next group.Erasing) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	next.CleanTo = max(next.CleanTo, e.mu.progress.CleanTo)
-	e.mu.progress = next
-	if c := e.store.cfg.Term.Cluster(); c != nil {
-		c.ReportErasing(e.mu.progress)
-	}
-}
-
-// RewriteNow is Run for an offline command. It returns when this folder is clean.
-func (e *Erasures) RewriteNow(ctx context.Context) error { return retryDelays(ctx, e.pass) }
-
-// Run works on the unfinished erasures until stop is closed.
+// Run marks new erasures and tells the compactor of each change, until stop is closed. The marks must not wait for a running job.
 func (e *Erasures) Run(stop <-chan struct{}) {
 	ctx, cancel := chans.Until(context.Background(), stop)
 	defer cancel()
-	for pause, last := erasureRetry, ""; ctx.Err() == nil; {
-		var retry <-chan time.Time
-		if err := e.pass(ctx); err != nil && ctx.Err() == nil {
-			if pause = min(2*pause, erasureRetryMax); err.Error() != last {
-				pause, last = erasureRetry, err.Error()
-				e.logDelay(err)
+	for last := segment.LSN(0); chans.Woken(e.kick, stop); chans.Signal(e.store.Compactor.erase) {
+		for _, record := range e.store.History().Erasures {
+			if record > last {
+				e.begun.Store(true)
+				last, _ = record, e.Mark(ctx, record) // the compactor tries again, and reports the error
 			}
-			e.report(group.Erasing{Holds: last, NeedsRecord: errors.Is(err, errNeedsRecord)})
-			retry = time.After(pause)
-		}
-		select {
-		case <-stop:
-		case <-e.kick:
-		case <-retry:
 		}
 	}
 }
 
-func (e *Erasures) logDelay(err error) {
-	if _, routine := errors.AsType[delay](err); !routine && !e.store.cfg.handingOver() {
-		e.store.cfg.Logger.Warn("erased messages are still on this node's disk; their removal will be retried", "error", err)
-	}
-}
-
-// pass tries to finish all erasures on this node. Its error says what still has their bytes.
-func (e *Erasures) pass(ctx context.Context) error {
-	s := e.store
-	kept := s.History()
-	all := e.unfinished(&kept)
-	if due := slices.DeleteFunc(slices.Clone(all), func(record segment.LSN) bool { return e.clean[record] }); len(due) > 0 {
-		for _, record := range due {
-			if !slices.Contains(kept.Erasures, record) { // it is marked, so it was safe, unless a restore has taken the log back
-				continue
-			}
-			if err := e.Mark(ctx, record); err != nil {
-				return err
-			}
-		}
-		listed, err := e.listed(due)
-		if err != nil && !s.cfg.Repair {
+// Scour is for an offline command. It returns when the folder has no bytes of erased messages, nor of others that the log no longer has.
+// It waits out delays, such as a file that is being sealed, for up to a minute.
+func (e *Erasures) Scour(ctx context.Context) error {
+	r := e.store.Compactor
+	r.passing.Lock()
+	e.wantScouring()
+	r.passing.Unlock()
+	for began := time.Now(); ctx.Err() == nil; {
+		wait := r.stepErasures(ctx)
+		e.mu.Lock()
+		err := e.mu.obstacle
+		e.mu.Unlock()
+		if wait == never {
+			return nil
+		} else if wait > 0 && err != nil && (!isDelay(err) || time.Since(began) > time.Minute) {
 			return err
 		}
-		if err := (&scouring{store: s, erased: listed, progress: func(holds string) { e.report(group.Erasing{Holds: holds}) }}).run(ctx); err != nil {
-			return err
-		}
-		for _, record := range due {
-			e.clean[record] = true
-		}
+		chans.Sleep(ctx, min(wait, erasureRetry))
 	}
-	cleanTo := segment.LSN(0)
-	for _, record := range all {
-		if slices.Contains(kept.Erasures, record) {
-			cleanTo = record
-		} else if err := e.setMark(record, false); err != nil {
-			return err
-		} else {
-			delete(e.clean, record)
-		}
-	}
-	e.report(group.Erasing{CleanTo: cleanTo})
-	return nil
+	return ctx.Err()
 }

@@ -2,13 +2,13 @@ package store
 
 import (
 	"context"
-	"errors"
+	"slices"
 	"time"
 
+	"github.com/millrace-mq/millrace/index"
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/internal/state"
 	"github.com/millrace-mq/millrace/wal"
 )
 
@@ -33,32 +33,26 @@ func BoundRound(bound time.Duration) time.Duration { return max(bound/boundRound
 
 // boundState is what the compactor remembers in order to keep the bound. Guarded by Compactor.passing.
 type boundState struct {
-	due     time.Time // of the next round
-	failing bool
+	due time.Time // of the next round
 }
 
-// keepBound does a round if one is due. It returns the time until the next, and whether it has replaced files. The caller must hold
-// r.passing.
-func (r *Compactor) keepBound(ctx context.Context, logged state.Bound) (next time.Duration, replaced bool) {
-	s, b, bound := r.store, &r.bound, time.Duration(logged.MaxAge)*time.Millisecond
-	switch {
-	case bound == 0:
-		return never, false
-	case time.Now().Before(b.due):
-		return time.Until(b.due), false
+// keepBound does a round. Its wants are planned together with those of compactDead.
+func (p *pass) keepBound(ctx context.Context, bound time.Duration) {
+	b, wait := &p.bound, BoundRound(bound)
+	p.endOldSegment(bound / boundSpans)
+	before, entries := p.wantExpired(bound / boundSpans)
+	p.compactDead(ctx)
+	p.drain(ctx, toExpire)
+	for i, f := range before {
+		// Files that were merged share their notes. One that has a newer part was not measured as a whole.
+		if n := p.files[i].notes; n != f.notes && n != p.files[len(before)].notes {
+			n.expired, n.entries, n.exact = true, n.entries+entries[i].Records, n.sending == 0 && !n.pinsMessages()
+		} else if f.expired && p.outcomes[toExpire] == nil {
+			wait = min(wait, watchTime)
+		}
 	}
-	p := r.beginPass()
-	r.endOldSegment(bound / boundSpans)
-	err := p.compactExpired(ctx, bound/boundSpans)
-	err = errors.Join(err, (&scouring{store: s}).run(ctx))
-	wait := BoundRound(bound)
-	if _, waits := errors.AsType[delay](err); waits {
-		wait = min(wait, 5*time.Second)
-	} else if err != nil && !b.failing && ctx.Err() == nil && !s.cfg.handingOver() {
-		s.cfg.Logger.Warn("messages stay on this node's disk for longer than --max-history-time; their removal will be retried", "error", err)
-	}
-	b.due, b.failing = time.Now().Add(wait), err != nil
-	return wait, p.replaced > 0
+	p.store.Erasures.wantScouring()
+	b.due = time.Now().Add(wait)
 }
 
 // endOldSegment ends the active segment if it has begun longer ago than a span, unless it only has what an idle leader writes.
@@ -91,11 +85,12 @@ func hasHistoryFrom(log *wal.Log, from segment.LSN) (found bool) {
 	return found
 }
 
-// compactExpired compacts the expired files from which a message may have left since they were last compacted, at least some time ago.
-func (p *pass) compactExpired(ctx context.Context, rest time.Duration) (failure error) {
+// wantExpired wants the expired files compacted from which a message may have left since they were last compacted, at least some time ago.
+// It returns a copy of all expired files, and their queued messages.
+func (p *pass) wantExpired(rest time.Duration) ([]logFile, []index.Share) {
 	s, expired := p.store, p.kept.Bound.Expired
-	if len(p.files) == 0 || p.files[0].last >= expired {
-		return nil
+	if len(p.files) < 2 || p.files[0].last >= expired {
+		return nil, nil
 	}
 	if c := s.cfg.Term.Cluster(); c != nil {
 		c.GiveUpBelow(expired)
@@ -106,30 +101,20 @@ func (p *pass) compactExpired(ctx context.Context, rest time.Duration) (failure 
 	if p.files[0].notes == nil {
 		p.estimate()
 	}
-	files := within(p.files, 0, expired-1)
+	files := slices.DeleteFunc(slices.Clone(p.files[:len(p.files)-1]), func(f logFile) bool { return f.last >= expired })
 	shares, err := s.queues.measureLive(files)
-	if err != nil {
-		return err
+	if p.outcomes[toExpire] = err; err != nil {
+		return nil, nil
 	}
 	for i := range files {
-		f, entries := &files[i], shares[i].Records
-		switch n := f.notes; {
-		case f.last >= expired || ctx.Err() != nil:
-		case n.exact && n.entries == entries, n.expired && time.Since(n.compacted) < rest:
-		case !p.bounds.MayCompact(f.records()):
-			failure = delay("an expired log file is still needed")
+		switch f, n := &files[i], files[i].notes; {
+		case n.exact && n.entries == shares[i].Records, n.expired && time.Since(n.compacted) < rest:
 		default:
-			err := p.replace(ctx, fileGroup{f.first, f.last, f.size}, func() {})
-			if after := f.notes; err == nil && after != n {
-				after.expired, after.entries, after.exact = true, entries, after.sending == 0 && !after.pinsMessages()
-			} else if err == nil || isOutdatedGroup(err) {
-				failure = delay("an expired log file has changed")
-			} else {
-				failure = err
-			}
+			f.expired = true
+			p.wantCompacted(toExpire, files[i:i+1], never)
 		}
 	}
-	return failure
+	return files, shares
 }
 
 // pinsMessages reports whether the file keeps messages only for an undo or a queue's history.

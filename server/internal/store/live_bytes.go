@@ -40,7 +40,7 @@ type fileNotes struct {
 
 	pinned []pinShare // the records that only pins keep, as of the last compaction or weighing
 
-	// For the bound on the history: see compactExpired.
+	// For the bound on the history: see wantExpired.
 	expired bool  // the file was compacted for its age
 	exact   bool  // it then had only queued messages
 	entries int64 // of those, in all queues

@@ -28,6 +28,7 @@ type logFile struct {
 	kept        bool  // the history covers some of it, or the pass is done with it
 	weighed     bool  // this pass has looked at its pinned records
 	overdue     bool  // it is held, but no message has left it since before the floor
+	expired     bool  // the bound on the history wants it compacted
 	newest      time.Time
 	lastRead    segment.LSN // see wal.Log.LastRead
 	quiet       bool        // see drainWatch

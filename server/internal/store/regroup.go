@@ -7,10 +7,8 @@ import (
 	"iter"
 	"math"
 	"slices"
-	"sync"
 	"time"
 
-	"github.com/millrace-mq/millrace/internal/chans"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/wal"
 )
@@ -27,18 +25,14 @@ const (
 	// before the first one, which suits a cloud volume, and the lowest, in bytes per second.
 	firstAppendLimit = 32 << 20
 	leastAppendLimit = 1 << 20
-	// giveWayEvery is how often a running regrouping checks whether other work waits for it.
-	giveWayEvery = 50 * time.Millisecond
 	// The active segment is ended for a regrouping only if at least one in endedShare of it is used.
 	endedShare = 16
 )
 
-var errOvertaken = errors.New("the log grows faster than its files are regrouped")
-
 // regroupState is what the compactor remembers in order to regroup segments. Guarded by Compactor.passing.
 type regroupState struct {
-	retry
-	appendLimit float64 // bytes per second; 0 = firstAppendLimit
+	countFrom   time.Time // no reads are counted before this
+	appendLimit float64   // bytes per second; 0 = firstAppendLimit
 
 	// The last measurement of the appends.
 	at      time.Time
@@ -58,52 +52,55 @@ func (g *regroupState) limit() float64 {
 	return max(cmp.Or(g.appendLimit, firstAppendLimit), leastAppendLimit)
 }
 
-// regroupScattered regroups at most one segment, so that dead files always go first. It returns when to call it again.
-func (p *pass) regroupScattered(ctx context.Context) time.Duration {
+// wantRegrouping states the want to regroup the oldest scattered segment.
+func (p *pass) wantRegrouping(ctx context.Context) {
 	s, g, files := p.store, &p.regrouping, p.regroupCandidates()
 	switch {
 	case len(files) == 0 || p.pressure.urgent() || !p.mayRegroup():
-		return never
+		return
 	case g.isBusy(s.Log.Written()):
-		return watchTime
-	case time.Now().Before(g.notBefore):
-		return time.Until(g.notBefore)
+		p.lookAgain(watchTime)
+		return
 	case files[0].notes == nil:
 		p.estimate()
 	}
 	picker := scatteredPicker{
-		now: time.UnixMilli(s.cfg.Now()), retainTime: s.cfg.RetainTime, floorRested: time.Since(p.cold.floorRose), follows: s.Follows(),
+		now: time.UnixMilli(s.cfg.Now()), retainTime: s.cfg.RetainTime, floorRested: time.Since(p.floor.rose), follows: s.Follows(),
 		compactable: func(f *logFile) bool { return !f.kept && f.last < p.picker.below },
 	}
-	wait, below, checks := never, s.Floor.regroupableBelow(), 0
+	checks := 0
 	for _, f := range files {
 		f.noteGrowth(picker.now)
 		if pending := picker.wait(f); pending > 0 {
-			wait = min(wait, pending)
+			p.postpone(f, toRegroup, "its messages must have waited for longer", pending)
 			continue
 		}
 		if !f.notes.scattered {
 			if checks++; checks > checksPerPass || ctx.Err() != nil {
-				return g.pause(checkPause)
+				g.countFrom = time.Now().Add(checkPause)
+			}
+			if wait := time.Until(g.countFrom); wait > 0 {
+				p.lookAgain(wait)
+				return
 			}
 			p.countReads(f)
 		}
 		switch {
-		case !f.notes.scattered:
-		case !f.sealed() && (s.Follows() || !p.hasRoomFor(f)):
-		case !f.sealed():
-			if f.first < below && !s.cfg.handingOver() { // otherwise its unused part would take space for as long as the backup or a follower is behind
+		case !f.notes.scattered, p.pressure.maxLive() > maxLivePercent && wal.IsShared(f.path): // a backup's hard link keeps the original
+		case f.sealed():
+			p.wants = append(p.wants, want{
+				fileGroup: fileGroup{f.first, f.last, f.size}, reason: toRegroup, batches: true, cost: f.size, retry: p.retries[retryKey{toRegroup, 0}],
+				poll: watchTime, // nothing wakes a follower when its leader's backup or peers have caught up
+				run:  func(ctx context.Context) error { return p.regroup(ctx, f) },
+			})
+			return
+		case !s.Follows() && s.Disk.WorkingSpace() >= f.size:
+			if f.first < s.Floor.regroupableBelow() && !s.cfg.handingOver() { // otherwise its unused part would take space for as long as the backup or a follower is behind
 				_ = s.Log.EndSegment(f.first) // a log that cannot begin a segment tells its appenders
 			}
-			wait = min(wait, watchTime)
-		case f.last >= below:
-			return min(wait, watchTime) // nothing wakes a follower when its leader's backup or peers have caught up
-		case p.hasRoomFor(f):
-			const warning = "regrouping of a log file failed; it will be retried. Until then its backlog drains more slowly"
-			return g.pause(g.pauseAfter(p.regroup(ctx, f), s, watchTime, warning))
+			p.postpone(f, toRegroup, errBeingEnded, watchTime)
 		}
 	}
-	return wait
 }
 
 // regroupCandidates returns the segments, oldest first. The active one comes before them if it may be ended: that is quick, and the
@@ -124,11 +121,6 @@ func (p *pass) regroupCandidates() (files []*logFile) {
 // mayRegroup reports whether the log's files may be regrouped at all. A restore leaves that to the broker that opens its folder.
 func (p *pass) mayRegroup() bool {
 	return p.store.cfg.Term.Cluster() != nil || !p.store.Follows()
-}
-
-// hasRoomFor reports whether the disk can spare the space for a file's replacement. A backup's hard link keeps the original for good.
-func (p *pass) hasRoomFor(f *logFile) bool {
-	return p.store.Disk.WorkingSpace() >= f.size && (p.pressure.maxLive() == maxLivePercent || !wal.IsShared(f.path))
 }
 
 // countReads notes whether regrouping a segment would save its consumers more disk operations than it takes. After an error it would not:
@@ -156,24 +148,14 @@ func (set *liveRecords) levels(yield func(iter.Seq[segment.LSN]) bool) {
 	}
 }
 
-// regroup replaces one segment. It gives way to a backup or a copy, and to the compactions that a growing log needs.
+// overtakes reports whether the log has grown so much since it had written some bytes that compaction matters more than a regrouping.
+func (s *Store) overtakes(written int64) bool { return s.Log.Written()-written > 2*s.cfg.SegmentSize }
+
+// regroup replaces one segment.
 func (p *pass) regroup(ctx context.Context, f *logFile) error {
 	s, g := p.store, &p.regrouping
 	began, written := time.Now(), s.Log.Written()
-	ctx, cancel := context.WithCancelCause(ctx)
-	var watcher sync.WaitGroup
-	watcher.Go(func() {
-		for chans.Sleep(ctx, giveWayEvery) {
-			if s.Log.Written()-written > 2*s.cfg.SegmentSize {
-				cancel(errOvertaken)
-			} else if s.Log.HoldWanted() || s.Disk.pressure().urgent() {
-				cancel(nil)
-			}
-		}
-	})
 	got, err := s.Log.Regroup(ctx, f.first, f.last)
-	cancel(nil)
-	watcher.Wait()
 	switch {
 	case err == nil:
 		g.appendLimit = float64(f.written) / max(time.Since(began), time.Millisecond).Seconds() / 2
@@ -181,7 +163,7 @@ func (p *pass) regroup(ctx context.Context, f *logFile) error {
 	case errors.Is(err, wal.ErrWideRoutes):
 		f.notes.inRuns = math.MaxInt64
 		return nil
-	case errors.Is(context.Cause(ctx), errOvertaken):
+	case ctx.Err() != nil && s.overtakes(written):
 		g.appendLimit = g.limit() / 2
 	default:
 		f.notes.scattered = false // the next attempt may come much later

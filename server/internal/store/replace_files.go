@@ -12,8 +12,8 @@ import (
 	"github.com/millrace-mq/millrace/wal"
 )
 
-// replace compacts one group of files, in the steps that [Compactor] lists. onRecord is called for each record read, and may end ctx.
-func (p *pass) replace(ctx context.Context, v fileGroup, onRecord func()) error {
+// replace compacts one group of files, in the steps that [Compactor] lists. If it can wait, it gives way to a backup, a copy or an undo.
+func (p *pass) replace(ctx context.Context, v fileGroup, canWait bool) error {
 	s, group := p.store, within(p.files, v.from, v.to)
 	urgent, began, freed := s.Disk.pressure().urgent(), s.cfg.Now(), int64(0)
 	if urgent {
@@ -46,11 +46,16 @@ func (p *pass) replace(ctx context.Context, v fileGroup, onRecord func()) error 
 	if c.Urgent = urgent; s.cfg.Offline { // the command reports damage to dead records too
 		c.Needed = nil
 	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
 	filter := c.Filter
 	c.Filter = func(record segment.Record, queues []segment.QueueID) ([]segment.QueueID, bool) {
-		onRecord()
+		if canWait && (s.Log.HoldWanted() || s.historyWanted.Load() > 0) {
+			cancel()
+		}
 		return filter(record, queues)
 	}
+	c.Erased = s.Erasures.within(v)
 	c.Ready = func() error { return p.awaitReplaceable(ctx, live, settled) }
 	got, err := s.Log.RunCompaction(ctx, c)
 	if err != nil {
