@@ -16,22 +16,36 @@ type Set struct {
 	all []segment.Erased // ascending
 }
 
-// With returns the set with more messages, which may be in any order.
+// With returns the set with more messages, which may be in any order. It only copies the others, since a log hides all that it has ever erased.
 func (s *Set) With(more []segment.Erased) *Set {
-	all := slices.Concat(s.All(), more)
-	if len(all) == 0 {
-		return nil
+	if len(more) == 0 {
+		return s
 	}
-	slices.SortStableFunc(all, func(a, b segment.Erased) int { return cmp.Or(cmp.Compare(a.LSN, b.LSN), cmp.Compare(a.Time, b.Time)) })
+	more = slices.Clone(more)
+	slices.SortStableFunc(more, func(a, b segment.Erased) int { return cmp.Compare(a.LSN, b.LSN) })
+	all, rest := make([]segment.Erased, 0, len(s.All())+len(more)), s.All()
+	for len(more) > 0 {
+		one := segment.Range{From: more[0].LSN, To: more[0].LSN}
+		before := sort.Search(len(rest), func(i int) bool { return rest[i].LSN >= one.From })
+		old, added := (&Set{rest}).Within(one), (&Set{more}).Within(one)
+		all = append(append(all, rest[:before]...), merge(slices.Concat(old, added))...)
+		rest, more = rest[before+len(old):], more[len(added):]
+	}
+	return &Set{append(all, rest...)}
+}
+
+// merge joins the entries of one record number that mean the same record.
+func merge(all []segment.Erased) []segment.Erased {
+	slices.SortStableFunc(all, func(a, b segment.Erased) int { return cmp.Compare(a.Time, b.Time) })
 	merged := all[:0]
 	for _, e := range all {
-		if n := len(merged); n > 0 && merged[n-1].LSN == e.LSN && merged[n-1].IsAt(e.Time) { // an unknown time sorts first
+		if n := len(merged); n > 0 && merged[n-1].IsAt(e.Time) { // an unknown time sorts first
 			e.Offsets, merged = slices.Concat(merged[n-1].Offsets, e.Offsets), merged[:n-1]
 		}
 		e.Offsets = slices.Compact(slices.Sorted(slices.Values(e.Offsets)))
 		merged = append(merged, e)
 	}
-	return &Set{merged}
+	return merged
 }
 
 // All returns the set in ascending order. The caller must not change it.
