@@ -135,8 +135,11 @@ type Erase struct {
 	Erasable
 	DryRun   bool      `json:"dry_run"`
 	Erasures []Erasure `json:"erasures"` // one for each group; none in a dry run
-	// BackupExpires is when a continuous backup has deleted the last object with the messages, if the erasure ends now.
+	// BackupExpires is when a continuous backup has deleted the last object with the messages, if the erasure ends now. It is zero if the
+	// bucket keeps versions.
 	BackupExpires time.Time `json:"backup_expires,omitzero"`
+	// OutOfReach names the parts of continuous backups that keep the messages.
+	OutOfReach []string `json:"out_of_reach,omitzero"`
 
 	// Only nodes tell each other these two. Digest is the sum of the hashes of the selected records, for a plan. Linked has those records and
 	// the originals that they name, by group, as the payloads of erasure records.
@@ -158,4 +161,6 @@ type Erasure struct {
 type Holder struct {
 	Node string `json:"node"`
 	What string `json:"what"`
+	// Stuck says that only an operator can change that.
+	Stuck bool `json:"stuck,omitzero"`
 }

@@ -18,6 +18,8 @@ var (
 	ErrNotFound = errors.New("the object does not exist")
 	// ErrArchived means that an object is in a storage class from which it cannot be read at once.
 	ErrArchived = errors.New("the object is archived: restore it from its storage class first, and remove the lifecycle rule that archives it")
+	// ErrVersions means that a store refuses to give up the old versions of an object.
+	ErrVersions = errors.New("the bucket keeps old versions, and the broker must be allowed to list and delete those")
 
 	errUnconditional = errors.New("the store does not support conditional puts, so two brokers could overwrite each other's backup unnoticed; " +
 		"--backup-unconditional accepts that risk")
@@ -46,6 +48,11 @@ type Bucket interface {
 	Folders(ctx context.Context, prefix string) ([]string, error)
 	// Delete removes an object, if it exists.
 	Delete(ctx context.Context, name string) error
+	// Purge removes the versions that the store keeps of the deleted objects whose names begin with prefix. It sends no request unless
+	// the store has answered a deletion with a delete marker; Check makes one.
+	Purge(ctx context.Context, prefix string) error
+	// Versioned reports whether the replies so far suggest that the store keeps what is deleted.
+	Versioned() bool
 	// String returns the location, which contains no secret.
 	String() string
 }

@@ -223,6 +223,10 @@ func (f folder) Delete(ctx context.Context, name string) (err error) {
 	return nil
 }
 
+func (folder) Purge(context.Context, string) error { return nil }
+
+func (folder) Versioned() bool { return false }
+
 // createFolder durably creates dir and its parents, if they are missing.
 func createFolder(dir string) error {
 	if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) {

@@ -27,11 +27,31 @@ func TestSeaweedFSKeepsTheContract(t *testing.T) {
 	config := Config{Endpoint: store.Endpoint, AccessKey: seaweed.AccessKey, SecretKey: seaweed.SecretKey}
 	older := open(t, "s3://"+seaweed.Bucket+"/older", config)
 	must(t, older.Put(t.Context(), "a/1", []byte("first")))
+	for _, name := range []string{"b/1", "b/2", "c/1"} {
+		must(t, older.Put(t.Context(), name, []byte("first")))
+	}
+	must(t, Check(t.Context(), older))
+	if older.Versioned() {
+		t.Error("a bucket without versioning counts as versioned")
+	}
 	must(t, store.EnableVersioning(t.Context()))
 	t.Run("with versioning", func(t *testing.T) { checkSeaweedFS(t, store) })
 	t.Run("an object from before versioning", func(t *testing.T) {
-		wantNames(t, older, "", "", "a/1")
+		wantNames(t, older, "a/", "", "a/1")
 		wantReusable(t, older, "a/1")
+	})
+	t.Run("a purge", func(t *testing.T) {
+		must(t, older.Put(t.Context(), "b/3", []byte("later")))
+		for _, name := range []string{"b/1", "b/3", "c/1"} {
+			must(t, older.Delete(t.Context(), name))
+		}
+		must(t, older.Purge(t.Context(), "b/"))
+		wantNames(t, older, "b/", "", "b/2")
+		for prefix, want := range map[string]string{"older/b/": "older/b/2", "older/c/": "older/c/1"} {
+			if got, err := store.Versions(t.Context(), prefix); err != nil || !slices.Equal(got, []string{want}) {
+				t.Errorf("got the versions %q and error %v, want %s", got, err, want)
+			}
+		}
 	})
 }
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/millrace-mq/millrace/internal/erasure"
 	"github.com/millrace-mq/millrace/segment"
 )
 
@@ -65,4 +66,6 @@ type Streams interface {
 	Needs(ctx context.Context) (Needs, error)
 	// OnlyCopies returns the fragments with the messages of existing streams that have left the disks. It waits for no upload.
 	OnlyCopies() []Need
+	// MayHave reports whether one of some messages may be in a fragment that the group needs.
+	MayHave(*erasure.Set) bool
 }

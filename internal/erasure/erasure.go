@@ -48,6 +48,45 @@ func merge(all []segment.Erased) []segment.Erased {
 	return merged
 }
 
+// Without returns the entries of the set that erase more than another set does.
+func (s *Set) Without(other *Set) *Set {
+	return s.Where(func(e segment.Erased) bool {
+		return !slices.ContainsFunc(other.Find(e.LSN), func(o segment.Erased) bool {
+			return e.IsAt(o.Time) && !slices.ContainsFunc(e.Offsets, func(offset uint64) bool { return !hasOffset(&o, offset) })
+		})
+	})
+}
+
+// Where returns the entries of the set that pass a test.
+func (s *Set) Where(test func(segment.Erased) bool) *Set {
+	var all []segment.Erased
+	for _, e := range s.All() {
+		if test(e) {
+			all = append(all, e)
+		}
+	}
+	if all == nil {
+		return nil
+	}
+	return &Set{all}
+}
+
+// Timed returns the entries that may be applied to another history, in which a number alone may name another message.
+func (s *Set) Timed() *Set {
+	return s.Where(func(e segment.Erased) bool { return e.Time != segment.UnknownTime })
+}
+
+// HasOriginal reports whether a link names a message of the set.
+func (s *Set) HasOriginal(l segment.Link) bool {
+	of := s.Find(l.Original)
+	return !l.InOtherGroup && len(of) > 0 && (len(of[0].Offsets) == 0 || l.InBundle && hasOffset(&of[0], l.Offset))
+}
+
+func hasOffset(e *segment.Erased, offset uint64) bool {
+	_, found := slices.BinarySearch(e.Offsets, offset)
+	return found || len(e.Offsets) == 0
+}
+
 // All returns the set in ascending order. The caller must not change it.
 func (s *Set) All() []segment.Erased {
 	if s == nil {

@@ -67,6 +67,7 @@ const (
 
 	RaiseFloor    = "history.floor"  // the record from which on the log is kept whole
 	KeepTransient = "transient.keep" // see [Keeping]
+	KeepErased    = "erasure.keep"   // the messages in the field "lists" stay erased, whichever object has them
 	FinishErasure = "erasure.finish" // no member has the messages of the erasure in the field "record" any more
 	NotePlan      = "plan.apply"     // history only: see [PlanNote]
 
@@ -169,6 +170,7 @@ var Operations = map[string]Operation{
 
 	RaiseFloor:    {Log, true},
 	KeepTransient: {Log, true},
+	KeepErased:    {Log, true},
 	FinishErasure: {Log, false},
 	NotePlan:      {Log, false},
 }

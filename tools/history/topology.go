@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/erasure"
 	"github.com/millrace-mq/millrace/internal/pins"
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
@@ -37,6 +38,7 @@ type Topology struct {
 	keeping   schema.Keeping
 	settled   segment.LSN // see [schema.SettledFrom]
 	pins      pins.Set
+	erased    erasure.Packed
 	snapshot  segment.LSN // the last one that was applied
 
 	at            Moment
@@ -86,6 +88,9 @@ func (t *Topology) Apply(r segment.Record, when time.Time) error {
 	return nil
 }
 
+// Erased returns the messages of the finished erasures. The log no longer has them, but a cold object may.
+func (t *Topology) Erased() (*erasure.Set, error) { return t.erased.Unpack() }
+
 // Missed notes that records were skipped. The next snapshot then replaces the topology.
 func (t *Topology) Missed() {
 	if t.inSnapshot {
@@ -107,7 +112,7 @@ func (t *Topology) applySnapshot(r segment.Record) error {
 				t.unclaimed[q] = struct{}{}
 			}
 		}
-		t.settled = 0
+		t.settled, t.erased = 0, nil
 		clear(t.hosts)
 		clear(t.groups)
 		clear(t.shards)
@@ -166,6 +171,8 @@ func (t *Topology) change(f *schema.Fields, lsn segment.LSN) error {
 			q.restore = &Restore{LSN: lsn, Cause: schema.Optional[string](f, "cause"), By: schema.Optional[string](f, "by"), time: t.at.Time}
 		}
 	case schema.NoteUsed, schema.FinishErasure, schema.NotePlan:
+	case schema.KeepErased:
+		t.erased = append(t.erased, f.Text("lists")...)
 	case schema.RaiseFloor:
 		return t.applyFloor(f, lsn)
 	case schema.KeepTransient:

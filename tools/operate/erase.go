@@ -220,10 +220,14 @@ func describeErased(answer *api.Erase, left []api.Erasure, complete bool) (lines
 			lines = append(lines, fmt.Sprintf("Consumers have received %s, which will not be delivered again.", units.Count(u.InFlight, "unacknowledged message")))
 		}
 	}
-	if !answer.BackupExpires.IsZero() {
+	if !answer.BackupExpires.IsZero() && len(holdersOf(left)) == 0 {
 		lines = append(lines, fmt.Sprintf("The continuous backup leaves them out of reads and restores. Its last object with them expires by %s.", display.Time(answer.BackupExpires)))
 	}
-	return append(lines, outOfReach)
+	lines = append(lines, outOfReach)
+	for _, what := range answer.OutOfReach {
+		lines = append(lines, "Also out of reach: "+what+".")
+	}
+	return lines
 }
 
 // await shows the progress of some erasures, until no node has their bytes or nothing changes. It returns those that are unfinished.
@@ -239,7 +243,7 @@ func (e *eraser) await(ctx context.Context, a *client, own []api.Erasure) (left 
 			left = append(left, slices.DeleteFunc(all, func(u api.Erasure) bool { return u.Record < mine.Record })...) // a later one may have its copies
 		}
 		holders := holdersOf(left)
-		if err == nil && len(holders) == 0 || time.Since(changed) > e.wait {
+		if err == nil && !slices.ContainsFunc(left, mayProgress) || time.Since(changed) > e.wait {
 			return left, err
 		}
 		if err == nil && !slices.Equal(holders, shown) && time.Since(began) > 2*time.Second {
@@ -256,6 +260,11 @@ func (e *eraser) await(ctx context.Context, a *client, own []api.Erasure) (left 
 		case <-time.After(erasurePoll):
 		}
 	}
+}
+
+// mayProgress reports whether an erasure has a holder that can let go without an operator.
+func mayProgress(u api.Erasure) bool {
+	return slices.ContainsFunc(u.Holders, func(h api.Holder) bool { return !h.Stuck })
 }
 
 func holdersOf(erasures []api.Erasure) (lines []string) {

@@ -135,7 +135,7 @@ func (b *Builder) topology(r segment.Record) bool {
 		if !f.Has(schema.SettledFrom) { // floors are frequent
 			return true
 		}
-	case schema.NoteStream, schema.NoteBundles, schema.NoteCold, schema.NoteRemoval, schema.PurgeQueue, schema.ReleaseWaiting, schema.CancelWaiting, schema.NotePlan:
+	case schema.NoteStream, schema.NoteBundles, schema.NoteCold, schema.NoteRemoval, schema.PurgeQueue, schema.ReleaseWaiting, schema.CancelWaiting, schema.NotePlan, schema.KeepErased:
 		return true // they can be frequent, and change no route or name
 	case schema.DeleteQueue:
 		b.add(QueueDeletion(segment.QueueID(f.Int("id"))))

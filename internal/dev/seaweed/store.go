@@ -143,6 +143,18 @@ func (s *Store) EnableVersioning(ctx context.Context) error {
 	return nil
 }
 
+// Versions returns the names of the objects with a prefix, once for each version that has content.
+func (s *Store) Versions(ctx context.Context, prefix string) (names []string, _ error) {
+	for info := range s.client.ListObjectsIter(ctx, Bucket, minio.ListObjectsOptions{Prefix: prefix, Recursive: true, WithVersions: true}) {
+		if info.Err != nil {
+			return nil, fmt.Errorf("list versions: %w", info.Err)
+		} else if !info.IsDeleteMarker {
+			names = append(names, info.Key)
+		}
+	}
+	return names, nil
+}
+
 // Env returns the variables that lead a program to the store, whatever the developer's own variables say.
 func (s *Store) Env() []string {
 	return []string{

@@ -70,8 +70,8 @@ type Config struct {
 	Backup  Backup          // nil disables its route
 	// CheckBackup briefly compares the continuous backup with its target. It is nil if there is none.
 	CheckBackup func(context.Context)
-	// ErasedExpires returns when the continuous backup loses the messages of an erasure that ends at a time. It is nil if there is none.
-	ErasedExpires func(time.Time) time.Time
+	// ErasedInBackup returns the fields of [api.Erase] about continuous backups, for an erasure that ends at a time. It may be nil.
+	ErasedInBackup func(time.Time) (expires time.Time, outOfReach []string)
 	// MaxHistoryTime is that of broker.Config, for warnings.
 	MaxHistoryTime time.Duration
 	// LogToolAt is LogTool on another node of the cluster, for the view Erasable. It is nil on a single node.

@@ -169,8 +169,8 @@ func (e *eraseRequest) run(ctx context.Context, r *request) (*api.Erase, error) 
 	if err := run(ctx, r, answer); err != nil {
 		return nil, err
 	}
-	if r.api.ErasedExpires != nil {
-		answer.BackupExpires = r.api.ErasedExpires(time.Now()).UTC().Truncate(time.Second)
+	if r.api.ErasedInBackup != nil {
+		answer.BackupExpires, answer.OutOfReach = r.api.ErasedInBackup(time.Now().UTC().Truncate(time.Second))
 	}
 	return answer, nil
 }
@@ -356,7 +356,7 @@ func listErasures(r *request) (any, error) {
 	for _, u := range r.api.Broker.Eraser.Unfinished() {
 		e := api.Erasure{Group: r.api.Group, Record: uint64(u.Record), InFlight: u.InFlight}
 		for _, h := range u.Holders {
-			e.Holders = append(e.Holders, api.Holder{Node: cmp.Or(h.Node, r.cluster().Node), What: h.What})
+			e.Holders = append(e.Holders, api.Holder{Node: cmp.Or(h.Node, r.cluster().Node), What: h.What, Stuck: h.Stuck})
 		}
 		all = append(all, e)
 	}

@@ -202,7 +202,11 @@ func (e *Eraser) advance(ctx context.Context, record segment.LSN) (finished bool
 	}
 	e.working.Lock()
 	defer e.working.Unlock()
-	if j, err := e.job(record); err != nil || !j.removed || len(e.holders(record, &j, e.Others())) > 0 {
+	j, err := e.job(record)
+	if err != nil || !j.removed || len(e.holders(record, &j, e.Others())) > 0 {
+		return false, err
+	}
+	if err := b.state.KeepErased(b.term, j.listed); err != nil {
 		return false, err
 	}
 	if err := b.state.FinishErasure(b.term, record); err != nil {
@@ -248,6 +252,8 @@ type UnfinishedErasure struct {
 type Holder struct {
 	Node string // empty for this node
 	What string
+	// Stuck says that only an operator can change that.
+	Stuck bool
 }
 
 // Unfinished lists the erasures that are not finished.
@@ -274,20 +280,20 @@ func (e *Eraser) holders(record segment.LSN, j *erasureJob, others []group.Membe
 		switch holds, clean := m.Of(record); {
 		case clean:
 		case !m.Up:
-			all = append(all, Holder{m.Node, "it is down, and removes them when it returns"})
+			all = append(all, Holder{Node: m.Node, What: "it is down, and removes them when it returns"})
 		case holds != "":
-			all = append(all, Holder{m.Node, holds})
+			all = append(all, Holder{Node: m.Node, What: holds})
 		default:
-			all = append(all, Holder{m.Node, "it has yet to check its files"})
+			all = append(all, Holder{Node: m.Node, What: "it has yet to check its files"})
 		}
 	}
 	if u := b.cfg.Uploader; u != nil {
-		if why := u.HoldsErased(record); why != "" {
-			all = append(all, Holder{What: why})
+		if why, stuck := u.HoldsErased(record); why != "" {
+			all = append(all, Holder{What: why, Stuck: stuck})
 		}
 	}
 	if b.Tier.CannotErase(j.listed) {
-		all = append(all, Holder{What: "they may be in the cold part of a stream, in a target that this broker only reads"})
+		all = append(all, Holder{What: "they may be in the cold part of a stream, in a target that this broker only reads", Stuck: true})
 	}
 	if len(all) == 0 && !j.checkAt.IsZero() {
 		all = append(all, Holder{What: "copies that were being made at that moment are checked for"})

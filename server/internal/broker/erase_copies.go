@@ -40,8 +40,7 @@ func (s *copySearch) advance() error {
 			return nil
 		}
 		_, ofCopy := slices.BinarySearchFunc(copies, link.Original, func(c segment.Erased, lsn segment.LSN) int { return cmp.Compare(c.LSN, lsn) })
-		of := s.found.Find(link.Original)
-		if ofCopy || len(of) > 0 && (len(of[0].Offsets) == 0 || link.InBundle && slices.Contains(of[0].Offsets, link.Offset)) {
+		if ofCopy || s.found.HasOriginal(link) {
 			copies = append(copies, segment.Erased{LSN: r.LSN(), Time: r.Time()})
 			if len(s.found.Find(r.LSN())) == 0 {
 				s.counts[r.VHost()]++

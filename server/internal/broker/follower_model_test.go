@@ -41,7 +41,7 @@ type awaitedFollower struct{}
 
 func (awaitedFollower) Start(*store.Store, cold.Streams, func(...access.Change) error) {}
 func (awaitedFollower) Notice()                                                        {}
-func (awaitedFollower) HoldsErased(segment.LSN) string                                 { return "" }
+func (awaitedFollower) HoldsErased(segment.LSN) (string, bool)                         { return "", false }
 func (awaitedFollower) Stop()                                                          {}
 
 func oneOf[T any](m *mixedLoad, choices ...T) T { return choices[m.IntN(len(choices))] }

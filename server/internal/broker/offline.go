@@ -139,10 +139,13 @@ func Amend(cfg Config, amend func(*Broker) error) (err error) {
 	return b.AwaitAllSafe()
 }
 
-// EraseRestored erases some messages of a restored data folder, and rewrites their files. The next start removes them from their queues.
-// It uses only what [Amend] does.
-func EraseRestored(ctx context.Context, cfg Config, stored *erasure.Set) error {
+// EraseRestored tells a restored data folder of all erasures. It erases the stored ones of their messages again, and rewrites their files;
+// the next start removes those from their queues. It uses only what [Amend] does.
+func EraseRestored(ctx context.Context, cfg Config, all, stored *erasure.Set) error {
 	return Amend(cfg, func(b *Broker) error {
+		if err := b.state.KeepErased(b.term, all.Without(stored).Without(b.state.Erased())); err != nil || stored == nil {
+			return err
+		}
 		search := newCopySearch(b, stored, 0)
 		if err := search.countListed(); err != nil {
 			return err

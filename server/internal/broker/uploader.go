@@ -13,8 +13,9 @@ type Uploader interface {
 	Start(st *store.Store, streams cold.Streams, change func(...access.Change) error)
 	// Notice is called after each sync and each check for alarms, also before Start. It must not block.
 	Notice()
-	// HoldsErased says why a read of the backup may still find the messages of an erasure, or returns "". It must not block.
-	HoldsErased(record segment.LSN) string
+	// HoldsErased says why a read of the backup may still find the messages of an erasure, or returns "". stuck says that only an
+	// operator can change that. It must not block.
+	HoldsErased(record segment.LSN) (why string, stuck bool)
 	// Stop is called after the term has ended, even without Start. The store is closed when it returns.
 	Stop()
 }

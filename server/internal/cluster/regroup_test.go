@@ -155,7 +155,7 @@ type idleUploader struct{}
 
 func (idleUploader) Start(*store.Store, cold.Streams, func(...access.Change) error) {}
 func (idleUploader) Notice()                                                        {}
-func (idleUploader) HoldsErased(segment.LSN) string                                 { return "" }
+func (idleUploader) HoldsErased(segment.LSN) (string, bool)                         { return "", false }
 func (idleUploader) Stop()                                                          {}
 
 // A follower may become the leader that has to upload the records.

@@ -36,7 +36,7 @@ type keepers struct {
 func (c *Catalog) CleanFragments(ctx context.Context, own string, lines []string, group int, trim bool) (again bool, err error) {
 	var k *keepers
 	r, rewriting := rewriter{Catalog: c, line: own}, make(chan struct{}, rewritesAtOnce)
-	err = c.eachFragment(ctx, group, deletesAtOnce, func(o cold.Object) (_ func() error, err error) {
+	err = c.eachFragment(ctx, group, "", deletesAtOnce, func(o cold.Object) (_ func() error, err error) {
 		if k == nil {
 			if k, err = c.readKeepers(ctx, own, group); err != nil {
 				return nil, fmt.Errorf("the cold parts of streams are kept whole: %w", err)

@@ -16,7 +16,7 @@
 //
 //	LINE/line/KEY-ID            a [Line] as JSON, once for each key that has sealed the line
 //	LINE/children/MILLIS-ID     empty: line ID descends from this one, and began at this Unix time
-//	LINE/erased/GROUP/RECORD    the payload of an erasure record: see [Catalog.Erased]
+//	LINE/erased/GROUP/NUMBER    a note: the payload of an erasure record with that number; see [Catalog.Erased]
 //	LINE/holds/HASH             [cold.Needs] as JSON: see [Catalog.Hold]
 //	LINE/owner/FACT             empty: see package ownership
 //	LINE/GROUP/log/FIRST        a chunk; two leaders that continue at the same record collide on its name

@@ -10,6 +10,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/groupdir"
+	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/admin"
 	"github.com/millrace-mq/millrace/server/internal/admin/metrics"
 	"github.com/millrace-mq/millrace/server/internal/admin/monitor"
@@ -128,7 +130,9 @@ func (t *term) openAPI(cfg *Settings) {
 		MaxMessageSize: func() uint64 { return n.settings.Load().AMQP.AMQP091.MaxMessageSize },
 	}
 	if t.shipper != nil {
-		api.CheckBackup, api.ErasedExpires = t.shipper.Check, n.backup.ErasedExpires
+		api.CheckBackup, api.ErasedInBackup = t.shipper.Check, n.backup.Erased
+	} else {
+		api.ErasedInBackup = t.erasedWithoutBackup
 	}
 	if t.cluster != nil {
 		t.cluster.extendAPI(t.group, &api, &pages)
@@ -263,4 +267,12 @@ func (t *term) close() error {
 func (t *term) countMQTT() metrics.MQTT {
 	sessions, connected := t.mqtt.Sessions()
 	return metrics.MQTT{Connected: connected, Away: sessions - connected, Retained: t.mqtt.Retained(), Takeovers: t.mqtt.Takeovers()}
+}
+
+// erasedWithoutBackup implements [admin.Config.ErasedInBackup] for a run without --backup-to.
+func (t *term) erasedWithoutBackup(time.Time) (expires time.Time, outOfReach []string) {
+	if _, had := t.broker.Access().Parameter(access.BackupTarget); had || groupdir.Has(t.node.data, groupdir.BackupLine) {
+		outOfReach = []string{"the continuous backup that this broker has had, which returns the messages until the broker runs with its --backup-to again"}
+	}
+	return expires, outOfReach
 }

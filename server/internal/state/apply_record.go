@@ -88,6 +88,9 @@ func (r *Replayer) applyEntry(payload []byte, lsn segment.LSN, at int64) error {
 	if op == schema.NotePlan {
 		return nil
 	}
+	if op == schema.KeepErased {
+		return r.state.applyErasedLists(t)
+	}
 	if op == schema.FinishErasure {
 		return r.state.applyFinish(t)
 	}

@@ -28,7 +28,7 @@ func (v *View) Payloads(yield func(payload []byte)) {
 			chunk = chunk[:0]
 		}
 	}
-	if v.used != (Used{}) || len(v.keeping) > 0 || !v.history.isZero() {
+	if v.used != (Used{}) || len(v.keeping) > 0 || len(v.erased) > 0 || !v.history.isZero() {
 		chunk = appendEntry(chunk, v.used.appendTo)
 	}
 	for _, c := range v.keeping { // before the holding queues: see applyDeclareHolding
@@ -79,6 +79,10 @@ func (v *View) Payloads(yield func(payload []byte)) {
 		for b := range h.router.Bindings() {
 			put(&Change{Op: schema.Bind, VHost: h.ID, Binding: b})
 		}
+	}
+	for some, rest := v.erased.Split(payloadBytes); len(some) > 0; some, rest = rest.Split(payloadBytes) {
+		chunk = appendEntry(chunk, encodeErased(some))
+		end()
 	}
 	if !v.history.isZero() {
 		chunk = appendEntry(chunk, v.history.appendTo)

@@ -114,7 +114,7 @@ func (s *State) EstimateSnapshot() int {
 	for _, h := range s.Hosts() {
 		n += RouterOf(h).Len()
 	}
-	return n * longSnapshot / longTopology
+	return n*longSnapshot/longTopology + len(s.erased.load())
 }
 
 // SnapshotAhead returns the first batch of TopologySnapshot, building it if necessary, and a function that returns the changes since.

@@ -59,6 +59,7 @@ type State struct {
 	history  history
 	Arrivals Arrivals
 	keeping  keeping
+	erased   erasedLists
 
 	dropped struct { // deleted queues that the index still has
 		sync.Mutex

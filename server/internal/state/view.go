@@ -3,6 +3,7 @@ package state
 import (
 	"maps"
 
+	"github.com/millrace-mq/millrace/internal/erasure"
 	"github.com/millrace-mq/millrace/internal/message/aside"
 	"github.com/millrace-mq/millrace/internal/policy"
 	"github.com/millrace-mq/millrace/internal/schema"
@@ -19,6 +20,7 @@ type View struct {
 	used       Used
 	history    History
 	keeping    schema.Keeping
+	erased     erasure.Packed
 	Generation Generation
 	Hosts      []hostView
 }
@@ -41,7 +43,7 @@ type hostView struct {
 // viewLocked takes a view. The append lock is held.
 func (s *State) viewLocked() View {
 	v := View{access: s.Control.State(), used: s.Used, Generation: Generation{access: s.Control.Generation()}, Hosts: make([]hostView, 0, len(s.Hosts()))}
-	v.history, v.keeping = s.History(), s.keeping.load()
+	v.history, v.keeping, v.erased = s.History(), s.keeping.load(), s.erased.load()
 	for _, h := range s.Hosts() {
 		v.Generation.retimed += h.Retimed.Load() + h.rulesApplied.Load() // read first: if it lags, the next view differs
 		v.Hosts = append(v.Hosts, h.viewLocked())

@@ -47,7 +47,7 @@ func newErasures(s *Store) *Erasures {
 	return &Erasures{store: s, kick: make(chan struct{}, 1)}
 }
 
-// open hides the messages of the unfinished erasures. It must precede the first read for a client.
+// open hides the messages of all erasures. It must precede the first read for a client.
 func (e *Erasures) open() (err error) {
 	s := e.store
 	marked, err := s.Log.Eraser.Marked()
@@ -64,7 +64,7 @@ func (e *Erasures) open() (err error) {
 			return fmt.Errorf("%w; start once with --repair to continue, and then erase its messages again", err)
 		}
 	}
-	s.Log.Eraser.Hide(all)
+	s.Log.Eraser.Hide(append(all, s.Erased().All()...))
 	return nil
 }
 

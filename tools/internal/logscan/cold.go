@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/cold"
+	"github.com/millrace-mq/millrace/internal/erasure"
 	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/tools/history"
@@ -41,6 +42,7 @@ type coldParts struct {
 	opened  bool
 	streams []*coldStream     // those with messages that the reader needs
 	names   *history.Topology // the newest; nil if no stream was looked for
+	erased  *erasure.Set      // as of names
 	asOf    segment.LSN       // the log's last record when streams was set
 	err     error
 	merge   *coldMerge // nil unless Next yields cold messages
@@ -92,7 +94,13 @@ func (p *coldParts) choose(r *Reader) {
 			p.streams = append(p.streams, s)
 		}
 	}
-	if len(p.streams) > 0 && !p.opened {
+	if len(p.streams) == 0 {
+		return
+	}
+	var err error
+	if p.erased, err = p.names.Erased(); err != nil {
+		p.err = cmp.Or(p.err, err)
+	} else if !p.opened {
 		p.open(r)
 	}
 }

@@ -155,7 +155,8 @@ func (m *coldMerge) take(r *Reader, limit segment.LSN) (stored segment.Record) {
 			continue
 		}
 		if e := c.pop(); e.Record.Kind() == segment.KindPublish {
-			if record, _ := r.Log.Hidden().Apply(e.Record); record.Kind() == segment.KindPublish {
+			record, _ := r.cold.erased.Apply(e.Record)
+			if record, _ = r.Log.Hidden().Apply(record); record.Kind() == segment.KindPublish {
 				stored, limit, m.object = record, record.LSN(), c.object
 				r.InCold, m.offsets = append(r.InCold, c.stream.ID), append(m.offsets, e.Offset)
 			}

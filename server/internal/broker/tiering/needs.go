@@ -97,15 +97,13 @@ func (t *Tier) readLoss(lsn segment.LSN, use func(segment.Record) error) error {
 	return fmt.Errorf("the loss in record %d: %w", lsn, err)
 }
 
-// CannotErase reports whether one of some messages may be in a fragment that this broker cannot rewrite.
+// CannotErase reports whether one of some messages may be in a fragment, although this broker has no target to write to.
 func (t *Tier) CannotErase(listed *erasure.Set) bool {
-	var own cold.Origin
-	if t.cfg.Writer != nil {
-		if !t.cfg.ReadsElsewhere {
-			return false
-		}
-		own, _ = t.cfg.Writer.Origin() // without a line, all runs count
-	}
+	return t.cfg.Writer == nil && t.MayHave(listed)
+}
+
+// MayHave implements [cold.Streams].
+func (t *Tier) MayHave(listed *erasure.Set) bool {
 	present := t.parts()
 	lost, err := t.lostParts(t.ctx, present)
 	if err != nil {
@@ -113,8 +111,7 @@ func (t *Tier) CannotErase(listed *erasure.Set) bool {
 	}
 	for _, part := range slices.Concat(present, lost) {
 		for _, run := range part.Runs {
-			records := segment.Range{From: max(run.From.Record, part.First.Record) + 1, To: run.End.Record}
-			if origin, _ := cold.ParseFolder(run.Folder); origin.Line != own.Line && len(listed.Within(records)) > 0 {
+			if len(listed.Within(segment.Range{From: max(run.From.Record, part.First.Record) + 1, To: run.End.Record})) > 0 {
 				return true
 			}
 		}

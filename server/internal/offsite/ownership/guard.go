@@ -3,6 +3,7 @@ package ownership
 import (
 	"context"
 	"fmt"
+	"path"
 	"slices"
 	"strings"
 
@@ -30,12 +31,22 @@ func (g guard) Delete(ctx context.Context, name string) error {
 	return g.Bucket.Delete(ctx, name)
 }
 
+func (g guard) Purge(ctx context.Context, prefix string) error {
+	if !g.Versioned() {
+		return nil
+	}
+	if err := g.allow(ctx, prefix); err != nil {
+		return err
+	}
+	return g.Bucket.Purge(ctx, prefix)
+}
+
 // allow identifies a folder before each change, because an unmounted one would accept it. A store fails instead, and a further request
 // would halve the rate of its uploads. It is identified by each check, and before a message leaves the disks or an object is rewritten.
 func (g guard) allow(ctx context.Context, name string) error {
 	line, _, _ := strings.Cut(name, "/")
-	if o, ok := cold.ParseName(name); ok {
-		line = o.Line()
+	if origin, ok := cold.ParseFolder(path.Dir(name) + "/"); ok {
+		line = origin.Line
 	}
 	if !slices.Contains(*g.lease.owned.Load(), line) {
 		return fmt.Errorf("%s/%s belongs to another broker", g.Bucket, name)

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/cold"
-	"github.com/millrace-mq/millrace/internal/erasure"
 	"github.com/millrace-mq/millrace/server/internal/offsite"
 )
 
@@ -62,22 +61,16 @@ func (r *Rights) keepFragments(ctx context.Context, going string) error {
 	return nil
 }
 
-// Erase removes messages from the broker's fragments of a group. It first tells the other lines that read those fragments.
+// Erase removes messages from the broker's fragments of a group. It first tells the other lines that read those fragments. It fills in the
+// fields Line, Owned and Announce.
 //
-// needs is what the broker itself reads. If another broker's fragment among those has such a message, Erase leaves it, and returns its owner's line.
-func (r *Rights) Erase(ctx context.Context, group int, erased *erasure.Set, needs cold.Needs) (foreign string, err error) {
+// If another broker's fragment among the needed ones has such a message, Erase leaves it, and returns its owner's line.
+func (r *Rights) Erase(ctx context.Context, e offsite.Erasing) (foreign string, err error) {
 	l := r.lease
-	readers := sync.OnceValues(func() (map[string]cold.Needs, error) { return r.readers(ctx, group) })
-	var mu sync.Mutex
+	readers := sync.OnceValues(func() (map[string]cold.Needs, error) { return r.readers(ctx, e.Group) })
 	told := map[string]bool{}
-	wanted := func(o cold.Object) bool { return r.Owns(o.Line()) || needs.Has(o) }
-	err = l.Catalog.EraseFragments(ctx, l.Line.ID, group, erased, wanted, func(o cold.Object) (bool, error) {
-		mu.Lock()
-		defer mu.Unlock()
-		if !r.Owns(o.Line()) {
-			foreign = cmp.Or(r.lines.Owner(o.Line()), o.Line())
-			return false, nil
-		}
+	e.Line, e.Owned = l.Line.ID, r.Owned
+	e.Announce = func(o cold.Object) error {
 		others, err := readers()
 		for line, needs := range others {
 			if err == nil && !told[line] && (needs.AsOf == 0 || needs.Has(o)) {
@@ -85,8 +78,11 @@ func (r *Rights) Erase(ctx context.Context, group int, erased *erasure.Set, need
 				told[line] = err == nil
 			}
 		}
-		return err == nil, err
-	})
+		return err
+	}
+	if foreign, err = l.Catalog.EraseFragments(ctx, e); foreign != "" {
+		foreign = cmp.Or(r.lines.Owner(foreign), foreign)
+	}
 	return foreign, err
 }
 

@@ -32,6 +32,9 @@ func (t *Target) Catalog() *offsite.Catalog { return t.catalog }
 // String returns the location.
 func (t *Target) String() string { return t.bucket.String() }
 
+// Versioned reports whether the location seems to keep what is deleted.
+func (t *Target) Versioned() bool { return t.bucket.Versioned() }
+
 // Init lets the next broker that finds the location take it as its new target.
 func (t *Target) Init(ctx context.Context) error {
 	if err := t.checkBucket(ctx); err != nil {

@@ -22,7 +22,7 @@ type history struct {
 	line    offsite.Line
 	chosen  bool
 	groups  int
-	erasers []string // the lines whose erasures apply
+	erasers []string // the other lines whose erasures apply
 
 	mu       sync.Mutex // held from begin to the end of a call; guards the rest, and the layouts of all groups
 	chunks   *chunkCache
@@ -44,7 +44,7 @@ func (s *source) History(ctx context.Context, at time.Time) (restoring.History, 
 	if h.groups, err = s.countGroups(ctx, h.line.ID); err != nil {
 		return nil, err
 	}
-	if h.erasers = []string{h.line.ID}; h.chosen || s.Line != "" {
+	if h.chosen || s.Line != "" {
 		owners, err := s.target.Lines(ctx)
 		if err != nil {
 			return nil, err
@@ -131,7 +131,7 @@ func (h *history) Log(ctx context.Context, group int, wanted restoring.Extent) (
 	if err != nil {
 		return nil, err
 	}
-	if l.erased, err = h.source.catalog.Erased(ctx, h.erasers, group); err != nil {
+	if l.erased, err = h.source.catalog.Erased(ctx, h.line.ID, h.erasers, group); err != nil {
 		return nil, err
 	}
 	if err := l.endAfter(wanted); err != nil {

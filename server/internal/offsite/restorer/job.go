@@ -34,7 +34,8 @@ type job struct {
 	bases        []offsite.Base // those that are old enough, oldest first; at least one
 	since, until time.Time
 	atLeast      segment.LSN // records up to this one are taken for maxSkew longer
-	erasers      []string    // the lines whose erasures apply
+	line         string
+	erasers      []string // the other lines whose erasures apply
 	skipsDamage  bool
 
 	follower *follower.Follower // nil until the first batch
@@ -68,10 +69,11 @@ func (j *job) run(ctx context.Context) (err error) {
 	return j.leaveOutErased(ctx)
 }
 
-// leaveOutErased erases again what the restored log has of the messages that were erased, before or after its end.
+// leaveOutErased tells the restored log of the messages that were erased, before or after its end.
 func (j *job) leaveOutErased(ctx context.Context) error {
-	erased, err := j.source.catalog.Erased(ctx, j.erasers, j.group.number)
-	if erased == nil {
+	erased, err := j.source.catalog.Erased(ctx, j.line, j.erasers, j.group.number)
+	erased = erased.Where(func(e segment.Erased) bool { return e.LSN <= j.last() }) // the later numbers will be assigned again
+	if erased == nil || err != nil {
 		return err
 	}
 	log, err := wal.OpenReader(filepath.Join(j.dir, "log"))
@@ -79,10 +81,10 @@ func (j *job) leaveOutErased(ctx context.Context) error {
 		return err
 	}
 	stored := (*erasure.Set)(nil).With(log.Stored(erased))
-	if err := log.Close(); err != nil || stored.Messages() == 0 {
+	if err := log.Close(); err != nil {
 		return err
 	}
-	err = broker.EraseRestored(ctx, broker.Config{Data: j.dir, SegmentSize: 1 << 20, Repair: j.skipsDamage}, stored)
+	err = broker.EraseRestored(ctx, broker.Config{Data: j.dir, SegmentSize: 1 << 20, Repair: j.skipsDamage}, erased, stored)
 	if err = cmp.Or(err, j.tidy()); err != nil {
 		return fmt.Errorf("leave out erased messages: %w", err)
 	}

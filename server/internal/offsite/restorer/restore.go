@@ -88,7 +88,7 @@ func (s *source) plan(ctx context.Context, l *line, since, until time.Time) (job
 		if err := l.check(ctx, g, from, until); err != nil {
 			return nil, err
 		}
-		j := &job{source: s, group: g, erasers: l.owners.Heirs(l.ID), bases: g.basesUpTo(from), since: cmp.Or(since, endOfTime), until: until}
+		j := &job{source: s, group: g, line: l.ID, erasers: l.owners.Heirs(l.ID), bases: g.basesUpTo(from), since: cmp.Or(since, endOfTime), until: until}
 		if len(l.groups) > 1 {
 			j.label = fmt.Sprintf("group %d: ", g.number)
 		}

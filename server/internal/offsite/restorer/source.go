@@ -82,7 +82,7 @@ func (s *source) Verify(ctx context.Context) (list []restoring.Line, err error) 
 			if err != nil {
 				return nil, err
 			}
-			if _, err := s.catalog.Erased(ctx, []string{l.ID}, g.number); errors.Is(err, offsite.ErrDamaged) {
+			if _, err := s.catalog.Erased(ctx, l.ID, nil, g.number); errors.Is(err, offsite.ErrDamaged) {
 				report.Faults = append(report.Faults, err)
 			} else if err != nil {
 				return nil, err

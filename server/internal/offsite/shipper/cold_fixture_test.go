@@ -198,7 +198,7 @@ func (n *node) outlastUndo() {
 func (n *node) sibling() *node {
 	other := newNode(n.t, n.bucket)
 	data := other.cfg.Data
-	other.cfg, other.keys, other.keyFile = n.cfg, n.keys, n.keyFile
+	other.cfg, other.keys, other.keyFile, other.former = n.cfg, n.keys, n.keyFile, n.former
 	other.cfg.Data = data
 	return other
 }
@@ -236,7 +236,7 @@ func (n *node) restored(line string, until time.Time) *node {
 // rehearse starts a broker that only reads the target.
 func (n *node) rehearse() {
 	n.t.Helper()
-	n.cfg.Uploader, n.cfg.Cold = nil, tiering.Target{Pool: tiering.NewPool(offsite.Fragments{n.catalog()}), ReadsElsewhere: true}
+	n.cfg.Uploader, n.cfg.Cold = nil, tiering.Target{Pool: n.pool(), ReadsElsewhere: true}
 	var err error
 	n.broker, err = broker.Open(n.cfg)
 	must(n.t, err)

@@ -262,8 +262,9 @@ func (n *node) erase(records ...segment.Record) (listed []segment.Erased) {
 // eraseAgain rewrites all fragments, as a leader of a line does.
 func (n *node) eraseAgain(listed []segment.Erased) {
 	n.t.Helper()
-	all, approve := func(cold.Object) bool { return true }, func(cold.Object) (bool, error) { return true, nil }
-	must(n.t, n.catalog().EraseFragments(n.t.Context(), n.Status().Line, 0, (*erasure.Set)(nil).With(listed), all, approve))
+	e := offsite.Erasing{Line: n.Status().Line, Erased: (*erasure.Set)(nil).With(listed)}
+	e.Owned, _ = n.bucket.Folders(n.t.Context(), cold.GroupFolder(0))
+	must(n.t, coretest.ErrorOf(n.catalog().EraseFragments(n.t.Context(), e)))
 }
 
 func TestAnErasureReachesTheFragmentsOfEndedLinesAndMayBeRepeated(t *testing.T) {
@@ -291,7 +292,7 @@ func TestARewriteKeepsNoMessageThatALaterLeaderIsErasing(t *testing.T) {
 	withColdStream(t, func(t *testing.T, n *node, _ []int) {
 		records, left := n.stored(), n.storedNumbers()[2:]
 		theirs, ours := segment.Erased{LSN: records[0].LSN(), Time: records[0].Time()}, segment.Erased{LSN: records[1].LSN(), Time: records[1].Time()}
-		must(t, n.catalog().NoteErasure(t.Context(), n.Status().Line, 0, n.broker.Log().Last(), []segment.Erased{theirs}))
+		must(t, n.catalog().NoteErased(t.Context(), n.Status().Line, 0, (*erasure.Set)(nil).With([]segment.Erased{theirs})))
 		n.eraseAgain([]segment.Erased{ours})
 		coretest.Want(t, "stored", n.storedNumbers(), left)
 	})

@@ -15,7 +15,7 @@
 // and compares them with a listing every 10 s, and before an operator is told that the backup is up to date. After any difference it opens
 // the line again, as a new leader does, and so uploads what is missing or a new base.
 //
-// One goroutine compresses chunks, up to two upload them, two upload and watch a base, one notes erasures, one cleans, one lists the
-// fragments, and one checks the bucket and writes marks. While the log is idle, only the last wakes more than once
-// an hour.
+// One goroutine compresses chunks, up to two upload them, two upload and watch a base, one cleans, one lists the fragments, and one checks
+// the bucket and writes marks. Two more are for erasures, besides one for each that is unfinished. While the log is idle, only the check wakes
+// more than once an hour.
 package shipper

@@ -166,16 +166,20 @@ func (n *node) start() {
 	pass(time.Second)
 	target := shipper.NewTarget(n.target(), n.former, n.keep).WithPages(n.page)
 	n.Shipper = target.NewShipper(shipper.Config{Data: n.cfg.Data, Cluster: n.cluster, Logger: slog.New(slog.NewTextHandler(n, nil))})
-	catalogs := offsite.Fragments{n.catalog()}
-	if n.former != nil {
-		catalogs = append(catalogs, n.former.Catalog())
-	}
-	n.cfg.Uploader, n.cfg.Cold = n.Shipper, tiering.Target{Pool: tiering.NewPool(catalogs), Writer: n.Shipper, ReadsElsewhere: n.former != nil}
+	n.cfg.Uploader, n.cfg.Cold = n.Shipper, tiering.Target{Pool: n.pool(), Writer: n.Shipper, ReadsElsewhere: n.former != nil}
 	var err error
 	n.broker, err = broker.Open(n.cfg)
 	must(n.t, err)
 	n.broker.StartUploads()
 	pass(2 * time.Second)
+}
+
+func (n *node) pool() *tiering.Pool {
+	catalogs := offsite.Fragments{n.catalog()}
+	if n.former != nil {
+		catalogs = append(catalogs, n.former.Catalog())
+	}
+	return tiering.NewPool(catalogs)
 }
 
 func (n *node) target() *ownership.Target { return ownership.New(n.bucket, n.keys) }

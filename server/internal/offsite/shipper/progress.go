@@ -43,8 +43,8 @@ type position struct {
 	lease *ownership.Lease // nil until the target is identified
 	news  ownership.News   // as of the last check
 	rival string           // see [ownership.Lease.Rival]
-	// erased has the unfinished erasures that are noted, each with a line whose fragments still have their messages, or "". It is immutable.
-	erased map[segment.LSN]string
+	// erased has the unfinished erasures that have been begun, each with what is in its way, or nil. It is immutable.
+	erased map[segment.LSN]error
 
 	checked time.Time // when the bucket last matched the fields above; zero while the line is not open
 	slow    bool      // a caller of Check has given up waiting

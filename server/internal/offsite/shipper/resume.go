@@ -69,6 +69,9 @@ func (w *lineWriter) open(ctx context.Context) error {
 	if err := w.holdForOriginal(ctx); err != nil {
 		return err
 	}
+	if err := w.shareErasures(ctx); ctx.Err() == nil { // before the backup counts as up to date; the log must not wait for it
+		w.progress.report(erasureTask, err)
+	}
 	news, err := w.lease.Check(ctx)
 	if err != nil {
 		return err

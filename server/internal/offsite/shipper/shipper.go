@@ -171,6 +171,7 @@ func isFinal(err error) bool {
 func (s *Shipper) writeLine(ctx context.Context) error {
 	w := &lineWriter{Shipper: s, sharedAsks: make(chan chan struct{}), steady: make(semaphore, 1)}
 	w.moved, w.markDue, w.cleanDue = make(chan struct{}, 1), make(chan struct{}, 1), make(chan struct{}, 1)
+	w.erasing.retrying = make(semaphore, 1)
 	if err := s.retry(ctx, logTask, w.openOrClean); err != nil {
 		return err
 	}
@@ -183,6 +184,7 @@ func (s *Shipper) writeLine(ctx context.Context) error {
 	untilTail, stopNotes := chans.Until(ctx, s.finishing)
 	defer stopNotes()
 	others.Go(func() { w.sendErasures(untilTail) })
+	others.Go(func() { w.keepErased(untilTail) })
 	others.Go(func() { w.keepClean(untilTail) })
 	others.Go(func() { w.watchShared(untilTail) })
 	err := w.sendLog(ctx)
@@ -281,6 +283,7 @@ type lineWriter struct {
 
 	awaited atomic.Uint64 // the record for which a base waits, until the next attempt to upload it
 
+	erasing  erasing
 	cleaning cleaning // owned by the goroutine that opens the line, and then by the one that cleans
 }
 

@@ -22,6 +22,7 @@ type Target struct {
 	pageObjects int // in one reply to a listing
 
 	chunkSlots, baseSlots semaphore // while in use, a chunk takes up to 14 MiB and a base 36 MiB
+	searchSlots           semaphore // a search of the backup takes two log files
 	chunks                builders
 }
 
@@ -29,7 +30,7 @@ type Target struct {
 func NewTarget(location, former *ownership.Target, keep time.Duration) *Target {
 	return &Target{
 		location: location, former: former, keep: keep, pageObjects: 1000,
-		chunkSlots: make(semaphore, chunksAtOnce), baseSlots: make(semaphore, 1),
+		chunkSlots: make(semaphore, chunksAtOnce), baseSlots: make(semaphore, 1), searchSlots: make(semaphore, 1),
 		chunks: builders{free: make(chan weak.Pointer[offsite.ChunkBuilder], chunksAtOnce)},
 	}
 }

@@ -8,31 +8,65 @@ import (
 	"iter"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/millrace-mq/millrace/internal/bucket"
 	"github.com/millrace-mq/millrace/internal/dev/seaweed"
+	"github.com/millrace-mq/millrace/server/internal/offsite/shipper"
 )
 
 var withSeaweedFS = flag.Bool("seaweedfs", false, "run the model of targets on SeaweedFS; 'make backups' does")
 
-func TestEveryLineRestoresFromSeaweedFS(t *testing.T) {
+// startSeaweedFS returns a store, and a function that opens a new location in it.
+func startSeaweedFS(t *testing.T) (*seaweed.Store, func(*testing.T) bucket.Bucket) {
 	if !*withSeaweedFS {
 		t.Skip("needs -seaweedfs")
 	}
 	store, err := seaweed.Start(t.Context(), t.TempDir(), "127.0.0.1")
 	must(t, err)
-	defer store.Close()
+	t.Cleanup(store.Close)
 	for _, variable := range store.Env() {
 		name, value, _ := strings.Cut(variable, "=")
 		t.Setenv(name, value)
 	}
 	workers := startWorkers(t)
-	newPrefix := func(t *testing.T) bucket.Bucket {
+	return store, func(t *testing.T) bucket.Bucket {
 		b, err := bucket.Open("s3://"+seaweed.Bucket+"/"+rand.Text(), bucket.Config{})
 		must(t, err)
 		must(t, bucket.Check(t.Context(), b))
 		return outside{b, workers}
 	}
+}
+
+func TestAnErasureLeavesNoVersionOfItsFragmentInSeaweedFS(t *testing.T) {
+	store, newPrefix := startSeaweedFS(t)
+	must(t, store.EnableVersioning(t.Context()))
+	b := newPrefix(t)
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(t, &faulty{Bucket: b})
+		n.startShop()
+		sent := n.coldStream("s", nil)
+		for _, number := range sent[:2] {
+			n.erase(n.records("s")[number])
+			n.wantHolders()
+		}
+		n.wantStream("s", sent[2:])
+		if expires, outOfReach := shipper.NewTarget(n.target(), nil, n.keep).Erased(time.Now()); !expires.IsZero() || len(outOfReach) != 1 {
+			t.Errorf("the versions of the log expire by %v, and out of reach is %q", expires, outOfReach)
+		}
+	})
+	versions, err := store.Versions(t.Context(), strings.TrimPrefix(b.String(), "s3://"+seaweed.Bucket+"/"))
+	must(t, err)
+	for part, want := range map[string]int{"/cold/": 2, "/erased/": 1} {
+		if got := strings.Count(strings.Join(versions, " "), part); got != want {
+			t.Errorf("%d versions are in %s, want %d: %q", got, part, want, versions)
+		}
+	}
+}
+
+func TestEveryLineRestoresFromSeaweedFS(t *testing.T) {
+	store, newPrefix := startSeaweedFS(t)
 	for _, versioned := range []bool{false, true} {
 		if versioned {
 			must(t, store.EnableVersioning(t.Context()))
@@ -88,6 +122,10 @@ func (o outside) Put(ctx context.Context, name string, data []byte) error {
 
 func (o outside) Delete(ctx context.Context, name string) error {
 	return o.call(ctx, func(ctx context.Context) error { return o.Bucket.Delete(ctx, name) })
+}
+
+func (o outside) Purge(ctx context.Context, prefix string) error {
+	return o.call(ctx, func(ctx context.Context) error { return o.Bucket.Purge(ctx, prefix) })
 }
 
 func (o outside) Get(ctx context.Context, name string) (data []byte, err error) {

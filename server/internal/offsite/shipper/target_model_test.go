@@ -21,7 +21,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/bucket"
 	"github.com/millrace-mq/millrace/internal/dev/testsize"
-	"github.com/millrace-mq/millrace/server/internal/offsite/restorer"
+	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/rigs/coretest"
 )
@@ -34,7 +34,7 @@ var (
 func seedCount() uint64 { return cmp.Or(*seeds, uint64(testsize.Pick(1, 4, 500))) }
 
 // Brokers with the same settings share a location whose disk comes and goes. After each step, every line must restore to exactly what its
-// own broker has confirmed and not removed.
+// own broker has confirmed and not removed, and no reader may get what that broker has erased.
 func TestEveryLineRestoresWhatItsBrokerConfirmed(t *testing.T) {
 	for seed := *firstSeed; seed < *firstSeed+seedCount(); seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { runTargetModel(t, seed, newFolder) })
@@ -48,7 +48,7 @@ func newFolder(t *testing.T) bucket.Bucket {
 }
 
 func runTargetModel(t *testing.T, seed uint64, newDisk func(*testing.T) bucket.Bucket) {
-	at := &location{home: newDisk(t), bare: newDisk(t), other: newDisk(t)}
+	at := &location{home: newDisk(t), bare: newDisk(t), other: newDisk(t), next: newDisk(t)}
 	synctest.Test(t, func(t *testing.T) {
 		m := newTargetModel(t, seed, at)
 		for range 20 {
@@ -74,6 +74,7 @@ func TestTheModelOfTargetsFailsWithoutTheIdentityCheck(t *testing.T) {
 // location is where the brokers look for their target.
 type location struct {
 	home, bare, other bucket.Bucket
+	next              bucket.Bucket // the home after a change of target; nil once it is taken
 	// blind answers all questions about a line's identity from home, as if the brokers did not ask them.
 	blind bool
 
@@ -123,11 +124,18 @@ func (l *location) Delete(ctx context.Context, name string) error {
 	return l.present().Delete(ctx, name)
 }
 
+func (l *location) Purge(ctx context.Context, prefix string) error {
+	return l.present().Purge(ctx, prefix)
+}
+
+func (l *location) Versioned() bool { return l.home.Versioned() }
+
 const eventsStream = "events"
 
 // messages is what a broker has confirmed and not removed. The slices are never changed in place.
 type messages struct {
 	orders, events []int
+	erased         []int     // by this broker, or by its original before the restore
 	deleted        time.Time // when the stream was deleted; zero while it exists
 }
 
@@ -141,6 +149,11 @@ type tenant struct {
 	owns     []*tenant        // itself, and those that it has taken over
 	mayLack  []int            // the cold messages that their owner has erased
 	checked  map[string]int64 // its line's objects at the last restore
+
+	cleared []int // the messages that it has erased itself
+	// earlier is what the line had at the time earlierAt, before its last erasure. The time is zero if it cannot be restored.
+	earlier   messages
+	earlierAt time.Time
 }
 
 type targetModel struct {
@@ -151,10 +164,13 @@ type targetModel struct {
 	sentBy  map[int]*tenant
 	objects map[string]int64 // of the home disk after the last step
 	foreign map[string]int64 // of the other disk
+
+	fragments map[string]fragment // all that the home disk has ever had, by name
+	revived   map[string]bool     // the names of those that have come back
 }
 
 func newTargetModel(t *testing.T, seed uint64, at *location) *targetModel {
-	m := &targetModel{Rand: rand.New(rand.NewPCG(seed, 2)), t: t, at: at, sentBy: map[int]*tenant{}}
+	m := &targetModel{Rand: rand.New(rand.NewPCG(seed, 2)), t: t, at: at, sentBy: map[int]*tenant{}, fragments: map[string]fragment{}, revived: map[string]bool{}}
 	if seed%2 == 1 { // the other disk is another broker's target
 		stranger := newNode(t, &faulty{Bucket: at.other})
 		stranger.startShop()
@@ -183,9 +199,9 @@ func (m *targetModel) add(n *node, parent *tenant) {
 func (m *targetModel) healthy() bool { return m.at.away.Load() == nil && !m.at.full.Load() }
 
 func (m *targetModel) pickStep() string {
-	steps := []string{"publish", "publish", "publish", "consume", "erase", "erase", "delete or undo", "kill -9", "expire", "upload"}
+	steps := []string{"publish", "publish", "publish", "consume", "erase", "erase", "erase without backup", "lose index", "delete or undo", "kill -9", "expire", "upload"}
 	if m.healthy() {
-		steps = append(steps, "unmount", "swap", "fill", "restore", "restore", "restore", "take over")
+		steps = append(steps, "unmount", "swap", "fill", "restore", "restore", "restore", "take over", "revive", "revive", "lose notes", "change target")
 	} else {
 		steps = append(steps, "mount", "mount", "mount", "swap")
 	}
@@ -220,7 +236,17 @@ func (m *targetModel) take(step string, b *tenant) error {
 			b.orders = b.orders[1:]
 		}
 	case "erase":
-		m.erase(b)
+		m.erase(b, func(r segment.Record) { b.erase(r) })
+	case "erase without backup":
+		m.erase(b, b.eraseWithoutBackup)
+	case "lose index":
+		b.loseIndex()
+	case "lose notes":
+		m.loseNotes(b)
+	case "revive":
+		m.revive()
+	case "change target":
+		m.changeTarget()
 	case "delete or undo":
 		m.deleteOrUndo(b)
 	case "kill -9":
@@ -264,7 +290,7 @@ func without(numbers []int, gone int) []int {
 }
 
 // erase erases a message that the broker can read now.
-func (m *targetModel) erase(b *tenant) {
+func (m *targetModel) erase(b *tenant, erase func(segment.Record)) {
 	name := ordersQueue
 	if b.deleted.IsZero() && m.IntN(3) > 0 {
 		name = eventsStream
@@ -274,7 +300,13 @@ func (m *targetModel) erase(b *tenant) {
 		return
 	}
 	number := numbers[m.IntN(len(numbers))]
-	b.erase(records[number])
+	if m.healthy() && b.upToDate() {
+		b.earlier, b.earlierAt = b.messages, time.Now()
+		pass(time.Second)
+		b.writeChunks(1) // a time after the last record would lie in the gap that a run without the backup leaves
+	}
+	erase(records[number])
+	b.erased, b.cleared = slices.Concat(b.erased, []int{number}), append(b.cleared, number)
 	b.orders, b.events = without(b.orders, number), without(b.events, number)
 	for _, other := range m.brokers {
 		if name == eventsStream && other != b && m.mayOwn(b, other, number) {
@@ -326,6 +358,7 @@ func (m *targetModel) expire() {
 	for range 2 {
 		for _, b := range m.brokers {
 			b.stop()
+			b.earlierAt = time.Time{}
 		}
 		pass(2 * day)
 		for _, b := range m.brokers {
@@ -396,10 +429,11 @@ func (m *targetModel) check() error {
 	if bare, other := listing(m.t, m.at.bare, ""), listing(m.t, m.at.other, ""); bucket.IsFolder(m.at) && (len(bare) > 0 || !maps.Equal(other, m.foreign)) {
 		return fmt.Errorf("an absent target was changed: %v, %v", bare, other)
 	}
-	return m.checkRestores()
+	return cmp.Or(m.checkFragments(), m.checkRestores())
 }
 
-// checkRestores restores the lines that a step can have changed: those with other objects, or all if any cold object is gone.
+// checkRestores restores the lines that a step can have changed: those with other objects, or all if any cold object is gone
+// or back.
 func (m *targetModel) checkRestores() error {
 	before := m.objects
 	m.objects = listing(m.t, m.at.home, "")
@@ -413,17 +447,33 @@ func (m *targetModel) checkRestores() error {
 			continue
 		}
 		b.checked = own
-		n := b.sibling()
-		n.bucket = &faulty{Bucket: m.at.home}
-		if _, err := restorer.New(n.restoring(b.line), m.at.home, nil).Restore(m.t.Context(), n.cfg.Data, time.Time{}, time.Time{}); err != nil {
-			return fmt.Errorf("restore line %s: %w", b.line, err)
+		if err := m.checkRestore(b, time.Time{}, b.uploaded); err != nil {
+			return err
 		}
-		n.rehearse()
-		err := m.compare(n, b, b.uploaded, true)
-		n.stop()
-		if err := errors.Join(err, os.RemoveAll(n.cfg.Data)); err != nil {
-			return fmt.Errorf("the restore of line %s: %w", b.line, err)
+		if err := m.checkErasedInLine(b); err != nil {
+			return err
 		}
+	}
+	return nil
+}
+
+// atHome returns a node with an empty folder, which sees the home disk even while that is away.
+func (m *targetModel) atHome(b *tenant) *node {
+	n := b.sibling()
+	n.bucket = &faulty{Bucket: m.at.home}
+	return n
+}
+
+func (m *targetModel) checkRestore(b *tenant, until time.Time, want messages) error {
+	n := m.atHome(b)
+	if _, err := n.source(b.line).Restore(m.t.Context(), n.cfg.Data, time.Time{}, until); err != nil {
+		return fmt.Errorf("restore line %s: %w", b.line, err)
+	}
+	n.rehearse()
+	err := m.compare(n, b, want, true)
+	n.stop()
+	if err := errors.Join(err, os.RemoveAll(n.cfg.Data)); err != nil {
+		return fmt.Errorf("the restore of line %s until %v: %w", b.line, until, err)
 	}
 	return nil
 }

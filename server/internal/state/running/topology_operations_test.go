@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/cold"
+	"github.com/millrace-mq/millrace/internal/erasure"
 	"github.com/millrace-mq/millrace/internal/policy"
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
@@ -78,6 +79,10 @@ var operationCases = []operationCase{
 	{schema.DeleteQueue, func(c *coretest.Client) error { _, err := c.DeleteQueue("q", false, false); return err }},
 	{schema.DeleteExchange, func(c *coretest.Client) error { return c.DeleteExchange("x", false) }},
 	{schema.RaiseFloor, func(c *coretest.Client) error { return c.F.RaiseFloor(state.Floor{Record: 1}) }},
+	{schema.KeepErased, func(c *coretest.Client) error {
+		store := c.F.Broker.Internals().Store
+		return store.KeepErased(store.Term(), (*erasure.Set)(nil).With([]segment.Erased{{LSN: 1, Time: 1}}))
+	}},
 	{schema.FinishErasure, func(c *coretest.Client) error {
 		store := c.F.Broker.Internals().Store
 		return store.FinishErasure(store.Term(), 1)
