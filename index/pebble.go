@@ -129,6 +129,9 @@ func options(cfg Config, d *disk) *pebble.Options {
 			},
 		},
 	}
+	if cfg.Forgets {
+		opts.Cleaner = noReuse{}
+	}
 	if cfg.CacheBytes > 0 {
 		opts.CacheSize = cfg.CacheBytes
 	}

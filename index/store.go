@@ -31,6 +31,7 @@ type Config struct {
 	Logger     *slog.Logger // nil = discard
 	ReadOnly   bool         // changes nothing in the folder, which must hold a view
 	Reserve    bool         // reserve disk space and descriptors for the time when others have used up the rest
+	Forgets    bool         // reuse no files, so that Forget is complete
 	Small      bool         // use the file sizes of the smallest disks, which have no reserve
 
 	FS vfs.FS // nil = the disk; tests inject faults and crashes

@@ -120,8 +120,8 @@ func overruled(flags *pflag.FlagSet) (notes []string) {
 	if bound == 0 {
 		return nil
 	}
-	for _, name := range []string{"retain-time", "undo-time"} {
-		if d := duration(name); d > bound {
+	for _, name := range []string{"retain-time", "undo-time", "transaction-outcome-time"} {
+		if d := duration(name); d > bound && (name != "transaction-outcome-time" || flags.Changed(name)) {
 			notes = append(notes, fmt.Sprintf("--max-history-time %s overrules --%s %s", units.RoundDuration(bound), name, units.RoundDuration(d)))
 		}
 	}

@@ -20,6 +20,7 @@ const (
 type Status struct {
 	State   State
 	Cause   string    // why it is stalled or down
+	CauseAt time.Time // when Cause was last reported
 	Since   time.Time // when State last changed
 	Blocked bool      // the destination has blocked its publishers
 
@@ -73,7 +74,7 @@ func (m *Meter) Report(state State, cause error) {
 			s.State, s.Since = state, time.Now()
 		}
 		if s.Cause = ""; cause != nil {
-			s.Cause = cause.Error()
+			s.Cause, s.CauseAt = cause.Error(), time.Now()
 		}
 		text = s.Cause
 	})

@@ -53,6 +53,9 @@ func (l *Loss) Kept() segment.Range {
 // HasMessages reports whether the loss pins messages for an undo. A [Cut] gives those up.
 func (l *Loss) HasMessages() bool { return l.Kind == Removed || l.Kind == Limited }
 
+// Unnamed is [Loss.Name] if only the loss's record has the name.
+const Unnamed = "(deleted)"
+
 // IsOfExchange reports whether the loss is the deletion of a delayed exchange.
 func (l *Loss) IsOfExchange() bool { return l.Kind == Removed && l.Span.To == l.Record && l.Name == "" }
 

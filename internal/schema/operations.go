@@ -116,6 +116,10 @@ const SettledFrom = "settled_from"
 // Routine is the flag of a deletion that is a part of a client's ordinary work. The audit trail does not keep it beyond the complete history.
 const Routine = "routine"
 
+// Bounded is the flag of a queue's deletion whose pin must not have the queue's name. Every snapshot repeats the pins, so the name would
+// outlast the bound on the history.
+const Bounded = "bounded"
+
 // Command is the field with a number that the records of one command share, if it may cover many queues.
 const Command = "command"
 

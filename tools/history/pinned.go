@@ -1,6 +1,7 @@
 package history
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -44,7 +45,8 @@ func (t *Topology) NameDeletedHosts(payloadOf func(segment.LSN) []byte) {
 }
 
 // AddPinnedQueues adds the deleted queues whose messages the log keeps. Call it after applying a snapshot ahead of a compacted file.
-func (t *Topology) AddPinnedQueues() {
+// payloadOf returns a record's payload, or nil.
+func (t *Topology) AddPinnedQueues(payloadOf func(segment.LSN) []byte) {
 	add := func(id segment.QueueID, vhost uint32, name string, deleted pins.Edge) {
 		host, known := t.hostNames[vhost]
 		if known && t.queues[id] == nil {
@@ -63,6 +65,11 @@ func (t *Topology) AddPinnedQueues() {
 		}
 	}
 	for _, l := range t.pins.Losses {
+		if l.Name == pins.Unnamed && t.queues[l.Queue] == nil {
+			field, _, _ := amqp.RawTable(payloadOf(l.Record)).Lookup("name") // a malformed record has none
+			name, _ := field.Longstr()
+			l.Name = cmp.Or(string(name), l.Name)
+		}
 		if l.Name != "" {
 			add(l.Queue, l.VHost, l.Name, pins.Edge{Record: l.Record, Time: l.Time})
 		}

@@ -41,7 +41,9 @@ func republishMessage(r *request, p *plan.Plan) error {
 		key = string(stored.Keys.RoutingKey())
 	}
 	to := &destination{Address: broker.Address{Exchange: r.exchangeName("exchange"), Key: key}}
-	p.Title = fmt.Sprintf("Publish the message of record %d again, to %s", lsn, to)
+	named := *to
+	named.keepKey = !b.has("routing_key") // the audit trail keeps the title, so it must not quote the message
+	p.Title = fmt.Sprintf("Publish the message of record %d again, to %s", lsn, &named)
 	p.LimitUndo(api.NoUndo, "A publish cannot be undone.")
 	r.sampleMessage(p, "", lsn, offset)
 	unchanged := edit.Body == nil && !edit.ChangesProperties()

@@ -2,6 +2,7 @@ package bridge
 
 import (
 	"cmp"
+	"regexp"
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/forward"
@@ -83,6 +84,9 @@ type Status struct {
 	Backlog int64
 }
 
+// quotedKey matches the part of a cause that comes from a message.
+var quotedKey = regexp.MustCompile(`(routing key|topic) "(?:[^"\\]|\\.)*"`)
+
 // status returns false for a link that has been removed.
 func (r *runner) status() (Status, bool) {
 	j := r.wantedJob()
@@ -90,6 +94,9 @@ func (r *runner) status() (Status, bool) {
 		return Status{}, false
 	}
 	m := j.meter.Status()
+	if m.Cause != "" && !r.supervisor.cfg.Broker.MayQuote(m.CauseAt) {
+		m.Cause = quotedKey.ReplaceAllString(m.Cause, "$1 (forgotten)")
+	}
 	s := Status{
 		Key: j.Key, Owner: cmp.Or(j.Owner.Name, access.OperatorName), State: states[m.State], Since: cmp.Or(m.Since, j.created), Cause: m.Cause,
 		Forwarded: m.Forwarded, Failures: m.Failures, Pending: int64(m.Pending), Remaining: Unknown, Blocked: m.Blocked,

@@ -181,9 +181,14 @@ const (
 
 // branchLimits returns the limits of prepared transactions.
 func (c *Config) branchLimits() state.BranchLimits {
+	outcomeTime := cmp.Or(c.OutcomeTime, DefaultOutcomeTime)
+	if c.MaxHistoryTime > 0 {
+		outcomeTime = min(outcomeTime, c.MaxHistoryTime)
+	}
 	return state.BranchLimits{
 		Open: cmp.Or(c.MaxBranches, DefaultMaxBranches), Messages: min(cmp.Or(c.MaxBranchMessages, DefaultMaxBranchMessages), MostBranchMessages),
-		Bytes: min(cmp.Or(c.MaxBranchBytes, DefaultMaxBranchBytes), MostBranchBytes), OutcomeTime: cmp.Or(c.OutcomeTime, DefaultOutcomeTime).Milliseconds(),
+		Bytes: min(cmp.Or(c.MaxBranchBytes, DefaultMaxBranchBytes), MostBranchBytes), OutcomeTime: outcomeTime.Milliseconds(),
+		KeepsNoDecision: c.MaxHistoryTime > 0,
 	}
 }
 
@@ -199,6 +204,7 @@ type Broker struct {
 	registry *topology.Registry // changes the topology and the users
 	recovery Recovery
 
+	erasedAt    atomic.Pointer[time.Time] // when this term last finished an erasure, or nil
 	lenders     lenders
 	publishLog  state.Log // for clients' publishes: the term, or in a cluster a publishGate
 	handover    handover

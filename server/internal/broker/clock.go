@@ -87,14 +87,12 @@ func (c *clock) tick(now int64) {
 		vh.LockQueues()
 		vh.Queues.Agenda.Tick(now)
 		expired, check := vh.Queues.Agenda.TakeExpired(), vh.Queues.Agenda.NextTimeoutCheck()
-		sweep := vh.Windows.Sweep(now)
-		forget := vh.Branches.Sweep(now)
+		sweeps := [...]int64{vh.Windows.Sweep(now), vh.Branches.Sweep(now), vh.ClientKeys.Sweep(now)}
 		vh.UnlockAndDispatchAt(now) // also schedules the queues' next timer
-		if sweep != 0 {
-			c.wakeAt(sweep)
-		}
-		if forget != 0 {
-			c.wakeAt(forget)
+		for _, next := range sweeps {
+			if next != 0 {
+				c.wakeAt(next)
+			}
 		}
 		vh.tickCheckBacks(now)
 		if check != 0 && check <= now {

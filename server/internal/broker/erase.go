@@ -69,6 +69,7 @@ func (e *Eraser) EraseWithCold(ctx context.Context, listed []segment.Erased, col
 	if err != nil {
 		return 0, b.withTermError(err)
 	}
+	b.forgetErased()
 	defer chans.Signal(e.kick)
 	if err := b.store.Erasures.Mark(ctx, record); err != nil {
 		return record, b.withTermError(err)
@@ -209,6 +210,7 @@ func (e *Eraser) advance(ctx context.Context, record segment.LSN) (finished bool
 	if err := b.state.KeepErased(b.term, j.listed); err != nil {
 		return false, err
 	}
+	b.erasedAt.Store(new(time.Now()))
 	if err := b.state.FinishErasure(b.term, record); err != nil {
 		return false, err
 	}

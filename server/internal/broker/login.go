@@ -46,7 +46,7 @@ func (b *Broker) Login(with access.Credentials, loopback bool) (access.Login, er
 	if err == nil {
 		with.Name = login.Name // a token may name a different user than the client does
 	}
-	b.logins.count(with, err == nil)
+	b.logins.count(with, err == nil, b.Now())
 	return login, err
 }
 
@@ -93,13 +93,18 @@ const maxLoginSources = 1000
 type loginCounts struct {
 	sync.Mutex
 	protocols map[string]LoginCount
-	sources   map[LoginSource]LoginCount
+	sources   map[LoginSource]sourceCount
 	order     []LoginSource // the keys of sources, as a ring buffer
 	oldest    int           // index in order, once the ring is full
 }
 
+type sourceCount struct {
+	LoginCount
+	at int64 // of the last login, in ms
+}
+
 // count counts a login. It ignores internal logins, which have no protocol.
-func (l *loginCounts) count(with access.Credentials, succeeded bool) {
+func (l *loginCounts) count(with access.Credentials, succeeded bool, now int64) {
 	if with.Protocol == "" {
 		return
 	}
@@ -108,13 +113,22 @@ func (l *loginCounts) count(with access.Credentials, succeeded bool) {
 	l.Lock()
 	defer l.Unlock()
 	if l.protocols == nil {
-		l.protocols, l.sources = make(map[string]LoginCount), make(map[LoginSource]LoginCount)
+		l.protocols, l.sources = make(map[string]LoginCount), make(map[LoginSource]sourceCount)
 	}
 	l.protocols[from.Protocol] = l.protocols[from.Protocol].plus(from.Protocol, succeeded)
 	if _, known := l.sources[from]; !known {
 		l.makeRoomLocked(from)
 	}
-	l.sources[from] = l.sources[from].plus(from.Protocol, succeeded)
+	l.sources[from] = sourceCount{l.sources[from].plus(from.Protocol, succeeded), now}
+}
+
+// forget drops the sources without a login since a time, in ms.
+func (l *loginCounts) forget(before int64) {
+	l.Lock()
+	defer l.Unlock()
+	isOld := func(from LoginSource) bool { return l.sources[from].at < before }
+	l.order, l.oldest = slices.DeleteFunc(slices.Concat(l.order[l.oldest:], l.order[:l.oldest]), isOld), 0
+	maps.DeleteFunc(l.sources, func(from LoginSource, _ sourceCount) bool { return isOld(from) })
 }
 
 // makeRoomLocked adds a new source to the ring, and evicts the oldest if the ring is full.
@@ -149,7 +163,11 @@ func (b *Broker) LoginCounts() []LoginCount {
 func (b *Broker) LoginSources() map[LoginSource]LoginCount {
 	b.logins.Lock()
 	defer b.logins.Unlock()
-	return maps.Clone(b.logins.sources)
+	all := make(map[LoginSource]LoginCount, len(b.logins.sources))
+	for from, c := range b.logins.sources {
+		all[from] = c.LoginCount
+	}
+	return all
 }
 
 // ResetLoginCounts clears the login counts.

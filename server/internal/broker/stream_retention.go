@@ -50,6 +50,7 @@ func (r *retentionWorker) run(stop <-chan struct{}) {
 			return
 		case <-round:
 			r.shedOverdue()
+			r.broker.forgetOverdue()
 		case <-r.kick:
 		}
 		for more := true; more && !chans.Closed(stop); {

@@ -135,6 +135,7 @@ func (s *Session) Commit() error {
 		s.Rollback()
 		return ErrTransactionOverflows
 	}
+	before := c.vhost.broker.log.Last()
 	if err := s.commit(); err != nil {
 		if tx.logged = errors.Is(err, wal.ErrFull); !tx.logged {
 			s.resetTx()
@@ -142,7 +143,7 @@ func (s *Session) Commit() error {
 		return err
 	}
 	for keys, messages := range tx.unroutable {
-		c.vhost.unroutables.note(amqp.Keys(keys), messages, c.vhost.broker.Now())
+		c.vhost.unroutables.note(amqp.Keys(keys), messages, c.vhost.broker.Now(), before)
 	}
 	for _, p := range tx.replies {
 		c.replies.send(c.vhost, p)

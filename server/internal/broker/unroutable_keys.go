@@ -3,12 +3,14 @@ package broker
 import (
 	"bytes"
 	"cmp"
+	"maps"
 	"regexp"
 	"slices"
 	"sync"
 
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
+	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
@@ -17,6 +19,8 @@ type Unroutable struct {
 	Exchange, Key string
 	Messages      uint64
 	Last          int64 // when, in ms
+
+	after segment.LSN // if the log has the last of them, it follows this record closely
 }
 
 // unroutableKept is how many keys are remembered.
@@ -28,12 +32,12 @@ type unroutables struct {
 	byKeys map[string]*Unroutable
 }
 
-func (u *unroutables) note(keys amqp.Keys, messages uint64, now int64) {
+func (u *unroutables) note(keys amqp.Keys, messages uint64, now int64, after segment.LSN) {
 	u.Lock()
 	defer u.Unlock()
 	if one := u.byKeys[string(keys)]; one != nil {
 		one.Messages += messages
-		one.Last = now
+		one.Last, one.after = now, after
 		return
 	}
 	if u.byKeys == nil {
@@ -49,13 +53,44 @@ func (u *unroutables) note(keys amqp.Keys, messages uint64, now int64) {
 		delete(u.byKeys, oldest)
 	}
 	exchange, key := keys.Split()
-	u.byKeys[string(keys)] = &Unroutable{string(exchange), string(key), messages, now}
+	u.byKeys[string(keys)] = &Unroutable{string(exchange), string(key), messages, now, after}
+}
+
+// forget drops the keys that match.
+func (u *unroutables) forget(matches func(*Unroutable) bool) {
+	u.Lock()
+	defer u.Unlock()
+	maps.DeleteFunc(u.byKeys, func(_ string, one *Unroutable) bool { return matches(one) })
+}
+
+// forgetErasedKeys keeps only the keys whose last message can still be read. An erasure cannot select a message that the log lacks, so
+// the keys of those go too.
+func (vh *VHost) forgetErasedKeys() {
+	for _, u := range vh.Unroutable() {
+		if !vh.hasMessageOf(&u) {
+			vh.unroutables.forget(func(one *Unroutable) bool { return one.Exchange == u.Exchange && one.Key == u.Key })
+		}
+	}
+}
+
+func (vh *VHost) hasMessageOf(u *Unroutable) (found bool) {
+	const reach = 4096 // records
+	keys, cursor := amqp.MakeKeys(u.Exchange, u.Key), vh.broker.log.Cursor(u.after+1)
+	defer cursor.Close()
+	for !found && cursor.Next() && cursor.LSN() <= u.after+reach {
+		_ = cursor.Use(func(r segment.Record) error { // an unreadable record is not found
+			p, err := r.Publish()
+			found = err == nil && r.VHost() == vh.ID && bytes.Equal(p.Keys, keys)
+			return nil
+		})
+	}
+	return found
 }
 
 // noteUnroutable adds a message to [VHost.Unroutable], unless it needs no queue.
 func noteUnroutable(h *state.Host, p *message.Message) {
 	if vh, ok := h.Leader().(*VHost); ok && !needsNoQueue(p) {
-		vh.unroutables.note(p.Keys, 1, p.Time)
+		vh.unroutables.note(p.Keys, 1, p.Time, vh.broker.log.Last())
 	}
 }
 

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"slices"
 	"unique"
 
 	"github.com/millrace-mq/millrace/segment"
@@ -227,6 +228,11 @@ func (st *Stats) CountFrom(exchange unique.Handle[string], messages uint64) {
 		}
 	}
 	st.sources = append(st.sources[:min(len(st.sources), maxSources-1)], Source{exchange, messages})
+}
+
+// ForgetSources drops the counts of some exchanges. The caller holds the state lock.
+func (st *Stats) ForgetSources(exchanges map[unique.Handle[string]]bool) {
+	st.sources = slices.DeleteFunc(st.sources, func(s Source) bool { return exchanges[s.Exchange] })
 }
 
 // Sources returns the counts by exchange. The slice is valid while the caller holds the state lock.

@@ -140,6 +140,11 @@ func (s Sequences) Keeping(n int) Sequences {
 	return SequencesFrom(records[s.count-n-1] + 1)
 }
 
+// HasBefore reports whether some publisher's last bundle precedes a record.
+func (s Sequences) HasBefore(record segment.LSN) bool {
+	return !s.root.each(0, func(one Sequence) bool { return one.Record >= record })
+}
+
 // Within returns the sequences of the bundles in a range of records.
 func (s Sequences) Within(from, to segment.LSN) (some Sequences) {
 	for one := range s.Since(0) {

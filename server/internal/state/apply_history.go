@@ -29,6 +29,12 @@ func (s *State) History() History {
 	return s.history.clone()
 }
 
+func (s *State) isBounded() bool {
+	s.history.Lock()
+	defer s.history.Unlock()
+	return s.history.Bound.MaxAge > 0
+}
+
 // History calls [State.History].
 func (h *Host) History() History { return h.of.History() }
 
@@ -124,7 +130,13 @@ func (s *State) CommitFloor(log Log, f Floor) error {
 	batch.Append(segment.KindTopology, 0, 0, s.cfg.Now(), f.appendTo(nil))
 	may := func() error { return s.checkFloor(f) }
 	err := log.AppendIf(&batch, may, func(lsn segment.LSN) {
-		s.changeHistory(func(h *History) { h.Raise(f) })
+		s.changeHistory(func(h *History) {
+			before := h.Pins
+			h.Raise(f)
+			if len(h.Pins.Losses) < len(before.Losses) || len(h.Pins.Queues) < len(before.Queues) { // they name deleted queues
+				s.Snapshot.renewed = false
+			}
+		})
 		if f.Pins != nil && len(f.Pins.Queues) > 0 {
 			s.Arrivals.watch(s.History().Pins.Queues, lsn)
 		}

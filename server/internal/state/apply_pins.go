@@ -24,6 +24,9 @@ func (h *Host) pinChange(c *Change, lsn segment.LSN, at int64) {
 	switch {
 	case removes && c.Op == schema.DeleteQueue: // more messages may have arrived since they were listed
 		l.Span, l.Name, l.Time = segment.Range{From: span.From, To: lsn}, c.Queue.Name, at
+		if c.Bounded {
+			l.Name = pins.Unnamed
+		}
 	case removes && c.Op == schema.NoteRemoval && c.Note.How == schema.Limited:
 		l.Kind, l.Span = pins.Limited, span
 	case removes && c.Exchange.Name != "": // likewise

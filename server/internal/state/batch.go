@@ -77,7 +77,7 @@ func (b *Batch) Publish(h *Host, p *message.Message, r *Route) (transient bool) 
 		b.stageClaims(p, r)
 	}
 	if p.StateKey != "" {
-		b.states = append(b.states, stateChange{place: len(b.publishes) - 1, key: p.StateKey, forgotten: size == 0})
+		b.states = append(b.states, stateChange{place: len(b.publishes) - 1, key: p.StateKey, forgotten: size == 0, deadline: deadlineOf(p.Time, p.Expiration)})
 	}
 	return transient
 }

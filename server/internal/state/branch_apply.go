@@ -157,9 +157,9 @@ func (t *Branches) end(br *branch, c *branchChange, lsn segment.LSN) {
 
 // drop removes a branch from the table, with the record of its outcome or its last check-back.
 func (t *Branches) drop(br *branch) {
-	switch br.last {
-	case 0:
-	case t.lastDecision:
+	switch {
+	case br.last == 0:
+	case br.last == t.lastDecision && !t.host.of.cfg.Branches.KeepsNoDecision:
 		t.lastDecisionForgotten = true
 	default:
 		t.queue().Discard(br.last)

@@ -33,6 +33,8 @@ type BranchLimits struct {
 	Bytes    int64 // of one branch's messages, with their headers
 	// OutcomeTime is how long the outcome of a transactional message is remembered, in ms: see also maxOutcomes.
 	OutcomeTime int64
+	// KeepsNoDecision lets the record of the latest decision go with its outcome. A start then does not know that producers decide.
+	KeepsNoDecision bool
 }
 
 // Outcome is how a branch has ended.

@@ -35,6 +35,7 @@ type ClientKeys struct {
 	queue *queue.Queue // nil until it is declared
 	byKey map[string]segment.LSN
 	peak  int // the most keys that byKey has had
+	ends  keyDeadlines
 }
 
 // KeyBytes estimates the memory of a key with the given length, which counts towards [Memory.Objects]. It includes the entry that a front
@@ -62,6 +63,7 @@ type stateChange struct {
 	place     int // index among the batch's messages
 	key       string
 	forgotten bool
+	deadline  int64 // of a message that expires, in ms, or 0
 }
 
 // InUse reports whether the queue for client state has been declared.
@@ -103,6 +105,11 @@ func (ck *ClientKeys) apply(c *stateChange, lsn segment.LSN) {
 	}
 	if !c.forgotten {
 		ck.set(c.key, lsn)
+		if c.deadline != 0 {
+			ck.ends.add(c.key, c.deadline)
+			ck.host.Memory.Objects.Add(deadlineBytes)
+			ck.host.leader.WakeAt(c.deadline)
+		}
 		return
 	}
 	ck.set(c.key, 0)
@@ -114,6 +121,9 @@ func (ck *ClientKeys) set(key string, lsn segment.LSN) {
 	old, had := ck.byKey[key]
 	if had {
 		ck.queue.Discard(old)
+		if ck.ends.remove(key) {
+			ck.host.Memory.Objects.Add(-deadlineBytes)
+		}
 	}
 	if lsn != 0 {
 		if ck.byKey[key] = lsn; !had {
@@ -177,6 +187,10 @@ func (ck *ClientKeys) Recover(read func(segment.LSN, func(segment.Record) error)
 		if err := read(lsn, func(r segment.Record) error {
 			key, _, forgotten, err := StateValue(r)
 			c.key, c.forgotten = string(key), forgotten
+			if err == nil && r.Flags()&segment.FlagNative != 0 {
+				m, _ := Entered(r) // StateValue has parsed the header
+				c.deadline = deadlineOf(m.Time, m.Expiration)
+			}
 			return err
 		}); errors.Is(err, segment.ErrErased) {
 			ck.queue.Discard(lsn)
@@ -221,7 +235,7 @@ func (ck *ClientKeys) Stored(wanted func(schema.KeyPrefix) bool) (all []StoredKe
 }
 
 func (ck *ClientKeys) setQueue(q *queue.Queue) {
-	ck.queue, ck.byKey, ck.peak = q, make(map[string]segment.LSN), 0
+	ck.queue, ck.byKey, ck.peak, ck.ends = q, make(map[string]segment.LSN), 0, keyDeadlines{}
 	route := ck.host.newRoute([]*queue.Queue{q}, 0, 0)
 	route.keeping = 1
 	ck.route.Store(route)
@@ -230,7 +244,7 @@ func (ck *ClientKeys) setQueue(q *queue.Queue) {
 // holder returns the hidden queue, which must have been declared. It needs no lock.
 func (ck *ClientKeys) holder() *queue.Queue { return ck.route.Load().Queues[0] }
 
-func (ck *ClientKeys) close() { ck.queue, ck.byKey, ck.peak = nil, nil, 0 }
+func (ck *ClientKeys) close() { ck.queue, ck.byKey, ck.peak, ck.ends = nil, nil, 0, keyDeadlines{} }
 
 // dropRecords removes the keys whose messages are among some ascending records.
 func (ck *ClientKeys) dropRecords(records []segment.LSN) {

@@ -21,6 +21,7 @@ func (h *Host) Commit(log Log, may func() error, changes ...*Change) (last segme
 	}
 	for _, c := range changes {
 		c.VHost, c.Routine = h.ID, h.isRoutine(c)
+		c.Bounded = c.Op == schema.DeleteQueue && c.Removal != nil && h.of.isBounded() && h.of.HadDefaultsLevel()
 		if h.of.HadDefaultsLevel() {
 			c.Command = h.commands.numberOf(c, now)
 		}

@@ -107,6 +107,9 @@ func (c *Change) appendDefinition(dst []byte) []byte {
 	if c.Routine {
 		dst = amqp.AppendFlagField(dst, schema.Routine, true)
 	}
+	if c.Bounded {
+		dst = amqp.AppendFlagField(dst, schema.Bounded, true)
+	}
 	if c.Command != 0 {
 		dst = amqp.AppendInt64Field(dst, schema.Command, c.Command)
 	}

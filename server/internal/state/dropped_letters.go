@@ -86,6 +86,12 @@ func (n *DropNotices) expireLocked(now int64) {
 	n.list = slices.DeleteFunc(n.list, func(one DropNotice) bool { return one.Messages == 0 || now-one.at > noticeShownFor })
 }
 
+func (n *DropNotices) forget(before int64) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.list = slices.DeleteFunc(n.list, func(one DropNotice) bool { return one.at < before })
+}
+
 // Recent returns the notices of the last day.
 func (n *DropNotices) Recent(now int64) []DropNotice {
 	n.mu.Lock()

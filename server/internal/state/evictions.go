@@ -67,6 +67,12 @@ func (e *Evictions) add(what *Eviction, queue string, now int64) (mustLog bool) 
 	return true
 }
 
+func (e *Evictions) forget(before int64) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.list = slices.DeleteFunc(e.list, func(n EvictionNotice) bool { return n.at < before })
+}
+
 // Recent returns the notices of the last hour.
 func (e *Evictions) Recent(now int64) []EvictionNotice {
 	e.mu.Lock()

@@ -40,7 +40,7 @@ func shellWord(name string) string {
 
 // CounterRestart describes a producer that seems to have started counting again.
 type CounterRestart struct {
-	Queue, Producer   string
+	Queue, Producer   string // Producer is empty once it is forgotten
 	Sequence, Highest int64
 
 	producer  dedup.Fingerprint

@@ -105,7 +105,7 @@ type Leader interface {
 	Cancelled(of *queue.Queue, consumers []*queue.Consumer)
 	// ClientState receives each change of client state: the record that now holds the key's value, or 0. The state lock is held.
 	ClientState(key string, lsn segment.LSN)
-	// WakeAt asks for a call of [Windows.Sweep] at the given time. The state lock is held.
+	// WakeAt asks for calls of the parts' Sweep methods at the given time. The state lock is held.
 	WakeAt(ms int64)
 	// EachUnsent calls visit for each connection that has records to send. visit must not block, or keep the slice.
 	EachUnsent(visit func([]segment.LSN))

@@ -42,6 +42,12 @@ func (m *missedQueues) add(q MissedQueue) {
 	m.list = append(m.list[max(len(m.list)+1-maxNotices, 0):], q)
 }
 
+func (m *missedQueues) forget(before int64) {
+	m.Lock()
+	defer m.Unlock()
+	m.list = slices.DeleteFunc(m.list, func(q MissedQueue) bool { return q.at < before })
+}
+
 // addReplayed adds a missing queue that a record names, if the record commits a held message.
 func (m *missedQueues) addReplayed(id segment.QueueID, record segment.Record) {
 	if commitsHeld(record) {

@@ -47,6 +47,8 @@ type Change struct {
 	Definition []byte
 	// Routine marks the deletion of a temporary queue, or of its binding. Clients cause those all day. Commit sets it.
 	Routine bool
+	// Bounded is [schema.Bounded]. Commit sets it.
+	Bounded bool
 	// Command is [pins.Loss.Command] for the loss that the change adds. Commit sets it.
 	Command int64
 	// HostName is set if the change is a part of the deletion of its virtual host, whose name later snapshots lack. It is not decoded.
@@ -210,6 +212,7 @@ func DecodeChange(t amqp.Table) (Change, error) {
 	f := &schema.Fields{Table: t}
 	c := Change{Op: f.Text("op"), VHost: uint32(f.Int("vhost"))}
 	c.Routine, c.Command = schema.Optional[bool](f, schema.Routine), f.OptionalInt(schema.Command)
+	c.Bounded = schema.Optional[bool](f, schema.Bounded)
 	c.By = access.Author{User: schema.Optional[string](f, "by"), From: schema.Optional[string](f, "from"), Plan: f.OptionalInt(schema.Plan)}
 	if entries, ok := t[schema.Definition].(string); ok {
 		c.Definition = []byte(entries)

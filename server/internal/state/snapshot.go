@@ -32,6 +32,8 @@ type Snapshot struct {
 	// because any other kind of record ends a snapshot: see Replayer.
 	since segment.Batch
 	stale bool // since must be rebuilt
+
+	renewed bool // no name has ended since RenewSnapshot
 }
 
 type changedStream struct {
@@ -68,6 +70,17 @@ func (s *State) TopologySnapshot() []*segment.Batch {
 	return []*segment.Batch{batch, r.changes(s.Used, s.cfg.Now())}
 }
 
+// RenewSnapshot reports whether a name may have ended since its last call. If so it discards the cached snapshot, which would repeat the
+// name and its deletion in every new segment.
+func (s *State) RenewSnapshot() (discarded bool) {
+	s.cfg.Pause(func(segment.LSN) {
+		if discarded = !s.Snapshot.renewed; discarded {
+			s.Snapshot = Snapshot{renewed: true}
+		}
+	})
+	return discarded
+}
+
 // kept returns the batch, or nil if it is gone or incomplete.
 func (r *Snapshot) kept() *segment.Batch {
 	if r.size == 0 {
@@ -79,7 +92,7 @@ func (r *Snapshot) kept() *segment.Batch {
 // begin returns a new batch to be filled. Changes are noted from now on.
 func (r *Snapshot) begin(used Used) *segment.Batch {
 	batch := new(segment.Batch)
-	*r = Snapshot{batch: weak.Make(batch), statesUsed: used != Used{}}
+	*r = Snapshot{batch: weak.Make(batch), statesUsed: used != Used{}, renewed: r.renewed}
 	return batch
 }
 
@@ -170,7 +183,7 @@ func (r *Snapshot) changes(used Used, now int64) *segment.Batch {
 func (c *Change) asEntry(lsn segment.LSN) Change {
 	entry := *c
 	entry.By, entry.Declarer, entry.Removal, entry.Undone = access.Author{}, access.Identity{}, nil, false // only the original record has these
-	entry.Definition, entry.Routine, entry.Command = nil, false, 0
+	entry.Definition, entry.Routine, entry.Bounded, entry.Command = nil, false, false, 0
 	if entry.Op == schema.RestoreQueue {
 		entry.Restore = &Restore{At: lsn, Predecessors: c.Restore.Predecessors, Renewal: c.Restore.Renewal}
 	}
@@ -186,6 +199,7 @@ func (r *Snapshot) Access(c access.Change) {
 }
 
 func (r *Snapshot) entry(encode func(dst []byte) []byte) {
+	r.renewed = false
 	if r.batch.Value() == nil {
 		return
 	}
@@ -208,6 +222,7 @@ func (r *Snapshot) Horizon(vhost uint32, id segment.QueueID, at segment.LSN, gap
 
 // stream notes a logged change to a stream, before it is applied.
 func (r *Snapshot) stream(vhost uint32, q *queue.Queue) {
+	r.renewed = false
 	if r.batch.Value() == nil {
 		return
 	}
@@ -230,6 +245,6 @@ func (r *Snapshot) changed() {
 		most = min(max(least, r.size/4), most)
 	}
 	if len(r.entries)+horizon*len(r.moved)+r.gapBytes > most {
-		*r = Snapshot{}
+		*r = Snapshot{renewed: r.renewed}
 	}
 }

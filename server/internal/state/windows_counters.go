@@ -64,3 +64,17 @@ func (ws *Windows) CounterRestarts(now int64) (found []CounterRestart) {
 	}
 	return found
 }
+
+// ForgetProducers removes the producers' names from the restarts that last dropped a message before a time, in ms.
+func (ws *Windows) ForgetProducers(before int64) {
+	ws.host.LockQueues()
+	defer ws.host.UnlockQuiet()
+	if ws.warnedAt == 0 {
+		return
+	}
+	for _, w := range ws.byID {
+		if r := w.restart; r != nil && r.droppedAt < before {
+			r.Producer = ""
+		}
+	}
+}

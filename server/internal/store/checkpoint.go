@@ -36,6 +36,8 @@ type Checkpointer struct {
 	pause   time.Duration // delay before the next attempt; 0 unless the last one failed
 	rebuild indexRebuild
 
+	forgetting forgetting
+
 	last atomic.Uint64 // the mark of the last checkpoint
 }
 
@@ -128,7 +130,7 @@ func (c *Checkpointer) want() {
 // hasWork reports whether a checkpoint may become due.
 func (c *Checkpointer) hasWork() bool {
 	s := c.store
-	return uint64(s.Log.Last()) != c.last.Load() || s.IndexFolder.isDamaged() || s.Index.Damage() != nil || c.mayFreeSpace() || s.Timeline.Backlog()
+	return uint64(s.Log.Last()) != c.last.Load() || c.forgetting.wanted.Load() || s.IndexFolder.isDamaged() || s.Index.Damage() != nil || c.mayFreeSpace() || s.Timeline.Backlog()
 }
 
 // mayFreeSpace reports whether a checkpoint is needed for a low disk, even if the log has not grown.
@@ -143,7 +145,7 @@ func (c *Checkpointer) due(since time.Duration, volume int64) bool {
 		return since >= c.pause
 	}
 	s.IndexFolder.MarkDamaged(s.Index.Damage())
-	if s.IndexFolder.isDamaged() {
+	if s.IndexFolder.isDamaged() || c.forgetting.wanted.Load() {
 		return true
 	}
 	wanted := s.CheckpointWanted.Swap(false)
@@ -154,6 +156,7 @@ func (c *Checkpointer) due(since time.Duration, volume int64) bool {
 // try writes a checkpoint. It logs the first of a series of failures, and the recovery.
 func (c *Checkpointer) try() bool {
 	s := c.store
+	c.forgetting.running = c.forgetting.wanted.Swap(false)
 	err := c.rebuild.run(c.forgetStored, c.Write)
 	if err == nil {
 		err = c.Write()
@@ -174,6 +177,9 @@ func (c *Checkpointer) try() bool {
 	}
 	c.pause = 0
 	c.rebuild.finish()
+	if c.forgetting.running {
+		c.forget()
+	}
 	return true
 }
 
@@ -322,8 +328,8 @@ func (c *Checkpointer) copyTopology(ck *index.Checkpoint) segment.LSN {
 	c.store.cfg.Deleting.Lock()
 	v, mark, since, complete := c.store.TakeView()
 	c.store.cfg.Deleting.Unlock()
-	if c.store.cfg.stopping() && c.topology.changes+len(since) > 0 {
-		complete = false // store the whole topology at shutdown, so that the next start has less to apply
+	if (c.store.cfg.stopping() || c.forgetting.running) && c.topology.changes+len(since) > 0 {
+		complete = false // store the whole topology: the next start has less to apply, and deleted names are gone
 	}
 	c.topology.update(ck, &v, since, complete)
 	return mark

@@ -18,14 +18,16 @@ func (c *Checkpointer) copyStream(ck *index.Checkpoint, h *state.Host, q *queue.
 		return
 	}
 	var since uint64
-	if base := c.streams[q.ID|sequencesBit]; base != nil {
+	base, stored := c.streams[q.ID|sequencesBit]
+	if base != nil {
 		since = base.Sequences.Version()
 	}
+	forgot := stored && now.Sequences.From() != 0 && (base == nil || base.Sequences.From() != now.Sequences.From())
 	changed := 0
 	for range now.Sequences.Since(since) {
 		changed++
 	}
-	if changed > max(state.FewPublishers, now.Sequences.Len()/8) {
+	if forgot || changed > max(state.FewPublishers, now.Sequences.Len()/8) {
 		c.streams[q.ID|sequencesBit], since = now, now.Sequences.Version()
 		ck.PutObject(streamKey(q.ID|sequencesBit), h.SequencesPayload(q, now))
 	}

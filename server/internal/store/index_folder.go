@@ -78,7 +78,7 @@ func (f *IndexFolder) open() (err error) {
 }
 
 func (f *IndexFolder) config() index.Config {
-	return index.Config{Dir: f.cfg.indexDir(), Logger: f.cfg.Logger, FS: f.cfg.IndexFS, Reserve: true, Small: f.cfg.Temporary}
+	return index.Config{Dir: f.cfg.indexDir(), Logger: f.cfg.Logger, FS: f.cfg.IndexFS, Reserve: true, Small: f.cfg.Temporary, Forgets: f.cfg.MaxHistoryTime > 0}
 }
 
 // reset sets the index aside and opens an empty one.

@@ -45,6 +45,8 @@ type fileNotes struct {
 	exact   bool  // it then had only queued messages
 	entries int64 // of those, in all queues
 
+	keepsNames bool // see pinnedRecords
+
 	compressed int64 // the estimated size of a segment after compression, or 0
 
 	// For regrouping: see scatteredPicker.

@@ -205,9 +205,27 @@ func (p *pinnedRecords) filterTopology(r segment.Record) segment.Record {
 		delete(record, schema.Definition)
 		r = r.WithPayload(record.Raw())
 	}
+	if r = p.withinBound(r); r == nil {
+		return nil
+	}
 	p.tally.add(pinOwner{purpose: forAudit}, r)
 	if slices.ContainsFunc(schema.SecretFields, func(name string) bool { return len(text(name)) > 0 }) {
 		return r.WithPayload(schema.Masked(r.Payload()))
 	}
 	return r
+}
+
+// withinBound returns what the bound on the history leaves of a record of the audit trail, or nil.
+func (p *pinnedRecords) withinBound(r segment.Record) segment.Record {
+	if r.LSN() >= p.expired {
+		return r
+	}
+	if p.pins.Undo.Covers(r.LSN()) {
+		p.keepsNames = true
+		return r
+	}
+	if payload := schema.Anonymous(r.Payload()); payload != nil {
+		return r.WithPayload(payload)
+	}
+	return nil
 }

@@ -16,6 +16,8 @@ type pinnedRecords struct {
 	segment.Range
 	log  *wal.Log
 	pins *pins.Set
+	// expired is [state.Bound.Expired]. Before it, the audit trail has no names that clients chose.
+	expired segment.LSN
 
 	queues map[segment.QueueID]*pinnedQueue
 	hosts  map[uint32]bool // of those queues
@@ -28,6 +30,8 @@ type pinnedRecords struct {
 	messages []pinnedRun // the pinned publishes so far, ascending
 	route    []segment.QueueID
 	tally    tally
+	// keepsNames is set if an expired record keeps such names, because an undo may still need it.
+	keepsNames bool
 }
 
 // pinnedQueue is what the pins keep of one queue.
@@ -58,7 +62,7 @@ const lossSlack = 1 << 12
 func (r *Compactor) findPinned(set *pins.Set, records segment.Range) *pinnedRecords {
 	s := r.store
 	p := &pinnedRecords{
-		Range: records, log: s.Log, pins: set,
+		Range: records, log: s.Log, pins: set, expired: s.History().Bound.Expired,
 		queues: make(map[segment.QueueID]*pinnedQueue), hosts: make(map[uint32]bool),
 	}
 	for _, q := range set.Queues {

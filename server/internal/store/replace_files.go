@@ -1,6 +1,7 @@
 package store
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -100,7 +101,7 @@ func (p *pass) isAllLive(group []logFile, live *liveRecords, c *wal.Compaction) 
 			queues, err = cursor.Queues(queues)
 		}
 		if record.Kind() == segment.KindTopology && group[0].messages {
-			keeps = c.History(record) != nil
+			keeps = bytes.Equal(c.History(record), record)
 		} else {
 			_, keeps = c.Filter(record, queues)
 		}
@@ -116,7 +117,7 @@ func (p *pass) isAllLive(group []logFile, live *liveRecords, c *wal.Compaction) 
 
 // noteCompacted records that one file of some size now holds the live records of a group. This pass leaves the group alone from now on.
 func (p *pass) noteCompacted(group []logFile, live *liveRecords, pinned *pinnedRecords, size int64, cleanAsOf segment.LSN) {
-	notes := &fileNotes{cleanAsOf: cleanAsOf, compacted: time.Now()}
+	notes := &fileNotes{cleanAsOf: cleanAsOf, compacted: time.Now(), keepsNames: pinned.keepsNames}
 	for info := range p.store.Log.SegmentsFrom(live.from) {
 		notes.epoch = info.Epoch
 		break

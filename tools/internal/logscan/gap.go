@@ -145,7 +145,7 @@ func (r *Reader) newestTopology() *history.Topology {
 // addPinnedQueues adds the deleted queues whose messages are kept to a reader's topology.
 func (r *Reader) addPinnedQueues() {
 	r.Topology.NameDeletedHosts(r.payloadOf)
-	r.Topology.AddPinnedQueues()
+	r.Topology.AddPinnedQueues(r.payloadOf)
 }
 
 // payloadOf returns a copy of a record's payload, or nil.

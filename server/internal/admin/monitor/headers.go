@@ -40,10 +40,14 @@ func (m *Monitor) heldByHeader(h *state.Host, q *queue.Queue) []Finding {
 
 func (m *Monitor) restartedCounters(h *state.Host) (found []Finding) {
 	for _, r := range h.Windows.CounterRestarts(m.broker.Now()) {
+		producer := "an x-producer"
+		if r.Producer != "" {
+			producer = fmt.Sprintf("x-producer %q", r.Producer)
+		}
 		found = append(found, Finding{
 			Kind: SequenceRestarted, VHost: h.Name, Queue: r.Queue,
-			Text: fmt.Sprintf("the x-sequence of x-producer %q seems to have restarted at %d; its messages up to %d are dropped as duplicates",
-				r.Producer, r.Sequence, r.Highest),
+			Text: fmt.Sprintf("the x-sequence of %s seems to have restarted at %d; its messages up to %d are dropped as duplicates",
+				producer, r.Sequence, r.Highest),
 			Advice: "give the producer a new name at each start, or run '" + h.IgnoreCommand(message.HeaderSequence) + "'",
 		})
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/server"
+	"github.com/millrace-mq/millrace/tools"
 )
 
 func TestShovelWithoutConfirmsMovesMessagesInOrder(t *testing.T) {
@@ -72,6 +73,18 @@ func TestShovelBetweenExchanges(t *testing.T) {
 	s.awaitRunning()
 	s.publish("amq.topic", "a.d", "gets another key")
 	s.take("to", "gets another key")
+}
+
+func TestACauseDoesNotQuoteAnErasedMessage(t *testing.T) {
+	t.Parallel()
+	data := t.TempDir()
+	s := newSite(t, server.Config{Data: data, LogTool: tools.Reader(data, "test", tools.Offline{})})
+	s.setShovel("guest", object{"src-queue": nil, "src-exchange": "amq.topic", "src-exchange-key": "#", "dest-queue": nil, "dest-exchange": "amq.direct"})
+	s.awaitRunning()
+	s.publish("amq.topic", "ann", "secret")
+	s.awaitCause(`routing key "ann"`)
+	s.API(t, "POST", "erase", object{"text": "secret", "dry_run": false}, nil)
+	s.awaitCause("routing key (forgotten)")
 }
 
 func TestShovelAddsHeadersAndOverwritesProperties(t *testing.T) {

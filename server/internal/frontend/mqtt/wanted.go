@@ -91,9 +91,6 @@ func (w *writer) stillRetained(p *segment.Publish, r segment.Record) bool {
 	if err != nil {
 		return false
 	}
-	if ttl := message.ExpirationOf(&header); ttl >= 0 && r.Time()+ttl <= now {
-		vh.DropState(topic, r.LSN())
-		return false
-	}
-	return true
+	ttl := message.ExpirationOf(&header)
+	return ttl < 0 || r.Time()+ttl > now // the broker's clock may not have removed it yet
 }

@@ -138,6 +138,7 @@ func (m *Machine) brokerConfig() broker.Config {
 		cfg.IndexFS = m.disk.Index()
 	}
 	cfg.RetainTime, cfg.ConsumerTimeout, cfg.Cold = m.Sim.RetainTime, m.ConsumerTimeout, m.Cold
+	cfg.MaxHistoryTime = m.Sim.MaxHistoryTime
 	cfg.Alarms.DiskFree, cfg.Alarms.Sources.Free = FreeLimit, cfg.Disk.Free
 	return cfg
 }

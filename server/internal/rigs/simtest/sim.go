@@ -21,10 +21,11 @@ type Sim struct {
 	Machines []*Machine
 
 	// A test may change these while no machine starts or is promoted.
-	Groups     int           // how many raft groups they ask for; 0 means 1
-	RetainTime time.Duration // their history
-	PowerCuts  bool          // their disks note what is unsynced, for CutPower; the test must not change their files
-	Promoted   func(*Server) // called before a new leader serves; may be nil
+	Groups         int           // how many raft groups they ask for; 0 means 1
+	RetainTime     time.Duration // their history
+	MaxHistoryTime time.Duration // the bound on that
+	PowerCuts      bool          // their disks note what is unsynced, for CutPower; the test must not change their files
+	Promoted       func(*Server) // called before a new leader serves; may be nil
 
 	Writes     atomic.Int64 // on the dialing ends of all connections
 	Promotions atomic.Int64 // that were compared with a fresh start
