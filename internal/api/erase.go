@@ -41,6 +41,8 @@ type Erasable struct {
 	// Waiting counts those of Messages that are still in a queue, and Queued has the fullest of those queues.
 	Waiting int           `json:"waiting"`
 	Queued  []ErasedPlace `json:"queued"`
+	// Streams have the pieces of the erased files, and are deleted: their arguments have the files' names.
+	Streams []ErasedPlace `json:"streams,omitzero"`
 
 	Shown  []ErasedRecord `json:"shown"`  // the oldest
 	Places []ErasedPlace  `json:"places"` // the queues to which they were routed; the fullest ones
@@ -63,7 +65,7 @@ func (e *Erasable) Add(other *Erasable) {
 	e.Messages, e.Copies, e.Batched, e.Elsewhere = e.Messages+other.Messages, e.Copies+other.Copies, e.Batched+other.Batched, e.Elsewhere+other.Elsewhere
 	e.Shown, e.Places, e.Doubts = append(e.Shown, other.Shown...), append(e.Places, other.Places...), append(e.Doubts, other.Doubts...)
 	e.Originals, e.Guessed, e.Near, e.Waiting = e.Originals+other.Originals, e.Guessed+other.Guessed, e.Near+other.Near, e.Waiting+other.Waiting
-	e.Guesses, e.Queued = append(e.Guesses, other.Guesses...), append(e.Queued, other.Queued...)
+	e.Guesses, e.Queued, e.Streams = append(e.Guesses, other.Guesses...), append(e.Queued, other.Queued...), append(e.Streams, other.Streams...)
 	e.Shown, e.Guesses = e.Shown[:min(len(e.Shown), ErasedShown)], e.Guesses[:min(len(e.Guesses), ErasedShown)]
 	e.TrimPlaces()
 }
@@ -118,6 +120,8 @@ type EraseSearch struct {
 	Gone    []byte         `json:"gone"`   // the originals that the log no longer has
 	Abroad  map[int][]byte `json:"abroad"` // those in other groups
 	Last    uint64         `json:"last"`   // the last record that was searched
+	// FileStreams has the ids of the streams whose files are erased.
+	FileStreams []uint64 `json:"file_streams"`
 	// CompleteFrom is where the node's complete history begins. It is 0 from release 40f479cc, whose selection is wider.
 	CompleteFrom uint64 `json:"complete_from"`
 }

@@ -123,6 +123,10 @@ func (f *inflater) decompress(b *Body, l *label, h *amqp.Header, limit int) {
 	if name == "zlib" && !named && (b.From == "" || b.Unread != "" && utf8.Valid(before.Data)) {
 		*b = before
 	}
+	// The short signatures occur in encrypted bodies too. The real thing yields some bytes even if it is damaged.
+	if !named && b.From == before.From && f.decoded[0].Len() == 0 && (name == "gzip" || name == "zstd") {
+		b.Unread = before.Unread
+	}
 }
 
 // undoAll undoes compressions, the last one first. It stops at one that fails, and cuts a body that is too long.

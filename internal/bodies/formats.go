@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/fxamacker/cbor/v2"
+
 	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
@@ -86,6 +88,16 @@ func formatOf(data []byte) format {
 	return ""
 }
 
+// hasValidStart reports whether more than its signature shows that a body has a format. Otherwise it is plain bytes, unless it states one:
+// one in 65,536 encrypted bodies begins as a single object of Avro does, and only its schema could tell them apart.
+func hasValidStart(data []byte) bool {
+	if hasPrefix(data, cborSignature) {
+		err := cborMode().Wellformed(data)
+		return err == nil || errors.As(err, new(*cbor.MaxNestedLevelError))
+	}
+	return hasPrefix(data, avroContainer) && bytes.Contains(data, []byte("avro.schema"))
+}
+
 func hasPrefix(data []byte, prefix string) bool {
 	return len(data) >= len(prefix) && string(data[:len(prefix)]) == prefix
 }
@@ -150,7 +162,7 @@ var needsFormats = map[format]string{
 // toJSON decodes a binary format, if the body has one.
 func (d *Decoder) toJSON(b *Body, l *label, h *amqp.Header) {
 	if d.Formats == nil {
-		if stated := cmp.Or(l.format, formatOf(b.Data)); stated != "" && !beginsAnObject(b.Data) {
+		if stated := cmp.Or(l.format, formatOf(b.Data)); stated != "" && !beginsAnObject(b.Data) && (l.format != "" || hasValidStart(b.Data)) {
 			b.Unread = needsFormats[stated]
 		}
 		return
@@ -170,6 +182,9 @@ func (d *Decoder) toJSON(b *Body, l *label, h *amqp.Header) {
 	}
 	if err = cmp.Or(err, d.out.check()); err != nil {
 		b.fail(fmt.Sprintf("not decoded: %s: %s", p.format, err))
+		if l.format == "" && d.Formats.format == "" && len(d.Formats.types) == 0 && !p.named && formatOf(b.Data) != "" && !hasValidStart(b.Data) {
+			b.Unread = ""
+		}
 		return
 	}
 	b.FromBinary, b.madeJSON = true, true

@@ -3,7 +3,10 @@ package bodies
 import (
 	"bytes"
 	"encoding/json"
+	"slices"
 	"unicode/utf8"
+
+	"golang.org/x/text/unicode/norm"
 
 	"github.com/millrace-mq/millrace/internal/message/msgfield"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
@@ -17,6 +20,9 @@ type Matcher struct {
 	Decoder
 	// IncludeUnread lets a selector take the fields of an unreadable body for NULL. Otherwise such a body fails a test for NULL.
 	IncludeUnread bool
+	// PlainUnless, unless it is nil, lets a selector take a body that states no format and is not JSON for plain bytes, which have no
+	// fields. Such a body counts as unread only if it has one of these texts.
+	PlainUnless [][]byte
 
 	header, stored []byte
 	parsed         amqp.Header // zero until a test needs it, and if it is malformed
@@ -171,7 +177,9 @@ func (s *selectable) Body() []byte {
 
 func (m *Matcher) resetEvaluator(e *Envelope) {
 	m.envelope.Keys, m.envelope.Flags, m.envelope.Now, m.readFields = e.Keys, e.Flags, e.Now, false
-	m.evaluator.Reset((*selectable)(m))
+	if m.evaluator.Reset((*selectable)(m)); m.Normalizes && m.evaluator.Normalize == nil {
+		m.evaluator.Normalize = norm.NFC.String
+	}
 }
 
 // Value returns a field as a selector sees it.
@@ -195,6 +203,8 @@ func (m *Matcher) Satisfies(s *selector.Selector, e *Envelope) bool {
 	case m.Doubt():
 	case m.evaluator.Work() > selector.MaxWork:
 		m.unread = "the body is too long for the selector"
+	case m.isPlainBytes():
+		return matches && (m.IncludeUnread || !isBinary(m.body.Data) && !isBrokenJSON(m.body.Data, true))
 	case isBinary(m.body.Data):
 		m.unread = "the body is binary, and states no known format"
 	case isBrokenJSON(m.body.Data, matches):
@@ -203,6 +213,11 @@ func (m *Matcher) Satisfies(s *selector.Selector, e *Envelope) bool {
 		return matches
 	}
 	return matches && m.IncludeUnread
+}
+
+func (m *Matcher) isPlainBytes() bool {
+	return m.PlainUnless != nil && !m.body.labelledJSON &&
+		!slices.ContainsFunc(m.PlainUnless, func(text []byte) bool { return bytes.Contains(m.body.Data, text) })
 }
 
 // isBinary reports whether a decoded body is neither JSON nor other text.

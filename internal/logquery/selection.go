@@ -30,7 +30,8 @@ type Selection struct {
 	Decoding *bodies.Options // turns on the binary formats; it may be nil
 	// IncludeUndecoded lets a test for missing content select a body that could not be decoded.
 	IncludeUndecoded bool
-	// Normalized compares texts after Unicode normalisation, as an erasure does. No flag sets it.
+	// Normalized compares texts as an erasure does: after Unicode normalisation, and with a body that states no format as plain bytes. No
+	// flag sets it.
 	Normalized bool
 }
 

@@ -12,6 +12,8 @@ const (
 // the body for a field only once. It is generic so that the message can stay on the stack.
 type Evaluator[M Message] struct {
 	Message M
+	// Normalize, unless it is nil, gives each text of the message the form in which it is compared.
+	Normalize func(string) string
 
 	left       int // steps that the current evaluation may still take
 	free       int // steps that it was charged for fields that an earlier evaluation had read
@@ -44,7 +46,7 @@ func (e *Evaluator[M]) forget() {
 
 // Matches reports whether s is true for the message. Earlier calls have no effect on the result.
 func (e *Evaluator[M]) Matches(s *Selector) bool {
-	if s == nil || !s.root.comparesHeader() {
+	if s == nil || !s.root.comparesHeader() || e.Normalize != nil {
 		return e.evaluate(s).isTrue()
 	}
 	name, literal := s.root.args[0].field.header, &s.root.args[1].value
@@ -109,6 +111,9 @@ func (e *Evaluator[M]) value(n *node) Value {
 		v := e.field(n.field)
 		if v.kind == kindBinary && n.field.binaryIsText {
 			v.kind = kindString
+		}
+		if e.Normalize != nil && v.kind == kindString {
+			v.text = e.Normalize(v.text)
 		}
 		return v
 	case opAnd, opOr:

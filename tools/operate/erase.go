@@ -201,7 +201,7 @@ func (e *eraser) finish(ctx context.Context, a *client, answer *api.Erase) error
 	case answer.Messages == 0:
 		return errors.New("no message in the log matches; the nodes have only cleared their unused files")
 	case leavesGuesses && len(answer.Doubts) == 0:
-		return errors.New("the selected messages are gone from all nodes, but the guessed copies stay; erase each by its record, with --from and --to")
+		return errors.New("the selected messages are gone from all nodes, but the guessed copies stay; erase those by their records, with --from and --to")
 	case !complete:
 		return errors.New("the messages that were found are gone from all nodes, but the search was not complete")
 	}

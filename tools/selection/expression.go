@@ -9,6 +9,7 @@ import (
 	"github.com/expr-lang/expr"
 	"github.com/expr-lang/expr/ast"
 	"github.com/expr-lang/expr/vm"
+	"golang.org/x/text/unicode/norm"
 
 	"github.com/millrace-mq/millrace/internal/message/sections"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
@@ -163,12 +164,40 @@ func (e *expression) message(f *Filter, r segment.Record, kind string, p *segmen
 		e.fault(err)
 		return false
 	}
+	if f.source.Normalized {
+		env.compose()
+	}
 	holds := e.holds(f, &env)
 	if !e.asks["body"] || !f.text.Doubt() || !holds || f.text.IncludeUnread {
 		return holds
 	}
 	env.Body, env.Readings = "", nil // if it also holds without a body, it may hold only because the text is missing
 	return !e.holds(f, &env)
+}
+
+// compose gives the texts that identify a message Unicode's form NFC.
+func (env *fields) compose() {
+	for _, text := range []*string{&env.Key, &env.Body, &env.CorrelationID, &env.ReplyTo, &env.MessageID, &env.Type, &env.UserID, &env.AppID} {
+		*text = norm.NFC.String(*text)
+	}
+	composeValue(env.Headers)
+}
+
+// composeValue changes maps and lists in place.
+func composeValue(value any) any {
+	switch v := value.(type) {
+	case string:
+		return norm.NFC.String(v)
+	case map[string]any:
+		for key := range v {
+			v[key] = composeValue(v[key])
+		}
+	case []any:
+		for i := range v {
+			v[i] = composeValue(v[i])
+		}
+	}
+	return value
 }
 
 func (e *expression) properties(env *fields, h *amqp.Header, flags segment.Flags) error {

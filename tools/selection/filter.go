@@ -110,7 +110,7 @@ func Compile(s *logquery.Selection, now time.Time, names Names) (*Filter, error)
 		return nil, err
 	}
 	if s.Where != "" {
-		if f.where, err = compileExpression(s.Where); err != nil {
+		if f.where, err = compileExpression(f.composed(s.Where)); err != nil {
 			return nil, fmt.Errorf("--where: %w", err)
 		}
 	}

@@ -1,6 +1,7 @@
 package selection
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"iter"
@@ -32,10 +33,11 @@ type outcomeLog interface {
 
 // outcomeTest is the part of a Filter that tests what became of a message.
 type outcomeTest struct {
-	log        outcomeLog // nil unless the names come from a log
-	selector   *selector.Selector
-	publishers bool // they are needed
-	ofEnding   bool // the result or the consumer is needed
+	log         outcomeLog // nil unless the names come from a log
+	selector    *selector.Selector
+	publishers  bool // they are needed
+	byPublisher bool // the selector tests them
+	ofEnding    bool // the result or the consumer is needed
 
 	current *outcome.Outcome // for the selector's variables
 	passing []outcome.Outcome
@@ -75,6 +77,12 @@ func (f *Filter) TestsOutcomes() bool {
 	return f.outcomes.selector != nil || f.source.NamesConsumers()
 }
 
+// TestsPublishers reports whether the selector names a field of the publisher.
+func (f *Filter) TestsPublishers() bool { return f.outcomes.byPublisher }
+
+// TestsEndings reports whether the selection depends on how a message has left a queue.
+func (f *Filter) TestsEndings() bool { return f.outcomes.ofEnding }
+
 // ErrNoOutcomes refuses a valid selection by outcomes, because its source is no log.
 var ErrNoOutcomes = errors.New("only a log has outcomes; use --acked-by, --rejected-by and the fields of outcome when you export the messages")
 
@@ -94,9 +102,13 @@ func (f *Filter) compileOutcomes() error {
 // compileSelector parses --selector. One that names a field of the outcome is tested once for each queue.
 func (f *Filter) compileSelector() error {
 	t, named := &f.outcomes, false
-	parsed, err := selector.ParseWith(f.source.Selector, outcomeVariables(&t.current, func(field *outcome.Field) {
+	parsed, err := selector.ParseWith(f.composed(f.source.Selector), outcomeVariables(&t.current, func(field *outcome.Field) {
 		named, t.publishers, t.ofEnding = true, t.publishers || field.OfPublisher, t.ofEnding || field.OfEnding
+		t.byPublisher = t.publishers
 	}))
+	if f.source.Normalized {
+		f.text.PlainUnless = quotedIn(f.source.Selector)
+	}
 	if err != nil || !named {
 		f.selector = parsed
 		return err
@@ -111,6 +123,20 @@ func (f *Filter) compileSelector() error {
 	}
 	return nil
 }
+
+// quotedIn returns the texts that a selector has in quotes, or the parts of its patterns. The result is not nil.
+func quotedIn(source string) [][]byte {
+	texts := [][]byte{}
+	for i, part := range bytes.Split([]byte(source), []byte("'")) {
+		if part = bytes.Trim(part, "%"); i%2 == 1 && len(part) >= minQuoted {
+			texts = append(texts, part)
+		}
+	}
+	return texts
+}
+
+// minQuoted is the length of a text that random bytes are unlikely to have.
+const minQuoted = 4
 
 // outcomeVariables gives selectors the fields of *current. used is called for each that they name.
 func outcomeVariables(current **outcome.Outcome, used func(*outcome.Field)) selector.Variables {

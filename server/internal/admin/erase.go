@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"iter"
 	"maps"
 	"math"
 	"net/http"
@@ -20,6 +21,10 @@ import (
 	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/broker/topology"
+	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
 // eraseRequest is a response that searches for messages and erases them. The response is one JSON line, sent after a search that may be slow.
@@ -221,7 +226,35 @@ func (e *eraseRequest) here(ctx context.Context, r *request, answer *api.Erase) 
 	}
 	record, err := r.api.Broker.Eraser.EraseWithCold(ctx, all, found.ColdHosts, segment.LSN(found.Last), r.author())
 	answer.Erasures = append(answer.Erasures, api.Erasure{Group: r.api.Group, Record: uint64(record)})
+	if err == nil {
+		answer.Doubts = append(answer.Doubts, r.deleteFileStreams(found.FileStreams)...)
+	}
 	return err
+}
+
+// fileStreams yields those of some streams that still exist.
+func (r *request) fileStreams(ids []uint64) iter.Seq2[*state.Host, *queue.Queue] {
+	return func(yield func(*state.Host, *queue.Queue) bool) {
+		for _, h := range r.api.Broker.Hosts() {
+			for _, id := range ids {
+				if q := h.QueueWithID(segment.QueueID(id)); q != nil && !yield(h, q) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// deleteFileStreams returns a doubt for each stream that stays. Like the rest of an erasure, it needs no permission in the virtual host.
+func (r *request) deleteFileStreams(ids []uint64) (doubts []string) {
+	for h, q := range r.fileStreams(ids) {
+		permits := access.NewUnlimited(r.api.Broker.Control(), r.user.In(h.Name))
+		c := &topology.Caller{Host: r.api.Broker.In(h), Permits: permits, Owner: nobody{}, Peer: r.client.Peer, Plan: r.planNumber}
+		if _, err := c.DeleteQueueWithin(q.Name, topology.Conditions{}, topology.Bound{Queue: q.ID, Messages: math.MaxInt}); err != nil {
+			doubts = append(doubts, fmt.Sprintf("stream %s still has the name of an erased file, so delete it: %v", q.Name, err))
+		}
+	}
+	return doubts
 }
 
 // erasable is what the members of a group have found.
@@ -346,6 +379,9 @@ func (f *erasable) describe(r *request, dryRun bool) {
 		slices.Sort(record.WaitsIn)
 	}
 	f.Waiting = len(waiting)
+	for h, q := range r.fileStreams(f.FileStreams) {
+		f.Streams = append(f.Streams, api.ErasedPlace{VHost: h.Name, Queue: q.Name})
+	}
 }
 
 func listErasures(r *request) (any, error) {

@@ -56,7 +56,7 @@ func describeErasable(p *plan.Plan, found *api.Erasable, includesGuesses bool) {
 		count(found.Guessed, "only guessed to be copies, by their ids and bodies")
 	}
 	if found.Originals > 0 {
-		p.Notef("The log no longer has %s of these. Backups and cold objects lose them too.", units.Count(found.Originals, "original"))
+		p.Notef("Originals that have left the log, and are erased from the continuous backup: %d", found.Originals)
 	}
 	for _, place := range found.Places {
 		if place.VHost != "" {
@@ -70,6 +70,9 @@ func describeErasable(p *plan.Plan, found *api.Erasable, includesGuesses bool) {
 		} else {
 			p.Notef("Removed from %s in virtual host %s: %d", place.Queue, place.VHost, place.Messages)
 		}
+	}
+	for _, stream := range found.Streams {
+		p.Notef("The file's stream %s in virtual host %s is deleted too. The log keeps its declaration, with the file's name, as history.", stream.Queue, stream.VHost)
 	}
 	if found.Near > 0 {
 		p.Notef("Near matches that stay: %d. They have the text only inside a longer word, which --partial takes, or a phrase's words apart.", found.Near)

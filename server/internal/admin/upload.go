@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/sys/textfile"
 	"github.com/millrace-mq/millrace/internal/units"
 )
@@ -44,7 +45,7 @@ func bodyLimitOf(path string) bodyLimit {
 	switch {
 	case strings.HasPrefix(path, "/api/definitions"), path == "/api/all-configuration", path == "/api/users/bulk-delete":
 		return bodyLimit{bytes: largeBody, bulk: true}
-	case strings.HasSuffix(path, "/publish"), strings.HasSuffix(path, "/republish"):
+	case strings.HasSuffix(path, "/publish"), strings.HasSuffix(path, "/republish"), path == api.ErasePath: // groups send each other the erased records
 		return bodyLimit{bytes: largeBody}
 	case strings.HasPrefix(path, "/api/queues/{vhost}/{queue}/"), strings.HasSuffix(path, "/{limit}"), path == "/api/cluster-name":
 		return bodyLimit{bytes: smallBody}

@@ -166,8 +166,15 @@ func (h *Host) QueuedAmong(listed []segment.Erased) map[string][]segment.LSN {
 		if q.Stream {
 			continue
 		}
+		name := q.Name // of the exchange, for a queue that holds delayed or recent messages
+		switch q.Rules().Holds {
+		case queue.ForClientState:
+			name = "(retained)"
+		case queue.ForKeys, queue.ForBranches:
+			continue
+		}
 		if queued := queuedAmong(q, records); len(queued) > 0 {
-			found[q.Name] = queued
+			found[name] = append(found[name], queued...)
 		}
 	}
 	return found

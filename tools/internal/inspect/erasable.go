@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"time"
@@ -36,6 +37,7 @@ type erasable struct {
 	coldFaults []string // why cold parts could not be read
 	filters    *logscan.Filters
 	found      *family
+	blind      *blindSpots // nil until the selection is applied
 	near       map[storedRef]bool
 	internal   map[storedRef]bool // records of the broker's own that have the text
 	unsearched int                // messages that have it only where a search does not look
@@ -113,6 +115,9 @@ func (e *erasable) search() (result api.EraseSearch, err error) {
 	}
 	result.Last, result.CompleteFrom, result.Near = uint64(last), uint64(max(e.log.CompleteFrom(), 1)), len(e.near)
 	result.Doubts = append(result.Doubts, e.coldFaults...)
+	if e.blind != nil {
+		result.Doubts = append(result.Doubts, e.blind.doubts()...)
+	}
 	if u := e.filter.Undecoded(); u.Bodies > 0 {
 		result.Doubts = append(result.Doubts, u.Warning())
 	}
@@ -199,6 +204,9 @@ func (e *erasable) listFamily(last segment.LSN) (result api.EraseSearch, err err
 		}
 	}
 	result.Gone, result.Abroad = encodeErased(gone), f.namedAbroad()
+	for _, stream := range slices.Sorted(maps.Keys(f.files)) {
+		result.FileStreams = append(result.FileStreams, uint64(stream))
+	}
 	return result, nil
 }
 
@@ -234,11 +242,10 @@ func (e *erasable) selectMessages(last segment.LSN) (err error) {
 		unused := e.text.wide.Clone()
 		scan.NewTerm = func() logscan.Term { return orHeld{unused.Clone()} }
 	}
-	if e.Publisher != "" {
-		if scan.Only, err = e.log.PublishedBy(e.Publisher, from, e.log.Interrupted); err != nil {
-			return err
-		}
+	if e.blind, err = newBlindSpots(e.log, e.Query, e.filter); err != nil {
+		return err
 	}
+	scan.Only = e.blind.candidates()
 	err = e.each(from, last, scan, func(m *storedMessage) error {
 		switch {
 		case scan.Only != nil && !scan.Only.Contains(uint64(m.LSN())), !e.hasID(m), !e.mayMatch(m):
@@ -276,8 +283,11 @@ func (e *erasable) mayMatch(m *storedMessage) bool {
 		return false
 	}
 	before := e.filter.Undecoded().Bodies
+	matches := e.filter.Match(m.Record, e.log.Time, e.log.Queues)
 	switch {
-	case !e.filter.Match(m.Record, e.log.Time, e.log.Queues):
+	case hasText && !inOtherFields && failure == "" && !e.text.in(m): // a near match is no reason for a doubt
+		return matches && (e.blind.published == nil || e.blind.published.Contains(uint64(m.LSN())))
+	case !e.blind.admits(m, matches):
 		return false
 	case inOtherFields:
 		e.unsearched++
@@ -299,7 +309,7 @@ func (e *erasable) mayMatchInternal(m *storedMessage) bool {
 	if m.duplicate == nil && exact != nil {
 		e.internal[m.ref] = true
 	}
-	return m.duplicate != nil && (exact != nil || e.id != nil)
+	return m.duplicate != nil && (exact != nil || e.id != nil) && e.blind.published == nil
 }
 
 // each visits the messages in a range of records. It may skip those that lack the family's keys, or that scan rules out. With a scan,

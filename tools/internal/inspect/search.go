@@ -65,7 +65,7 @@ func searchLog(j *logscan.Job) (err error) {
 	}
 	if s.filter = scan.Filter; j.Publisher != "" {
 		s.next, s.reached = s.log.Log.Last(), time.Now()
-		if s.published, err = s.log.PublishedBy(j.Publisher, scan.Start(), s.report); err != nil {
+		if s.published, _, err = s.log.PublishedBy(j.Publisher, scan.Start(), s.report); err != nil {
 			return err
 		}
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/internal/message/copies"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/wal"
 	"github.com/millrace-mq/millrace/wal/lookup"
@@ -89,10 +90,13 @@ func originalOf(r segment.Record) segment.LSN {
 }
 
 // PublishedBy returns the records, from one on, that a user, a connection or an address has published, and their copies. An address may lack its port.
-// progress is called now and then, and ends the search with an error.
-func (r *Reader) PublishedBy(name string, from segment.LSN, progress func() error) (*roaring64.Bitmap, error) {
+// untold has the records whose publishers the log may have lost, by compaction or in a crash. progress is called now and then, and ends the
+// search with an error.
+func (r *Reader) PublishedBy(name string, from segment.LSN, progress func() error) (found, untold *roaring64.Bitmap, _ error) {
 	const recordsPerCall = 4096
-	found, cursor := roaring64.New(), r.Log.Cursor(from)
+	found, untold = roaring64.New(), roaring64.New()
+	untold.AddRange(1, uint64(r.CompleteFrom()))
+	named, cursor := roaring64.New(), r.Log.Cursor(from)
 	defer cursor.Close()
 	cursor.Sift(r.Log.Last(), newSieves(r, func() wal.Sieve { return keepIf(func(m segment.Record) bool { return originalOf(m) != 0 }) })...)
 	var linked [][2]segment.LSN // with their originals, whose publishers may be named later
@@ -100,8 +104,15 @@ func (r *Reader) PublishedBy(name string, from segment.LSN, progress func() erro
 		if n >= recordsPerCall {
 			n = 0
 			if err := progress(); err != nil {
-				return nil, err
+				return nil, nil, err
 			}
+		}
+		if followsCrash(cursor.Record()) { // a list follows its messages
+			lastNamed := uint64(0)
+			if !named.IsEmpty() {
+				lastNamed = named.Maximum()
+			}
+			untold.AddRange(lastNamed+1, uint64(cursor.LSN()))
 		}
 		if original := originalOf(cursor.Record()); original != 0 {
 			linked = append(linked, [2]segment.LSN{cursor.LSN(), original})
@@ -114,19 +125,36 @@ func (r *Reader) PublishedBy(name string, from segment.LSN, progress func() erro
 			r.Fault(err)
 		}
 		for _, p := range all {
-			if r.maySee(&p) && slices.Contains([]string{p.User, p.Connection, p.Peer, hostOf(p.Peer)}, name) {
-				for _, span := range p.Records {
+			wanted := r.maySee(&p) && slices.Contains([]string{p.User, p.Connection, p.Peer, hostOf(p.Peer)}, name)
+			for _, span := range p.Records {
+				if named.AddRange(uint64(span.From), uint64(span.To)+1); wanted {
 					found.AddRange(uint64(span.From), uint64(span.To)+1)
 				}
 			}
 		}
 	}
+	untold.AndNot(named)
 	for _, c := range linked {
 		if found.Contains(uint64(c[1])) {
 			found.Add(uint64(c[0]))
 		}
+		if untold.Contains(uint64(c[1])) {
+			untold.Add(uint64(c[0]))
+		} else {
+			untold.Remove(uint64(c[0]))
+		}
 	}
-	return found, cursor.Err()
+	untold.AndNot(found)
+	return found, untold, cursor.Err()
+}
+
+// followsCrash reports whether a record notes a start, and the log had not been closed.
+func followsCrash(r segment.Record) bool {
+	if r.Kind() != segment.KindStart {
+		return false
+	}
+	fields, _ := amqp.RawTable(r.Payload()).Decode() // a malformed one promises nothing
+	return fields["clean"] != true
 }
 
 func hostOf(address string) string {

@@ -268,8 +268,16 @@ function Details({ of, asked, onErased }: { of: Result; asked: Record<string, st
   const scope = useScope();
   const log: Record<string, string> = scope.groups > 1 ? { vhost: of.vhost ?? '', group: `${of.group ?? ''}` } : {};
   const inLog = (record: number) => searchFor({ ...log, q: `#${record}` });
-  // A stream's record may have several messages, so the search's own terms still apply.
-  const inRecord = { ...asked, since: '', from: `${of.lsn}`, to: `${of.lsn}`, group: `${of.group ?? asked.group ?? ''}` };
+  // A stream's record may have several messages, so the search's own texts still apply there. Others need not match whole words.
+  const texts = of.offset === undefined ? { text: '', body: '' } : {};
+  const inRecord = {
+    ...asked,
+    ...texts,
+    since: '',
+    from: `${of.lsn}`,
+    to: `${of.lsn}`,
+    group: `${of.group ?? asked.group ?? ''}`,
+  };
   return (
     <Panel
       title="Message"

@@ -93,6 +93,23 @@ export default async function ({ page, step, accessible, button, dialog, region,
       await button('Close', dialog).click();
     });
 
+    await step('shows the matches, and takes longer words only if asked', async () => {
+      for (const payload of ['to ann@example.org.', 'to joann@example.org']) await publish(payload);
+      await find('ann@example.org');
+      await seen('2 messages found');
+      await button('Erase…', region('Results')).click();
+      await seen('1 message would be erased', dialog);
+      await seen('body: to ann@example.org.', dialog);
+      await seen('waits in orders', dialog);
+      await seen('Near matches that stay: 1', dialog);
+      await accessible('the matches of an erasure');
+      await page.getByLabel('Also match inside longer words').check();
+      await seen('2 messages would be erased', dialog);
+      await confirm();
+      await seen('Erased 2 messages.', dialog);
+      await button('Close', dialog).click();
+    });
+
     await step('offers the erasure only to administrators', async () => {
       await button('Log out').click();
       await logIn('clerk');
