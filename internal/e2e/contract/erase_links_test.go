@@ -90,6 +90,9 @@ func (c *leak) eraseFile(selection string) {
 	c.must("erase --yes --vhost $vhost " + selection)
 	wantNowhere(c.t, c.marker, c.site.folders...)
 	c.WantReady("reports", 0)
+	if queues := c.must("GET /api/queues/$vhost"); strings.Contains(queues, "customers.csv") {
+		c.t.Errorf("a stream still has the file's name: %s", queues)
+	}
 }
 
 func (c *leak) forgeStamp() {
@@ -148,4 +151,11 @@ func TestAShovelledCopyNamesItsOriginalInAnotherGroup(t *testing.T) {
 	if want := fmt.Sprintf("A bridge's copy of message %d, in group %d\n", record, own); !strings.Contains(out, want) {
 		t.Errorf("the explanation lacks %q:\n%s", want, out)
 	}
+
+	// An erasure follows the link in both directions.
+	if n := c.number(c.must(`POST /api/erase {"select":{"vhost":"far","queue":"copies"}}`), "messages"); n != 2 {
+		t.Errorf("the copy and its original are %d messages", n)
+	}
+	c.wantOutput("erase --yes --queue orders", "Erased 2 messages", fmt.Sprintf("(copy of %d in group %d)", record, own))
+	wantNowhere(t, c.marker, s.folders...)
 }

@@ -38,9 +38,11 @@ type erasable struct {
 	filters    *logscan.Filters
 	found      *family
 	blind      *blindSpots // nil until the selection is applied
-	near       map[storedRef]bool
-	internal   map[storedRef]bool // records of the broker's own that have the text
-	unsearched int                // messages that have it only where a search does not look
+	// copiedSince is the earliest time of a copy, if the family has only members in other groups. Otherwise it is zero.
+	copiedSince time.Time
+	near        map[storedRef]bool
+	internal    map[storedRef]bool // records of the broker's own that have the text
+	unsearched  int                // messages that have it only where a search does not look
 }
 
 // findErasable sends the records that an erasure removes.
@@ -145,13 +147,12 @@ const clockSkew = time.Hour
 
 // addLinked adds the members that other groups have found, and those that they have named in this one.
 func (e *erasable) addLinked() error {
-	f := e.found
+	f, oldest := e.found, int64(math.MaxInt64)
 	for group, listed := range e.Linked {
 		all, err := segment.DecodeErased(listed, math.MaxInt64)
 		if err != nil {
 			return err
 		}
-		oldest := int64(math.MaxInt64)
 		for _, entry := range all {
 			for _, ref := range refsOf(entry) {
 				if group == e.Group.Value {
@@ -163,14 +164,18 @@ func (e *erasable) addLinked() error {
 				}
 			}
 		}
-		if oldest == math.MaxInt64 {
-			continue
-		}
-		if from := e.log.Log.Find(time.UnixMilli(oldest).Add(-clockSkew)); from > e.log.CompleteFrom() {
-			f.reopen(from)
-		} else {
-			f.reopen(1)
-		}
+	}
+	if oldest == math.MaxInt64 {
+		return nil
+	}
+	since := time.UnixMilli(oldest).Add(-clockSkew)
+	if len(f.selected)+len(f.originals) == 0 && oldest != segment.UnknownTime {
+		e.copiedSince = since
+	}
+	if from := e.log.Log.Find(since); from > e.log.CompleteFrom() {
+		f.reopen(from)
+	} else {
+		f.reopen(1)
 	}
 	return nil
 }
@@ -179,7 +184,7 @@ func (e *erasable) addLinked() error {
 func (e *erasable) listFamily(last segment.LSN) (result api.EraseSearch, err error) {
 	f, sure, guessed := e.found, newEraseList(e.log), newEraseList(e.log)
 	if f.stale = f.from <= last; f.stale {
-		if err := e.log.WidenCold(); err != nil { // copies may be in any stream
+		if err := e.log.WidenCold(e.copiedSince); err != nil { // a shovel may have taken copies to any stream
 			return result, err
 		}
 	}

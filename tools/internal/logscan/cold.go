@@ -58,11 +58,13 @@ func (r *Reader) IncludeCold(choice ColdChoice) error {
 	return r.cold.err
 }
 
-// WidenCold chooses all streams of the selected virtual hosts, and all records, from now on, if IncludeCold has chosen any.
-func (r *Reader) WidenCold() (err error) {
+// WidenCold chooses all streams from now on, and all their messages since a time, if IncludeCold has chosen any. since may be zero.
+func (r *Reader) WidenCold(since time.Time) (err error) {
 	if p := r.cold; p != nil {
 		r.endMerge()
-		p.Selected = &logquery.Selection{VHosts: p.Selected.VHosts}
+		if p.Selected = new(logquery.Selection); !since.IsZero() {
+			p.Selected.From = since.UTC().Format(time.RFC3339Nano)
+		}
 		if p.Filter, err = r.Filter(p.Selected); err == nil {
 			p.choose(r)
 		}
