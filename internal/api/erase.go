@@ -122,6 +122,9 @@ type EraseSearch struct {
 	Last    uint64         `json:"last"`   // the last record that was searched
 	// FileStreams has the ids of the streams whose files are erased.
 	FileStreams []uint64 `json:"file_streams"`
+	// Blind has the doubts about messages whose publishers or outcomes this node's log has lost, and BlindFrom the oldest of those messages.
+	Blind     []string `json:"blind"`
+	BlindFrom uint64   `json:"blind_from"`
 	// CompleteFrom is where the node's complete history begins. It is 0 from release 40f479cc, whose selection is wider.
 	CompleteFrom uint64 `json:"complete_from"`
 }

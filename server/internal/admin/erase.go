@@ -332,6 +332,9 @@ func (f *erasable) addMember(node string, answer *api.EraseSearch) {
 	case len(f.Doubts) == 0:
 		f.Doubts = theirs.Doubts
 	}
+	if len(f.Blind) == 0 && theirs.BlindFrom < f.CompleteFrom { // the leader has seen all about the later ones
+		f.Blind = theirs.Blind
+	}
 	searched := segment.Range{From: 1, To: segment.LSN(f.Last)}
 	f.listed, f.guessed = f.listed.With(theirs.listed.Within(searched)), f.guessed.With(theirs.guessed.Within(searched))
 	f.gone = append(f.gone, slices.DeleteFunc(theirs.gone, func(e segment.Erased) bool { return e.LSN > searched.To })...)
@@ -341,7 +344,7 @@ func (f *erasable) addMember(node string, answer *api.EraseSearch) {
 func (f *erasable) count(includeGuesses bool) {
 	withGuesses := f.listed.With(f.guessed.All())
 	f.Elsewhere, f.Guessed = f.listed.Messages()-f.Messages, withGuesses.Messages()-f.listed.Messages()
-	f.Erasable.Guesses = f.Guesses.Shown
+	f.Erasable.Guesses, f.Doubts = f.Guesses.Shown, append(f.Doubts, f.Blind...)
 	if includeGuesses {
 		f.listed, f.Places, f.Batched = withGuesses, append(f.Places, f.Guesses.Places...), f.Batched+f.Guesses.Batched
 		if f.ColdHosts == nil {

@@ -118,7 +118,7 @@ func (e *erasable) search() (result api.EraseSearch, err error) {
 	result.Last, result.CompleteFrom, result.Near = uint64(last), uint64(max(e.log.CompleteFrom(), 1)), len(e.near)
 	result.Doubts = append(result.Doubts, e.coldFaults...)
 	if e.blind != nil {
-		result.Doubts = append(result.Doubts, e.blind.doubts()...)
+		result.Blind, result.BlindFrom = e.blind.doubts()
 	}
 	if u := e.filter.Undecoded(); u.Bodies > 0 {
 		result.Doubts = append(result.Doubts, u.Warning())
@@ -366,7 +366,8 @@ type storedMessage struct {
 	queues []segment.QueueID
 
 	ref       storedRef
-	logged    int64 // when the log took it in, in ms
+	hashed    uint64 // see content; 0 until it is needed
+	logged    int64  // when the log took it in, in ms
 	link      segment.Link
 	keep      int // see [segment.Erased]
 	internal  bool

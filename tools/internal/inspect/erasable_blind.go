@@ -1,6 +1,7 @@
 package inspect
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -93,7 +94,7 @@ func (b *blindSpots) isInQueues(m *storedMessage) bool {
 // hasLostQueue reports whether the bindings lead to a selected queue that is older than a message, and is not in its route.
 func (b *blindSpots) hasLostQueue(m *storedMessage) bool {
 	routes := b.log.Topology.Router(m.VHost())
-	if routes == nil {
+	if routes == nil || m.flags&segment.FlagUnroutable != 0 {
 		return false
 	}
 	exchange, key := amqp.Keys(m.parts.Keys).Split()
@@ -104,18 +105,20 @@ func (b *blindSpots) hasLostQueue(m *storedMessage) bool {
 	queues, _, _ := routes.Route(nil, &routed, &b.scratch) // a deleted exchange leads nowhere
 	return slices.ContainsFunc(queues, func(q *history.Queue) bool {
 		return segment.LSN(q.ID) < m.LSN() && (len(b.queues) == 0 && !q.Stream || slices.Contains(b.queues, q.Name)) &&
-			!slices.Contains(m.queues, q.ID)
+			!slices.Contains(m.queues, q.ID) && !slices.Contains(m.queues, q.ID.Former())
 	})
 }
 
-func (b *blindSpots) doubts() (all []string) {
+// doubts describes the counted messages. first is the oldest of them.
+func (b *blindSpots) doubts() (all []string, first uint64) {
 	add := func(u selection.Untold, what string) {
 		if u.Messages > 0 {
 			all = append(all, fmt.Sprintf("the log no longer has %s of %s, from record %d on; select those by a text or an id, or leave them out with --from",
 				what, units.Count(u.Messages, "message"), u.First))
+			first = min(cmp.Or(first, uint64(u.First)), uint64(u.First))
 		}
 	}
 	add(b.publishers, "the publishers")
 	add(b.routes, "the former queues and outcomes")
-	return all
+	return all, first
 }

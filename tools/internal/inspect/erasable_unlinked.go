@@ -138,6 +138,13 @@ var contentSeed = maphash.MakeSeed()
 
 // content hashes the body and the id. Without an id it takes the application's headers, which may be all that tells two commands apart.
 func (m *storedMessage) content() uint64 {
+	if m.hashed == 0 {
+		m.hashed = m.hashContent()
+	}
+	return m.hashed
+}
+
+func (m *storedMessage) hashContent() uint64 {
 	hash := func(a, b []byte) uint64 {
 		return maphash.Comparable(contentSeed, [2]uint64{maphash.Bytes(contentSeed, a), maphash.Bytes(contentSeed, b)})
 	}
