@@ -176,7 +176,7 @@ func examples() map[string]example {
 		"avro logical types":        {name: "Bill", body: string(bill), want: `{"sum":-19.90,"day":"2026-01-02","at":"2026-01-02T00:00:00.000Z","kind":"B","tags":{"x":"A"}}`},
 		"avro of Confluent":         {as: "avro", body: "\x00\x00\x00\x00\x2a" + user, want: userJSON},
 		"avro single object":        {body: string(must(avro.MustParse(userSchema).AppendSingleObject(nil, ann))), want: userJSON},
-		"avro unknown fingerprint":  {body: "\xc3\x0112345678" + user, note: "fingerprint 3132"},
+		"avro unknown fingerprint":  {body: "\xc3\x0112345678" + user, note: "fingerprint 3132", plain: true},
 		"avro container":            {body: containerOf(1), want: userJSON},
 		"avro container, deflate":   {body: containerOf(2, ocf.WithCodec(ocf.DeflateCodec(1)), ocf.WithBlockCount(1)), want: "[" + userJSON + "," + userJSON + "]"},
 		"avro container, snappy":    {body: containerOf(1, ocf.WithCodec(ocf.SnappyCodec())), want: userJSON},
@@ -217,7 +217,7 @@ func TestBodiesAreShownAsJSONOrRawWithTheReason(t *testing.T) {
 		d.Formats = must(NewFormats(cmp.Or(e.as, Auto), schemas))
 		stored := []byte(e.body)
 		got := d.Decode(labelled(e.contentType, e.encoding, e.name), stored)
-		if string(got.Data) != cmp.Or(e.want, e.body) || !strings.Contains(got.Note, e.note) || (got.Unread != "") != (e.note != "") || (got.From != "") != (e.want != "") {
+		if string(got.Data) != cmp.Or(e.want, e.body) || !strings.Contains(got.Note, e.note) || (got.Unread != "") != (e.note != "" && !e.plain) || (got.From != "") != (e.want != "") {
 			t.Errorf("%s: got %#q from %q with the note %q, want %#q with %q", name, got.Data, got.From, got.Note, e.want, e.note)
 		}
 		if string(stored) != e.body {

@@ -177,7 +177,8 @@ func (s *selectable) Body() []byte {
 
 func (m *Matcher) resetEvaluator(e *Envelope) {
 	m.envelope.Keys, m.envelope.Flags, m.envelope.Now, m.readFields = e.Keys, e.Flags, e.Now, false
-	if m.evaluator.Reset((*selectable)(m)); m.Normalizes && m.evaluator.Normalize == nil {
+	m.evaluator.Reset((*selectable)(m))
+	if m.Normalizes && m.evaluator.Normalize == nil {
 		m.evaluator.Normalize = norm.NFC.String
 	}
 }

@@ -326,7 +326,7 @@ func (f *erasable) addMember(node string, answer *api.EraseSearch) {
 		return
 	case theirs.CompleteFrom == 0:
 		if slices.ContainsFunc(theirs.listed.All(), func(e segment.Erased) bool { return uint64(e.LSN) < f.CompleteFrom && len(f.listed.Find(e.LSN)) == 0 }) {
-			f.Doubts = append(f.Doubts, fmt.Sprintf("node %s may have older matches than the others, but its version cannot tell; repeat the command when it is upgraded", node))
+			f.Doubts = append(f.Doubts, fmt.Sprintf("node %s may have older matches than the others, but its version does not match whole words; repeat the command when it is upgraded", node))
 		}
 		return
 	case len(f.Doubts) == 0:

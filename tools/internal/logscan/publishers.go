@@ -127,7 +127,8 @@ func (r *Reader) PublishedBy(name string, from segment.LSN, progress func() erro
 		for _, p := range all {
 			wanted := r.maySee(&p) && slices.Contains([]string{p.User, p.Connection, p.Peer, hostOf(p.Peer)}, name)
 			for _, span := range p.Records {
-				if named.AddRange(uint64(span.From), uint64(span.To)+1); wanted {
+				named.AddRange(uint64(span.From), uint64(span.To)+1)
+				if wanted {
 					found.AddRange(uint64(span.From), uint64(span.To)+1)
 				}
 			}
