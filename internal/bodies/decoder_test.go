@@ -131,7 +131,11 @@ func containerOf(records int, options ...ocf.WriterOpt) string {
 }
 
 // example is a message, and how it is shown. Without want, it is shown as it is.
-type example struct{ as, contentType, encoding, name, body, want, note string }
+type example struct {
+	as, contentType, encoding, name, body, want, note string
+
+	plain bool // it only resembles a format, so its note is no doubt
+}
 
 func examples() map[string]example {
 	const (

@@ -30,9 +30,7 @@ func TestFullDiskFailsARestoreOnlyIfTheDataDoesNotFit(t *testing.T) {
 	var kept []string
 	send := func(count int) (end string) {
 		for n, body := 0, make([]byte, size); n < count; n++ {
-			// Noise keeps compression from making room. The first byte stays 0, because a chance signature would make erase report a body
-			// that it could not decode.
-			rand.Read(body[1:])
+			rand.Read(body) // noise keeps compression from making room
 			message := amqp.Publishing{DeliveryMode: amqp.Persistent, Body: body}
 			if n%keepEvery == keepEvery-1 {
 				c.SendConfirmed("", "kept", message)

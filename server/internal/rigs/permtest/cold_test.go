@@ -72,6 +72,6 @@ func coldRows() []row {
 		route("GET /api/log-commands/{command=cat}?limit=1&"+ledger, searchBodies, body),
 		route("GET /api/log-commands/{command=export}?held=true&"+ledger, searchBodies, body),
 		route("POST /api/replay/{vhost}", administer|read, body, `{"queue": "ledger", "to_queue": "mine", "dry_run": true}`).leavesTenant(),
-		route("POST /api/erase", administer, shows(`"ledger"`), `{"text": "secret", "select": {"vhost": "{vhost}"}}`).leavesTenant(),
+		route("POST /api/erase", administer, shows(`"ledger"`), `{"text": "secret-body-cold", "select": {"vhost": "{vhost}"}}`).leavesTenant(),
 	}
 }

@@ -84,7 +84,7 @@ func routeRows() []row {
 		route("POST /api/backup", administer, bodies),
 		route("GET /api/disk?vhost={vhost}", administer, names),
 		route("GET /api/digest?vhost={vhost}", administer, names),
-		route("POST /api/erase?of=dry-run", administer, names, `{"text": "secret", "select": {"vhost": "{vhost}"}}`),
+		route("POST /api/erase?of=dry-run", administer, bodies, `{"text": "secret-body", "select": {"vhost": "{vhost}"}}`),
 		route("POST /api/erase", administer, changes, `{"select": {"vhost": "{vhost}", "queue": "orders"}, "dry_run": false}`),
 		route("GET /api/erasures", administer, answers),
 		route("POST /api/replay/{vhost}", administer|read, bodies, `{"queue": "orders", "to_queue": "mine", "dry_run": true}`),
