@@ -32,6 +32,7 @@ const (
 	Undo         Fate = "taken back by an undo"
 	Deletion     Fate = "deleted" // with its queue
 	Rollback     Fate = "rolled back"
+	Erasure      Fate = "erased"
 )
 
 // Ledger holds what the clients of a run did, and a copy of the broker's logs.
@@ -45,6 +46,7 @@ type Ledger struct {
 	requests    map[Fate][]request
 	forbidden   map[queueName][]Fate
 	republished map[string]int
+	erased      map[string]bool
 	logs        map[logName][]record
 	discarded   map[string]int // copies of each message that restores have discarded
 
@@ -81,7 +83,7 @@ type request struct {
 func NewLedger(nameOf func(body []byte) string) *Ledger {
 	return &Ledger{
 		nameOf: nameOf, confirmed: map[string]confirmation{}, consumed: map[string]int{}, streamed: map[streamRead]bool{},
-		requests: map[Fate][]request{}, forbidden: map[queueName][]Fate{}, republished: map[string]int{},
+		requests: map[Fate][]request{}, forbidden: map[queueName][]Fate{}, republished: map[string]int{}, erased: map[string]bool{},
 		logs: map[logName][]record{}, discarded: map[string]int{},
 		drained: map[string]int{}, resent: map[string]int{}, returns: map[string]int{},
 	}
@@ -120,6 +122,13 @@ func (l *Ledger) Consume(message string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.consumed[message]++
+}
+
+// Erase records that an operator erases a message, with all its copies. The ledger must have read their records before.
+func (l *Ledger) Erase(message string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.erased[message] = true
 }
 
 // Ask records a command that may remove the named messages, or else any that has been confirmed so far. A queue name that ends with "*"

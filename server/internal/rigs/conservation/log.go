@@ -30,9 +30,9 @@ func find(log []record, lsn segment.LSN) (at int, known bool) {
 	return slices.BinarySearchFunc(log, lsn, func(c record, lsn segment.LSN) int { return cmp.Compare(c.LSN(), lsn) })
 }
 
-// is reports whether r is the same record. Compaction rewrites routes, so the bytes may differ.
+// is reports whether r is the same record. Compaction rewrites routes and an erasure rewrites messages, so the bytes may differ.
 func (c record) is(r segment.Record) bool {
-	return c.LSN() == r.LSN() && c.Time() == r.Time() && c.Kind() == r.Kind()
+	return c.LSN() == r.LSN() && c.Time() == r.Time() && (c.Kind() == r.Kind() || c.IsRouted() && r.IsRouted())
 }
 
 // ReadLog copies the new records of a raft group from a data folder, in which a broker may be running. The folder may differ from call

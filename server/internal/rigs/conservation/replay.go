@@ -19,6 +19,7 @@ var causes = map[segment.SettleReason]Fate{
 	segment.SettlePurge:   Purge,
 	segment.SettleCancel:  Cancellation,
 	segment.SettleSeek:    Seek,
+	segment.SettleErase:   Erasure,
 }
 
 // replay follows the confirmed messages through one log, and enters what it finds in their accounts.
@@ -234,7 +235,7 @@ func (p *replay) justify(r removal) {
 		r.faultf("was %s in %v, and neither parked nor dead-lettered", r.cause, name)
 	case r.wasParked && len(forbidden) > 0 && (r.cause == Expiry || r.cause == Overflow):
 		r.faultf("was parked in %v, and then %s", name, r.cause)
-	case r.cause == Expiry && r.hasTTL, p.policies.askFor(r.cause, r.queue, r.at), p.askedLocked(name, r.cause, r.name):
+	case r.cause == Erasure && p.erased[r.name], r.cause == Expiry && r.hasTTL, p.policies.askFor(r.cause, r.queue, r.at), p.askedLocked(name, r.cause, r.name):
 		r.fates = append(r.fates, r.cause)
 	case r.cause == Deletion:
 		r.deletedWith = append(r.deletedWith, name)
@@ -259,7 +260,9 @@ func (p *replay) transact(r record) error {
 		vhost, _ := p.topology.VHostName(id.vhost)
 		for _, a := range p.held[id] {
 			a.note(r.LSN(), b.Kind.String(), nil)
-			if b.Kind == schema.BranchRolledBack && p.askedLocked(queueName{VHost: vhost}, Rollback, a.name) {
+			if p.erased[a.name] { // a commit may have skipped it
+				a.fates = append(a.fates, Erasure)
+			} else if b.Kind == schema.BranchRolledBack && p.askedLocked(queueName{VHost: vhost}, Rollback, a.name) {
 				a.fates = append(a.fates, Rollback)
 			}
 		}
@@ -300,6 +303,8 @@ func (p *replay) finish() {
 				p.removed = append(p.removed, removal{e, q, Deletion, q.Deleted.LSN})
 			case p.streamed[streamRead{nameOfQueue(q), e.name}]:
 				e.fates = append(e.fates, Consumed)
+			case q.Stream && p.erased[e.name]: // it keeps its offset, so no record removes it
+				e.fates = append(e.fates, Erasure)
 			default:
 				e.faultf("is still in %v", nameOfQueue(q))
 			}

@@ -295,7 +295,7 @@ func browseAMQP1(r *run) {
 		a.Source.Filter = append(a.Source.Filter, amqp1.Entry{Key: name, Value: amqp1.Described{Descriptor: name, Value: uint64(offset)}})
 		want = want[skipped:]
 	}
-	want = slices.DeleteFunc(want, func(e model.Entry) bool { return color != "" && e.Color != color })
+	want = slices.DeleteFunc(want, func(e model.Entry) bool { return e.Erased || color != "" && e.Color != color })
 	r.plan("%s: browse %s with the filters %v", h.Name, q.Name, a.Source.Filter)
 	s := r.begin(h)
 	link := s.Attach(a)

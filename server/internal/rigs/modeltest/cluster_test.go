@@ -152,13 +152,13 @@ func (c *cluster) lagging(members []api.MemberStatus) string {
 	return ""
 }
 
-// playEssentials makes sure that even a short run has lost a disk, a leader and its indexes. All nodes run afterwards.
+// playEssentials makes sure that even a short run has erased a message, and lost a disk, a leader and its indexes. All nodes run afterwards.
 func (r *run) playEssentials() {
 	essentials := []string{
 		"transfer leadership", "kill the leader right after an answer", "start all nodes without their indexes",
-		"back up and restore the cluster", "damage a follower's log", "empty a follower",
+		"erase", "back up and restore the cluster", "damage a follower's log", "empty a follower",
 	}
-	for _, op := range r.operationsOfCluster() {
+	for _, op := range r.operations() {
 		if slices.Contains(essentials, op.name) && r.played[op.name] == 0 && r.attempt(op.play) {
 			r.played[op.name]++
 		}

@@ -15,8 +15,10 @@ const coldCount, coldBytes = 18, 15 << 10
 
 // mayBeCold reports whether browsing a queue may leave out its oldest messages, so that it does not give their records.
 func mayBeCold(q *model.Queue) bool {
-	return isStream(q) && slices.ContainsFunc(q.Entries, func(e model.Entry) bool { return len(e.Body) > coldBytes })
+	return isStream(q) && slices.ContainsFunc(q.Entries, func(e model.Entry) bool { return mayBeColdMessage(e.Message) })
 }
+
+func mayBeColdMessage(m *model.Message) bool { return len(m.Body) > coldBytes }
 
 // fillColdStream declares a stream, and publishes enough for a fragment. The broker must have a continuous backup. To the model, the
 // policy key local-bytes changes nothing, so the other operations then meet the cold part.
@@ -31,7 +33,7 @@ func fillColdStream(r *run) {
 		}
 		r.m.Forget(r.m.Now()) // they exceed the history
 		r.messages++
-		r.publish(h, model.Message{Key: name, Body: fmt.Sprint("m", r.messages, strings.Repeat(".", coldBytes)), Persistent: true})
+		r.publish(h, model.Message{Key: name, Body: fmt.Sprint("m", r.messages, " ", r.marker(), strings.Repeat(".", coldBytes)), Persistent: true})
 	}
 	r.eventually(func() string {
 		if r.coldMessages(h.Name, q.Name) == 0 {

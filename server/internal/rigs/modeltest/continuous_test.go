@@ -18,12 +18,11 @@ func TestRestoresToRandomTimesMatchTheModel(t *testing.T) {
 	playSeeds(t, testsize.Pick[uint64](1, 2, 100), config{script: playAndRestore, modelled: true})
 }
 
-// restorePoint is a time between two steps, and the state that a crash at that time would have left.
+// restorePoint is a time between two steps, and the state at that time.
 type restorePoint struct {
-	step    int
-	time    time.Time
-	m       *model.Broker
-	effects model.Effects // of the start
+	step int
+	time time.Time
+	m    *model.Broker
 }
 
 func playAndRestore(r *run) {
@@ -34,14 +33,24 @@ func playAndRestore(r *run) {
 		restore, key = append(restore, "--key-file", keyFile), []string{"--backup-key-file", keyFile}
 		r.must(os.WriteFile(keyFile, []byte(strings.Repeat("5a", 32)), 0o600))
 	}
-	r.flags = append([]string{"--backup-to", target}, key...)
+	r.flags, r.backsUp = append([]string{"--backup-to", target}, key...), true
 	points := r.playWithBackup(testsize.Pick(6, 50, 50))
 	r.command(append(restore, "--verify")...)
 	for _, p := range points {
+		for _, e := range r.erasures {
+			if e.step > p.step { // it holds for earlier times too
+				e.applyTo(p.m)
+			}
+		}
+		p.m.Restart(true)
+		effects := p.m.Settle()
+		if effects.Unspecified != "" {
+			continue
+		}
 		r.plan("restore to the time after step %d", p.step)
 		dir := r.newFolder()
 		r.command(append(restore, "--data", dir, "--until", p.time.Format(time.RFC3339Nano))...)
-		r.compareRestored(dir, p, append([]string{"--cold-from", target}, key...)...)
+		r.compareRestored(dir, p.m, effects, append([]string{"--cold-from", target}, key...)...)
 		r.must(os.RemoveAll(dir))
 	}
 }
@@ -58,7 +67,7 @@ func (r *run) playWithBackup(count int) (points []restorePoint) {
 		r.attempt(bindQueue)
 	}
 	// Every seed plays these. A clean stop uploads the last records, which also lets the broker compact the history.
-	essentials := []func(*run){fillColdStream, fillHistory, restart, killAfterAnswer, leaveGap, fillHistory, regroup, restartAndUpload}
+	essentials := []func(*run){fillColdStream, fillHistory, restart, killAfterAnswer, leaveGap, fillHistory, erase, regroup, restartAndUpload}
 	for i, essential := range essentials {
 		for len(points) < count*(i+1)/len(essentials) {
 			if r.attempt(r.choose(r.table).play) && r.oneIn(3) {
@@ -113,11 +122,10 @@ func (r *run) awaitBackup() (line string) {
 
 // appendPoint adds the present time, unless the model cannot predict the result of a crash.
 func (r *run) appendPoint(points []restorePoint) []restorePoint {
-	p := restorePoint{step: len(r.log) - 1, m: r.m.Clone()}
-	r.restartIn(p.m, true)
-	if p.effects = p.m.Settle(); p.effects.Unspecified != "" {
+	if r.restartIsUnspecified(true) {
 		return points
 	}
+	p := restorePoint{step: len(r.log) - 1, m: r.m.Clone()}
 	r.awaitLog()
 	r.attempt(noteTime) // the broker's clock may be a millisecond behind the test's
 	p.time = r.moments[len(r.moments)-1].time.Add(-time.Millisecond)
@@ -125,10 +133,10 @@ func (r *run) appendPoint(points []restorePoint) []restorePoint {
 }
 
 // compareRestored starts a second broker on a restored folder, and compares everything.
-func (r *run) compareRestored(dir string, p restorePoint, flags ...string) {
+func (r *run) compareRestored(dir string, m *model.Broker, ofStart model.Effects, flags ...string) {
 	restored := newRun(config{binary: r.binary, timeout: r.timeout, flags: flags})
 	restored.client, restored.settings = r.client, r.settings
-	restored.m, restored.pending, restored.unchecked = p.m, p.effects, true
+	restored.m, restored.pending, restored.unchecked = m, ofStart, true
 	defer restored.abandon()
 	restored.resume(dir)
 	restored.readColdStreams()

@@ -1,6 +1,9 @@
 package modeltest
 
 import (
+	"bytes"
+	"compress/gzip"
+	"errors"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -8,6 +11,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/millrace-mq/millrace/server/internal/rigs/modeltest/model"
 )
 
 // A model test that cannot fail proves nothing. Each control breaks one rule, plays the operations that the rule is about, and expects
@@ -34,6 +39,12 @@ func TestModelNoticesABrokenRule(t *testing.T) {
 			[]string{"publish with a confirm", "start without the index"},
 			config{beforeStart: loseNewestSegment},
 		},
+		{"no file has an erased message", nil, config{script: eraseBesideACopy, modelled: true}},
+		{
+			"an erasure leaves a longer word",
+			[]string{"publish with a confirm", "erase"},
+			config{eraseFlags: []string{"--partial"}},
+		},
 	} {
 		t.Run(control.rule, func(t *testing.T) {
 			t.Parallel()
@@ -54,6 +65,32 @@ func TestModelNoticesABrokenRule(t *testing.T) {
 			t.Error("no seed has failed")
 		})
 	}
+}
+
+func eraseBesideACopy(r *run) {
+	h := r.m.Hosts["/"]
+	r.publish(h, model.Message{Key: "nowhere", Body: r.body(), Persistent: true})
+	r.awaitLog()
+	r.must(keepCompressedCopy(r.dir))
+	r.eraseMessage(h, h.Unroutable()[0], "unroutable")
+}
+
+// keepCompressedCopy leaves the log's segments in a file that the broker does not know.
+func keepCompressedCopy(dir string) error {
+	segments, err := filepath.Glob(filepath.Join(dir, "log", "*.seg"))
+	if err != nil {
+		return err
+	}
+	var packed bytes.Buffer
+	w := gzip.NewWriter(&packed)
+	for _, path := range segments {
+		data, err := os.ReadFile(path)
+		if err != nil {
+			return err
+		}
+		_, _ = w.Write(data) // a buffer cannot fail
+	}
+	return errors.Join(w.Close(), os.WriteFile(filepath.Join(dir, "copy.gz"), packed.Bytes(), 0o600))
 }
 
 // loseNewestSegment removes the end of a log that has more than one file.

@@ -25,6 +25,13 @@
 //
 // Replays and imports go to a queue of their own, which must get each message of the range once, however often it was retried.
 //
+// # Erasures
+//
+// Each body has a marker. The operation "erase" selects a message in any state by its marker or its id, after it has published a bystander
+// with a similar text, id or body. Package bytesearch must find the marker before the command, and in no file of any node afterwards. That
+// search is repeated after each restart and restore. The model and the conservation check show that all other messages stay.
+// An erasure also applies to the restores to earlier times, but not to a one-off backup that is older than it.
+//
 // # Restores
 //
 // Clients carry on between a backup and its restore. The model then goes back, but remembers the deliveries and offsets that they have seen.

@@ -83,9 +83,9 @@ func backfill(r *run) {
 
 func (r *run) backfillFromRecord(h *model.Host, b model.Binding) {
 	q := pickIf(r, model.Sorted(h.Queues), func(q *model.Queue) bool { return !q.Exclusive })
-	at := slices.IndexFunc(q.All(), func(e model.Entry) bool { return r.m.Remembers(e.Seq) && len(e.Deaths) == 0 })
+	at := slices.IndexFunc(q.Visible(), func(e model.Entry) bool { return r.m.Remembers(e.Seq) && len(e.Deaths) == 0 })
 	r.skipUnless(at >= 0 && !mayBeCold(q))
-	from := q.All()[at]
+	from := q.Visible()[at]
 	r.skipUnless(q.HasDenseOffset(from)) // after a restore, a record number is not the position that a client must give
 	b.Marker = model.Backfill
 	accepted := h.Bind(b, from.Seq)

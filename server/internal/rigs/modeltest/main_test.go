@@ -53,10 +53,13 @@ func playSeeds(t *testing.T, seeds uint64, c config) {
 	t.Parallel()
 	c.binary, c.steps, c.timeout, seeds = binary(t), *stepCount, *timeout, cmp.Or(*seedCount, seeds)
 	var mu sync.Mutex
-	played, unspecified, fates := map[string]int{}, map[string]int{}, map[conservation.Fate]int{}
+	played, unspecified, erased, fates := map[string]int{}, map[string]int{}, map[string]int{}, map[conservation.Fate]int{}
 	t.Cleanup(func() {
 		for _, fate := range keys(fates) {
 			t.Logf("%7d messages: %s", fates[fate], fate)
+		}
+		for _, state := range keys(erased) {
+			t.Logf("%7d erasures: %s", erased[state], state)
 		}
 		if c.script != nil {
 			return
@@ -86,6 +89,9 @@ func playSeeds(t *testing.T, seeds uint64, c config) {
 			defer mu.Unlock()
 			for name, n := range r.played {
 				played[name] += n
+			}
+			for state, n := range r.erasedStates {
+				erased[state] += n
 			}
 			for fate, n := range r.fates {
 				fates[fate] += n

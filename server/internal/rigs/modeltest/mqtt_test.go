@@ -50,8 +50,8 @@ func (r *run) connect(h *model.Host, id string) {
 	c.Stored = !c.CleanStart || c.V5 && r.oneIn(2)
 	will := "no will"
 	if r.oneIn(3) {
-		body := r.body()
-		m := model.FromTopic("status/"+strings.TrimRight(body, "."), 1, body)
+		body := r.unmarkedBody() // an erasure leaves wills
+		m := model.FromTopic("status/"+body, 1, body)
 		c.Will, c.RetainWill = &m, !r.oneIn(4)
 		will = fmt.Sprintf("will %s, retain %v", label(body), c.RetainWill)
 	}

@@ -361,11 +361,12 @@ func (r *run) compareMessages(m *model.Broker, name model.QueueName) string {
 	for _, b := range messages {
 		got = append(got, describe(b.message()))
 	}
-	for _, e := range q.All() {
+	for _, e := range q.Visible() {
 		want = append(want, describe(e.Message))
 	}
 	if mayBeCold(q) {
-		want = want[min(r.coldMessages(name.Host, name.Queue), len(want)):]
+		local := q.Entries[min(r.coldMessages(name.Host, name.Queue), len(q.Entries)):]
+		want = want[len(want)-len(slices.DeleteFunc(slices.Clone(local), isErased)):]
 	}
 	return cmp.Or(difference(fmt.Sprintf("the messages of %s %s", name.Host, name.Queue), got, want), r.compareWaiting(name, q))
 }
@@ -402,12 +403,12 @@ func describe(m *model.Message) string {
 	return text
 }
 
-// body returns a new body. Some are long, so that segments fill up and compaction sees mixed sizes.
+// body returns a new body with a marker. Some are long, so that segments fill up and compaction sees mixed sizes.
 func (r *run) body() string {
 	if r.messages++; r.messages%3 == 0 {
-		return fmt.Sprintf(`{"order":{"id":%d,"even":%t}}`, r.messages, r.messages%2 == 0)
+		return fmt.Sprintf(`{"order":{"id":%d,"even":%t,"by":%q}}`, r.messages, r.messages%2 == 0, r.marker())
 	}
-	return fmt.Sprintf("m%d%s", r.messages, strings.Repeat(".", pick(r, 0, 0, 0, 10, 100, 300, 1500)))
+	return fmt.Sprintf("m%d %s%s", r.messages, r.marker(), strings.Repeat(".", pick(r, 0, 0, 0, 10, 100, 300, 1500)))
 }
 
 // label shortens a body without losing anything.

@@ -121,6 +121,7 @@ func operations() []operation {
 		{"history", "take the name of a queue", 6, takeQueueName},
 		{"history", "take the name of an exchange", 6, takeExchangeName},
 		{"history", "fill the history", 3, fillHistory},
+		{"history", "erase", 10, erase},
 
 		{"streams", "read from an offset", 12, readStream},
 		{"streams", "read with a selector", 8, selectFromStream},

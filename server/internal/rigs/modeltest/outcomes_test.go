@@ -2,14 +2,11 @@ package modeltest
 
 import (
 	"bytes"
-	"context"
 	"encoding/json"
 	"fmt"
-	"os/exec"
 	"slices"
 	"strings"
 
-	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/server/internal/rigs/modeltest/model"
 )
 
@@ -65,15 +62,9 @@ func (r *run) outcomes() map[queuedMessage][]logLine {
 }
 
 func (r *run) logLines(args ...string) (lines []logLine) {
-	ctx, cancel := context.WithTimeout(context.Background(), 3*brokertest.Timeout)
-	defer cancel()
-	broker := strings.Replace(r.entry().api, "//", fmt.Sprintf("//%s:%[1]s@", model.Admin), 1)
-	c := exec.CommandContext(ctx, r.binary, slices.Concat([]string{"log"}, args, []string{"--json", "--url", broker})...)
-	var stderr bytes.Buffer
-	c.Stderr = &stderr
-	out, err := c.Output()
+	out, stderr, err := r.runCommand(slices.Concat([]string{"log"}, args, []string{"--json", "--url", r.adminURL()})...)
 	if err != nil {
-		r.failf("millrace log %s: %v\n%s", args[0], err, &stderr)
+		r.failf("millrace log %s: %v\n%s", args[0], err, stderr)
 	}
 	for text := range bytes.Lines(out) {
 		var line logLine
@@ -102,7 +93,7 @@ func (r *run) queuedIn(rows map[queuedMessage][]logLine) (facts []string) {
 func (r *run) queuedInModel() (facts []string) {
 	for _, h := range r.m.Hosts {
 		for _, q := range h.Queues {
-			for _, e := range q.All() {
+			for _, e := range q.Visible() {
 				result := "queued"
 				if e.State == model.Parked {
 					result = "parked"

@@ -76,10 +76,10 @@ func exportDefinitions(r *run) {
 func importDefinitions(r *run) {
 	r.skipUnless(r.exported != nil)
 	h := pick(r, model.Sorted(r.m.Hosts)...)
-	h.Import(r.exported.host)
+	accepted := h.Import(r.exported.host)
 	r.plan("%s: import the definitions of %s", h.Name, r.exported.host.Name)
 	r.call("PUT", path("vhosts", h.Name), object{"default_queue_type": h.DefaultType}, nil) // a host without one would take the export's
-	r.call("POST", path("definitions", h.Name), r.exported.file, nil)
+	r.expectAccepted(r.request("POST", path("definitions", h.Name), r.exported.file, nil), accepted)
 }
 
 // migrate exports all definitions, and continues on a new data folder that imports them.

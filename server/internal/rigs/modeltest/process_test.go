@@ -204,11 +204,24 @@ func (r *run) output() string {
 
 // command runs a command of millrace that must succeed.
 func (r *run) command(args ...string) {
+	if out, stderr, err := r.runCommand(args...); err != nil {
+		r.failf("millrace %s: %v\n%s%s", strings.Join(args, " "), err, out, stderr)
+	}
+}
+
+func (r *run) runCommand(args ...string) (stdout, stderr []byte, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 3*brokertest.Timeout)
 	defer cancel()
-	if out, err := exec.CommandContext(ctx, r.binary, args...).CombinedOutput(); err != nil {
-		r.failf("millrace %s: %v\n%s", strings.Join(args, " "), err, out)
-	}
+	var messages bytes.Buffer
+	c := exec.CommandContext(ctx, r.binary, args...)
+	c.Stderr = &messages
+	stdout, err = c.Output()
+	return stdout, messages.Bytes(), err
+}
+
+// adminURL returns the address of the API, with the administrator's login.
+func (r *run) adminURL() string {
+	return strings.Replace(r.entry().api, "//", fmt.Sprintf("//%s:%[1]s@", model.Admin), 1)
 }
 
 // verify checks the log of the stopped broker, and the index against it.

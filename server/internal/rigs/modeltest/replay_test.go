@@ -1,10 +1,9 @@
 package modeltest
 
 import (
-	"fmt"
+	"bytes"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -27,10 +26,12 @@ func exportAndImport(r *run) { r.replayAny(byArchive) }
 
 func (r *run) replayAny(way string) {
 	h, q := r.queue(shared)
-	moments := append([]moment{{time: time.UnixMilli(0)}}, r.moments[max(len(r.moments)-3, 0):]...)
+	moments := append([]moment{{time: startOfTime}}, r.moments[max(len(r.moments)-3, 0):]...)
 	first := r.rand.IntN(len(moments))
 	r.replay(h, q, moments[first], pick(r, append(moments[first+1:], r.endOfTime())...), way)
 }
+
+var startOfTime = time.UnixMilli(0)
 
 func (r *run) endOfTime() moment {
 	return moment{model.Moment{After: r.m.Now(), BeyondWaits: true}, time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC)}
@@ -39,17 +40,17 @@ func (r *run) endOfTime() moment {
 // replay sends what a queue has received between two moments to a new queue, which must get each message once.
 func (r *run) replay(h *model.Host, q *model.Queue, from, to moment, way string) {
 	var got, want []string
-	bytes, ordered := 0, true
+	size, ordered := 0, true
 	for _, m := range h.Replay(q, from.After, to.After) {
 		r.skipUnless(!m.Expires) // its copy would expire before it is seen
-		want, bytes, ordered = append(want, label(m.Body)), bytes+len(m.Body)+200, ordered && m.Schedule == ""
+		want, size, ordered = append(want, label(m.Body)), size+len(m.Body)+200, ordered && m.Schedule == ""
 	}
-	r.skipUnless(len(want) > 0 && bytes < 2*historyBytes/historySteps)
+	r.skipUnless(len(want) > 0 && size < 2*historyBytes/historySteps)
 	r.plan("%s: replay %s from moment %d to %d by %s", h.Name, q.Name, from.After, to.After, way)
 	_, err := r.channel(h).QueueDeclare(replayQueue, false, false, false, false, amqp.Table{"x-queue-type": "classic"})
 	r.must(err)
 	r.awaitFlush()
-	r.sendAgain(h, q, from.time, to.time.Add(-time.Millisecond), way)
+	r.sendAgain(h, q, from.time, to.time.Add(-time.Millisecond), q.Remembers(from.After+1), way)
 	arrived, refusal := r.browse(model.QueueName{Host: h.Name, Queue: replayQueue}, &model.Queue{})
 	r.expectAccepted(refusal, true)
 	for _, m := range arrived {
@@ -65,19 +66,26 @@ func (r *run) replay(h *model.Host, q *model.Queue, from, to moment, way string)
 	r.must(err)
 }
 
-func (r *run) sendAgain(h *model.Host, q *model.Queue, first, last time.Time, way string) {
+func (r *run) sendAgain(h *model.Host, q *model.Queue, first, last time.Time, inHistory bool, way string) {
 	const layout = "2006-01-02T15:04:05.000Z"
 	from, to := first.UTC().Format(layout), last.UTC().Format(layout)
-	broker := strings.Replace(r.entry().api, "//", fmt.Sprintf("//%s:%[1]s@", model.Admin), 1)
+	broker := r.adminURL()
 	selection := []string{"--url", broker, "--vhost", h.Name, "--queue", q.Name, "--from", from, "--to", to}
+	read := func(args ...string) {
+		// A deleted queue may have had the name, so the tools doubt a range that begins before the history.
+		out, stderr, err := r.runCommand(append(args, selection...)...)
+		if err != nil && (inHistory || !bytes.Contains(stderr, []byte("the history reaches back only"))) {
+			r.failf("millrace %q: %v\n%s%s", args, err, out, stderr)
+		}
+	}
 	switch way {
 	case byAPI:
 		r.call("POST", path("replay", h.Name), object{"select": object{"queue": q.Name, "from": from, "to": to}, "to_queue": replayQueue}, nil)
 	case byCommand:
-		r.command(append([]string{"replay", "--to-queue", replayQueue, "--flat-out"}, selection...)...)
+		read("replay", "--to-queue", replayQueue, "--flat-out")
 	default:
 		archive := filepath.Join(r.root, "messages.archive")
-		r.command(append([]string{"log", "export", "--force", "-o", archive}, selection...)...)
+		read("log", "export", "--force", "-o", archive)
 		r.command("log", "import", archive, "--url", broker, "--to-queue", replayQueue)
 	}
 }

@@ -2,6 +2,7 @@ package modeltest
 
 import (
 	"cmp"
+	"slices"
 	"strings"
 
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -96,13 +97,13 @@ func (r *run) moveToTopic(h *model.Host, q *model.Queue) {
 }
 
 func republish(r *run) {
-	r.republish(r.queue(func(q *model.Queue) bool { return !q.Exclusive && len(q.All()) > 0 }))
+	r.republish(r.queue(func(q *model.Queue) bool { return !q.Exclusive && len(q.Visible()) > 0 }))
 }
 
 // republish publishes a message of a queue again, as the console's "Publish again" does: as it is, with another key, or edited.
 func (r *run) republish(h *model.Host, q *model.Queue) {
-	at := r.rand.IntN(len(q.All()))
-	original, again := q.All()[at].Message, model.Republication{Exchange: r.exchange(h)}
+	at := r.rand.IntN(len(q.Visible()))
+	original, again := q.Visible()[at].Message, model.Republication{Exchange: r.exchange(h)}
 	request, choices := object{}, routingKeys
 	if original.Topic != "" && !r.oneIn(4) {
 		again.Exchange = model.TopicExchange
@@ -122,7 +123,7 @@ func (r *run) republish(h *model.Host, q *model.Queue) {
 		}
 	}
 	if original.Bundled {
-		offset, known := r.offsetOf(q, at)
+		offset, known := r.offsetOf(q, slices.IndexFunc(q.Entries, func(e model.Entry) bool { return e.Message == original }))
 		r.skipUnless(known)
 		request["offset"] = offset
 	}

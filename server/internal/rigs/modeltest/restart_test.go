@@ -107,6 +107,7 @@ func (r *run) resume(dir string) {
 	r.start(dir)
 	r.checkAll()
 	r.compareOutcomes()
+	r.wantInNoFile(r.m.Secrets)
 }
 
 func restart(r *run) {
@@ -172,8 +173,8 @@ func (r *run) regroupSegments(choice *rand.Rand) {
 
 // forgetHistory says after a plan that the broker may have lost all history.
 func (r *run) forgetHistory() {
-	r.m.Erase()
-	r.saved.Erase()
+	r.m.ForgetAll()
+	r.saved.ForgetAll()
 }
 
 // killAfterAnswer plays another operation, and kills the broker as soon as it has answered. Everything that the answer promises must

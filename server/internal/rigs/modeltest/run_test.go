@@ -31,6 +31,7 @@ type config struct {
 
 	// Control tests break a rule with these.
 	flags       []string
+	eraseFlags  []string
 	beforeStart func(dir string) error
 }
 
@@ -55,6 +56,10 @@ type run struct {
 	exported  *export
 	moments   []moment                          // for seeks
 	offsets   map[model.Seq]map[model.Seq]int64 // that clients have seen, by the stream's origin and the message
+
+	erasures     []pastErasure
+	erasedStates map[string]int
+	backsUp      bool // to a continuous backup
 
 	ledger      *conservation.Ledger
 	copiedAt    int  // the step at which the ledger last read the logs
@@ -92,7 +97,7 @@ type (
 
 func newRun(c config) *run {
 	r := &run{
-		config: c, rand: rand.New(rand.NewPCG(c.seed, 0)), played: map[string]int{}, unspecified: map[string]int{},
+		config: c, rand: rand.New(rand.NewPCG(c.seed, 0)), played: map[string]int{}, unspecified: map[string]int{}, erasedStates: map[string]int{},
 		m: model.New(), saved: model.New(), ledger: newLedger(), fates: map[conservation.Fate]int{},
 		checked: map[string][]string{}, connections: map[string]*connection{}, readers: map[model.Seq]*reader{}, devices: map[deviceName]*device{},
 		receivers: map[model.Seq]*receiver{}, peers: map[*amqp1test.Conn]string{}, offsets: map[model.Seq]map[model.Seq]int64{},
@@ -160,6 +165,7 @@ func (r *run) playOperations() {
 	}
 	r.checkAll()
 	r.compareOutcomes()
+	r.wantInNoFile(r.m.Secrets)
 	if r.cluster != nil {
 		r.playEssentials()
 	}

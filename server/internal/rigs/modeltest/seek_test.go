@@ -47,7 +47,7 @@ func (r *run) writeTimes() (times []time.Time) {
 // seek moves a queue to a recent moment, to its beginning or to its end.
 func seek(r *run) {
 	h, q := r.queue(func(q *model.Queue) bool { return !q.Exclusive && (q.Type != model.Stream || r.oneIn(5)) })
-	to := pick(r, moment{time: time.UnixMilli(0)}, r.endOfTime())
+	to := pick(r, moment{time: startOfTime}, r.endOfTime())
 	if len(r.moments) > 0 && !r.oneIn(4) {
 		to = pick(r, r.moments[max(len(r.moments)-3, 0):]...)
 	}

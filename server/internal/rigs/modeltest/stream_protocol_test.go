@@ -56,10 +56,13 @@ func subscribeToStream(r *run) {
 	r.overStreamProtocol(h, func(c *streamclient.Conn) {
 		_, err := c.Call(wire.Subscribe, uint8(0), q.Name, wire.Start{Kind: wire.StartOffset, Value: uint64(from)}, uint16(0), map[string]string{})
 		r.must(err)
-		for at < len(q.Entries) {
+		for end := q.VisibleEnd() - q.First; at < end; {
 			r.must(streamtest.ReadChunk(c, uint64(from), func(offset uint64, body string) {
-				if at == len(q.Entries) {
+				if at == end {
 					r.failf("%s follows the end of the stream", label(body))
+				}
+				for q.Entries[at].Erased {
+					at++
 				}
 				r.expect("message", body, q.Entries[at].Body)
 				r.expectOffset(q, at, int64(offset))

@@ -92,7 +92,7 @@ func selectFromStream(r *run) {
 	deliveries, err := ch.Consume(q.Name, "", false, false, false, false, amqp.Table{"x-stream-offset": "first", "x-selector": selector})
 	r.must(err)
 	for i, e := range q.Entries {
-		if model.Selectors[selector](e.Message) {
+		if !e.Erased && model.Selectors[selector](e.Message) {
 			r.expectStreamed(await(r, "a message of the stream", deliveries), q, i)
 		}
 	}
@@ -105,13 +105,16 @@ func (r *run) readToEnd(h *model.Host, q *model.Queue, tag string, arguments amq
 	r.must(ch.Qos(1000, 0, false))
 	deliveries, err := ch.Consume(q.Name, tag, false, false, false, false, arguments)
 	r.must(err)
-	for from.Latest < q.End() {
+	for from.Latest < q.VisibleEnd() {
 		got := await(r, "a message of the stream", deliveries)
 		offset := from.Earliest // as the model counts
 		for ; offset < from.Latest; offset++ {
 			if seen, _ := r.offsetOf(q, offset-q.First); seen == got.Headers["x-stream-offset"] {
 				break
 			}
+		}
+		for q.Entries[offset-q.First].Erased {
+			offset++
 		}
 		r.expectStreamed(got, q, offset-q.First)
 		if offset < ackBefore {

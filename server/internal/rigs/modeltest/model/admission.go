@@ -73,7 +73,7 @@ func (h *Host) offer(m Message, queues []*Queue) (stored *Message, open []*Queue
 // and does not return to the source of a move. Otherwise no queue gets it. A replay has no source, and makes no dead letter.
 func acceptsCopy(m *Message, queues []*Queue, source *Queue) bool {
 	return !slices.ContainsFunc(queues, func(q *Queue) bool {
-		if q != source && q.Type != Stream && !q.rejects() && q.exceeds(1) { // a copy makes no queue drop its oldest
+		if q != source && q.Type != Stream && !q.rejects() && q.exceeds(1+q.promised()) { // a copy makes no queue drop its oldest, now or at a commit
 			q.host.unspecifiedIf(q.receiver() != nil || q.scheduled(m), "a consumer may take what a full queue has no room for")
 			return true
 		}

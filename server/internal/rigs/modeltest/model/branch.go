@@ -32,6 +32,7 @@ const (
 type heldMessage struct {
 	message *Message
 	queues  []*Queue
+	erased  bool
 }
 
 // NewBranch returns an empty branch. The broker knows it from its first message or its prepare on.
@@ -46,7 +47,7 @@ func (b *Branch) Hold(m Message) Outcome {
 		return Outcome{Routed: true, Refused: true}
 	}
 	m.source = b.host.broker.next()
-	b.held, b.Messages = append(b.held, heldMessage{&m, queues}), b.Messages+1
+	b.held, b.Messages = append(b.held, heldMessage{message: &m, queues: queues}), b.Messages+1
 	b.host.Branches[b.Seq] = b
 	return Outcome{Routed: len(queues) > 0, Stored: len(queues) > 0}
 }
@@ -89,7 +90,9 @@ func (b *Branch) Decide(commit, byOperator bool) {
 		b.State = Committed
 		restore := b.source.freeKeys(b.accepted()...)
 		for _, m := range held {
-			h.publishHeld(m)
+			if !m.erased {
+				h.publishHeld(m)
+			}
 		}
 		for _, m := range b.acked {
 			b.source.noteHandling(m, "acked", b.onePhase)
@@ -102,7 +105,11 @@ func (b *Branch) Decide(commit, byOperator bool) {
 			b.source.removeFinished(seq)
 			h.broker.effects.Unsynced = unsynced // the commit's batch has it
 		} else {
+			handled := len(h.broker.Handlings)
 			b.source.settle(seq, Fail, false)
+			for i := range h.broker.Handlings[handled:] { // the delivery limit has rejected it, and its consumer may be gone
+				h.broker.Handlings[handled+i].Certain = false
+			}
 		}
 	}
 	if h.Branches[b.Seq] = b; b.XA && !byOperator {

@@ -19,10 +19,12 @@ type Broker struct {
 	Aged Seq
 	// Handlings are in the order in which they happened.
 	Handlings []Handling
+	// Secrets are the texts of erased messages, which no file may have. The caller adds them, and a restore takes them back.
+	Secrets []string
 
 	now       Seq
 	forgotten Seq // events up to here may have left the history
-	erased    Seq // the same for the history that policies keep
+	wiped     Seq // the same for the history that policies keep
 	effects   Effects
 
 	firstRestore, lastRestore Seq           // 0 if there was none

@@ -110,6 +110,8 @@ func (q *Queue) settle(seq Seq, v Verdict, onLink bool) {
 		e.Failures++
 	}
 	switch {
+	case e.Erased:
+		q.settleErased(*e, v)
 	case v == Ack:
 		q.finish(seq)
 	case v == Reject:

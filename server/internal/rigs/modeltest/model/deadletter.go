@@ -66,7 +66,7 @@ func (h *Host) settle() {
 				source := fmt.Sprint(d.queue.Name, d.reason, d.queue.rank(d.Message), q.rank(d.Message))
 				before, again := sources[q]
 				h.unspecifiedIf(again && (before != source || q.noticesDeadLetterBatches()), "dead letters race with each other")
-				h.unspecifiedIf(d.refused && q.hasHad(d.Message), "a message races with its dead letter from a full queue")
+				h.unspecifiedIf(d.refused && q.HasHad(d.Message), "a message races with its dead letter from a full queue")
 				h.unspecifiedIf(q.hasSelected() && (q.Drops() || q.prioritized()), "a dead letter races with a selector's search")
 				// The broker may hold a delivery back until its horizon is logged.
 				otherRank := func(sent Delivery) bool { return q.rank(sent.Message) != q.rank(d.Message) }
@@ -94,8 +94,9 @@ func (h *Host) deadLetter(d death) []*Queue {
 	})
 	dropped := len(takers) < max(len(routed), 1)
 	h.broker.effects.DropsLetters = h.broker.effects.DropsLetters || dropped
+	hasRoom := slices.ContainsFunc(takers, func(q *Queue) bool { return q.takes(&letter) })
+	h.unspecifiedIf(d.protected && !hasRoom, "a dead letter that no queue stores may be parked, and its counts start over if its death is in the log")
 	if len(takers) == 0 {
-		h.unspecifiedIf(d.protected, "a dead letter that goes nowhere is parked, and its counts start over if its death is in the log")
 		if d.series != nil {
 			d.queue.noteRemoval(DroppedLetter, d.Entry)
 			if d.reason != "maxlen" {

@@ -26,6 +26,10 @@ func (q *Queue) cache(seen window) window {
 // isDuplicate reports whether the queue drops a message that follows the staged messages of its transaction.
 func (q *Queue) isDuplicate(m *Message, staged window) bool {
 	seen, sequenced := slices.Concat(q.seen, staged), m.Sequence != 0 && !q.host.Ignores.Sequence
+	q.host.unspecifiedIf(slices.ContainsFunc(q.erasedKeys, func(erased Identity) bool {
+		return sequenced && erased.Sequence == m.Sequence || m.ID != "" && erased.ID == m.ID && q.Arguments["x-deduplicate-ids"] != nil ||
+			m.Header != "" && erased.Header == m.Header && q.Arguments["x-message-deduplication"] != nil
+	}), "an erasure may have freed a key")
 	counts := func(kept bool) bool { return kept || !q.keeps(m) } // a transient original does not stand for a persistent message
 	if slices.ContainsFunc(seen, func(s sighting) bool {
 		return counts(s.kept) && (sequenced && s.Sequence == m.Sequence || m.ID != "" && s.ID == m.ID && q.Arguments["x-deduplicate-ids"] != nil)

@@ -7,8 +7,11 @@ import (
 )
 
 // Import loads the exported definitions of a virtual host, which may be another one. It adds what is missing and replaces policies
-// and parameters. It backfills nothing.
-func (h *Host) Import(from *Host) {
+// and parameters. It backfills nothing. It returns false if the broker refuses.
+func (h *Host) Import(from *Host) bool {
+	if h.conflictsWith(from) {
+		return false
+	}
 	empty := !slices.ContainsFunc(Sorted(h.Queues), func(q *Queue) bool { return len(q.All()) > 0 })
 	merge := func(to, from map[string]Policy) {
 		for name, p := range from {
@@ -50,6 +53,26 @@ func (h *Host) Import(from *Host) {
 			h.addBinding(b)
 		}
 	}
+	return true
+}
+
+// conflictsWith reports whether an export has an exchange or a queue that exists with other properties.
+func (h *Host) conflictsWith(from *Host) bool {
+	for name, x := range from.Exchanges {
+		if present, exists := h.Exchanges[name]; exists && present != x {
+			return true
+		}
+	}
+	for _, q := range Sorted(from.Queues) {
+		if present := h.Queues[q.Name]; present != nil && !q.Exclusive {
+			h.unspecifiedIf(present.Exclusive, "the queue is exclusive now")
+			if present.Type != q.Type || present.Durable != q.Durable || present.AutoDelete != q.AutoDelete {
+				return true
+			}
+			h.unspecifiedIf(!maps.Equal(present.Arguments, q.Arguments), "the model does not know which arguments an import compares")
+		}
+	}
+	return false
 }
 
 // Migrate replaces the broker by a new one that has loaded all its definitions, and none of its messages.

@@ -130,7 +130,8 @@ type arrival struct {
 	restored bool
 }
 
-func (q *Queue) hasHad(m *Message) bool {
+// HasHad reports whether the queue has, or has had, a message.
+func (q *Queue) HasHad(m *Message) bool {
 	return slices.ContainsFunc(q.had, func(a arrival) bool { return a.message == m })
 }
 

@@ -14,7 +14,7 @@ type Destination struct {
 // Move moves up to count ready messages. It returns how many have moved, and how many stay untouched because they reach no other queue, or a full one.
 // heldBack more stay behind another message of their group.
 func (q *Queue) Move(to Destination, count int) (moved, left, heldBack int) {
-	h, ready, staying := q.host, q.Ready(), q.busyGroups()
+	h, ready, staying := q.host, q.Ready(), busyGroups(q.Visible()) // an erased message does not return, so it holds none back
 	values := h.lastValues()
 	delete(q.series, Move) // each move is a loss of its own
 	for len(ready) > 0 && moved+left < count {

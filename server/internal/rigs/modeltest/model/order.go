@@ -76,7 +76,7 @@ func (q *Queue) firstOfRank(entries []Entry, like Entry) Entry {
 // nextOfGroups returns the oldest message whose group has no other one unacked or waiting for a retry. No test is long enough for a
 // group to give up its turn.
 func (q *Queue) nextOfGroups(ready []Entry) (e Entry, ok bool) {
-	busy := q.busyGroups()
+	busy := busyGroups(q.All())
 	if ready = slices.DeleteFunc(ready, func(e Entry) bool { return busy[e.Group] }); len(ready) == 0 {
 		return e, false
 	}
@@ -87,9 +87,9 @@ func (q *Queue) nextOfGroups(ready []Entry) (e Entry, ok bool) {
 }
 
 // busyGroups returns the groups that have a message unacked or waiting for a retry.
-func (q *Queue) busyGroups() map[string]bool {
+func busyGroups(entries []Entry) map[string]bool {
 	busy := map[string]bool{}
-	for _, e := range q.All() {
+	for _, e := range entries {
 		if e.Group != "" && (e.held || e.State == Retrying) {
 			busy[e.Group] = true
 		}

@@ -30,7 +30,7 @@ type Message struct {
 	restarted bool     // an operator has sent it since its last death, so Deaths no longer count
 	source    Seq      // the record of which it is a copy: its original, or the message that a branch held; 0 for none
 	retained  bool
-	Bundled   bool // it came over the stream protocol
+	Bundled   bool // it came over the stream protocol, and is no copy
 	uncertain bool // whether a backfill or rescue finds it is unspecified
 }
 
@@ -44,7 +44,7 @@ func (m *Message) keys() []string {
 // copy returns a message that continues m in another record.
 func (m *Message) copy() Message {
 	c := *m
-	c.original, c.source, c.retained, c.uncertain = m, m.Seq, false, false
+	c.original, c.source, c.retained, c.uncertain, c.Bundled = m, m.Seq, false, false, false
 	return c
 }
 

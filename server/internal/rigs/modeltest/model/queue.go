@@ -54,6 +54,7 @@ type Queue struct {
 
 	seen         window
 	identities   []Identity // all that it has seen
+	erasedKeys   []Identity // of its erased messages
 	cacheInDoubt bool
 	leaving      []Seq // the entries that the current commit removes
 }
@@ -67,6 +68,7 @@ type Entry struct {
 	// Delivered reports that the message must have the flag redelivered, and MayBeFlagged that it may (guarantee 9).
 	Delivered, MayBeFlagged bool
 	ReturnedByLink          bool // by an AMQP 1.0 consumer, so its count of failures is exact
+	Erased                  bool // it has no content, and stays only while it is unacked or in a stream
 
 	held     bool // unacked
 	branch   Seq  // that has accepted it, if it is held
@@ -98,6 +100,10 @@ func (q *Queue) Delete() *Loss {
 	loss := h.addLoss(Deletion, q, q.All())
 	loss.Final = q.Exclusive
 	loss.uncertain = slices.ContainsFunc(q.Entries, func(e Entry) bool { return e.branch != 0 }) // it depends on their outcome
+	if q.Type == Stream {
+		loss.uncertain = slices.ContainsFunc(q.Entries, isErased) // the model has no offsets without an entry
+	}
+	loss.entries = slices.DeleteFunc(loss.entries, isErased)
 	h.Bindings = slices.DeleteFunc(h.Bindings, func(b Binding) bool {
 		own := !b.ToExchange && b.Destination == q.Name
 		if own {

@@ -8,8 +8,8 @@ import (
 // HistoryTime is the policy key that keeps a queue's consumed messages. The model has no clock, so its value is longer than any test.
 const HistoryTime = "history-time"
 
-// Erase says that all history may be gone, even that which a policy keeps.
-func (b *Broker) Erase() { b.forgotten, b.erased = b.now, b.now }
+// ForgetAll says that all history may be gone, even that which a policy keeps.
+func (b *Broker) ForgetAll() { b.forgotten, b.wiped = b.now, b.now }
 
 // noteKeeping notes since when the queues have had a history time.
 func (h *Host) noteKeeping() {
@@ -22,17 +22,17 @@ func (h *Host) noteKeeping() {
 	}
 }
 
-// remembers reports whether the queue's history is certainly complete from an event on.
-func (q *Queue) remembers(seq Seq) bool {
+// Remembers reports whether the queue's history is certainly complete from an event on.
+func (q *Queue) Remembers(seq Seq) bool {
 	b := q.host.broker
-	return b.Remembers(seq) || q.keptSince != 0 && seq >= q.keptSince && seq > b.erased
+	return b.Remembers(seq) || q.keptSince != 0 && seq >= q.keptSince && seq > b.wiped
 }
 
 // Replay returns what a replay or an export of a queue sends for the events in (after, upTo]: each message that the queue has received,
 // once, however often it came back.
 func (h *Host) Replay(q *Queue, after, upTo Seq) (messages []*Message) {
 	within := func(a arrival) bool { return after < a.message.Seq && a.message.Seq <= upTo }
-	h.unspecifiedIf(!q.remembers(max(after, q.oldest())), "the history may not reach back to the start of a replay")
+	h.unspecifiedIf(!q.Remembers(max(after, q.oldest())), "the history may not reach back to the start of a replay")
 	h.unspecifiedIf(after < h.created, "a replay may select messages of a deleted virtual host")
 	for _, l := range h.losses {
 		namesake := l.Queue.Name == q.Name && !slices.Contains(q.lineage, l.Queue.declared)

@@ -99,4 +99,5 @@ func (q *Queue) release() {
 	for i := range q.Entries {
 		q.Entries[i].held = q.Entries[i].branch != 0
 	}
+	q.dropErased()
 }

@@ -13,7 +13,7 @@ type sent struct{ queue, message Seq }
 // like a crash at the time of the backup, but the clients remember all that they have seen since.
 func (b *Broker) RestoreAfter(later *Broker) *Broker {
 	r := b.Clone()
-	r.now, r.forgotten, r.erased, r.Aged = later.now, later.forgotten, later.erased, later.Aged
+	r.now, r.forgotten, r.wiped, r.Aged = later.now, later.forgotten, later.wiped, later.Aged
 	r.abandoned = map[sent]bool{}
 	maps.Copy(r.abandoned, later.abandoned)
 	r.lastRestore = r.next()

@@ -49,7 +49,7 @@ func (q *Queue) Seek(to Moment) (restored, removed int, ok bool) {
 	if q.Type == Stream {
 		return 0, 0, false
 	}
-	h.unspecifiedIf(!q.remembers(max(after, q.oldest())), "the history may not reach back to the time of a seek")
+	h.unspecifiedIf(!q.Remembers(max(after, q.oldest())), "the history may not reach back to the time of a seek")
 	leaving := slices.DeleteFunc(q.All(), func(e Entry) bool { return e.held || to.precedes(e) })
 	newer := slices.DeleteFunc(q.All(), func(e Entry) bool { return !to.precedes(e) })
 	var returning []Entry

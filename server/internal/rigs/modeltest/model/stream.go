@@ -13,6 +13,15 @@ type Place struct {
 // End returns the offset of the stream's next message.
 func (q *Queue) End() int { return q.First + len(q.Entries) }
 
+// VisibleEnd returns the offset after the stream's last message that is not erased.
+func (q *Queue) VisibleEnd() int {
+	end := len(q.Entries)
+	for end > 0 && q.Entries[end-1].Erased {
+		end--
+	}
+	return q.First + end
+}
+
 // Append stores a message of a named publisher of the stream protocol, unless the stream has seen its id.
 func (q *Queue) Append(publisher string, id uint64, body string) {
 	if id > q.LastIDs[publisher] {
@@ -29,7 +38,7 @@ func (q *Queue) Resume(tag string) Place {
 		q.Places[tag] = p
 	}
 	p.Earliest, p.Latest = max(p.Earliest, q.First), max(p.Latest, q.First)
-	q.host.unspecifiedIf(p.Earliest < p.Latest && p.Latest == q.End(), "a consumer cannot tell whether messages will come again")
+	q.host.unspecifiedIf(p.Earliest < p.Latest && p.Latest >= q.VisibleEnd(), "a consumer cannot tell whether messages will come again")
 	return p
 }
 
