@@ -65,13 +65,14 @@ func showsSecret(t *testing.T, c *Cursor) bool {
 
 func TestAHiddenMessageIsNotReadAlthoughItsFileHasIt(t *testing.T) {
 	t.Parallel()
+	other, _ := logWithSecret(t, Disk{})
+	other.Eraser.Hide([]segment.Erased{{LSN: 2, Time: 1}}) // of another history
+	if !showsSecret(t, other.Cursor(1)) {
+		t.Error("a record with another time is hidden")
+	}
 	l, secret := logWithSecret(t, Disk{})
 	older := l.NewView()
 	defer older.Release()
-	l.Eraser.Hide([]segment.Erased{{LSN: 2, Time: 1}}) // of another history
-	if !showsSecret(t, l.Cursor(1)) {
-		t.Error("a record with another time is hidden")
-	}
 	l.Eraser.Hide(secret.All())
 	r, err := older.Record(2)
 	must(t, err)
