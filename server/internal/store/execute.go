@@ -70,7 +70,7 @@ func (r *Compactor) note(key retryKey, err error) {
 func (p *pass) limits() *limits {
 	s := p.store
 	l := &limits{
-		now: time.Now(), claims: p.bounds, room: s.Disk.WorkingSpace(), short: s.Disk.pressure().urgent(), held: s.Log.HoldWanted(),
+		now: time.Now(), claims: p.bounds, room: s.Disk.WorkingSpace(), short: p.short || s.Disk.pressure().urgent(), held: s.Log.HoldWanted(),
 		batchesFrom: s.Floor.regroupableBelow(), replaysFrom: s.Index.Mark() + 1, uploadsFrom: s.Floor.uploadsFrom(),
 	}
 	if s.cfg.Offline { // nobody reads batches, and compaction has no publishers to make room for
@@ -120,7 +120,7 @@ func (p *pass) step(ctx context.Context) time.Duration {
 func (p *pass) execute(ctx context.Context, job *want, erasures []want) error {
 	s, written := p.store, p.store.Log.Written()
 	// A compaction never gives way twice in a row, or a series of erasures would let the log grow.
-	if job.reason <= toExpire || job.reason == toCompact && (p.asked || p.short || errors.Is(p.retries[retryKey{toCompact, 0}].err, context.Canceled)) {
+	if job.reason <= toExpire || job.reason == toCompact && (p.asked || errors.Is(p.retries[retryKey{toCompact, 0}].err, context.Canceled)) {
 		return job.run(ctx)
 	}
 	givesWay := func(l *limits) bool {

@@ -56,7 +56,7 @@ func (g *regroupState) limit() float64 {
 func (p *pass) wantRegrouping(ctx context.Context) {
 	s, g, files := p.store, &p.regrouping, p.regroupCandidates()
 	switch {
-	case len(files) == 0 || p.pressure.urgent() || !p.mayRegroup():
+	case len(files) == 0 || p.short || p.pressure.urgent() || !p.mayRegroup():
 		return
 	case g.isBusy(s.Log.Written()):
 		p.lookAgain(watchTime)
