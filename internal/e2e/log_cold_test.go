@@ -303,7 +303,13 @@ func TestEraseReachesColdMessages(t *testing.T) {
 	l := newColdLog(t)
 	l.compact()
 	l.start()
-	erased := []int{2, 33, bundledEvents + 7}
+	erased, original := []int{2, 33, bundledEvents + 7}, l.objectsWith("event-002")
+	var contents [][]byte
+	for _, path := range original {
+		content, err := os.ReadFile(path)
+		check(t, err)
+		contents = append(contents, content)
+	}
 	for _, n := range erased {
 		name := fmt.Sprintf("event-%03d", n)
 		if len(l.objectsWith(name)) == 0 {
@@ -323,6 +329,13 @@ func TestEraseReachesColdMessages(t *testing.T) {
 		if !slices.Contains(erased, n) {
 			bodies, names = append(bodies, eventBody(n)), append(names, fmt.Sprintf("event-%03d", n))
 		}
+	}
+	for i, path := range original { // the replaced fragments come back, and their rewrites are lost
+		rewrites, _ := filepath.Glob(filepath.Join(filepath.Dir(path), filepath.Base(path)[:20]+"-*"))
+		for _, rewrite := range rewrites {
+			check(t, os.Remove(rewrite))
+		}
+		check(t, os.WriteFile(path, contents[i], 0o600))
 	}
 	l.want("log cat --queue events", names)
 	c := l.Connect(t)
