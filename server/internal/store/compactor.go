@@ -214,7 +214,8 @@ func (r *Compactor) Compact(ctx context.Context) error {
 	for {
 		p := r.beginPass()
 		p.asked = true
-		if p.compactDead(ctx); p.outcomes[toCompact] != nil || !p.yielded {
+		p.compactDead(ctx)
+		if p.outcomes[toCompact] != nil || !p.yielded {
 			return p.outcomes[toCompact]
 		}
 	}

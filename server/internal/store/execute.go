@@ -45,7 +45,8 @@ type retry struct {
 func (r *Compactor) note(key retryKey, err error) {
 	s, rule, last := r.store, &reasons[key.reason], r.retries[key]
 	if err == nil {
-		if delete(r.retries, key); last.failing {
+		delete(r.retries, key)
+		if last.failing {
 			s.cfg.Logger.Info(rule.work + " has resumed")
 		}
 		return
