@@ -208,7 +208,7 @@ func (l *pastLoad) checkLargePurge(ctx context.Context, site agedSite) error {
 	for err == nil && half.sent < uint64(l.run.disk()/2/agedBodySize) {
 		err = l.send(ctx, &half, half.sent+4*workBatch)
 	}
-	if err = cmp.Or(err, site.command(ctx, "queue", "purge", half.name), lab.Sleep(ctx, idle)); err != nil {
+	if err = cmp.Or(err, site.command(ctx, "queue", "purge", half.name, "--yes"), lab.Sleep(ctx, idle)); err != nil {
 		return err
 	}
 	if err := cmp.Or(site.command(ctx, "undo", "--queue", half.name, "--yes"), site.expectExactly(ctx, &half)); err != nil {
