@@ -133,7 +133,7 @@ func TestUnreadableBodiesAreNeverExcluded(t *testing.T) {
 		message("k", amqp.Properties{ContentEncoding: "snappy"}, "abc"),
 		message("k", amqp.Properties{ContentType: "application/msgpack"}, "\x80"),
 		message("k", amqp.Properties{Headers: amqp.Table{"compression": "application/x-brotli"}}, "abc"),
-		withBody("\xfd7zXZ\x00abc"), withBody("Obj\x01abc"),
+		withBody("\xfd7zXZ\x00abc"), withBody("Obj\x01\x02\x16avro.schema"),
 	} {
 		if term.Excludes(recordOf(t, p)) || term.In(p, 0) || term.Failure() == "" {
 			t.Errorf("%q %q is not counted", p.Header, p.Body)
