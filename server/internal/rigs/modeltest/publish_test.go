@@ -91,6 +91,9 @@ func transact(r *run) {
 		texts = append(texts, describeNew(&messages[i]))
 	}
 	accepted := commits && h.Commit(messages)
+	if !commits {
+		h.RollBack(messages)
+	}
 	r.plan("%s: transaction, commit %v: %s", h.Name, commits, strings.Join(texts, "; "))
 	ch := r.beginTransaction(h, messages)
 	if commits {

@@ -85,6 +85,13 @@ func (h *Host) routeNew(m *Message) []*Queue {
 	return queues
 }
 
+// RollBack sends the messages of a transaction that is rolled back. A stream refuses a scheduled one even so.
+func (h *Host) RollBack(messages []Message) {
+	for i := range messages {
+		h.routeNew(&messages[i])
+	}
+}
+
 // Commit publishes the messages of a transaction. If a queue refuses one, it publishes none and returns false (TX-04).
 func (h *Host) Commit(messages []Message) bool {
 	staged := map[*Queue]window{}
