@@ -1,7 +1,6 @@
 package contract
 
 import (
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -47,15 +46,6 @@ func TestBringBackFromAColdPart(t *testing.T) {
 	}
 	node.Start(t)
 	s.broker = node.Millrace
-}
-
-// eraseFromColdPart has the secret both in the log's history and in a fragment. The backup's other objects keep it until they expire.
-func eraseFromColdPart(t *testing.T) {
-	target := t.TempDir()
-	s := startNode(t, append([]string{"--backup-to", target}, scaledDown...)...)
-	s.folders = append(s.folders, filepath.Join(target, "cold"))
-	h := hideout{headers: padding, then: func(c *leak) { c.moveToColdPart() }, check: wantOffsets(0, 2)}
-	s.newLeak(t, asStream).wantErased(&h, selections["text"], false)
 }
 
 // moveToColdPart leaves only the newest of three messages of the stream orders on the disks.

@@ -28,12 +28,13 @@
 // bodies as senders write them. Each filter must choose by the text, and count the bodies that it could not read. A new filter needs a row.
 //
 // The table "erase" is in the erase*_test.go files. Its rows are the places where a message can be, and its columns the ways to select it.
-// A random marker must be in the files before, and afterwards in none, raw or decompressed, and in no reader's output. The neighbours stay.
+// A random marker must be in the files before, and afterwards in none, raw or decompressed, and in no reader's output. Each cell has bystanders,
+// which resemble the secret in text, id, body or virtual host, and must stay. erase_targets_test.go has a row for each state of a backup's target.
 //
 // The table "defaults" is in the defaults*_test.go files. Its rows are the four rules that hold with no flag set, and its cases are situations
 // in which a default could lose, hide or expose something.
 //
-// cold_test.go adds the cold part of a stream to "bring back" as a column, and to "erase" as a row. Both need a node with a continuous backup.
+// cold_test.go adds the cold part of a stream to "bring back" as a column. It needs a node with a continuous backup.
 //
 // Add a new fault as a case, so that every way meets it. Take the expected result from what a user wants, not from the reference.
 // site_test.go has the brokers and the cells, which know nothing of any table.

@@ -6,6 +6,7 @@ import (
 	"compress/gzip"
 	"encoding/binary"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -36,7 +37,9 @@ type hideout struct {
 	queue string      // orders by default
 	check func(*leak) // replaces back and queue
 
-	onlyText bool // the secret has no id, or was not sent to orders
+	onlyText    bool // the secret has no id, or was not sent to orders
+	needsGroups bool
+	flags       string // of the erasure
 }
 
 var (
@@ -92,7 +95,7 @@ var hideouts = []hideout{
 		c.must("POST /api/queues/$vhost/dead/messages/retry {}")
 	}},
 	{name: "edited copy", then: func(c *leak) {
-		c.variables["record"] = fmt.Sprint(c.number(strings.SplitAfter(c.must("log cat --json --body $marker"), "\n")[0], "lsn"))
+		c.variables["record"] = fmt.Sprint(c.number(strings.SplitAfter(c.must("log cat --json --queue orders --body $word"), "\n")[0], "lsn"))
 		c.must(`POST /api/queues/$vhost/orders/messages/retry {"records":[$record],"to_queue":"dead","edit":{"remove_properties":["message_id"]}}`)
 	}},
 	{name: "moved", then: after(`POST /api/queues/$vhost/orders/move {"to_queue":"dead"}`), queue: "dead"},
@@ -109,21 +112,20 @@ var hideouts = []hideout{
 		c.Must(err)
 		c.Must(tx.Tx())
 		for _, text := range []string{"before", c.marker, "after"} {
-			c.Must(tx.Publish("", "orders", false, false, amqp.Publishing{DeliveryMode: amqp.Persistent, Body: []byte(text), MessageId: text}))
+			c.Must(tx.Publish("", "orders", false, false, c.message(text, nil)))
 		}
 		c.Must(tx.TxCommit())
 	}},
-	{name: "shovelled to another virtual host, with another id", plant: func(c *leak) {
-		other := c.vhost + "-other"
-		c.must(fmt.Sprintf(`PUT /api/vhosts/%s {"group":%d}`, other, c.number(c.must("GET /api/vhosts/$vhost"), "group")))
-		c.publishThree("", nil)
-		c.must(`PUT /api/parameters/shovel/$vhost/s {"value":{"src-uri":"amqp:///$vhost","src-queue":"orders","dest-uri":"amqp:///` + other +
-			`","dest-queue":"copies","dest-publish-properties":{"message_id":"other"},"src-delete-after":3}}`)
-		brokertest.Eventually(c.t, "the end of the shovel", func() bool {
-			_, err := c.do("GET /api/parameters/shovel/$vhost/s")
-			return err != nil
-		})
-	}, back: []string{"queue seek orders --to 1h --yes"}},
+	{name: "replayed by the command", then: after("replay --queue orders --to-queue dead --flat-out --url $api"), queue: "dead"},
+	{name: "imported", then: after("log export --queue orders -o $archive", "log import $archive --to-queue dead --url $api"), flags: "--include-guesses", queue: "dead"},
+	{name: "shovelled to another virtual host, with another id", plant: shovelAway(0), back: []string{"queue seek orders --to 1h --yes"}},
+	{name: "shovelled to another group, with another id", plant: shovelAway(1), needsGroups: true, back: []string{"queue seek orders --to 1h --yes"}},
+	{name: "forwarded by a delayed exchange", plant: func(c *leak) {
+		c.must("exchange declare later --type x-delayed-message --argument x-delayed-type=fanout")
+		c.must("binding add later orders")
+		c.publishThree("later", amqp.Table{"x-delay": int32(1)})
+		c.awaitReady("orders", 3)
+	}},
 	{name: "scheduled", headers: inAnHour, back: []string{releaseOrders}},
 	{name: "cancelled", headers: inAnHour, then: after("queue cancel orders --all"), back: []string{undoOrders, releaseOrders}},
 	{name: "delayed exchange", onlyText: true, plant: func(c *leak) {
@@ -157,21 +159,21 @@ var hideouts = []hideout{
 		wantOffsets(0, 2)(c)
 	}},
 	{name: "bundle", arguments: asStream, onlyText: true, check: wantOffsets(0, 2), plant: func(c *leak) {
-		c.publishEntries(entryOf("before"), entryOf(c.marker), entryOf("after"))
+		c.publishEntries(entryOf("before"), entryOf(c.body), entryOf("after"))
 	}},
 	{name: "client's batch", arguments: asStream, onlyText: true, check: wantOffsets(0, 2), plant: func(c *leak) {
-		c.publishEntries(subEntry(false, "before", c.marker, "after"))
+		c.publishEntries(subEntry(false, "before", c.body, "after"))
 	}},
 	{name: "client's compressed batch", arguments: asStream, onlyText: true, check: wantOffsets(0, 3), plant: func(c *leak) {
-		c.publishEntries(entryOf("before"), subEntry(true, "bystander", c.marker), entryOf("after"))
-		if out := c.must("erase $marker"); !strings.Contains(out, "compressed batch") || !strings.Contains(out, "2 messages to erase") {
+		c.publishEntries(entryOf("before"), subEntry(true, "bystander", c.body), entryOf("after"))
+		if out := c.must("erase $word"); !strings.Contains(out, "compressed batch") || !strings.Contains(out, "2 messages to erase") {
 			c.t.Errorf("the dry run does not say that the batch goes as a whole: %s", out)
 		}
 	}},
 	{name: "retained", onlyText: true, plant: func(c *leak) {
 		device := c.connectMQTT()
 		for _, text := range []string{"before", c.marker, "after"} {
-			device.Publish(mqtt.Publish{Topic: []byte("state/" + text), Payload: []byte(text), QoS: 1, Retain: true})
+			device.Publish(mqtt.Publish{Topic: []byte("state/" + text), Payload: c.message(text, nil).Body, QoS: 1, Retain: true})
 		}
 		device.Disconnect()
 	}, check: func(c *leak) {
@@ -184,8 +186,23 @@ var hideouts = []hideout{
 	}},
 }
 
+// shovelAway moves the three messages to a virtual host whose group is a distance from the cell's.
+func shovelAway(distance int) func(*leak) {
+	return func(c *leak) {
+		other, group := c.vhost+"-other", c.number(c.must("GET /api/vhosts/$vhost"), "group")
+		c.must(fmt.Sprintf(`PUT /api/vhosts/%s {"group":%d}`, other, (group+distance)%(c.site.shards+1)))
+		c.publishThree("", nil)
+		c.must(`PUT /api/parameters/shovel/$vhost/s {"value":{"src-uri":"amqp:///$vhost","src-queue":"orders","dest-uri":"amqp:///` + other +
+			`","dest-queue":"copies","dest-publish-properties":{"message_id":"other"},"src-delete-after":3}}`)
+		brokertest.Eventually(c.t, "the end of the shovel", func() bool {
+			_, err := c.do("GET /api/parameters/shovel/$vhost/s")
+			return err != nil
+		})
+	}
+}
+
 // selections are the columns. The last one finds a copy only by its link.
-var selections = map[string]string{"text": "$marker", "id": "--message-id $marker", "queue": "--queue orders --body $marker"}
+var selections = map[string]string{"text": "$word", "id": "--message-id $word", "queue": "--queue orders --body $word"}
 
 // readers print what a user can get of a cell without changing it. The file $file counts as their output too.
 var readers = []string{
@@ -197,13 +214,18 @@ var readers = []string{
 // leak is a cell with a secret.
 type leak struct {
 	*cell
-	marker string
+	marker string // only the secret has it
+	// word is the secret's id, and body its body. Both are the marker, unless the cell has bystanders.
+	word, body string
 }
 
 func (s *site) newLeak(t *testing.T, arguments amqp.Table) *leak {
-	c := &leak{s.newCell(t), newMarker()}
+	marker := newMarker()
+	c := &leak{s.newCell(t), marker, marker, marker}
+	c.variables["word"] = marker
 	c.must(`PUT /api/vhosts/$vhost {"ignore_transaction_id":false}`)
 	c.variables["marker"], c.variables["file"] = c.marker, filepath.Join(t.TempDir(), "archive")
+	c.variables["archive"] = filepath.Join(t.TempDir(), "earlier") // out of an erasure's reach
 	c.Declare("orders", brokertest.QueueSpec{Durable: true, Args: arguments})
 	c.Declare("dead", brokertest.QueueSpec{Durable: true})
 	return c
@@ -212,9 +234,6 @@ func (s *site) newLeak(t *testing.T, arguments amqp.Table) *leak {
 func TestErase(t *testing.T) {
 	brokertest.NeedsProcess(t)
 	flags := slices.Concat(scaledDown, []string{"--mqtt", "127.0.0.1:0", "--segment-size=64KiB"}) // each cell reads all files
-	var beside sync.WaitGroup                                                                     // this row mostly waits for its backup
-	defer beside.Wait()
-	beside.Go(func() { t.Run("cold part", eraseFromColdPart) })
 	t.Run("node", func(t *testing.T) {
 		node := brokertest.StartSite(t, nil, append(flags, "--stream", "127.0.0.1:0")...)
 		s := &site{broker: node.Millrace, api: "http://guest:guest@" + node.HTTP, folders: []string{node.Millrace.Dir}}
@@ -256,16 +275,19 @@ func wantNamesCheckedInAllGroups(c *leak) {
 // wantAllErased plays all rows with some columns, and returns the markers.
 func wantAllErased(t *testing.T, s *site, columns ...string) (markers []string) {
 	var mu sync.Mutex
+	tenant := s.newLeak(t, nil).vhost
 	t.Run("in", func(t *testing.T) {
 		for _, h := range hideouts {
 			for _, column := range columns {
-				if h.onlyText && column != "text" {
+				if h.onlyText && column != "text" || h.needsGroups && s.shards == 0 {
 					continue
 				}
 				t.Run(h.name+"/"+column, func(t *testing.T) {
 					t.Parallel()
 					c := s.newLeak(t, h.arguments)
+					wantBystanders := c.addBystanders(column, tenant)
 					c.wantErased(&h, selections[column], column == "text")
+					wantBystanders()
 					mu.Lock()
 					defer mu.Unlock()
 					markers = append(markers, c.marker)
@@ -286,7 +308,7 @@ func (c *leak) wantErased(h *hideout, selection string, reads bool) {
 	if h.then != nil {
 		h.then(c)
 	}
-	if reads {
+	if selection += " " + h.flags; reads {
 		c.must("erase " + selection)
 	}
 	wantStored(c.t, c.marker, c.site.folders...)
@@ -320,11 +342,16 @@ func (c *leak) wantUnreadable() {
 
 // send publishes a message that has its text in the body, in a header and in both ids.
 func (c *leak) send(exchange, text string, more amqp.Table) {
-	headers := amqp.Table{"customer": text}
-	for name, value := range more {
-		headers[name] = value
+	c.SendConfirmed(exchange, "orders", c.message(text, more))
+}
+
+func (c *leak) message(text string, more amqp.Table) amqp.Publishing {
+	m := amqp.Publishing{DeliveryMode: amqp.Persistent, Body: []byte(text), MessageId: text, CorrelationId: text, Headers: amqp.Table{"customer": text}}
+	maps.Copy(m.Headers, more)
+	if text == c.marker {
+		m.Body, m.MessageId = []byte(c.body), c.word
 	}
-	c.SendConfirmed(exchange, "orders", amqp.Publishing{DeliveryMode: amqp.Persistent, Body: []byte(text), MessageId: text, CorrelationId: text, Headers: headers})
+	return m
 }
 
 func (c *leak) publishThree(exchange string, headers amqp.Table) {
