@@ -98,8 +98,9 @@ func (e *Erasures) read(ctx context.Context, w *sweep) error {
 	if err != nil && !e.store.cfg.Repair {
 		return err
 	}
-	e.store.Log.Eraser.Hide(listed) // the state lists an erasure just before it is hidden, and Holds finds only hidden messages
 	w.listed, w.holds = w.listed.With(listed), make(map[lookup.Identity]bool)
+	// The state lists an erasure just before it is hidden, and Holds finds only hidden messages.
+	e.store.Log.Eraser.Hide(w.listed.Without(e.store.Log.NewView().Hidden()).All())
 	return nil
 }
 
