@@ -29,8 +29,9 @@ type Eraser struct {
 func (e *Eraser) Hide(listed []segment.Erased) { hide(&e.log.fileList, listed) }
 
 func hide(f *fileList, listed []segment.Erased) {
-	for {
-		if before := f.erased.Load(); f.erased.CompareAndSwap(before, before.With(listed)) {
+	more := (*erasure.Set)(nil).With(listed)
+	for { // most lists come again when their erasure ends, and adding one copies the whole set
+		if before := f.erased.Load(); f.erased.CompareAndSwap(before, before.With(more.Without(before).All())) {
 			return
 		}
 	}

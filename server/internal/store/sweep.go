@@ -100,7 +100,7 @@ func (e *Erasures) read(ctx context.Context, w *sweep) error {
 	}
 	w.listed, w.holds = w.listed.With(listed), make(map[lookup.Identity]bool)
 	// The state lists an erasure just before it is hidden, and Holds finds only hidden messages.
-	e.store.Log.Eraser.Hide(w.listed.Without(e.store.Log.NewView().Hidden()).All())
+	e.store.Log.Eraser.Hide(w.listed.All())
 	return nil
 }
 
