@@ -242,15 +242,25 @@ func (m *mixedLoad) run() {
 }
 
 // declaredOnlyIn returns the entries of one broker's topology that another's lacks. A replay may add redundant marks to a stream, so those
-// are left out. The digests have covered them, and the history floor.
+// are left out. So are the lists of erased messages, which are in the order in which each broker has finished its erasures. The digests
+// have covered both, and the history floor.
 func declaredOnlyIn(f, other *coretest.Fixture) (entries []string) {
 	others := other.DeclaredEntries()
 	for _, entry := range f.DeclaredEntries() {
-		if !slices.Contains(others, entry) && !strings.Contains(entry, schema.NoteStream) {
+		if !slices.Contains(others, entry) && !strings.Contains(entry, schema.NoteStream) && !strings.Contains(entry, schema.KeepErased) {
 			entries = append(entries, strconv.Quote(entry))
 		}
 	}
 	return entries
+}
+
+// erasedForGood returns the messages that stay erased, once a broker has finished the erasures that it found under way.
+func erasedForGood(f *coretest.Fixture) []segment.Erased {
+	f.Eventually("the erasures are finished", func() bool {
+		f.Broker.Internals().Store.Floor.SetUploaded(f.Broker.Log().Last()) // nobody follows any more
+		return len(f.Broker.Eraser.Unfinished()) == 0
+	})
+	return f.Broker.Internals().Store.Erased().All()
 }
 
 func TestFollowerHasEqualDigestsUnderRandomLoad(t *testing.T) {
@@ -275,6 +285,7 @@ func TestFollowerHasEqualDigestsUnderRandomLoad(t *testing.T) {
 				name := fmt.Sprint("wide", i)
 				coretest.Want(t, name, ours.Drain(name), theirs.Drain(name))
 			}
+			coretest.Want(t, "erased messages", erasedForGood(promoted), erasedForGood(m.Fixture))
 			coretest.Want(t, "only the follower has", declaredOnlyIn(promoted, m.Fixture), nil)
 			coretest.Want(t, "only the leader has", declaredOnlyIn(m.Fixture, promoted), nil)
 		})
