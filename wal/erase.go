@@ -30,7 +30,7 @@ func (e *Eraser) Hide(listed []segment.Erased) { hide(&e.log.fileList, listed) }
 
 func hide(f *fileList, listed []segment.Erased) {
 	more := (*erasure.Set)(nil).With(listed)
-	for { // most lists come again when their erasure ends, and adding one copies the whole set
+	for { // most lists come again when their erasure ends
 		if before := f.erased.Load(); f.erased.CompareAndSwap(before, before.With(more.Without(before).All())) {
 			return
 		}

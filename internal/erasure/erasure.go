@@ -3,6 +3,7 @@ package erasure
 import (
 	"bytes"
 	"cmp"
+	"math"
 	"slices"
 	"sort"
 
@@ -13,25 +14,47 @@ import (
 
 // Set is the union of some erasures. It is immutable, and nil is empty.
 type Set struct {
-	all []segment.Erased // ascending
+	// A log hides all that it has ever erased. So a few additions are kept apart, and each of them does not copy all the others.
+	bulk, recent entries
 }
 
-// With returns the set with more messages, which may be in any order. It only copies the others, since a log hides all that it has ever erased.
+// maxRecent is the most entries that a set keeps apart.
+const maxRecent = 256
+
+// entries is in ascending order.
+type entries []segment.Erased
+
+// With returns the set with more messages, which may be in any order.
 func (s *Set) With(more []segment.Erased) *Set {
 	if len(more) == 0 {
 		return s
 	}
 	more = slices.Clone(more)
 	slices.SortStableFunc(more, func(a, b segment.Erased) int { return cmp.Compare(a.LSN, b.LSN) })
-	all, rest := make([]segment.Erased, 0, len(s.All())+len(more)), s.All()
+	if s == nil || len(s.bulk) <= maxRecent || len(s.recent)+len(more) > maxRecent {
+		return &Set{bulk: entries(s.All()).with(more)}
+	}
+	return &Set{s.bulk, s.recent.with(more)}
+}
+
+func (es entries) with(more entries) entries {
+	all, rest := make(entries, 0, len(es)+len(more)), es
 	for len(more) > 0 {
 		one := segment.Range{From: more[0].LSN, To: more[0].LSN}
 		before := sort.Search(len(rest), func(i int) bool { return rest[i].LSN >= one.From })
-		old, added := (&Set{rest}).Within(one), (&Set{more}).Within(one)
+		old, added := rest.within(one), more.within(one)
 		all = append(append(all, rest[:before]...), merge(slices.Concat(old, added))...)
 		rest, more = rest[before+len(old):], more[len(added):]
 	}
-	return &Set{append(all, rest...)}
+	return append(all, rest...)
+}
+
+func (es entries) within(r segment.Range) entries {
+	if len(es) == 0 || r.From > es[len(es)-1].LSN { // as all new messages are
+		return nil
+	}
+	es = es[sort.Search(len(es), func(i int) bool { return es[i].LSN >= r.From }):]
+	return es[:sort.Search(len(es), func(i int) bool { return es[i].LSN > r.To })]
 }
 
 // merge joins the entries of one record number that mean the same record.
@@ -68,7 +91,7 @@ func (s *Set) Where(test func(segment.Erased) bool) *Set {
 	if all == nil {
 		return nil
 	}
-	return &Set{all}
+	return &Set{bulk: all}
 }
 
 // Timed returns the entries that may be applied to another history, in which a number alone may name another message.
@@ -88,12 +111,7 @@ func hasOffset(e *segment.Erased, offset uint64) bool {
 }
 
 // All returns the set in ascending order. The caller must not change it.
-func (s *Set) All() []segment.Erased {
-	if s == nil {
-		return nil
-	}
-	return s.all
-}
+func (s *Set) All() []segment.Erased { return s.Within(segment.Range{To: math.MaxUint64}) }
 
 // Messages returns the size of the set.
 func (s *Set) Messages() (n int) {
@@ -103,23 +121,31 @@ func (s *Set) Messages() (n int) {
 	return n
 }
 
-// Within returns the part of the set in a range of records.
+// Within returns the part of the set in a range of records. The caller must not change it.
 func (s *Set) Within(r segment.Range) []segment.Erased {
-	all := s.All()
-	all = all[sort.Search(len(all), func(i int) bool { return all[i].LSN >= r.From }):]
-	return all[:sort.Search(len(all), func(i int) bool { return all[i].LSN > r.To })]
+	if s == nil {
+		return nil
+	}
+	bulk, recent := s.bulk.within(r), s.recent.within(r)
+	switch {
+	case len(recent) == 0:
+		return bulk
+	case len(bulk) == 0:
+		return recent
+	}
+	return bulk.with(recent)
 }
 
 // Find returns what is erased of the records with a number. Only the sets of several histories have more than one.
 func (s *Set) Find(lsn segment.LSN) []segment.Erased {
-	if s == nil || lsn > s.all[len(s.all)-1].LSN { // as all new messages are
-		return nil
-	}
 	return s.Within(segment.Range{From: lsn, To: lsn})
 }
 
 // Apply returns a record without its erased messages, and whether it still had one. It does not change r.
 func (s *Set) Apply(r segment.Record) (_ segment.Record, changed bool) {
+	if s == nil {
+		return r, false
+	}
 	for _, e := range s.Find(r.LSN()) {
 		if e.IsAt(r.Time()) {
 			return apply(&e, r)

@@ -1,6 +1,7 @@
 package erasure
 
 import (
+	"math/rand/v2"
 	"reflect"
 	"testing"
 
@@ -11,6 +12,21 @@ func TestAKnownTimeReplacesAnUnknownOne(t *testing.T) {
 	set := (*Set)(nil).With([]segment.Erased{{LSN: 3, Time: 70}, {LSN: 5}}).With([]segment.Erased{{LSN: 3}})
 	if want := []segment.Erased{{LSN: 3, Time: 70}, {LSN: 5}}; !reflect.DeepEqual(set.All(), want) {
 		t.Errorf("the set is %v, want %v", set.All(), want)
+	}
+}
+
+func TestASetIsTheSameInWhateverStepsItGrew(t *testing.T) {
+	var all []segment.Erased
+	var grown *Set
+	for random := rand.New(rand.NewPCG(1, 2)); len(all) < 5*maxRecent; {
+		e := segment.Erased{LSN: 1 + segment.LSN(random.IntN(1000)), Time: 1 + random.Int64N(2), Offsets: []uint64{random.Uint64N(3)}}
+		all, grown = append(all, e), grown.With([]segment.Erased{e})
+		if len(all)%50 == 0 {
+			whole := (*Set)(nil).With(all)
+			if !reflect.DeepEqual(grown.All(), whole.All()) || !reflect.DeepEqual(grown.Find(e.LSN), whole.Find(e.LSN)) {
+				t.Fatalf("the sets differ after %d steps", len(all))
+			}
+		}
 	}
 }
 

@@ -6,7 +6,7 @@ import "encoding/binary"
 // the detour through an interface, for tables that are written by the ten thousand.
 
 // AppendTextField appends a long string.
-func AppendTextField(dst []byte, key, value string) []byte {
+func AppendTextField[T ~string | ~[]byte](dst []byte, key string, value T) []byte {
 	return appendLongstr(append(AppendShortstr(dst, key), typeLongstr), value)
 }
 

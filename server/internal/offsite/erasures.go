@@ -16,10 +16,10 @@ import (
 )
 
 // Objects never change, so an erasure leaves its messages in them. Readers learn of it from a note, which also counts for earlier times.
-// Notes hold only numbers. A new note takes in the small ones before it, so a line has few, however many erasures it has had.
+// Notes hold only numbers. A new note takes in the small ones before it, so a line has one for some hundred erasures.
 
 const (
-	smallNoteBytes = 256 << 10
+	smallNoteBytes = 4 << 10
 	// maxSmallNotes are left alone if there is nothing to add. Earlier releases wrote one for each erasure.
 	maxSmallNotes = 4
 	notesAtOnce   = 16

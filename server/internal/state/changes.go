@@ -30,14 +30,15 @@ var changesMark = appendEntry(nil, func(dst []byte) []byte {
 // note adds a change that [Change.asEntry] returned.
 func (n *changes) note(c *Change) {
 	usual := c.Op == schema.DeclareQueue || c.Op == schema.DeleteQueue || c.Op == schema.Bind || c.Op == schema.Unbind
-	if !usual || len(n.entries) > maxChangeBytes {
+	if !usual {
 		*n = changes{incomplete: true}
 	}
 	n.add(c.AppendTo)
 }
 
 func (n *changes) add(encode func(dst []byte) []byte) {
-	if n.incomplete {
+	if n.incomplete || len(n.entries) > maxChangeBytes {
+		*n = changes{incomplete: true}
 		return
 	}
 	if n.entries == nil {

@@ -67,12 +67,12 @@ func (s *State) addErased(packed erasure.Packed) {
 	s.erased.packed.Store(new(append(s.erased.load(), packed...))) // views do not see beyond their length
 	if s.recovery() == nil {
 		s.Snapshot.entry(encodeErased(packed))
-		s.changes = changes{incomplete: true}
+		s.changes.add(encodeErased(packed))
 	}
 }
 
 func encodeErased(packed erasure.Packed) func(dst []byte) []byte {
 	return func(dst []byte) []byte {
-		return amqp.AppendTextField(amqp.AppendTextField(dst, "lists", string(packed)), "op", schema.KeepErased)
+		return amqp.AppendTextField(amqp.AppendTextField(dst, "lists", packed), "op", schema.KeepErased)
 	}
 }

@@ -18,8 +18,8 @@ type storedTopology struct {
 }
 
 const (
-	// A topology of up to smallTopology bytes is always stored in full, which takes a few milliseconds.
-	smallTopology = 1 << 20
+	// A topology of up to smallTopology bytes is always stored in full, which takes under a millisecond.
+	smallTopology = 64 << 10
 	// Stored changes may add at most 1/changesShare to what recovery reads.
 	changesShare = 4
 )

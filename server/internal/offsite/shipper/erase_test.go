@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
@@ -344,9 +345,9 @@ func TestAnErasureDoesNotPayForEarlierOnes(t *testing.T) {
 			})
 		}
 		first, firstTime := erase(records[0])
-		store := n.broker.Internals().Store
+		store, times := n.broker.Internals().Store, rand.New(rand.NewPCG(1, 1)) // equal times would compress to nothing
 		for range earlier {
-			gone := []segment.Erased{{LSN: store.Log.Last(), Time: 1}}
+			gone := []segment.Erased{{LSN: store.Log.Last(), Time: 1 + times.Int64N(1<<40)}}
 			must(t, store.KeepErased(store.Term(), (*erasure.Set)(nil).With(gone)))
 			n.putReleasedNote(store.Log.Last(), gone...)
 		}
@@ -357,7 +358,9 @@ func TestAnErasureDoesNotPayForEarlierOnes(t *testing.T) {
 		if next > 2*first {
 			t.Errorf("the first erasure takes %d requests, and a later one %d", first, next)
 		}
-		coretest.Want(t, "the notes that a reader fetches", len(n.objects("erased/0/*")), 1)
+		if notes := len(n.objects("erased/0/*")); notes > 2 { // the earlier ones in one, which is too large to take in more
+			t.Errorf("a reader fetches %d notes", notes)
+		}
 		noted, err := n.catalog().Erased(t.Context(), n.Status().Line, nil, 0)
 		must(t, err)
 		coretest.Want(t, "noted messages", noted.Messages(), earlier+2)
