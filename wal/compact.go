@@ -74,8 +74,12 @@ func (l *Log) Compact(ctx context.Context, from, to segment.LSN, filter Compacti
 
 // RunCompaction is Compact with all options.
 func (l *Log) RunCompaction(ctx context.Context, c Compaction) (Compacted, error) {
-	l.compacting.Lock()
-	defer l.compacting.Unlock()
+	select {
+	case l.compacting <- struct{}{}:
+		defer l.compacting.Unlock()
+	case <-ctx.Done(): // a hold may last long
+		return Compacted{}, ctx.Err()
+	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(l.backgroundCtx, cancel)()

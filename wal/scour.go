@@ -2,10 +2,13 @@ package wal
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"os"
 	"slices"
+
+	"github.com/millrace-mq/millrace/segment"
 )
 
 // The log reuses its files, so records that it has removed may still lie in a spare, or behind the last batch of a segment. The sealer
@@ -16,7 +19,7 @@ import (
 var ErrBusy = errors.New("a log file is being sealed or copied")
 
 // Stale returns the sealed segments that have other bytes than zeros between their batches and their footer. Earlier versions, a recovery
-// and a full disk leave those. Only [Eraser.Rewrite] removes them, because a backup may share the file.
+// and a full disk leave those. [Eraser.ZeroGap] removes them, or else [Eraser.Rewrite].
 func (e *Eraser) Stale() (files []SegmentInfo) {
 	for _, s := range e.log.list() {
 		if s.old != nil || !s.sealed() || s.blankGap.Load() {
@@ -47,21 +50,60 @@ func (s *segmentFile) hasStaleBytes() bool {
 	return false
 }
 
+// ZeroGap tries to zero the stale bytes of a file in place, and reports whether they are gone. Unlike a rewrite, that needs no room and no
+// sound records, and the batches stay. It leaves a file alone if a backup shares it, or if its footer is damaged.
+func (e *Eraser) ZeroGap(ctx context.Context, file SegmentInfo) bool {
+	l := e.log
+	if !l.compacting.TryLock() { // no copy may link the file meanwhile
+		return false
+	}
+	defer l.compacting.Unlock()
+	err := withSealed(&l.fileList, file.Base, func(s *segmentFile) error {
+		if s.old != nil || IsShared(s.path) {
+			return ErrBusy
+		}
+		footer := s.loadTables()
+		if s.places.Load().rebuilt != nil || footer.Check() != nil || footer.End != s.end.Load() {
+			return segment.ErrCorrupt
+		}
+		out, err := os.OpenFile(s.path, os.O_WRONLY, 0)
+		if err != nil {
+			return err
+		}
+		defer out.Close()
+		if err := l.writeZeros(ctx, out, footer.End, footer.Offset()); err != nil {
+			return err
+		}
+		if err := l.disk.sync(out); err != nil {
+			l.fail(err) // the cache would hide the bytes that the disk still has
+			return err
+		}
+		s.blankGap.Store(true)
+		return nil
+	})
+	return err == nil
+}
+
+func (l *Log) writeZeros(ctx context.Context, file *os.File, at, to int64) (err error) {
+	for job := l.spares.newJob(); at < to && err == nil; {
+		err = cmp.Or(ctx.Err(), job.Write(file.Fd(), zeros[:min(int64(len(zeros)), to-at)], func(piece []byte) error {
+			err := l.disk.writeFull(file, piece, at)
+			at += int64(len(piece))
+			return asFull(err)
+		}))
+	}
+	return err
+}
+
 // zeroGap zeroes the bytes of an earlier use between a full segment's batches and its footer. Without room for that it gives up, because
 // sealing frees space.
 func (se *sealer) zeroGap(s *segmentFile, footerAt int64) error {
-	job := se.log.spares.newJob()
-	for at := roundUp(s.end.Load(), blockSize); s.reused && at < footerAt; { // the append has completed the last block
-		err := job.Write(s.file.Fd(), zeros[:min(int64(len(zeros)), footerAt-at)], func(piece []byte) error {
-			err := se.log.disk.writeFull(s.file, piece, at)
-			at += int64(len(piece))
-			return asFull(err)
-		})
-		if errors.Is(err, ErrFull) {
-			break
-		} else if err != nil {
-			return err
-		}
+	if !s.reused {
+		return nil
+	}
+	from := roundUp(s.end.Load(), blockSize) // the append has completed the last block
+	if err := se.log.writeZeros(context.Background(), s.file, from, footerAt); !errors.Is(err, ErrFull) {
+		return err
 	}
 	return nil
 }

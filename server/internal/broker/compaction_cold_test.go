@@ -222,7 +222,7 @@ func TestColdCompressionGivesWayToABackupAndOutlastsAFailure(t *testing.T) {
 		<-writing
 		f.onWrite.Store(nil)
 		go func() { held <- f.Broker.Log().Hold() }()
-		synctest.Wait()
+		coretest.Elapse(time.Second)
 		close(resume)
 		release := <-held
 		coretest.Elapse(5 * time.Minute)

@@ -85,7 +85,7 @@ func (p *pass) wantCompacted(why reason, files []logFile, poll time.Duration) {
 		}
 	}
 	w.run = func(ctx context.Context) error {
-		if err := p.replace(ctx, w.fileGroup, why == toCompress); why == toCompress || !isOutdatedGroup(err) {
+		if err := p.replace(ctx, w.fileGroup); why == toCompress || !isOutdatedGroup(err) {
 			return err
 		}
 		return nil

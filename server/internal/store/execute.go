@@ -120,17 +120,21 @@ func (p *pass) step(ctx context.Context) time.Duration {
 // execute runs a job, and cancels it if it should give way. erasures has the wants that may become ready meanwhile.
 func (p *pass) execute(ctx context.Context, job *want, erasures []want) error {
 	s, written := p.store, p.store.Log.Written()
-	// A compaction never gives way twice in a row, or a series of erasures would let the log grow.
-	if job.reason <= toExpire || job.reason == toCompact && (p.asked || errors.Is(p.retries[retryKey{toCompact, 0}].err, context.Canceled)) {
+	if job.reason == toErase {
 		return job.run(ctx)
 	}
+	// A compaction does not give way twice in a row, or a series of erasures would let the log grow.
+	insists := job.reason == toExpire || job.reason == toCompact && (p.asked || errors.Is(p.retries[retryKey{toCompact, 0}].err, context.Canceled))
 	givesWay := func(l *limits) bool {
 		waiting, _ := plan(erasures, l)
-		erasing := waiting != nil || s.Erasures.begun.Load()
-		if job.reason == toRegroup {
+		erasing, wanted := waiting != nil || s.Erasures.begun.Load(), s.historyWanted.Load() > 0 // logging an erasure needs KeepHistory
+		switch {
+		case job.reason == toRegroup:
 			return erasing || l.short || l.held || s.overtakes(written)
+		case job.reason == toCompress && (l.held || wanted):
+			return true
 		}
-		return !l.short && (erasing || s.historyWanted.Load() > 0) // logging an erasure needs KeepHistory
+		return (erasing || wanted) && (l.held || !insists && !l.short) // nobody may wait for a job that waits for a backup
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	var watcher sync.WaitGroup

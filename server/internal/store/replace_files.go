@@ -13,16 +13,16 @@ import (
 	"github.com/millrace-mq/millrace/wal"
 )
 
-// replace compacts one group of files, in the steps that [Compactor] lists. If it can wait, it gives way to a backup, a copy or an undo.
-func (p *pass) replace(ctx context.Context, v fileGroup, canWait bool) error {
+// replace compacts one group of files, in the steps that [Compactor] lists.
+func (p *pass) replace(ctx context.Context, v fileGroup) error {
 	s, group := p.store, within(p.files, v.from, v.to)
 	urgent, began, freed := s.Disk.pressure().urgent(), s.cfg.Now(), int64(0)
 	if urgent {
 		p.freeing.begin()
 		defer func() { p.freeing.end(began, s.cfg.Now(), freed) }()
 	}
-	s.compacting.Lock()
-	defer s.compacting.Unlock()
+	s.compacting <- struct{}{}
+	defer func() { <-s.compacting }()
 	live, err := p.FindLive(v.from, v.to)
 	if err != nil {
 		return err
@@ -46,15 +46,6 @@ func (p *pass) replace(ctx context.Context, v fileGroup, canWait bool) error {
 	pinned.rewind()
 	if c.Urgent = urgent; s.cfg.Offline { // the command reports damage to dead records too
 		c.Needed = nil
-	}
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	filter := c.Filter
-	c.Filter = func(record segment.Record, queues []segment.QueueID) ([]segment.QueueID, bool) {
-		if canWait && (s.Log.HoldWanted() || s.historyWanted.Load() > 0) {
-			cancel()
-		}
-		return filter(record, queues)
 	}
 	c.Erased = s.Erasures.within(v)
 	c.Ready = func() error { return p.awaitReplaceable(ctx, live, settled) }

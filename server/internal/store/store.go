@@ -56,8 +56,9 @@ type Store struct {
 	carriedOver bool      // set by Close: the lock belongs to the next store
 
 	// Each is held from finding the needed records until the others are removed. See KeepHistory.
-	compacting, checkpointing sync.Mutex
-	historyWanted             atomic.Int32 // callers of KeepHistory that wait for compacting
+	compacting    chan struct{} // a lock; fake time stands still while a goroutine waits for a mutex
+	checkpointing sync.Mutex
+	historyWanted atomic.Int32 // callers of KeepHistory that wait for compacting
 }
 
 // Config says where the data folder is, how much history to keep, and how the store reaches its owner.
@@ -125,7 +126,7 @@ func New(st *state.State, cfg Config) *Store {
 	if cfg.skipsSyncs() {
 		cfg.IndexFS, cfg.Log.Disk.Datasync = UnsyncedFS(), func(*os.File) error { return nil }
 	}
-	s := &Store{State: st, cfg: cfg}
+	s := &Store{State: st, cfg: cfg, compacting: make(chan struct{}, 1)}
 	s.IndexFolder, s.Disk = &IndexFolder{cfg: &s.cfg, state: st}, &Disk{cfg: &s.cfg}
 	s.queues = queueScanner{st, s.IndexFolder}
 	s.Checkpoints, s.Compactor, s.TTLUpdater = newCheckpointer(s), newCompactor(s), newTTLUpdater(s)
@@ -241,14 +242,14 @@ func (s *Store) closeLeaving(f *followed) error {
 // queue needs now. It waits for a running compaction and for other callers, so the caller must hold no lock.
 func (s *Store) KeepHistory() (release func()) {
 	s.historyWanted.Add(1)
-	s.compacting.Lock()
+	s.compacting <- struct{}{}
 	s.historyWanted.Add(-1)
 	s.checkpointing.Lock()
 	thaw := s.Floor.freeze()
 	return func() {
 		thaw()
 		s.checkpointing.Unlock()
-		s.compacting.Unlock()
+		<-s.compacting
 	}
 }
 

@@ -22,8 +22,9 @@ import (
 	"github.com/millrace-mq/millrace/wal/lookup"
 )
 
-// sweep is the work of one erasure on this node. First the files with its messages are rewritten, and those with stale bytes, which may be of
-// any message. Then the folder is scoured of what reuse, a repair or a cut has left behind. No sweep waits for the files of another.
+// sweep is the work of one erasure on this node. First the files with its messages are rewritten, and those with stale bytes that cannot be
+// zeroed in place, which may be of any message. Then the folder is scoured of what reuse, a repair or a cut has left behind. No sweep waits for
+// the files of another.
 type sweep struct {
 	record segment.LSN
 	began  time.Time
@@ -57,7 +58,9 @@ func (e *Erasures) wants(ctx context.Context) (all []want) {
 			e.sweeps = slices.Insert(e.sweeps, i, &sweep{record: record})
 		}
 	}
-	stale := sync.OnceValue(s.Log.Eraser.Stale)
+	stale := sync.OnceValue(func() []wal.SegmentInfo {
+		return slices.DeleteFunc(s.Log.Eraser.Stale(), func(f wal.SegmentInfo) bool { return s.Log.Eraser.ZeroGap(ctx, f) })
+	})
 	e.sweeps = slices.DeleteFunc(e.sweeps, func(w *sweep) (ended bool) {
 		_, logged := slices.BinarySearch(kept.Erasures, w.record)
 		if logged && !w.logged { // its number may have been that of an older mark
