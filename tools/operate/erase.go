@@ -240,7 +240,7 @@ func (e *eraser) await(ctx context.Context, a *client, own []api.Erasure) (left 
 			if err = a.do(ctx, http.MethodGet, fmt.Sprint(api.ErasuresPath, "?group=", mine.Group), nil, &all); err != nil { // as during a fail-over
 				break
 			}
-			left = append(left, slices.DeleteFunc(all, func(u api.Erasure) bool { return u.Record < mine.Record })...) // a later one may have its copies
+			left = append(left, slices.DeleteFunc(all, func(u api.Erasure) bool { return u.Record != mine.Record })...)
 		}
 		holders := holdersOf(left)
 		if err == nil && !slices.ContainsFunc(left, mayProgress) || time.Since(changed) > e.wait {

@@ -44,6 +44,7 @@ type erasureJob struct {
 	// checkAt is when to look for late copies, or zero once that is done. Only the term that has logged the erasure can have them.
 	checkAt time.Time
 	by      access.Author
+	copies  []segment.LSN // the later erasures that have late copies of its messages
 }
 
 func newEraser(b *Broker) *Eraser {
@@ -158,9 +159,37 @@ func (e *Eraser) removeFromQueues(record segment.LSN) error {
 
 // resume removes the messages of the unfinished erasures from their queues, before clients can count them.
 func (e *Eraser) resume() {
-	for _, record := range e.broker.state.History().Erasures {
+	unfinished := e.broker.state.History().Erasures
+	for i, record := range unfinished {
 		_ = e.removeFromQueues(record) // run tries again, and reports the error
+		if parent := e.parentOf(record, unfinished[:i]); parent != 0 {
+			e.change(parent, func(j *erasureJob) { j.copies = append(j.copies, record) })
+		}
 	}
+}
+
+// parentOf returns the earlier erasure whose late copies an erasure of another term has, or 0. If the log has dropped the first copy, it
+// takes the last erasure before that.
+func (e *Eraser) parentOf(record segment.LSN, earlier []segment.LSN) segment.LSN {
+	j, _ := e.job(record)
+	listed := j.listed.All()
+	if len(listed) == 0 {
+		return 0
+	}
+	view := e.broker.NewView()
+	defer view.Release()
+	var link segment.Link
+	unread := view.Read(listed[0].LSN, func(r segment.Record) error {
+		p, _ := r.Routed() // other records have no link
+		link, _ = p.Link()
+		return nil
+	}) != nil
+	for i := len(earlier) - 1; i >= 0 && (unread || link.Original != 0); i-- {
+		if parent, _ := e.job(earlier[i]); earlier[i] < listed[0].LSN && (unread || parent.listed.HasOriginal(link)) {
+			return earlier[i]
+		}
+	}
+	return 0
 }
 
 // run finishes erasures until stop is closed. It has no timer while there are none.
@@ -229,11 +258,16 @@ func (e *Eraser) eraseLateCopies(ctx context.Context, record segment.LSN) error 
 		return err
 	}
 	search := newCopySearch(e.broker, j.listed, record+1)
+	search.withErased = true // another erasure may have been quicker, and this one must wait for their bytes too
 	if err := search.advance(); err != nil {
 		return err
 	}
 	if late := search.found.Within(segment.Range{From: record, To: search.next}); len(late) > 0 {
-		if _, err := e.Erase(ctx, late, search.next-1, j.by); err != nil {
+		next, err := e.Erase(ctx, late, search.next-1, j.by)
+		if next != 0 {
+			e.change(record, func(j *erasureJob) { j.copies = append(j.copies, next) })
+		}
+		if err != nil {
 			return err
 		}
 	}
@@ -244,7 +278,7 @@ func (e *Eraser) eraseLateCopies(ctx context.Context, record segment.LSN) error 
 // UnfinishedErasure describes an erasure that is under way.
 type UnfinishedErasure struct {
 	Record segment.LSN
-	// Holders says what may still have the bytes of its messages.
+	// Holders says what may still have the bytes of its messages, or of their late copies.
 	Holders []Holder
 	// InFlight counts the entries that consumers have yet to settle. They have no content, and do not return to their queues.
 	InFlight int
@@ -296,6 +330,12 @@ func (e *Eraser) holders(record segment.LSN, j *erasureJob, others []group.Membe
 	}
 	if b.Tier.CannotErase(j.listed) {
 		all = append(all, Holder{What: "they may be in the cold part of a stream, in a target that this broker only reads", Stuck: true})
+	}
+	for _, next := range j.copies {
+		if len(all) == 0 && slices.Contains(b.state.History().Erasures, next) {
+			copies, _ := e.job(next)
+			all = e.holders(next, &copies, others)
+		}
 	}
 	if len(all) == 0 && !j.checkAt.IsZero() {
 		all = append(all, Holder{What: "copies that were being made at that moment are checked for"})

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/millrace-mq/millrace/internal/dev/testsize"
+	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
@@ -29,7 +30,10 @@ import (
 func endFile(f *coretest.Fixture) wal.SegmentInfo {
 	f.Helper()
 	log := f.Broker.Log()
-	f.Succeeds(log.EndSegment(log.Last()))
+	active := func() segment.LSN { files := log.Segments(); return files[len(files)-1].Base }
+	for last := log.Last(); active() <= last; { // an attempt may only wait for a spare
+		f.Succeeds(log.EndSegment(last))
+	}
 	f.Seal()
 	files := log.Segments()
 	return files[len(files)-2]
@@ -97,6 +101,113 @@ func TestAnErasureDoesNotWaitForAnEarlierOneInOtherFiles(t *testing.T) {
 				coretest.Want(f, "the file's rewrite", rewriteOf(f.Fixture, file).Reason, "")
 			})
 		})
+	}
+}
+
+func TestStaleBytesInAFileThatCannotBeRewrittenHoldUpNoErasure(t *testing.T) {
+	withColdFiles(t, longHistory, func(f *coldFixture) {
+		c := f.Client()
+		c.SendConfirmed(c.Durable("q"), leaked)
+		endFile(f.Fixture)
+		c.SendConfirmed("q", "a neighbour")
+		file := endFile(f.Fixture)
+		listed, shared := firstWithBody(f.Fixture, leaked), filepath.Join(f.TempDir(), "backup")
+		stale, err := os.OpenFile(file.Path, os.O_WRONLY, 0)
+		f.Succeeds(err)
+		f.Succeeds(coretest.ErrorOf(stale.WriteAt([]byte(leaked), file.End)), stale.Close(), os.Link(file.Path, shared))
+		flipByteOf(f.Fixture, file.Path, "neighbour")
+		f.Succeeds(coretest.ErrorOf(f.Broker.Eraser.Erase(f.Context(), listed, f.Broker.Log().Last(), access.Author{})))
+		coretest.Elapse(10 * time.Second)
+		coretest.Want(f, "unfinished while a backup shares the file", len(f.Broker.Eraser.Unfinished()), 1)
+		coretest.Want(f, "the shared file is unchanged", slices.Contains(filesWithText(f.Fixture, leaked), file.Path), true)
+
+		f.Succeeds(os.Remove(shared))
+		coretest.Elapse(10 * time.Second)
+		coretest.Want(f, "unfinished", f.Broker.Eraser.Unfinished(), nil)
+		coretest.Want(f, "files", filesWithText(f.Fixture, leaked), nil)
+		flipByteOf(f.Fixture, file.Path, "neighbour")
+		f.Crash(f.Verifies())
+		coretest.Want(f, "queue", f.Client().InOrder("q"), "a neighbour")
+	})
+}
+
+func TestACompactionThatWaitsForABackupDoesNotDelayAnErasure(t *testing.T) {
+	withColdFiles(t, broker.Config{}, func(f *coldFixture) {
+		f.onWrite.Store(new(func() error { return unix.EIO }))
+		c := f.Client()
+		c.SendConfirmed(c.Durable("q"), "a", leaked, "b", "c")
+		f.Traffic(200)
+		release := f.Broker.Log().Hold()
+		f.onWrite.Store(nil)
+		for _, body := range []string{leaked, "b"} { // the second time, the compaction has just given way
+			coretest.Elapse(time.Minute)
+			backupEnds := time.AfterFunc(time.Second, release)
+			eraseBody(f.Fixture, body)
+			if !backupEnds.Stop() {
+				f.Fatalf("the erasure of %q has waited for the backup", body)
+			}
+		}
+		coretest.Want(f, "ready", c.Ready("q"), 2)
+		release()
+		coretest.Elapse(10 * time.Second)
+		coretest.Want(f, "unfinished", f.Broker.Eraser.Unfinished(), nil)
+		coretest.Want(f, "files", filesWithText(f.Fixture, leaked), nil)
+	})
+}
+
+// A client that follows an erasure looks only at that one's holders.
+func TestAnErasureWaitsForALaterOneOnlyIfThatHasItsCopies(t *testing.T) {
+	for _, later := range []string{"another message", "a copy", "a copy that is erased at once"} {
+		for _, restarts := range []bool{false, true} {
+			t.Run(fmt.Sprint(later, ", restart ", restarts), func(t *testing.T) {
+				withColdFiles(t, longHistory, func(f *coldFixture) {
+					const other = "Xr4&mT8@cY1*jL6^"
+					c := f.Client()
+					c.SendConfirmed(c.Durable("q"), leaked)
+					own := endFile(f.Fixture)
+					original := firstWithBody(f.Fixture, leaked)[0].LSN
+					failing := func(prefix string) {
+						f.onWrite.Store(new(func() error {
+							if written, _ := filepath.Glob(strings.TrimSuffix(prefix, ".seg") + "*.old.tmp"); len(written) > 0 {
+								return unix.EIO
+							}
+							return nil
+						}))
+					}
+					failing(filepath.Dir(own.Path) + "/")
+					first := eraseBody(f.Fixture, leaked)
+					head := segment.PublishHead{
+						VHost: f.Broker.VHost("/").ID, Time: time.Now().UnixMilli(), BodySize: len(other),
+						Keys: amqp.MakeKeys("", "k"), Header: amqp.AppendHeader(nil, uint64(len(other)), &amqp.Properties{}),
+					}
+					if later != "another message" {
+						head.Link.Original = original
+					}
+					var late segment.Batch
+					late.BeginPublish(&head)
+					late.AppendBody([]byte(other))
+					late.EndPublish()
+					f.Succeeds(f.Broker.Log().Append(&late, func(segment.LSN) {}))
+					file := endFile(f.Fixture)
+					if later != "a copy" {
+						eraseBody(f.Fixture, other)
+					}
+					coretest.Elapse(10 * time.Second)
+					if restarts {
+						f.Restart()
+					}
+					failing(file.Path)
+					coretest.Elapse(20 * time.Second)
+					coretest.Want(f, "files with the original", filesWithText(f.Fixture, leaked), nil)
+					left := f.Broker.Eraser.Unfinished()
+					coretest.Want(f, "the first erasure has holders", left[0].Record == first && len(left[0].Holders) > 0, later != "another message")
+					f.onWrite.Store(nil)
+					coretest.Elapse(20 * time.Second)
+					coretest.Want(f, "unfinished", f.Broker.Eraser.Unfinished(), nil)
+					coretest.Want(f, "files", filesWithText(f.Fixture, other), nil)
+				})
+			})
+		}
 	}
 }
 

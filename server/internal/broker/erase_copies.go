@@ -19,7 +19,8 @@ type copySearch struct {
 	next   segment.LSN
 	counts map[uint32]int // of messages, by the id of their virtual host
 
-	coldHosts map[uint64]uint32 // see [Eraser.EraseWithCold]
+	coldHosts  map[uint64]uint32 // see [Eraser.EraseWithCold]
+	withErased bool              // it also finds the copies that are hidden already
 }
 
 // newCopySearch returns a search for the copies of some messages, from the record next on.
@@ -34,7 +35,7 @@ func (s *copySearch) advance() error {
 	defer cursor.Close()
 	var copies []segment.Erased
 	visit := func(r segment.Record) error {
-		p, _ := r.Publish() // other records have no link
+		p, _ := r.Routed() // other records have no link
 		link, _ := p.Link()
 		if link.Original == 0 || link.InOtherGroup {
 			return nil
@@ -49,7 +50,7 @@ func (s *copySearch) advance() error {
 		return nil
 	}
 	for cursor.LSN() < last && cursor.Next() {
-		if cursor.Record().Kind() != segment.KindPublish {
+		if kind := cursor.Record().Kind(); kind != segment.KindPublish && (kind != segment.KindErased || !s.withErased) {
 			continue
 		}
 		if err := cursor.Use(visit); err != nil {

@@ -134,9 +134,8 @@ const Doubts = ({ of }: { of: Erase }) => (
 
 /** ProgressDialog says "erased" only once no node has the bytes, and only if every message could be searched. */
 function ProgressDialog({ of, onClose }: { of: Erase & { leavesGuesses: boolean }; onClose: () => void }) {
-  // A later erasure may have copies of these messages.
   const ours = (all: Erasure[]) =>
-    all.filter((one) => of.erasures.some(({ group, record }) => one.group === group && one.record >= record));
+    all.filter((one) => of.erasures.some(({ group, record }) => one.group === group && one.record === record));
   const holders = (all: Erasure[]) => [
     ...new Set(ours(all).flatMap((one) => (one.holders ?? []).map(({ node, what }) => `Still held by node ${node}: ${what}.`))),
   ];

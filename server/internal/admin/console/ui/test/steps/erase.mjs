@@ -67,15 +67,18 @@ export default async function ({ page, step, accessible, button, dialog, region,
     });
 
     await step('says "erased" only when no node has the bytes', async () => {
-      const held = [{ group: 0, record: 1e9, holders: [{ node: 'mq-3', what: 'it is down' }] }];
+      const later = { group: 0, record: 2e9, holders: [{ node: 'mq-2', what: 'it is down' }] };
+      let held = [{ group: 0, record: 1e9, holders: [{ node: 'mq-3', what: 'it is down' }] }, later];
       await page.route('**/api/erasures?group=0', (route) => route.fulfill({ json: held }));
       await button('Erase…', region('Results')).click();
       await seen('3 messages would be erased', dialog);
+      await changeAnswer({ erasures: [{ group: 0, record: 1e9 }] });
       await confirm();
       await seen('Still held by node mq-3: it is down.', dialog);
       assert.equal(await page.getByText(/erased/i).count(), 0);
-      await page.unroute('**/api/erasures?group=0');
+      held = [later];
       await seen('Erased 3 messages.', dialog);
+      await page.unroute('**/api/erasures?group=0');
       await button('Close', dialog).click();
       await seen('No message matches.');
       assert.deepEqual(await queued(), ['harmless']);
