@@ -36,8 +36,10 @@ type Erasable struct {
 	// Guessed have no link, but the id and body of a message to erase. They are among Messages only if the request includes guesses.
 	Guessed int            `json:"guessed"`
 	Guesses []ErasedRecord `json:"guesses"` // the oldest of them
-	// Near stay: they have the text only inside longer words, or its words apart from each other.
+	// Near stay: they have the text only inside longer words, in a similar spelling, or with its words apart from each other.
 	Near int `json:"near"`
+	// NearMatches shows the oldest of them, each as its record and the text around the match. Only a dry run has it.
+	NearMatches []string `json:"near_matches,omitzero"`
 	// Waiting counts those of Messages that are still in a queue, and Queued has the fullest of those queues.
 	Waiting int           `json:"waiting"`
 	Queued  []ErasedPlace `json:"queued"`
@@ -67,6 +69,7 @@ func (e *Erasable) Add(other *Erasable) {
 	e.Originals, e.Guessed, e.Near, e.Waiting = e.Originals+other.Originals, e.Guessed+other.Guessed, e.Near+other.Near, e.Waiting+other.Waiting
 	e.Guesses, e.Queued, e.Streams = append(e.Guesses, other.Guesses...), append(e.Queued, other.Queued...), append(e.Streams, other.Streams...)
 	e.Shown, e.Guesses = e.Shown[:min(len(e.Shown), ErasedShown)], e.Guesses[:min(len(e.Guesses), ErasedShown)]
+	e.NearMatches = append(e.NearMatches, other.NearMatches[:min(len(other.NearMatches), ErasedShown-len(e.NearMatches))]...)
 	e.TrimPlaces()
 }
 

@@ -62,8 +62,10 @@ type Decoder struct {
 	// Limit is the most bytes that a body may have after each step. It also sets the number of values: one for every 32 bytes. A text that
 	// only needs another character set, or its escapes removed, may be four times as long.
 	Limit int
-	// Normalizes gives every reading the form of [AppendNormal], and adds the readings without a URL's escapes. An erasure compares so.
+	// Normalizes gives every reading the form of [AppendNormal], and adds the readings without the escapes of URLs and HTML. An erasure compares so.
 	Normalizes bool
+	// Loose also applies [Loosen] to those forms.
+	Loose bool
 
 	inflater  inflater
 	out       writer

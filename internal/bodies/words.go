@@ -3,6 +3,7 @@ package bodies
 import (
 	"bytes"
 	"encoding/hex"
+	"html"
 	"slices"
 	"strings"
 	"unicode"
@@ -12,6 +13,7 @@ import (
 )
 
 // AppendNormal appends a text in Unicode's form NFKC. Symbols and superscripts stay, so that 10² is not 102, and Acme™ is not AcmeTM.
+// A curly apostrophe becomes a straight one, and a capital ß a small one, whose length in UTF-8 differs.
 func AppendNormal(dst, text []byte) []byte {
 	for len(text) > 0 {
 		end := bytes.IndexFunc(text, func(c rune) bool { return c >= utf8.RuneSelf && unicode.In(c, unicode.No, unicode.So, unicode.Sk) })
@@ -19,25 +21,40 @@ func AppendNormal(dst, text []byte) []byte {
 			end = len(text)
 		}
 		_, size := utf8.DecodeRune(text[end:]) // an invalid byte counts as a symbol
-		dst, text = append(append(dst, norm.NFKC.Bytes(text[:end])...), text[end:end+size]...), text[end+size:]
+		dst, text = append(append(dst, variants.Replace(string(norm.NFKC.Bytes(text[:end])))...), text[end:end+size]...), text[end+size:]
 	}
 	return dst
 }
 
-// normalizing returns a test that gives another test the normal form of each text, and then that of the text without a URL's escapes.
+var (
+	variants      = strings.NewReplacer("’", "'", "ẞ", "ß")
+	looseVariants = strings.NewReplacer("ß", "ss", "ı", "i")
+)
+
+// Loosen returns a normal form without its accents, and with ß and ı as capitals spell them. Different names may then be equal.
+func Loosen(text []byte) []byte {
+	return bytes.Map(func(c rune) rune {
+		if unicode.Is(unicode.Mn, c) {
+			return -1
+		}
+		return c
+	}, norm.NFD.AppendString(nil, looseVariants.Replace(string(text))))
+}
+
+// normalizing returns a test that gives another test the normal form of each text, and then that of the text without its escapes.
 func (d *Decoder) normalizing(test func([]byte) bool) func([]byte) bool {
 	normal := func(text []byte) bool {
 		if IsASCII(text) || len(text) > d.textLimit() {
 			return test(text)
 		}
 		d.normal = AppendNormal(d.normal[:0], text)
-		return test(d.normal)
+		return test(d.normal) || d.Loose && test(Loosen(d.normal))
 	}
 	return func(text []byte) bool {
 		if normal(text) {
 			return true
 		}
-		for layer := 0; layer < len(d.unquoted) && len(text) <= d.textLimit() && bytes.ContainsAny(text, "%+"); layer++ { // a URL may quote another
+		for layer := 0; layer < len(d.unquoted) && len(text) <= d.textLimit() && bytes.ContainsAny(text, "%+&"); layer++ { // a URL may quote another
 			d.unquoted[layer] = appendUnquoted(d.unquoted[layer][:0], text)
 			if bytes.Equal(d.unquoted[layer], text) {
 				break
@@ -50,11 +67,16 @@ func (d *Decoder) normalizing(test func([]byte) bool) func([]byte) bool {
 	}
 }
 
-// appendUnquoted removes the escapes of a URL. A plus in the value of a query is a space, except in an address: many senders do not escape it.
+// appendUnquoted removes the escapes of a URL, and HTML's character references. A plus in the value of a query is a space, except in an
+// address whose sender has not escaped the @ either.
 func appendUnquoted(dst, text []byte) []byte {
 	inValue := false
 	for i := 0; i < len(text); i++ {
 		c := text[i]
+		if reference := referenceAt(text[i:]); reference != "" {
+			dst, i = append(dst, html.UnescapeString(reference)...), i+len(reference)-1
+			continue
+		}
 		switch quoted, ok := percentEscape(text[i:]); {
 		case ok:
 			c, i = quoted, i+2
@@ -65,7 +87,7 @@ func appendUnquoted(dst, text []byte) []byte {
 			if end := bytes.IndexAny(value, endsValue); end >= 0 {
 				value = value[:end]
 			}
-			inValue = !bytes.Contains(value, []byte("@")) && !bytes.Contains(value, []byte("%40"))
+			inValue = !bytes.Contains(value, []byte("@"))
 		case strings.IndexByte(endsValue, c) >= 0:
 			inValue = false
 		}
@@ -86,10 +108,22 @@ func percentEscape(text []byte) (_ byte, ok bool) {
 	return decoded[0], err == nil
 }
 
+// referenceAt returns the character reference of HTML, such as &eacute; or &#39;, with which a text begins, or "".
+func referenceAt(text []byte) string {
+	if len(text) == 0 || text[0] != '&' {
+		return ""
+	}
+	reference := string(text[:bytes.IndexByte(text[:min(len(text), nearby)], ';')+1])
+	if utf8.RuneCountInString(html.UnescapeString(reference)) != 1 {
+		return ""
+	}
+	return reference
+}
+
 // AnyEncodedRun reports whether test holds for a part of a text that normalisation or the removal of escapes may change. The parts have
 // no white space, control characters or invalid bytes, and at least a number of bytes. So binary data has few.
 func AnyEncodedRun(text []byte, least int, test func([]byte) bool) bool {
-	if IsASCII(text) && bytes.IndexByte(text, '%') < 0 && !bytes.Contains(text, []byte(`\u`)) {
+	if IsASCII(text) && bytes.IndexByte(text, '%') < 0 && bytes.IndexByte(text, '&') < 0 && !bytes.Contains(text, []byte(`\u`)) {
 		return false
 	}
 	start, encoded := 0, false
@@ -100,7 +134,7 @@ func AnyEncodedRun(text []byte, least int, test func([]byte) bool) bool {
 				_, size = utf8.DecodeRune(text[i:])
 			}
 			if size > 1 || ' ' < c && c < utf8.RuneSelf {
-				encoded = encoded || size > 1 || c == '%' || c == '\\'
+				encoded = encoded || size > 1 || c == '%' || c == '&' || c == '\\'
 				continue
 			}
 		}
@@ -115,11 +149,11 @@ func AnyEncodedRun(text []byte, least int, test func([]byte) bool) bool {
 // The characters that make one word of the letters or digits on their two sides.
 const (
 	// Joiners are those of keys, host names, addresses and numbers: c-981, example.org, 47.11.
-	Joiners = "-‐.@"
+	Joiners = "-‐–.@"
 	// KeyJoiners are those of a routing key, whose dots separate words.
-	KeyJoiners = "-‐@"
+	KeyJoiners = "-‐–@"
 	// addressJoiners apply to a text with an @.
-	addressJoiners = "-‐.@+"
+	addressJoiners = "-‐–.@+"
 )
 
 // nearby is how many bytes around a match show whether it is in binary data.
@@ -146,6 +180,9 @@ func IsWhole(text []byte, start, end int, joiners string) bool {
 	slices.Reverse(left)
 	if !hasPrefix(after, "'") && len(left) > 1 && strings.ContainsRune("'’", left[0]) && inOneWord(first, left[1]) {
 		return false // O'Brien
+	}
+	if len(bytes.Trim(match, "0123456789.")) == 0 && len(left) > 0 && strings.ContainsRune("-−", left[0]) && (len(left) == 1 || left[1] != '-') {
+		return false // a negative number
 	}
 	return !extends(first, left, joiners) && !extends(last, right, joiners)
 }
@@ -202,11 +239,16 @@ func scriptOf(c rune) *unicode.RangeTable {
 func beginsWithEscape(after []byte, joiners string) bool {
 	after = bytes.TrimLeft(after[:min(len(after), nearby)], joiners)
 	_, quoted := percentEscape(after)
-	return quoted || BeginsWithEscape(after)
+	return quoted || BeginsWithEscape(after) || referenceAt(after) != ""
 }
 
-// splitsAnEscape reports whether a position follows the first character of an escape such as %40 or, in JSON, \n.
+// splitsAnEscape reports whether a position follows the first character of an escape such as %40 or, in JSON, \n. The end of a character
+// reference counts too, because its semicolon would pass for punctuation.
 func splitsAnEscape(text []byte, at int) bool {
+	from := max(0, at-nearby)
+	if amp := bytes.LastIndexByte(text[from:at], '&'); amp >= 0 && from+amp+len(referenceAt(text[from+amp:])) >= max(at, from+amp+2) {
+		return true
+	}
 	if c, quoted := percentEscape(text[max(at-1, 0):]); at > 0 && quoted {
 		return ' ' <= c && c < utf8.RuneSelf
 	}

@@ -34,7 +34,7 @@ func newKeyMatcher(patterns []string) (*keyMatcher, error) {
 			filters = append(filters, routingkey.OfFilter(pattern))
 		}
 	}
-	m, err := bindKeys(slices.Concat(patterns, filters))
+	m, err := bindKeys(patterns)
 	if err == nil && len(filters) > 0 {
 		m.topics, err = bindKeys(filters)
 	}
@@ -67,19 +67,27 @@ func bindKeys(patterns []string) (*keyMatcher, error) {
 
 // match reports whether one of the keys that a message was routed by matches.
 func (m *keyMatcher) match(p *segment.Publish, flags segment.Flags) bool {
+	var topic []byte
 	m.message.Key, m.message.ExtraKeys = amqp.Keys(p.Keys).RoutingKey(), nil
 	if header, err := amqp.ParseHeader(p.Header); err == nil {
-		m.message.ExtraKeys = routingkey.Further(&header, flags, m.message.Key)
-	}
-	if m.composes {
-		m.message.Key = norm.NFC.Bytes(m.message.Key)
-	}
-	if m.topics != nil && slices.Contains(m.message.Key, '/') { // the publisher wrote the key as a topic
-		if m.topics.message.Key = []byte(routingkey.OfFilter(string(m.message.Key))); m.topics.routes() {
-			return true
+		if m.message.ExtraKeys = routingkey.Further(&header, flags, m.message.Key); m.topics != nil {
+			topic = routingkey.Topic(&header, flags, m.message.Key)
 		}
 	}
-	return m.routes()
+	if m.composes {
+		m.message.Key, topic = norm.NFC.Bytes(m.message.Key), norm.NFC.Bytes(topic)
+	}
+	if m.topics == nil {
+		return m.routes()
+	}
+	asTopic := &m.topics.message
+	asTopic.Key, asTopic.ExtraKeys = m.message.Key, m.message.ExtraKeys
+	if len(topic) > 0 { // its dots separate no levels
+		asTopic.Key, asTopic.ExtraKeys = []byte(routingkey.OfFilter(string(topic))), nil
+	} else if slices.Contains(asTopic.Key, '/') { // the publisher wrote the key as a topic
+		asTopic.ExtraKeys = append(asTopic.ExtraKeys, []byte(routingkey.OfFilter(string(asTopic.Key))))
+	}
+	return m.topics.routes() || m.routes()
 }
 
 func (f *Filter) satisfies(s *selector.Selector, p *segment.Publish, flags segment.Flags) bool {

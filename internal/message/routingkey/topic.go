@@ -5,7 +5,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/millrace-mq/millrace/internal/message/xnative"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
+	"github.com/millrace-mq/millrace/segment"
 )
 
 // TopicHeader lets an AMQP publisher give the exact MQTT topic of a message. The routing key alone cannot say which of its dots are slashes.
@@ -24,6 +26,17 @@ func HeaderTopic(h *amqp.Header, key []byte) []byte {
 		return nil
 	}
 	return topic
+}
+
+// Topic returns the MQTT topic that a message was published to, or nil if it has only a routing key.
+func Topic(h *amqp.Header, flags segment.Flags, key []byte) []byte {
+	if !xnative.FromMQTT(h, flags) {
+		return HeaderTopic(h, key)
+	}
+	if topic := []byte(ExactTopic(h)); len(topic) > 0 && Spells(key, topic) {
+		return topic
+	}
+	return bytes.ReplaceAll(key, []byte("."), []byte("/"))
 }
 
 // Spells reports whether a routing key is a topic with dots for slashes. A message keeps its exact topic only while that holds: a new

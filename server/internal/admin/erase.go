@@ -359,6 +359,9 @@ func (f *erasable) count(includeGuesses bool) {
 
 // describe adds what only the broker knows. Only a dry run keeps the matches, so that no result has an erased text.
 func (f *erasable) describe(r *request, dryRun bool) {
+	if !dryRun {
+		f.NearMatches = nil
+	}
 	records, waiting := map[segment.LSN]*api.ErasedRecord{}, map[segment.LSN]bool{}
 	for _, shown := range [][]api.ErasedRecord{f.Shown, f.Erasable.Guesses} {
 		for i := range shown {

@@ -75,7 +75,10 @@ func describeErasable(p *plan.Plan, found *api.Erasable, includesGuesses bool) {
 		p.Notef("The file's stream %s in virtual host %s is deleted too. The log keeps its declaration, with the file's name, as history.", stream.Queue, stream.VHost)
 	}
 	if found.Near > 0 {
-		p.Notef("Near matches that stay: %d. They have the text only inside a longer word, which --partial takes, or a phrase's words apart.", found.Near)
+		p.Notef("Near matches that stay: %d. They have the text only inside a longer word, in a similar spelling, or with its words apart.", found.Near)
+	}
+	for _, match := range found.NearMatches {
+		p.Notef("Stays: %s", match)
 	}
 	if found.Guessed > 0 && !includesGuesses {
 		p.Notef("Warning: possible copies that stay: %d. They have no link, only the same id and body; --include-guesses takes them.", found.Guessed)

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"golang.org/x/text/unicode/norm"
@@ -14,12 +15,14 @@ import (
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/bodies"
 	"github.com/millrace-mq/millrace/internal/logquery"
+	"github.com/millrace-mq/millrace/internal/message/routingkey"
 	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/history"
 	"github.com/millrace-mq/millrace/tools/internal/logscan"
+	"github.com/millrace-mq/millrace/tools/internal/search"
 	"github.com/millrace-mq/millrace/tools/render"
 	"github.com/millrace-mq/millrace/tools/selection"
 	"github.com/millrace-mq/millrace/wal/lookup"
@@ -41,8 +44,14 @@ type erasable struct {
 	// copiedSince is the earliest time of a copy, if the family has only members in other groups. Otherwise it is zero.
 	copiedSince time.Time
 	near        map[storedRef]bool
+	nearShown   []nearMatch        // the first of near
 	internal    map[storedRef]bool // records of the broker's own that have the text
 	unsearched  int                // messages that have it only where a search does not look
+}
+
+type nearMatch struct {
+	ref     storedRef
+	context string
 }
 
 // findErasable sends the records that an erasure removes.
@@ -116,6 +125,11 @@ func (e *erasable) search() (result api.EraseSearch, err error) {
 		return result, err
 	}
 	result.Last, result.CompleteFrom, result.Near = uint64(last), uint64(max(e.log.CompleteFrom(), 1)), len(e.near)
+	for _, m := range e.nearShown {
+		if e.near[m.ref] { // otherwise it has turned out to be a copy
+			result.NearMatches = append(result.NearMatches, fmt.Sprintf("record %d  %s", m.ref.lsn, m.context))
+		}
+	}
 	result.Doubts = append(result.Doubts, e.coldFaults...)
 	if e.blind != nil {
 		result.Blind, result.BlindFrom = e.blind.doubts()
@@ -232,6 +246,13 @@ func (e *erasable) list(m *storedMessage, sure, guessed *eraseList) error {
 		e.found.addKeys(m.LSN(), m.queues)
 		if k.why == "" && len(list.result.Shown) < api.ErasedShown {
 			list.last.Matches = e.text.contexts(m)
+			if len(e.Keys) > 0 {
+				key := amqp.Keys(m.parts.Keys).RoutingKey()
+				if topic := routingkey.Topic(&m.header, m.flags, key); topic != nil {
+					key = topic
+				}
+				list.last.Matches = append(list.last.Matches, describeMatches(search.NewMatch("routing_key", nil, key, 0, len(key)))...)
+			}
 		}
 	}
 	if list.result.Messages > api.MaxErased {
@@ -257,7 +278,9 @@ func (e *erasable) selectMessages(last segment.LSN) (err error) {
 		case e.text.in(m):
 			return e.found.add(m, e.log)
 		case len(e.near) < api.MaxErased && !m.internal:
-			e.near[m.ref] = true
+			if e.near[m.ref] = true; len(e.nearShown) < api.ErasedShown {
+				e.nearShown = append(e.nearShown, nearMatch{m.ref, strings.Join(e.text.nearContexts(m), "  ")})
+			}
 		}
 		return nil
 	})

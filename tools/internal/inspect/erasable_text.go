@@ -39,11 +39,11 @@ func compileNamedText(q *logquery.Query) (t *namedText, err error) {
 
 // in reports whether a message has the texts as they were named.
 func (t *namedText) in(m *storedMessage) bool {
-	return (t.exact == nil || t.exact.In(&m.parts, m.flags)) && (len(t.body) == 0 || t.inBody(m, func([]byte, int) {}))
+	return (t.exact == nil || t.exact.In(&m.parts, m.flags)) && (len(t.body) == 0 || t.inBody(m, t.partial, func([]byte, int) {}))
 }
 
 // inBody applies --body, and calls found with the place of the match.
-func (t *namedText) inBody(m *storedMessage, found func(reading []byte, start int)) bool {
+func (t *namedText) inBody(m *storedMessage, partial bool, found func(reading []byte, start int)) bool {
 	t.matcher.Begin(m.parts.Header, m.parts.Body)
 	return t.matcher.Finds(t.body, func(reading []byte) bool {
 		for start := 0; ; start++ {
@@ -51,7 +51,7 @@ func (t *namedText) inBody(m *storedMessage, found func(reading []byte, start in
 			if at < 0 {
 				return false
 			}
-			if start += at; t.partial || bodies.IsWhole(reading, start, start+len(t.body), bodies.Joiners) {
+			if start += at; partial || bodies.IsWhole(reading, start, start+len(t.body), bodies.Joiners) {
 				found(reading, start)
 				return true
 			}
@@ -63,16 +63,25 @@ func (t *namedText) inBody(m *storedMessage, found func(reading []byte, start in
 const maxContexts = 3
 
 // contexts shows the matches of a selected message, each with its field and the text around it.
-func (t *namedText) contexts(m *storedMessage) (all []string) {
+func (t *namedText) contexts(m *storedMessage) []string { return t.contextsOf(m, t.exact, t.partial) }
+
+// nearContexts is contexts for a near match.
+func (t *namedText) nearContexts(m *storedMessage) []string { return t.contextsOf(m, t.wide, true) }
+
+func (t *namedText) contextsOf(m *storedMessage, term *search.Term, partial bool) []string {
 	var matches []logquery.Match
 	if len(t.body) > 0 {
-		t.inBody(m, func(reading []byte, start int) {
+		t.inBody(m, partial, func(reading []byte, start int) {
 			matches = append(matches, search.NewMatch("body", nil, reading, start, start+len(t.body)))
 		})
 	}
-	if t.exact != nil {
-		matches = append(matches, t.exact.Matches(&m.parts, m.flags)...)
+	if term != nil {
+		matches = append(matches, term.Matches(&m.parts, m.flags)...)
 	}
+	return describeMatches(matches...)
+}
+
+func describeMatches(matches ...logquery.Match) (all []string) {
 	for _, match := range matches[:min(len(matches), maxContexts)] {
 		all = append(all, strings.TrimSpace(match.Field+" "+match.Name)+": "+match.Before+match.Text+match.After)
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/bodies"
 	"github.com/millrace-mq/millrace/internal/logquery"
+	"github.com/millrace-mq/millrace/internal/message/routingkey"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/segment"
 )
@@ -39,6 +40,8 @@ type Options struct {
 	Normalized bool
 	// Whole matches only whole words: see [bodies.IsWhole].
 	Whole bool
+
+	loose bool // see [bodies.Decoder.Loose]
 }
 
 // Term is a compiled search term. The zero Term matches every message.
@@ -63,7 +66,7 @@ type Term struct {
 
 // Any returns a term that matches every message.
 func Any(options Options) *Term {
-	return &Term{options: options, decoder: bodies.Decoder{Formats: options.Formats, Normalizes: options.Normalized}}
+	return &Term{options: options, decoder: bodies.Decoder{Formats: options.Formats, Normalizes: options.Normalized, Loose: options.loose}}
 }
 
 // Compile parses a term.
@@ -107,7 +110,7 @@ func CompilePhrases(phrases []string, options Options) (*Term, error) {
 		if options.Normalized {
 			text = string(bodies.AppendNormal(nil, []byte(text)))
 		}
-		w, inKey := newWord(text, options.Partial), newWord(strings.ReplaceAll(text, "/", "."), options.Partial)
+		w, inKey := options.word(text), options.word(strings.ReplaceAll(text, "/", "."))
 		if options.Whole {
 			w.joiners, inKey.joiners = bodies.Joiners, bodies.KeyJoiners
 		}
@@ -116,14 +119,24 @@ func CompilePhrases(phrases []string, options Options) (*Term, error) {
 	return t, nil
 }
 
-// Widened returns a term that finds all that t finds, and also its words apart from each other and inside longer ones.
+func (o *Options) word(text string) word {
+	w := newWord(text, o.Partial)
+	if loose := bodies.Loosen([]byte(text)); o.loose && len(loose) > 0 {
+		anchor := w.anchor // it has no accented letter, which a text may spell in Latin-1
+		w = newWord(string(loose), o.Partial)
+		w.anchor = anchor
+	}
+	return w
+}
+
+// Widened returns a term that finds all that t finds, and also its words apart from each other, inside longer ones, and in similar spellings.
 func (t *Term) Widened() *Term {
 	var words []string
 	for i := range t.words {
 		words = append(words, strings.Fields(string(t.words[i].text))...)
 	}
 	options := t.options
-	options.Whole, options.Partial = false, true
+	options.Whole, options.Partial, options.loose = false, true, options.Normalized
 	if wide, err := CompilePhrases(words[:min(len(words), maxWords)], options); err == nil {
 		return wide
 	}
@@ -215,6 +228,10 @@ func (t *Term) searchFields(p *segment.Publish, flags segment.Flags, header *amq
 	inKey := t.inKeys
 	if bytes.IndexByte(key, '/') >= 0 {
 		inKey = t.words
+	} else if t.options.Whole {
+		if topic := routingkey.Topic(header, flags, key); topic != nil { // a dot in a topic's level separates no words
+			inKey, key = t.words, topic
+		}
 	}
 	t.value(inKey, "routing_key", nil, key)
 	t.decoder.Holds(body, t.reader(t.words, "body", nil))
