@@ -11,15 +11,18 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
+	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 )
 
 func TestAnErasureSelectsExactly(t *testing.T) {
 	brokertest.NeedsProcess(t)
 	t.Parallel()
-	node := brokertest.StartSite(t, nil, scaledDown...)
+	node := brokertest.StartSite(t, nil, append([]string{"--mqtt", "127.0.0.1:0"}, scaledDown...)...)
 	s := &site{broker: node.Millrace, api: "http://guest:guest@" + node.HTTP, folders: []string{node.Millrace.Dir}}
 	for name, test := range map[string]func(*leak){
 		"whole words and phrases":               (*leak).selectWholeWords,
+		"the levels of an MQTT topic":           (*leak).selectTopics,
 		"every filter after normalisation":      (*leak).selectNormalized,
 		"a guess needs consent":                 (*leak).selectGuesses,
 		"headers that name an original":         (*leak).selectStamped,
@@ -61,7 +64,8 @@ func (c *leak) selectWholeWords() {
 	c.wantCounts(`"select":{"body":"ann@example.org","partial":"true"}`, [4]int{3, 0, 0, 0})
 	c.wantCounts(`"text":"Ann Lee"`, [4]int{1, 1, 0, 0})
 	c.wantOutput("erase Ann Lee", "2 messages to erase")
-	c.wantOutput("erase ann@example.org", "body: Ann Lee <ann@example.org>\n", "waits in orders\n    body: again ann@example.org.\n", "Near matches that stay: 1.")
+	c.wantOutput("erase ann@example.org", "body: Ann Lee <ann@example.org>\n", "waits in orders\n    body: again ann@example.org.\n", "Near matches that stay: 1.",
+		"header to: joann@example.org")
 	if p := c.planErasure(`"text":"ann@example.org"`); p.Waiting != 1 || len(p.Shown[0].WaitsIn) > 0 {
 		c.t.Errorf("only the second message waits, but the plan is %+v", p.Erasable)
 	}
@@ -69,6 +73,25 @@ func (c *leak) selectWholeWords() {
 		c.t.Errorf("the result has the erased text: %s", out)
 	}
 	c.WantBodies("orders", "Ann Smith with Bruce Lee", "ann@example.org.uk")
+}
+
+func (c *leak) selectTopics() {
+	c.Must(c.QueueBind("orders", "#", "amq.topic", false, nil))
+	for _, version := range []mqtt.Version{mqtt.V311, mqtt.V5} {
+		device := mqtttest.DialClient(c.t, c.site.broker.Announced(c.t, "^MQTT "), version, brokertest.Timeout)
+		device.Connect(fmt.Sprint("device", version), mqtttest.Login(c.vhost+":guest", "guest"))
+		for _, topic := range []string{"users/tom/loc", "users/tom.berg/loc", "users/ann.lee/loc", "users/mary.ann.lee", "users/ann/lee", "u/kim@example.org/loc"} {
+			if code := device.Publish(mqtt.Publish{QoS: 1, ID: 1, Topic: []byte(topic), Payload: []byte("x")}); code.Failed() {
+				c.t.Fatalf("%s: %s", topic, code)
+			}
+		}
+	}
+	c.wantCounts(`"select":{"key":"users/tom/#"}`, [4]int{2, 0, 0, 0})
+	c.wantCounts(`"text":"tom"`, [4]int{2, 2, 0, 0})
+	c.wantCounts(`"text":"ann.lee"`, [4]int{4, 2, 0, 0}) // the log has users/ann/lee only as its routing key
+	c.wantCounts(`"select":{"key":"users/ann.lee/#"}`, [4]int{2, 0, 0, 0})
+	c.wantCounts(`"text":"kim@example.org"`, [4]int{2, 0, 0, 0})
+	c.wantOutput("erase --key users/tom.berg/#", "routing_key: users/tom.berg/loc\n")
 }
 
 func (c *leak) selectNormalized() {
@@ -82,7 +105,11 @@ func (c *leak) selectNormalized() {
 		`"text":"%s"`, `"select":{"body":"%s"}`, `"select":{"body-regexp":"%s"}`, `"select":{"message-id":"%s"}`, `"select":{"key":"%s"}`,
 		`"select":{"header":"name=%s"}`, `"select":{"selector":"body.name = '%s'"}`, `"select":{"where":"headers.name == '%s'"}`,
 	} {
-		c.wantCounts(fmt.Sprintf(fields, decomposed), [4]int{2, 0, 0, 0})
+		near := 0
+		if strings.HasPrefix(fields, `"text"`) {
+			near = 1 // the name without its accent
+		}
+		c.wantCounts(fmt.Sprintf(fields, decomposed), [4]int{2, near, 0, 0})
 	}
 	c.wantCounts(`"select":{"selector":"name <> '`+composed+`'"}`, [4]int{1, 0, 0, 0})
 }
