@@ -35,6 +35,7 @@ interface Erase {
   doubts: string[];
   erasures: Erasure[];
   backup_expires?: string;
+  out_of_reach?: string[];
 }
 
 interface Props {
@@ -169,6 +170,11 @@ function ProgressDialog({ of, onClose }: { of: Erase & { leavesGuesses: boolean 
           Out of reach: one-off backups, archives, bridged brokers, folders that a restore has set aside, removed nodes, and the
           disks' free blocks and snapshots. Delete those copies, run fstrim on each node, and revoke a leaked key.
         </p>
+        {of.out_of_reach?.map((what) => (
+          <p key={what} class="warning">
+            Also out of reach: {what}.
+          </p>
+        ))}
       </div>
     </Dialog>
   );

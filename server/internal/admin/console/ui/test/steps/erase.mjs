@@ -89,10 +89,11 @@ export default async function ({ page, step, accessible, button, dialog, region,
       await find('doubtful');
       await button('Erase…', region('Results')).click();
       await seen('1 message would be erased', dialog);
-      await changeAnswer({ doubts: ['1 body could not be read'] });
+      await changeAnswer({ doubts: ['1 body could not be read'], out_of_reach: ['the backups in --cold-from'] });
       await confirm();
       await seen('but others may remain', dialog);
       await seen('The search is not complete: 1 body could not be read.', dialog);
+      await seen('Also out of reach: the backups in --cold-from.', dialog);
       await button('Close', dialog).click();
     });
 
