@@ -372,6 +372,12 @@ func (t *Topology) Router(id uint32) *router.Router[*Queue] {
 	return nil
 }
 
+// MayHaveTraces reports whether a virtual host's trace exchange has had a binding in the records that were applied.
+func (t *Topology) MayHaveTraces(id uint32) bool {
+	host := t.hosts[id]
+	return host != nil && host.traceBound
+}
+
 // Entries yields the entries of a topology snapshot, each a field table as in a topology record. Damage ends it with an error that matches
 // segment.ErrCorrupt. The tables borrow from the payload.
 func Entries(payload []byte) iter.Seq2[amqp.RawTable, error] {

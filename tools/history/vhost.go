@@ -22,6 +22,8 @@ type vhost struct {
 	policies policy.Set
 	holding  map[holdingKey]*Queue // the holding queues
 	oldest   segment.QueueID       // the lowest id of its known queues, or 0
+
+	traceBound bool // see [Topology.MayHaveTraces]
 }
 
 type holdingKey struct{ exchange, purpose string }
@@ -77,6 +79,7 @@ func (v *vhost) change(op string, f *schema.Fields, lsn segment.LSN) (err error)
 	case schema.Bind:
 		if b := f.Binding(); f.Err == nil {
 			_, err = v.router.Bind(b)
+			v.traceBound = v.traceBound || b.Source == router.TraceExchange
 		}
 	case schema.Unbind:
 		if b := f.Binding(); f.Err == nil {

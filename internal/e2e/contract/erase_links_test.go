@@ -22,6 +22,8 @@ func TestEraseAndExplainFollowEveryKindOfLink(t *testing.T) {
 	s := &site{broker: node.Millrace, api: "http://guest:guest@" + node.HTTP, folders: []string{node.Millrace.Dir}}
 	for name, test := range map[string]func(*leak){
 		"a trace names its message":             (*leak).explainTraces,
+		"a trace outlasts its binding":          (*leak).eraseAfterTracing,
+		"a trace without a link has a guess":    (*leak).eraseUnlinkedTrace,
 		"a copy names its message in a bundle":  (*leak).eraseOutOfBundle,
 		"a file goes with its name":             func(c *leak) { c.eraseFile("customers.csv") },
 		"a file goes with any of its pieces":    func(c *leak) { c.eraseFile("--vhost $vhost lastpiece") },
@@ -61,6 +63,37 @@ func (c *leak) explainTraces() {
 	c.awaitReady("orders", 1)
 	c.must("queue seek orders --to 1h --yes")
 	c.WantReady("orders", 3)
+}
+
+// traceUntilCommit publishes a message without an id in a transaction. The traces' queue is unbound before the commit.
+func (c *leak) traceUntilCommit() {
+	c.trace()
+	tx, err := c.Conn.Channel()
+	c.Must(err)
+	c.Must(tx.Tx())
+	c.Must(tx.Publish("", "orders", false, false, brokertest.Persistent(c.marker)))
+	c.awaitReady("dead", 1)
+	for _, key := range []string{"publish.#", "deliver.orders"} {
+		c.Must(c.QueueUnbind("dead", key, "amq.rabbitmq.trace", nil))
+	}
+	c.Must(tx.TxCommit())
+}
+
+// eraseRecordIn returns the command that erases the only record of a queue.
+func (c *leak) eraseRecordIn(queue string) string {
+	return fmt.Sprintf("erase --yes --from %d --to %[1]d", c.number(c.must("log cat --json --body $marker --queue "+queue), "lsn"))
+}
+
+func (c *leak) eraseAfterTracing() {
+	c.traceUntilCommit()
+	c.wantOutput(c.eraseRecordIn("orders"), "Erased 2 messages")
+	wantNowhere(c.t, c.marker, c.site.folders...)
+}
+
+func (c *leak) eraseUnlinkedTrace() {
+	c.traceUntilCommit()
+	c.wantOutput(c.eraseRecordIn("dead")+" --include-guesses", "Erased 2 messages")
+	wantNowhere(c.t, c.marker, c.site.folders...)
 }
 
 // eraseOutOfBundle has three equal messages without ids, so only their offsets tell the copies apart.

@@ -9,7 +9,6 @@ import (
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/erasure"
 	"github.com/millrace-mq/millrace/internal/policy"
-	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/tools/history"
 	"github.com/millrace-mq/millrace/tools/internal/logscan"
@@ -137,11 +136,11 @@ func (f *family) learn(m *storedMessage, log *logscan.Reader) {
 			f.addFile(q.ID, m.LSN())
 		}
 	}
-	traced := false
-	if routes := log.Topology.Router(m.VHost()); routes != nil {
-		traced, _ = routes.InUse(router.TraceExchange) // an error means that there is no such exchange
+	traced := log.Topology.MayHaveTraces(m.VHost()) // the binding may have ended before the commit
+	if traced && len(m.id()) == 0 && !f.needsScan { // filters know a trace only by the property message_id
+		f.needsScan, f.stale = true, true
 	}
-	if from := f.addTwin(m, traced); from != 0 {
+	if from := f.addTwin(m, traced, f.selected[m.ref]); from != 0 {
 		f.reopen(from)
 	}
 }

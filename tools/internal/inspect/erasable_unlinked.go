@@ -30,6 +30,7 @@ type twinKey struct {
 type twin struct {
 	lsn segment.LSN // of the first
 	// copied is the last of them that is an unlinked copy with an id, or 0. Without an id, any message with that body could be its original.
+	// A selected trace counts even so, because it must not pass for erased while its message stays.
 	copied segment.LSN
 	traced bool // the firehose may have been on
 	shared bool // a message outside the family has the content too, so a trace may be of either
@@ -48,7 +49,7 @@ type twinOf struct {
 }
 
 // addTwin notes the content of a member. It returns the record from which on that may concern earlier messages, or 0.
-func (u *unlinked) addTwin(m *storedMessage, traced bool) (from segment.LSN) {
+func (u *unlinked) addTwin(m *storedMessage, traced, selected bool) (from segment.LSN) {
 	key, member := twinKey{m.VHost(), m.content()}, twinOf{m.LSN(), m.VHost()}
 	before := u.twins[key]
 	t := before
@@ -60,10 +61,10 @@ func (u *unlinked) addTwin(m *storedMessage, traced bool) (from segment.LSN) {
 	case m.isLinked():
 	case isStamped && u.stamps[named].lsn == 0:
 		u.stamps[named], from = member, named.lsn
-	case isStamped || len(m.id()) == 0:
-	case m.isTrace():
+	case isStamped:
+	case m.isTrace() && (selected || len(m.id()) > 0):
 		t.copied = anyRecord
-	case m.isCopy():
+	case m.isCopy() && len(m.id()) > 0:
 		t.copied = max(t.copied, m.LSN())
 	}
 	if u.twins[key] = t; t.traced != before.traced || t.copied != before.copied {
