@@ -15,7 +15,8 @@ import (
 
 // WithRelatives returns a set with the originals and copies that the backup of a line has of its messages. It follows the entries without a time
 // back to their first originals. It then searches for copies, from those originals on, and in a range of records.
-func WithRelatives(ctx context.Context, target *ownership.Target, line offsite.Line, group int, erased *erasure.Set, copies segment.Range) (_ *erasure.Set, err error) {
+// All calls must be for the same line and group.
+func (x *Links) WithRelatives(ctx context.Context, target *ownership.Target, line offsite.Line, group int, erased *erasure.Set, copies segment.Range) (_ *erasure.Set, err error) {
 	quiet := restoring.Config{
 		Location: target.String(), Warn: func(string, ...any) {}, Progress: func(string, int64, string) restoring.Progress { return noProgress{} },
 	}
@@ -39,7 +40,7 @@ func WithRelatives(ctx context.Context, target *ownership.Target, line offsite.L
 		wanted = originals.Without(erased)
 		erased = erased.With(found).With(wanted.All())
 	}
-	return withCopies(log, erased, copies)
+	return x.withCopies(log, erased, copies)
 }
 
 func isUntimed(e segment.Erased) bool { return e.Time == segment.UnknownTime }
@@ -69,18 +70,6 @@ func readOriginals(log *wal.Reader, wanted *erasure.Set) (found []segment.Erased
 		}
 	}
 	return found, originals.With(named), nil
-}
-
-// withCopies adds the copies that a range of a log has of some messages, and the copies of those.
-func withCopies(log *wal.Reader, erased *erasure.Set, within segment.Range) (*erasure.Set, error) {
-	var found []segment.Erased
-	isCopy := map[segment.LSN]bool{}
-	err := eachLink(log, within, func(r segment.Record, l segment.Link) {
-		if erased.HasOriginal(l) || isCopy[l.Original] && !l.InOtherGroup {
-			found, isCopy[r.LSN()] = append(found, segment.Erased{LSN: r.LSN(), Time: r.Time()}), true
-		}
-	})
-	return erased.With(found), err
 }
 
 // eachLink visits the messages in a range, erased or not, with their links.

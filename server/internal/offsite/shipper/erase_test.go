@@ -171,6 +171,45 @@ func TestTheBackupLeavesOutTheRelativesThatOnlyItHas(t *testing.T) {
 	})
 }
 
+func TestTheBackupLeavesOutTheConsumedCopiesOfAStreamsMessage(t *testing.T) {
+	withColdStream(t, func(t *testing.T, n *node, sent []int) {
+		copied := int(lastMessage.Add(1))
+		n.connected(func(c *coretest.Client) {
+			c.DurableExchange("both", "fanout")
+			c.Durable("first")
+			c.Durable("second")
+			c.Bind("both", "s", "")
+			c.Bind("both", "first", "")
+			c.SendNow("both", "", coretest.Persistent, fmt.Sprint(copied, " ", secretText))
+			c.MoveTo("first", "second")
+		})
+		n.publish("s", batch)
+		before := time.Now()
+		pass(time.Second)
+		n.connected(func(c *coretest.Client) { c.Empty("second") })
+		n.outlastLog()
+		for range 4 {
+			n.leaveHistory()
+		}
+		records := n.records("s")
+		downloads := func(number int) int64 {
+			gets := n.bucket.gets.Load()
+			n.erase(records[number])
+			return n.bucket.gets.Load() - gets
+		}
+		first, next := downloads(sent[0]), downloads(sent[1])
+		if t.Logf("the first erasure gets %d objects, and the next %d", first, next); next > first/2 {
+			t.Error("the next erasure reads the backup again")
+		}
+		n.erase(records[copied])
+		n.wantHolders()
+		if slices.Contains(n.searchBackup(""), copied) {
+			t.Error("the backup has a copy")
+		}
+		n.rehearsalAt(before).connected(func(c *coretest.Client) { coretest.Want(t, "restored", c.Empty("second"), "") })
+	})
+}
+
 // outlastLog writes until the log has dropped the messages that have left their queues so far.
 func (n *node) outlastLog() {
 	n.t.Helper()

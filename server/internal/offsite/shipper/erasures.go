@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"slices"
 	"sync"
 	"time"
 
@@ -72,6 +71,8 @@ type erasing struct {
 	// These are owned by the goroutine that opens the line, and then by keepErased.
 	shared bool         // the notes and the log have been compared lately
 	missed *erasure.Set // what the target has been told late, and has yet to be cleared of
+
+	links restorer.Links // guarded by the target's only slot for searches
 
 	noting   sync.Mutex // held while the notes change
 	retrying semaphore  // held during a repeated attempt, so that those do not crowd out the first ones
@@ -332,7 +333,7 @@ func (w *lineWriter) noteRelatives(ctx context.Context, erased *erasure.Set) (*e
 	if err := w.target.searchSlots.acquire(ctx); err != nil {
 		return erased, err
 	}
-	all, err := restorer.WithRelatives(ctx, w.target.location, w.lease.Line, w.cfg.Group, erased, unseen)
+	all, err := w.erasing.links.WithRelatives(ctx, w.target.location, w.lease.Line, w.cfg.Group, erased, unseen)
 	w.target.searchSlots.release()
 	if err == nil {
 		err = w.whileOpen(ctx, func() error { // what the log still has was the selection's to choose
@@ -350,26 +351,12 @@ func (w *lineWriter) noteRelatives(ctx context.Context, erased *erasure.Set) (*e
 }
 
 // unseenRange returns where the backup may have relatives of some messages that the log has dropped. From is 0 if there is no such range.
-//
-// A stream's message counts only as an original. Most are old, so each of their erasures would download the whole backup.
 func (w *lineWriter) unseenRange(erased *erasure.Set) segment.Range {
 	log := w.store.Log
-	dropped := segment.Range{From: 1, To: max(log.First(), 1) - 1}
-	dropped.To = max(dropped.To, log.TotalsFrom(0).LastCompacted)
-	view, mayBeCold := log.NewView(), sync.OnceValue(func() bool { return w.streams.MayHave(erased) })
+	dropped := segment.Range{From: 1, To: max(max(log.First(), 1)-1, log.TotalsFrom(0).LastCompacted)}
 	old := erased.Within(dropped)
-	i := slices.IndexFunc(old, func(e segment.Erased) bool {
-		defer view.Release()
-		var stream segment.QueueID
-		err := view.Read(e.LSN, func(r segment.Record) error {
-			p, err := r.Routed()
-			stream, _ = p.StreamOffsets().First()
-			return err
-		})
-		return e.Time == segment.UnknownTime || err == nil && stream == 0 || err != nil && !mayBeCold()
-	})
-	if i < 0 {
+	if len(old) == 0 {
 		return segment.Range{}
 	}
-	return segment.Range{From: old[i].LSN, To: dropped.To}
+	return segment.Range{From: old[0].LSN, To: dropped.To}
 }
