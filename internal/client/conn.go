@@ -42,6 +42,9 @@ func NewConn(nc net.Conn, frameMax uint32, readSize int) *Conn {
 	return &Conn{net: nc, frameMax: frameMax, readMax: frameMax, buf: make([]byte, cmp.Or(readSize, usualReadSize))}
 }
 
+// NetConn returns the connection below.
+func (c *Conn) NetConn() net.Conn { return c.net }
+
 // FrameMax is the limit of a frame that both sides agreed to.
 func (c *Conn) FrameMax() uint32 { return c.frameMax }
 

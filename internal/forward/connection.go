@@ -165,6 +165,14 @@ func (c *connection) dueLocked() *slot {
 		case s.Dropped:
 			s.taken = true
 			p.mayAck.wake()
+		case s.Stored.IsErased():
+			if s.Dropped = true; s.unrouted {
+				p.mu.detour.since = time.Time{}
+			}
+			if s.number == held.untaken(0) { // it may have been all that was in the way
+				p.mu.trouble = nil
+				p.reportLocked()
+			}
 		case p.mu.detour.skips(s):
 			c.cursor++
 		default:

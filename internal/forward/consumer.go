@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/client"
+	"github.com/millrace-mq/millrace/internal/erasure"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
@@ -42,12 +43,20 @@ type ConsumerConfig struct {
 	Backlog func(messages int64)
 }
 
+// Follower is a network connection that may lead to a broker in this process.
+type Follower interface {
+	// Follow returns a function that finds the [Message.Stored] of each later delivery in turn, or nil.
+	Follow() func(tag uint64) erasure.Stored
+}
+
 // Consumer is a [Source] on an AMQP 0-9-1 connection.
 type Consumer struct {
 	conn      *client.Conn
 	consume   amqp.BasicConsume
 	backlog   func(messages int64)
 	transfers bool // the source is a queue of Millrace
+
+	stored func(tag uint64) erasure.Stored // see [Follower]; may be nil
 
 	reading   chan struct{} // a lock, which Receive and Close take to read; it guards the next two
 	assembler Assembler
@@ -84,6 +93,9 @@ func Consume(conn *client.Conn, config ConsumerConfig) (*Consumer, error) {
 			}
 		}
 		maps.Copy(c.consume.Arguments, config.Arguments)
+	}
+	if f, ok := conn.NetConn().(Follower); ok {
+		c.stored = f.Follow()
 	}
 	c.mu.paused = config.Paused
 	conn.AcceptFrames(client.MaxReceivedHeader)
@@ -142,6 +154,9 @@ func (c *Consumer) Receive(m *Message) error {
 	err := c.read(m)
 	if err == nil {
 		m.Due, m.Moved, m.Scope = c.transfers, m.Origin.Moved, m.Origin.Message
+		if c.stored != nil {
+			m.Stored = c.stored(m.Tag)
+		}
 		c.askLater()
 		return nil
 	}

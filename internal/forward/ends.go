@@ -3,6 +3,7 @@ package forward
 import (
 	"context"
 
+	"github.com/millrace-mq/millrace/internal/erasure"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
@@ -33,6 +34,8 @@ type Message struct {
 	// Scope, unless it is zero, limits deduplication at the destination: see [amqp.StampScope]. A source sets it to the message's origin,
 	// so that only a repeat of this very message is a duplicate.
 	Scope amqp.Token
+	// Stored is the message in a log of this process, if its source knows that. Once it is erased there, the engine drops it.
+	Stored erasure.Stored
 
 	alone bool   // all earlier sends had their outcomes when it was sent
 	spare []byte // in which the next header is built

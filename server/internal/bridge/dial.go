@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/client"
+	"github.com/millrace-mq/millrace/internal/erasure"
 	"github.com/millrace-mq/millrace/internal/sys/platform"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/bridge/spec"
@@ -71,8 +72,9 @@ func tryEach[T any](ctx context.Context, uris []spec.URI, open func(spec.URI) (T
 // the attempt ends. At this broker the link is logged in as its owner whatever it presents, unless the URI has credentials.
 func (a *Attempt) Connect(ctx context.Context, side Side, u spec.URI) (nc net.Conn, err error) {
 	remote := a.remoteHost(u)
+	var deliveries *frontend.Deliveries
 	if u.IsLocal() {
-		nc, err = a.connectInside(side, u, remote)
+		nc, deliveries, err = a.connectInside(side, u, remote)
 	} else {
 		a.outside.Store(true)
 		nc, err = a.connectOutside(ctx, side, u)
@@ -84,13 +86,22 @@ func (a *Attempt) Connect(ctx context.Context, side Side, u spec.URI) (nc net.Co
 	if side == Destination {
 		a.localDestination.Store(u.IsLocal() && remote == nil)
 	}
-	return &attemptConn{Conn: nc, release: context.AfterFunc(a.lasting, func() { hangUp(nc) })}, nil
+	return &attemptConn{Conn: nc, deliveries: deliveries, release: context.AfterFunc(a.lasting, func() { hangUp(nc) })}, nil
 }
 
 // attemptConn is a connection that its attempt closes, unless the link does.
 type attemptConn struct {
 	net.Conn
-	release func() bool
+	deliveries *frontend.Deliveries // nil for another broker
+	release    func() bool
+}
+
+// Follow implements [forward.Follower].
+func (c *attemptConn) Follow() func(tag uint64) erasure.Stored {
+	if c.deliveries == nil {
+		return nil
+	}
+	return c.deliveries.Follow()
 }
 
 // Close implements net.Conn.
@@ -121,7 +132,7 @@ func (a *Attempt) remoteHost(u spec.URI) *frontend.RemoteHost {
 	return remote
 }
 
-func (a *Attempt) connectInside(side Side, u spec.URI, remote *frontend.RemoteHost) (net.Conn, error) {
+func (a *Attempt) connectInside(side Side, u spec.URI, remote *frontend.RemoteHost) (net.Conn, *frontend.Deliveries, error) {
 	s := a.supervisor
 	inside := &frontend.Inside{
 		Name:     fmt.Sprintf("%s, %s #%d", a.job.Key, side, s.connections.Add(1)),
@@ -135,20 +146,20 @@ func (a *Attempt) connectInside(side Side, u spec.URI, remote *frontend.RemoteHo
 		place, _ := s.cfg.Broker.Access().Locate(u.VHost)
 		login, err := s.cfg.Broker.Control().OwnerLogin(a.job.Owner, place.Host.Name, time.Now())
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 		inside.Login = &login
 	}
 	ours, theirs, err := socketPair()
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	inside.UnixConn = theirs
 	s.cfg.Serve(inside)
 	if remote != nil {
-		return &groupConn{Conn: ours, group: remote.Group}, nil
+		return &groupConn{Conn: ours, group: remote.Group}, &inside.Deliveries, nil
 	}
-	return ours, nil
+	return ours, &inside.Deliveries, nil
 }
 
 // groupConn is a connection to another raft group. The node closes it without an answer if it reaches no leader of that group.

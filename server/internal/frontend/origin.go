@@ -45,6 +45,8 @@ type Inside struct {
 	Remote *RemoteHost
 	// MQTTHost is the virtual host of a bridge that speaks MQTT, or empty.
 	MQTTHost string
+
+	Deliveries Deliveries
 }
 
 // BridgeHost returns [Inside.MQTTHost], or "" for a client that is not inside.

@@ -128,7 +128,7 @@ func (o *Output) Count(d *queue.Delivery) {
 	o.bytes += int64(d.Size)
 }
 
-// Trace copies a delivery to the trace exchange if the virtual host is traced.
+// Trace copies a delivery to the trace exchange if the virtual host is traced, and notes it in a bridge's [Deliveries].
 func (o *Output) Trace(d *queue.Delivery, record segment.Record) { o.trace(d, record, false) }
 
 func (o *Output) trace(d *queue.Delivery, record segment.Record, inBundle bool) {
@@ -137,6 +137,9 @@ func (o *Output) trace(d *queue.Delivery, record segment.Record, inBundle bool) 
 	}
 	if o.traced {
 		o.conn.Client.Traces.AddDelivery(d, record, inBundle)
+	}
+	if inside, ok := o.conn.net.(*Inside); ok {
+		inside.Deliveries.add(o, d, record, inBundle)
 	}
 }
 

@@ -81,10 +81,42 @@ func TestACauseDoesNotQuoteAnErasedMessage(t *testing.T) {
 	s := newSite(t, server.Config{Data: data, LogTool: tools.Reader(data, "test", tools.Offline{})})
 	s.setShovel("guest", object{"src-queue": nil, "src-exchange": "amq.topic", "src-exchange-key": "#", "dest-queue": nil, "dest-exchange": "amq.direct"})
 	s.awaitRunning()
-	s.publish("amq.topic", "ann", "secret")
+	s.publish("amq.topic", "ann", "harmless", "secret") // the first keeps the link stalled
 	s.awaitCause(`routing key "ann"`)
 	s.API(t, "POST", "erase", object{"text": "secret", "dry_run": false}, nil)
 	s.awaitCause("routing key (forgotten)")
+}
+
+func TestAShovelDropsTheErasedMessagesThatItHolds(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		source   amqp.Table
+		settings object
+	}{
+		"queue":  {nil, object{}},
+		"no-ack": {nil, object{"ack-mode": "no-ack"}},
+		"stream": {amqp.Table{"x-queue-type": "stream"}, object{"src-consumer-args": object{"x-stream-offset": "first"}}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			data := t.TempDir()
+			near, far := newSite(t, server.Config{Data: data, LogTool: tools.Reader(data, "test", tools.Offline{})}), newSite(t, server.Config{})
+			near.Declare("from", brokertest.QueueSpec{Durable: true, Args: c.source})
+			far.addUser("link", "")
+			c.settings["dest-uri"] = far.uri("link")
+			near.setShovel("guest", c.settings)
+			near.awaitRunning()
+			far.API(t, "DELETE", "users/link", nil, nil)
+			near.awaitCause("destination")
+			near.publish("", "from", "secret", "before", "secret", "after")
+			near.awaitThat("held messages", func(b shown) bool { return b.Pending == 4 })
+			near.API(t, "POST", "erase", object{"text": "secret", "dry_run": false}, nil)
+			far.addUser("link", "")
+			near.awaitThat("no held message", func(b shown) bool { return b.Pending == 0 })
+			far.take("to", "before", "after")
+			far.WantReady("to", 0)
+		})
+	}
 }
 
 func TestShovelAddsHeadersAndOverwritesProperties(t *testing.T) {

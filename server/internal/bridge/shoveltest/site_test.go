@@ -119,6 +119,7 @@ func (s *site) setShovel(user string, changes object) {
 type shown struct {
 	State, Cause                  string
 	Forwarded, Backlog, Remaining int
+	Pending                       int
 	To                            struct{ URI string }
 }
 
