@@ -198,8 +198,8 @@ func TestTheBackupLeavesOutTheConsumedCopiesOfAStreamsMessage(t *testing.T) {
 			return n.bucket.gets.Load() - gets
 		}
 		first, next := downloads(sent[0]), downloads(sent[1])
-		if t.Logf("the first erasure gets %d objects, and the next %d", first, next); next > first/2 {
-			t.Error("the next erasure reads the backup again")
+		if next > first/2 {
+			t.Errorf("the first erasure gets %d objects, and the next %d", first, next)
 		}
 		n.erase(records[copied])
 		n.wantHolders()
