@@ -34,6 +34,9 @@ type twin struct {
 	copied segment.LSN
 	traced bool // the firehose may have been on
 	shared bool // a message outside the family has the content too, so a trace may be of either
+
+	address  uint64 // of the first: see [storedMessage.address]
+	rivalled bool   // a message outside the family has that address too
 }
 
 // stamp identifies a message as the headers of its replay do. Any client can set those, so the content is part of it.
@@ -54,7 +57,7 @@ func (u *unlinked) addTwin(m *storedMessage, traced, selected bool) (from segmen
 	before := u.twins[key]
 	t := before
 	if t.traced = t.traced || traced; t.lsn == 0 {
-		t.lsn = m.LSN()
+		t.lsn, t.address = m.LSN(), m.address()
 	}
 	named, isStamped := m.stamp(key.content)
 	switch {
@@ -62,9 +65,9 @@ func (u *unlinked) addTwin(m *storedMessage, traced, selected bool) (from segmen
 	case isStamped && u.stamps[named].lsn == 0:
 		u.stamps[named], from = member, named.lsn
 	case isStamped:
-	case m.isTrace() && (selected || len(m.id()) > 0):
+	case m.isTrace() && (selected || before.lsn == 0): // otherwise its message has led to it
 		t.copied = anyRecord
-	case m.isCopy() && len(m.id()) > 0:
+	case m.isCopy() && !m.isTrace() && len(m.id()) > 0:
 		t.copied = max(t.copied, m.LSN())
 	}
 	if u.twins[key] = t; t.traced != before.traced || t.copied != before.copied {
@@ -85,10 +88,10 @@ func (u *unlinked) addStranger(m *storedMessage) bool {
 	}
 	key := twinKey{m.VHost(), m.content()}
 	t := u.twins[key]
-	if t.lsn == 0 || t.shared {
+	if t.lsn == 0 || t.shared && (t.rivalled || m.address() != t.address) {
 		return false
 	}
-	t.shared = true
+	t.shared, t.rivalled = true, m.address() == t.address
 	u.twins[key] = t
 	return t.traced
 }
@@ -109,7 +112,7 @@ func (u *unlinked) unlinkedAs(m *storedMessage) (_ kinship, related bool) {
 	case t.lsn == 0, isStamped && named.lsn != t.lsn:
 		return kinship{}, false
 	case m.isTrace():
-		return kinship{fmt.Sprint("trace of ", t.lsn), t.shared}, true
+		return kinship{fmt.Sprint("trace of ", t.lsn), t.shared && (t.rivalled || m.address() != t.address)}, true
 	case m.isCopy(), isStamped:
 		return kinship{fmt.Sprint("copy of ", t.lsn), true}, true
 	default:
@@ -133,6 +136,21 @@ func (m *storedMessage) id() []byte {
 		return lookup.TracedID(m.parts.Keys, &m.header)
 	}
 	return m.header.Shortstr(amqp.PropertyMessageID)
+}
+
+// address hashes the exchange and the routing key of the message, or of the one that it is a trace of.
+func (m *storedMessage) address() uint64 {
+	exchange, key := amqp.Keys(m.parts.Keys).Split()
+	if m.isTrace() {
+		table, _ := m.header.Headers()
+		name, _, _ := table.Lookup("exchange_name")
+		exchange, _ = name.Longstr()
+		value, _, _ := table.Lookup("routing_keys")
+		if keys, ok := value.Array(); ok && keys.Next() {
+			key, _ = keys.Value().Longstr()
+		}
+	}
+	return maphash.Comparable(contentSeed, [2]uint64{maphash.Bytes(contentSeed, exchange), maphash.Bytes(contentSeed, key)})
 }
 
 var contentSeed = maphash.MakeSeed()
