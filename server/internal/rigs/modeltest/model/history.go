@@ -160,7 +160,7 @@ func (m *Message) related(other *Message) bool {
 // restore puts older messages in their places. Their delivery and retry counts start again.
 func (q *Queue) restore(entries []Entry) {
 	for _, e := range entries {
-		q.insert(Entry{Message: e.Message, Delivered: e.Delivered, MayBeFlagged: true, restored: true})
+		q.insert(Entry{Message: e.Message, Delivered: e.Delivered, MayBeFlagged: true, restored: true, spared: e.spared})
 	}
 	clear(q.series)
 	q.restored = q.host.broker.Now()

@@ -57,7 +57,7 @@ func (h *Host) PublishMQTT(m Message, retain bool) Outcome {
 	h.unspecifiedIf(refused && !outcome.Stored, "the model does not tell a publisher where its dead letter has gone")
 	if retain {
 		h.unspecifiedIf(outcome.Refused, "a refused message may be retained")
-		h.log[len(h.log)-1].retained = m.Body != ""
+		h.log[len(h.log)-1].retained = true
 		if h.Retained[m.Topic] = h.log[len(h.log)-1]; m.Body == "" {
 			delete(h.Retained, m.Topic)
 		}

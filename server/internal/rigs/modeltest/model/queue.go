@@ -79,6 +79,7 @@ type Entry struct {
 	due      Seq  // when it was released, if it was scheduled
 	retried  bool // it has waited for a retry, or has been parked
 	released bool // by an operator after it had failed, so it has no TTL
+	spared   bool // it was in the queue before that got a short TTL
 }
 
 // DeclareQueue creates a queue whose name is free.
@@ -247,6 +248,9 @@ func (q *Queue) expires(m *Message) bool {
 	return q.Type != Stream && !q.scheduled(m) && (m.Expires || ok && ttl <= 1)
 }
 
+// hasExpired is expires for a message that the queue has had. A new TTL applies only to new messages.
+func (q *Queue) hasExpired(e Entry) bool { return q.expires(e.Message) && (e.Expires || !e.spared) }
+
 // Drops reports whether the queue gives up messages by itself: by a length limit, a TTL or a last-value key.
 func (q *Queue) Drops() bool {
 	_, limited := q.number("max-length")
@@ -264,11 +268,14 @@ func (q *Queue) dispatch() {
 	h.unspecifiedIf(q.Grouped() && q.selector() != "", "a policy has given groups to a queue with a selector")
 	h.unspecifiedIf(q.Grouped() && len(q.declined()) > 0, "the model does not set declined messages of groups aside")
 	q.dropReplaced()
+	for i := range q.Entries {
+		q.Entries[i].spared = q.Entries[i].spared || !q.expires(&Message{})
+	}
 	expired := 0
 	for _, e := range q.Ready() {
 		h.unspecifiedIf(e.Failures > q.deliveryLimit() && !e.released, "a lowered delivery limit applies at some later time")
 		h.unspecifiedIf(e.due != 0 && q.expires(&Message{}), "a new TTL may count from a release")
-		if !e.released && q.expires(e.Message) {
+		if !e.released && q.hasExpired(e) {
 			expired++
 			h.unspecifiedIf(limited || q.receiver() != nil || q.DeadLetters() && expired > 1, "expiry races with something else")
 			q.die(e, "expired")

@@ -117,7 +117,7 @@ func (h *Host) Undo(name string, kind LossKind, force, withFinished bool) (messa
 	}
 	if kind == Move || len(l.letters) > 0 && !q.DeadLetters() { // the copies of expired messages stay
 		h.unspecifiedIf(kind == Expiry, "a renewed TTL may not have ended yet")
-		lost = slices.DeleteFunc(lost, func(e Entry) bool { return q.expires(e.Message) })
+		lost = slices.DeleteFunc(lost, q.hasExpired)
 	}
 	if lost = q.wouldKeep(lost); len(lost) == 0 && all > 0 && kind != Deletion {
 		return 0, false
