@@ -162,7 +162,7 @@ func (s *Session) commit() error {
 	}
 	if tx.batch.Count() == 0 {
 		c.vhost.LockQueues()
-		s.Session.Commit()
+		s.Session.CommitTransaction()
 		c.vhost.UnlockAndDispatch()
 		return nil
 	}
@@ -174,7 +174,7 @@ func (s *Session) commit() error {
 	}
 	tx.noteStrandedLocked()
 	c.endRationsLocked() // as Flush does
-	s.Session.Commit()
+	s.Session.CommitTransaction()
 	c.vhost.UnlockAndDispatchAt(now) // at the batch's time, none of its messages has expired (TTL-04)
 	if tx.batch.Messages() > 0 {
 		c.Throttle.countBatch(tx.batch.Len(), true, c.vhost.broker.Now())

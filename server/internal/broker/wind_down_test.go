@@ -39,6 +39,7 @@ type jobWorker struct {
 	held     []queue.Delivery
 	since    time.Time // when it began the first of them
 	finished int
+	batch    func() int // if set, it acks so many at once, and its jobs take no time
 }
 
 func inEachPlannedStop(t *testing.T, test func(*plannedStop)) {
@@ -113,6 +114,13 @@ func (w *jobWorker) work() {
 		w.Outlet.Sent(1, int64(d.Size))
 		w.held = append(w.held, d)
 	}
+	if w.batch != nil {
+		if n := w.batch(); n > 0 && n <= len(w.held) {
+			w.Ack(w.held[n-1].Tag, true)
+			w.held, w.finished = w.held[n:], w.finished+n
+		}
+		return
+	}
 	if len(w.held) == 0 {
 		return
 	}
@@ -139,6 +147,37 @@ func TestPlannedStopOfIdleConsumersDoesNotWait(t *testing.T) {
 		s.worker("jobs", 1)
 		s.begin()
 		s.wantEnd(0)
+	})
+}
+
+func TestPlannedStopCompletesTheBatchOfAConsumerAndBeginsNoOther(t *testing.T) {
+	for _, pause := range []time.Duration{10 * time.Millisecond, 100 * time.Millisecond} {
+		t.Run(pause.String(), func(t *testing.T) {
+			inEachPlannedStop(t, func(s *plannedStop) {
+				w := s.worker("events", 500)
+				w.batch = func() int { return 20 }
+				s.send("events", "0s", 25)
+				s.begin()
+				for range 200 {
+					s.send("events", "0s", 1)
+					s.pass(pause)
+				}
+				s.wantEnd(35*pause + 100*time.Millisecond) // one more batch, if that is quick
+				if w.finished != 40 && (w.finished != 60 || pause > 10*time.Millisecond) {
+					s.Errorf("the consumer has finished %d messages", w.finished)
+				}
+			})
+		})
+	}
+}
+
+func TestAConsumerThatAcksByTheClockDoesNotProlongAPlannedStop(t *testing.T) {
+	inEachPlannedStop(t, func(s *plannedStop) {
+		w, turn := s.worker("events", 500), 0
+		w.batch = func() int { turn++; return min(len(w.held), 7+turn%5) }
+		s.send("events", "0s", 5000)
+		s.begin()
+		s.wantEnd(1500 * time.Millisecond) // its prefetch twice: it is served while it has earlier deliveries
 	})
 }
 

@@ -111,6 +111,7 @@ type Session struct {
 	limit         int // of all consumers together; 0 is no limit (QOS-03)
 	sharedUnacked int // deliveries that count towards limit; basic.get does not (QOS-04)
 	reserved      reservations
+	batch         int          // deliveries that the last ack has settled at once; 0 after a single one
 	windDown      *windingDown // nil unless the session winds down
 	closing       bool         // closed, or its connection has been asked to close it
 	closed        bool
@@ -205,6 +206,7 @@ func (s *Session) Settle(tag Tag, multiple bool, o Outcome) error {
 		}
 		return err
 	}
+	s.batch = 0
 	if s.unacked.packed == 0 { // the common case
 		u := s.unacked.recent.find(tag)
 		if u == nil {
@@ -238,8 +240,10 @@ func (s *Session) Last() Tag { return s.last }
 
 // SettleUpTo settles at most limit deliveries up to a tag, oldest first. It reports whether more remain, so the caller can yield the lock.
 func (s *Session) SettleUpTo(upTo Tag, o Outcome, limit int) (more bool) {
+	before := s.Unsettled()
 	more = s.unacked.upTo(upTo, limit, func(u *unsettled) { s.settle(u, o, &unlogged) })
 	s.unacked.trim()
+	s.noteBatch(before - s.Unsettled())
 	return more
 }
 

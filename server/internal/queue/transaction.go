@@ -120,6 +120,14 @@ func (q *Queue) settlementOf(u *unsettled, o Outcome) Settlement {
 	return removalOf(cause.removal())
 }
 
+// CommitTransaction is Commit for settlements that the client has chosen to commit together.
+func (s *Session) CommitTransaction() {
+	if len(s.reserved) > 0 {
+		s.noteBatch(len(s.reserved))
+	}
+	s.Commit()
+}
+
 // Commit makes the reserved settlements take effect.
 func (s *Session) Commit() {
 	s.eachReserved(func(r *reservation, u *unsettled) {

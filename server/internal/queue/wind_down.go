@@ -4,7 +4,8 @@ package queue
 // interrupt. A job is a delivery that must be settled.
 //
 // Consumers are judged only by what they do during the wind-down, so an ordinary ack reads no clock. Each begins with one delivery at a
-// time, and may hold one more for each that it finishes quickly.
+// time, and may hold one more for each that it finishes quickly. A client that acks in batches also gets the rest of a batch that it has
+// begun, because it would wait for that while the wind-down waits for its ack.
 
 // longJob is the time, in ms, from which a job is long.
 const longJob = 1000
@@ -94,7 +95,7 @@ func (s *Session) MayAwaitReply() bool {
 
 // MayGet reports whether a wind-down, if there is one, lets the session take a message from a queue.
 func (s *Session) MayGet(q *Queue, noAck bool) bool {
-	return s.windDown == nil || s.windDown.places(q, nil, s.Unsettled(), noAck) > 0
+	return s.windDown == nil || s.windDown.places(q, nil, s.Unsettled(), noAck) > 0 || s.restOfBatch() > 0
 }
 
 // HeldBack reports whether a wind-down keeps the next message from the consumer.
@@ -109,7 +110,24 @@ func (c *Consumer) windDownPlaces() int {
 	if c.Reading != nil && c.credit != nil && c.credit.Drain { // the drain cannot be cut short, and the client may ack only after it
 		held = 0
 	}
-	return w.places(c.queue, c, held, c.NoAck)
+	return max(w.places(c.queue, c, held, c.NoAck), c.Session.restOfBatch())
+}
+
+// noteBatch notes how many deliveries an ack or a commit has settled. A client whose batches vary during the wind-down acks by the clock,
+// and filling them up would never end.
+func (s *Session) noteBatch(n int) {
+	if s.windDown != nil && n != s.batch {
+		n = 0
+	}
+	s.batch = n
+}
+
+// restOfBatch returns how many deliveries a session that winds down lacks for its next ack.
+func (s *Session) restOfBatch() int {
+	if s.batch == 0 || s.windDown.Stopped {
+		return 0
+	}
+	return (s.batch - s.Unsettled()%s.batch) % s.batch
 }
 
 // places returns how many deliveries from a queue may follow those that a consumer holds. c is nil for basic.get.
@@ -140,7 +158,7 @@ func (w *windingDown) noteSettled(u *unsettled, o Outcome) {
 	now, pace := u.queue.agenda.now(), w.paces[u.consumer]
 	switch {
 	case now-u.since >= longJob:
-		pace.quick, pace.slow = 0, now-max(u.since, pace.settledAt) >= longJob
+		pace.quick, pace.slow = 0, now-max(u.since, pace.settledAt) >= longJob || pace.slow && now == pace.settledAt // one ack may settle many
 		u.queue.longJobAt = now
 	case o == Acked || o == Rejected || o == Filtered:
 		pace.quick++
