@@ -166,6 +166,16 @@ type listPage[T any] struct {
 
 // selectFor implements selection.
 func (l listing[T]) selectFor(r *request) (list, error) {
+	return selectAs(r, l, l.columns, func(chosen []T) []T {
+		if len(chosen) < len(l.all) {
+			return slices.Clone(chosen) // frees the others
+		}
+		return chosen
+	})
+}
+
+// selectAs filters, sorts and cuts a listing. complete makes the objects of the answer from those that remain, and may leave some out.
+func selectAs[S, T any](r *request, l listing[S], shown columns[T], complete func([]S) []T) (list, error) {
 	query := r.URL.Query()
 	total := len(l.all)
 	all, err := l.named(query.Get("name"), isTrue(query, "use_regex"))
@@ -181,24 +191,25 @@ func (l listing[T]) selectFor(r *request) (list, error) {
 	if err != nil {
 		return nil, err
 	}
-	cost := func() int64 { return streamCost + int64(cap(all))*(int64(reflect.TypeFor[T]().Size())+entryCost) }
-	if rows, ok := r.wantedRows(); ok {
-		head := rowsHead{total, len(all), min(rows, len(all))}
-		if rows < len(all) {
-			all = slices.Clone(all[:rows])
-		}
-		return groupRows[T]{listPage[T]{all, l.columns, wanted, nil}, head}, r.memory.reserve(cost())
+	result := listPage[T]{columns: shown, wanted: wanted}
+	reserve := func() error {
+		return r.memory.reserve(streamCost + int64(cap(result.all))*(int64(reflect.TypeFor[T]().Size())+entryCost))
 	}
-	var page object
+	if rows, ok := r.wantedRows(); ok {
+		result.all = complete(all[:min(rows, len(all))])
+		return groupRows[T]{result, rowsHead{total, len(all), len(result.all)}}, reserve()
+	}
 	if query.Has("page") {
 		n, size, err := pageOf(query, len(all))
 		if err != nil {
 			return nil, err
 		}
-		page = pageObject(n, size, total, len(all))
-		all = slices.Clone(all[(n-1)*size : min(n*size, len(all))]) // frees the other pages
+		result.page, all = pageObject(n, size, total, len(all)), all[(n-1)*size:min(n*size, len(all))]
 	}
-	return listPage[T]{all, l.columns, wanted, page}, r.memory.reserve(cost())
+	if result.all = complete(all); result.page != nil {
+		result.page["item_count"] = len(result.all)
+	}
+	return result, reserve()
 }
 
 // pageObject describes page n of the filtered objects.
@@ -354,22 +365,19 @@ func (l listing[T]) sort(r *request, all []T, by string, reverse bool) {
 	wanted := r.ranges
 	r.ranges = nil
 	defer func() { r.ranges = wanted }()
-	type keyed struct {
-		key any
-		of  T
-	}
-	keys := make([]keyed, len(all))
+	keys, order := make([]any, len(all)), make([]int, len(all)) // an object may be large, and is moved only once
 	for i := range all {
-		keys[i] = keyed{sortKey(l.columns.at(r, &all[i], by)), all[i]}
+		keys[i], order[i] = sortKey(l.columns.at(r, &all[i], by)), i
 	}
-	slices.SortStableFunc(keys, func(a, b keyed) int {
+	slices.SortFunc(order, func(a, b int) int {
 		if reverse {
-			a, b = b, a
+			return cmp.Or(compare(keys[b], keys[a]), a-b)
 		}
-		return compare(a.key, b.key)
+		return cmp.Or(compare(keys[a], keys[b]), a-b)
 	})
-	for i := range keys {
-		all[i] = keys[i].of
+	before := slices.Clone(all)
+	for i, from := range order {
+		all[i] = before[from]
 	}
 }
 
@@ -384,6 +392,11 @@ func sortKey(v any) any {
 
 // compare puts what is missing first, then numbers, then texts.
 func compare(a, b any) int {
+	if x, isText := a.(string); isText {
+		if y, isText := b.(string); isText {
+			return strings.Compare(x, y)
+		}
+	}
 	x, xIsNumber := numeric(a)
 	y, yIsNumber := numeric(b)
 	if xIsNumber && yIsNumber {

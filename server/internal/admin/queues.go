@@ -164,11 +164,27 @@ func orNull(text string) any {
 func ofReplicated(q *monitor.Queue, v any) any { return orAbsent(v, q.Quorum || q.Stream) }
 
 func listQueues(r *request) (any, error) {
-	all := r.api.Monitor.Queues(r.seesVHost)
+	all := r.api.Monitor.QueueRefs(r.seesVHost)
 	if user, ok := r.names["user"]; ok {
-		all = slices.DeleteFunc(all, func(q monitor.Queue) bool { return q.User != user })
+		all = slices.DeleteFunc(all, func(q monitor.QueueRef) bool { return q.User() != user })
 	}
-	return listing[monitor.Queue]{all, r.queueColumns(), func(q *monitor.Queue) string { return q.Name }}, nil
+	if by := r.URL.Query().Get("sort"); by == "" || queueRefColumns[by] != nil {
+		return queueRefs(all), nil
+	}
+	return listing[monitor.Queue]{r.api.Monitor.Snapshots(all), r.queueColumns(), func(q *monitor.Queue) string { return q.Name }}, nil
+}
+
+// queueRefs is a list of queues whose order needs no counts. So only the selected ones are read, and a page hardly takes the state lock.
+type queueRefs []monitor.QueueRef
+
+var queueRefColumns = columns[monitor.QueueRef]{
+	"name":  func(_ *request, q *monitor.QueueRef) any { return q.Name() },
+	"vhost": func(_ *request, q *monitor.QueueRef) any { return q.VHost() },
+}
+
+// selectFor implements selection.
+func (all queueRefs) selectFor(r *request) (list, error) {
+	return selectAs(r, listing[monitor.QueueRef]{all, queueRefColumns, (*monitor.QueueRef).Name}, r.queueColumns(), r.api.Monitor.Snapshots)
 }
 
 func (r *request) queue() (monitor.Queue, error) {

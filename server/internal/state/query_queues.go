@@ -84,17 +84,17 @@ func (h *Host) QueueLength(q *queue.Queue) QueueLength {
 
 // QueueLengths yields the length of every queue, including holding queues.
 func (h *Host) QueueLengths() iter.Seq2[*queue.Queue, *QueueLength] {
-	return snapshots(h, true, lengthOf)
+	return snapshots(h, slices.Collect(h.currentQueues()), true, lengthOf)
 }
 
 // QueueSources yields the counts by exchange of every queue, including holding queues.
 func (h *Host) QueueSources() iter.Seq2[*queue.Queue, *[]queue.Source] {
-	return snapshots(h, true, func(q *queue.Queue) []queue.Source { return slices.Clone(q.Stats().Sources()) })
+	return snapshots(h, slices.Collect(h.currentQueues()), true, func(q *queue.Queue) []queue.Source { return slices.Clone(q.Stats().Sources()) })
 }
 
-// QueueViews yields a view of every queue that clients can see.
-func (h *Host) QueueViews(now int64) iter.Seq2[*queue.Queue, *queue.View] {
-	return snapshots(h, false, func(q *queue.Queue) queue.View { return q.View(now) })
+// ViewsOf yields a view of each of some queues, unless it has been deleted. It overwrites their list.
+func (h *Host) ViewsOf(queues []*queue.Queue, now int64) iter.Seq2[*queue.Queue, *queue.View] {
+	return snapshots(h, queues, false, func(q *queue.Queue) queue.View { return q.View(now) })
 }
 
 // QueueDepth is a snapshot for callers that poll all queues. It costs about a tenth of a [queue.View], and keeps rate samples only for queues
@@ -115,7 +115,7 @@ type QueueDepth struct {
 
 // QueueDepths yields the depth of every queue that clients can see.
 func (h *Host) QueueDepths(now int64) iter.Seq2[*queue.Queue, *QueueDepth] {
-	return snapshots(h, false, func(q *queue.Queue) QueueDepth {
+	return snapshots(h, slices.Collect(h.currentQueues()), false, func(q *queue.Queue) QueueDepth {
 		d := QueueDepth{QueueLength: lengthOf(q), VHost: h.Name, Name: q.Name, Type: q.Type(), Oldest: q.Oldest(), Counts: q.Stats().Counts()}
 		d.Bytes, d.ReadyBytes = q.Bytes()
 		d.Parts = q.AsStream().Parts()
@@ -146,11 +146,11 @@ func Capacity(consumers int, backlog bool, activity func() queue.Activity) float
 
 // snapshots reads a few queues at a time under the state lock, and yields them without it. The caller may read only a queue's immutable fields,
 // and must copy a snapshot to keep it.
-func snapshots[T any](h *Host, withHolding bool, read func(*queue.Queue) T) iter.Seq2[*queue.Queue, *T] {
+func snapshots[T any](h *Host, all []*queue.Queue, withHolding bool, read func(*queue.Queue) T) iter.Seq2[*queue.Queue, *T] {
 	const atOnce = 64
 	return func(yield func(*queue.Queue, *T) bool) {
 		var values []T
-		for queues := range slices.Chunk(slices.Collect(h.currentQueues()), atOnce) {
+		for queues := range slices.Chunk(all, atOnce) {
 			values = values[:0]
 			h.LockQueues()
 			queues = slices.DeleteFunc(queues, func(q *queue.Queue) bool {

@@ -63,14 +63,47 @@ type Queue struct {
 func (q *Queue) Messages() int { return q.Ready + q.Unsettled + q.Waiting.Total() }
 
 // Queues returns the queues of the virtual hosts that pass, by host and name.
-func (m *Monitor) Queues(pass func(vhost string) bool) []Queue {
-	var all []Queue
-	now := m.broker.Now()
+func (m *Monitor) Queues(pass func(vhost string) bool) []Queue { return m.Snapshots(m.QueueRefs(pass)) }
+
+// QueueRef names a queue whose state has not been read.
+type QueueRef struct {
+	host *state.Host
+	live *queue.Queue
+	in   *state.Inventory
+}
+
+// VHost returns the name of the queue's virtual host.
+func (q *QueueRef) VHost() string { return q.host.Name }
+
+// Name returns the queue's name.
+func (q *QueueRef) Name() string { return q.live.Name }
+
+// User returns who has declared the queue.
+func (q *QueueRef) User() string { return q.live.User }
+
+// QueueRefs is Queues without the state lock.
+func (m *Monitor) QueueRefs(pass func(vhost string) bool) (all []QueueRef) {
 	for _, h := range m.Hosts(pass) {
 		in := h.Inventory()
 		all = slices.Grow(all, int(h.QueueCount.Load()))
-		for q, view := range h.QueueViews(now) {
-			all = append(all, Queue{VHost: h.Name, View: *view, host: h, live: q, in: &in})
+		for _, q := range in.Queues() {
+			all = append(all, QueueRef{h, q, &in})
+		}
+	}
+	return all
+}
+
+// Snapshots reads some queues, and leaves out those that have been deleted.
+func (m *Monitor) Snapshots(refs []QueueRef) []Queue {
+	all, now := make([]Queue, 0, len(refs)), m.broker.Now()
+	for len(refs) > 0 {
+		first := refs[0]
+		var queues []*queue.Queue
+		for ; len(refs) > 0 && refs[0].host == first.host; refs = refs[1:] {
+			queues = append(queues, refs[0].live)
+		}
+		for q, view := range first.host.ViewsOf(queues, now) {
+			all = append(all, Queue{VHost: first.host.Name, View: *view, host: first.host, live: q, in: first.in})
 		}
 	}
 	return all
