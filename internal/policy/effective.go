@@ -10,11 +10,16 @@ import (
 // EffectiveQueue merges the settings from a queue's arguments with its policies, and returns the result and those policies. Policies also
 // apply to exclusive and server-named queues (POL-05).
 func (s *Set) EffectiveQueue(name string, arguments Settings) (Settings, Applied) {
+	return s.ForQueue(name, &arguments).effective(arguments, aside.IsQueue(name))
+}
+
+// effective is EffectiveQueue once the policies are known. setAside says that the queue holds messages that were set aside.
+func (w Winners) effective(arguments Settings, setAside bool) (Settings, Applied) {
 	if arguments.FilePieces > 0 {
 		arguments.MaxLengthBytes = arguments.fileRoom()
 		return arguments, Applied{}
 	}
-	applied := s.ForQueue(name, &arguments).merged()
+	applied := w.merged()
 	granted := Defaults(arguments.Type)
 	for key, value := range applied.Definition {
 		if k, ok := keys[key]; ok {
@@ -22,7 +27,7 @@ func (s *Set) EffectiveQueue(name string, arguments Settings) (Settings, Applied
 		}
 	}
 	granted.grantDeduplication(applied.Definition)
-	if aside.IsQueue(name) && arguments.Overflow.Value == RejectPublish { // it has the only copies, which must wait for an operator
+	if setAside && arguments.Overflow.Value == RejectPublish { // it has the only copies, which must wait for an operator
 		limits := Defaults(arguments.Type)
 		limits.MaxLength, limits.MaxLengthBytes, limits.HistoryTime = granted.MaxLength, granted.MaxLengthBytes, granted.HistoryTime
 		granted = limits

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"reflect"
 
+	"github.com/millrace-mq/millrace/internal/message/aside"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
@@ -13,6 +14,16 @@ type Reader struct {
 	facts    Queue // without the name
 	args     amqp.Table
 	settings *Settings
+
+	merged    mergeInputs
+	effective *Settings
+}
+
+// mergeInputs determines a queue's effective settings. A [Set] never changes a policy in place, so pointers identify them.
+type mergeInputs struct {
+	arguments *Settings
+	winners   Winners
+	setAside  bool
 }
 
 // Read returns the same pointer as the last call if the settings are known to be equal. They are read only.
@@ -23,4 +34,14 @@ func (r *Reader) Read(q Queue, args amqp.Table) *Settings {
 		r.facts, r.args, r.settings = facts, args, new(ParseStored(q, args))
 	}
 	return r.settings
+}
+
+// Effective is Read followed by [Set.EffectiveQueue].
+func (r *Reader) Effective(policies *Set, q Queue, args amqp.Table) *Settings {
+	arguments := r.Read(q, args)
+	if next := (mergeInputs{arguments, policies.ForQueue(q.Name, arguments), aside.IsQueue(q.Name)}); next != r.merged {
+		settings, _ := next.winners.effective(*arguments, next.setAside)
+		r.merged, r.effective = next, &settings
+	}
+	return r.effective
 }

@@ -32,3 +32,20 @@ func TestReaderReusesOnlyEqualSettings(t *testing.T) {
 		}
 	}
 }
+
+func TestReaderReusesOnlyEqualEffectiveSettings(t *testing.T) {
+	var policies policy.Set
+	var r policy.Reader
+	for limit := range int64(3) {
+		if _, err := policies.Put(policy.Policy{Name: "p", Pattern: "^a", Definition: amqp.Table{"max-length": limit}}); err != nil {
+			t.Fatal(err)
+		}
+		for _, name := range []string{"a1", "a2", "b", "a3"} {
+			q := policy.Queue{Name: name}
+			want, _ := policies.EffectiveQueue(name, policy.ParseStored(q, nil))
+			if got := *r.Effective(&policies, q, nil); !reflect.DeepEqual(got, want) || (got.MaxLength == limit) != (name != "b") {
+				t.Errorf("%s with a limit of %d: %+v, want %+v", name, limit, got, want)
+			}
+		}
+	}
+}

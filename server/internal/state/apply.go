@@ -5,7 +5,6 @@ import (
 	"fmt"
 
 	"github.com/millrace-mq/millrace/index"
-	"github.com/millrace-mq/millrace/internal/policy"
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
@@ -76,14 +75,14 @@ func (h *Host) applyDeclareQueue(c *Change, lsn segment.LSN, at int64) error {
 	if _, ok := h.Topology.Router.Queue(d.Name); ok {
 		return nil // repeated by a topology snapshot or a replay
 	}
-	d.Quorum = !d.Stream && h.settingsOf(&d).Type == policy.Quorum
+	if c.prepared.rules == nil {
+		h.prepare(c)
+	}
+	d.Quorum = !d.Stream && c.prepared.quorum
 	d.User = h.declarers.add(d.User)
 	q, err := h.of.newQueue(d, c.horizon, c.gaps, h.Queues.Agenda)
 	if err != nil {
 		return err
-	}
-	if c.prepared.rules == nil {
-		h.prepare(c)
 	}
 	h.Memory.charge(router.Footprint{}, queueFootprint(&d))
 	h.LockQueues()

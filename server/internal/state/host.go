@@ -58,6 +58,7 @@ type Host struct {
 			batch   segment.Batch
 			encoded []byte
 		}
+		declared rulesCache // for prepare; guarded by the write lock
 	}
 
 	// The parts.

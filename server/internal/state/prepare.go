@@ -11,7 +11,8 @@ import (
 // it takes the append lock, which all virtual hosts share. A field is nil if the work is still to be done.
 type prepared struct {
 	exchange *router.Exchange
-	rules    *queue.Rules
+	rules    *queue.Rules // shared, so read only
+	quorum   bool         // set with rules
 	policy   *policy.Compiled
 }
 
@@ -21,7 +22,8 @@ func (h *Host) prepare(c *Change) {
 	case schema.DeclareExchange:
 		c.prepared.exchange = new(h.WithPolicies(c.Exchange))
 	case schema.DeclareQueue:
-		c.prepared.rules = new(h.RulesOf(&c.Queue))
+		c.prepared.rules = h.cachedRulesOf(&h.Topology.declared, &c.Queue)
+		c.prepared.quorum = h.Topology.declared.settings.Type == policy.Quorum
 	case schema.PutPolicy:
 		c.Policy.VHost = h.Name
 		c.prepared.policy, _ = c.Policy.Compile() // applyPolicy reports the error

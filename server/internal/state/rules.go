@@ -75,21 +75,42 @@ func (h *Host) WithDefaultType(args amqp.Table, t policy.Type) amqp.Table {
 // RulesOf returns the rules of a queue: what its arguments ask for, which were checked when it was declared,
 // and what policies make of that. The topology may be read.
 func (h *Host) RulesOf(d *queue.Declaration) queue.Rules {
-	settings, _ := h.Topology.Policies.EffectiveQueue(d.Name, h.settingsOf(d))
+	var fresh rulesCache
+	return *h.cachedRulesOf(&fresh, d)
+}
+
+// rulesCache holds the settings and rules of one queue, which the next often shares. The zero value is empty.
+type rulesCache struct {
+	reader   policy.Reader
+	settings *policy.Settings
+	rules    *queue.Rules
+}
+
+// cachedRulesOf is RulesOf with a result that is read only.
+func (h *Host) cachedRulesOf(c *rulesCache, d *queue.Declaration) *queue.Rules {
+	settings := c.reader.Effective(&h.Topology.Policies, Facts(h.Name, d), d.Arguments)
 	h.tellOverruns()
-	r := rules(&settings)
-	if r.Deduplication != (queue.Deduplication{}) {
+	if settings != c.settings {
+		c.settings, c.rules = settings, new(h.of.cfg.rules(settings, d.Durable))
+	}
+	if c.rules.Deduplication != (queue.Deduplication{}) {
 		h.Windows.want()
 	}
-	if r.HistoryTime > 0 {
+	if c.rules.HistoryTime > 0 {
 		h.hadHistoryTime.Store(true)
 	}
-	r.EveryReturnFails = r.CountsReturns && h.of.cfg.EveryReturnFails
-	if h.of.cfg.Clustered && d.Durable {
+	return c.rules
+}
+
+// rules returns the rules that follow from a queue's settings and the broker's own.
+func (c *Config) rules(settings *policy.Settings, durable bool) queue.Rules {
+	r := rules(settings)
+	r.EveryReturnFails = r.CountsReturns && c.EveryReturnFails
+	if c.Clustered && durable {
 		r.AfterSync, r.SyncHoldsExpiry = true, true
 	}
 	if !settings.ConsumerTimeout.OK && settings.Type != policy.Stream {
-		r.AckTimeout = max(0, h.of.cfg.ConsumerTimeout.Milliseconds())
+		r.AckTimeout = max(0, c.ConsumerTimeout.Milliseconds())
 	}
 	return r
 }

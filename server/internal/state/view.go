@@ -4,7 +4,6 @@ import (
 	"maps"
 
 	"github.com/millrace-mq/millrace/internal/erasure"
-	"github.com/millrace-mq/millrace/internal/message/aside"
 	"github.com/millrace-mq/millrace/internal/policy"
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/router"
@@ -108,19 +107,12 @@ func (i *Inventory) SettingsOf(h *Host, d *queue.Declaration) (policy.Settings, 
 
 // RulesReader returns [Inventory.RulesOf] for a pass over many queues. Neighbours with equal settings share a result, which is read only.
 func (i *Inventory) RulesReader(h *Host) func(*queue.Declaration) *queue.Rules {
-	type inputs struct {
-		arguments *policy.Settings
-		winners   policy.Winners
-		setAside  bool
-	}
 	var reader policy.Reader
-	var last inputs
+	var last *policy.Settings
 	var shared *queue.Rules
 	return func(d *queue.Declaration) *queue.Rules {
-		arguments := reader.Read(Facts(h.Name, d), d.Arguments)
-		if next := (inputs{arguments, i.Policies.ForQueue(d.Name, arguments), aside.IsQueue(d.Name)}); next != last {
-			settings, _ := i.Policies.EffectiveQueue(d.Name, *arguments)
-			last, shared = next, new(rules(&settings))
+		if settings := reader.Effective(&i.Policies, Facts(h.Name, d), d.Arguments); settings != last {
+			last, shared = settings, new(rules(settings))
 		}
 		return shared
 	}
