@@ -19,24 +19,24 @@ func (r *Router[Q]) Bind(b Binding) (added bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	id := b.identity()
-	if x.binding(id) != nil {
+	arguments := r.arguments.of(b.Arguments)
+	old := x.bindings[identity{b.DestinationKind, b.Destination, b.Key, arguments.canonical}]
+	if old != nil && old.destination.linked(now) {
+		r.arguments = argumentsCache{}
 		return false, nil
 	}
-	if err := x.check(&b); err != nil {
+	b.Source = x.declared.Name // share the string
+	made := &binding[Q]{declared: b, arguments: arguments.canonical, source: x, destination: destination}
+	if err := x.check(&made.declared); err != nil {
+		r.arguments = argumentsCache{}
 		return false, err
 	}
-	if old := x.bindings[id]; old != nil { // to a queue or exchange of the same name, which was unlinked
+	if old != nil { // to a queue or exchange of the same name, which was unlinked
 		r.removeBinding(old, &removal[Q]{})
 	}
-	if id.arguments != r.lastArguments {
-		r.lastArguments = id.arguments
-	}
-	b.Source = x.declared.Name // share the string
-	made := &binding[Q]{declared: b, arguments: r.lastArguments, source: x, destination: destination}
 	x.bindings[made.identity()] = made
 	destination.attach(made)
-	r.match(made)
+	r.match(made, arguments.footprint)
 	x.live++
 	r.listed.bindings.set(made, struct{}{})
 	x.reportChange(made, true)

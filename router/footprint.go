@@ -48,7 +48,7 @@ func (r *Router[Q]) BindFootprint(b *Binding) Footprint {
 	if x, ok := r.exchanges[b.Source]; ok {
 		kind = routesAs(x.declared.Type, x.declared.Arguments)
 	}
-	f := b.footprint(kind)
+	f := b.footprint(kind, TableFootprint(b.Arguments))
 	if s, _, _ := selector.FromArguments(b.Arguments); s != nil {
 		f.Heap += guardBytes + s.Size()
 	}
@@ -62,9 +62,9 @@ func (r *Router[Q]) BindFootprint(b *Binding) Footprint {
 	return f
 }
 
-// footprint leaves out what matcherBytes counts. kind is the type that the source routes as.
-func (b *Binding) footprint(kind string) Footprint {
-	f := TableFootprint(b.Arguments)
+// footprint leaves out what matcherBytes counts. kind is the type that the source routes as, and arguments is the footprint of b's.
+func (b *Binding) footprint(kind string, arguments Footprint) Footprint {
+	f := arguments
 	f.Heap += bindingBytes + int64(len(b.Destination)+len(b.Key)) + f.Data // the arguments are kept in canonical form too
 	f.Data += int64(len(b.Source) + len(b.Destination) + len(b.Key))
 	if kind == Headers {
@@ -74,11 +74,11 @@ func (b *Binding) footprint(kind string) Footprint {
 }
 
 // match adds a binding to its source's matcher, and to the footprint.
-func (r *Router[Q]) match(b *binding[Q]) {
+func (r *Router[Q]) match(b *binding[Q], arguments Footprint) {
 	before := matcherBytes[Q](b.source.matcher)
 	r.footprint.Heap += b.addGuard()
 	b.source.matcher.add(b)
-	r.footprint = r.footprint.Plus(b.footprint())
+	r.footprint = r.footprint.Plus(b.footprint(arguments))
 	r.footprint.Heap += matcherBytes[Q](b.source.matcher) - before
 }
 
@@ -87,12 +87,12 @@ func (r *Router[Q]) unmatch(b *binding[Q]) {
 	before := matcherBytes[Q](b.source.matcher)
 	b.source.matcher.remove(b)
 	r.footprint.Heap -= b.removeGuard()
-	r.footprint = r.footprint.Minus(b.footprint())
+	r.footprint = r.footprint.Minus(b.footprint(TableFootprint(b.declared.Arguments)))
 	r.footprint.Heap += matcherBytes[Q](b.source.matcher) - before
 }
 
-func (b *binding[Q]) footprint() Footprint {
-	return b.declared.footprint(routesAs(b.source.declared.Type, b.source.declared.Arguments))
+func (b *binding[Q]) footprint(arguments Footprint) Footprint {
+	return b.declared.footprint(routesAs(b.source.declared.Type, b.source.declared.Arguments), arguments)
 }
 
 // matcherBytes returns the size of a matcher's topic trie or selectors, or 0 if it has neither.

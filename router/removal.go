@@ -43,6 +43,7 @@ func (r *Router[Q]) removeBinding(b *binding[Q], out *removal[Q]) {
 	b.destination.detach(b)
 	r.listed.bindings.remove(b)
 	r.unmatch(b)
+	r.arguments = argumentsCache{}
 	x.reportChange(b, false)
 	if b.destination.linked(now) {
 		x.live--

@@ -17,8 +17,8 @@ type Router[Q comparable] struct {
 	// them in an array. Invariant: every id in use is below ids.limit.
 	ids *idPool
 
-	// lastArguments are those of the binding that was made last, in canonical form. The next one shares them if it has the same.
-	lastArguments string
+	// arguments is emptied whenever Bind adds nothing or a binding goes, so that it holds only the tables of bindings.
+	arguments argumentsCache
 
 	footprint Footprint
 
