@@ -76,8 +76,9 @@ func (s *Server) load() error {
 func (s *Server) readState(vh *broker.VHost) (sessions []*session, err error) {
 	view := s.broker.NewView()
 	defer view.Release()
-	byID := make(map[string]*session)
-	for _, k := range vh.ClientKeys.Stored(func(p schema.KeyPrefix) bool { return p.Owner() == schema.MQTT }) {
+	keys := vh.ClientKeys.Stored(func(p schema.KeyPrefix) bool { return p.Owner() == schema.MQTT })
+	byID := make(map[string]*session, countSessions(keys))
+	for _, k := range keys {
 		if s.halted() {
 			return nil, broker.ErrNotLeader
 		}
@@ -109,6 +110,16 @@ func (s *Server) readState(vh *broker.VHost) (sessions []*session, err error) {
 		}
 	}
 	return sessions, nil
+}
+
+// countSessions returns how many keys are those of a session's record.
+func countSessions(keys []state.StoredKey) (n int) {
+	for _, k := range keys {
+		if schema.PrefixOf(k.Key) == schema.MQTTSession {
+			n++
+		}
+	}
+	return n
 }
 
 // readRecord restores the session's record or its shared subscriptions.

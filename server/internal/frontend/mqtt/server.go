@@ -32,6 +32,7 @@ type Server struct {
 		peakConns int // peak number of connections
 		due       dueHeap[*session]
 		timer     *time.Timer // fires when the first session is due
+		inTick    bool        // tick is taking the due sessions, and sets the timer afterwards
 	}
 	ticking  sync.Mutex // held by tick; taken before the broker's locks
 	retained sync.Map   // *broker.VHost to *topics
@@ -141,9 +142,10 @@ func (s *Server) Retained() (n int) {
 // deleted reports whether a virtual host has been deleted. It takes no lock.
 func (s *Server) deleted(vh *broker.VHost) bool { return s.broker.VHost(vh.Name) != vh }
 
-// setTimerLocked sets the timer to fire when the first session is due.
+// setTimerLocked sets the timer to fire when the first session is due. During a tick it does nothing: the timer would fire after each
+// review, and each time start a goroutine that waits for the tick.
 func (s *Server) setTimerLocked() {
-	if len(s.mu.due) == 0 || s.halted() || s.mu.due[0].due == never {
+	if s.mu.inTick || len(s.mu.due) == 0 || s.halted() || s.mu.due[0].due == never {
 		return
 	}
 	wait := time.Duration(max(0, min(s.mu.due[0].due-s.broker.Now(), longestWait))) * time.Millisecond
@@ -166,7 +168,8 @@ func (s *Server) tick() {
 	slots := make(chan struct{}, maxAsking)
 	for {
 		s.mu.Lock()
-		if s.halted() || len(s.mu.due) == 0 || s.mu.due[0].due > s.broker.Now() {
+		s.mu.inTick = !s.halted() && len(s.mu.due) > 0 && s.mu.due[0].due <= s.broker.Now()
+		if !s.mu.inTick {
 			s.setTimerLocked()
 			s.mu.Unlock()
 			return
