@@ -109,7 +109,7 @@ func serve(ctx context.Context, r *reloader, out io.Writer, asJSON bool) error {
 	relaxTimers()
 	trim.Start()
 	limitGarbage(cfg.MemoryLimit)
-	s, err := server.Open(cfg)
+	s, err := openServer(cfg)
 	if err != nil {
 		return image.Advise(err)
 	}
@@ -240,6 +240,14 @@ func listenAddress(a net.Addr) string {
 		return "0.0.0.0" + strings.TrimPrefix(a.String(), "[::]")
 	}
 	return a.String()
+}
+
+// openServer is [server.Open] with few garbage collections.
+func openServer(cfg server.Config) (*server.Server, error) {
+	if os.Getenv("GOGC") == "" { // otherwise the operator has chosen
+		defer trim.Loading()()
+	}
+	return server.Open(cfg)
 }
 
 // limitGarbage keeps garbage from raising the memory alarm, or from exhausting a control group between two checks of the alarm.

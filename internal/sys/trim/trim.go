@@ -42,10 +42,11 @@ func run(collected <-chan struct{}, allocated func() uint64, release func()) {
 	}
 }
 
-// tellCollections signals after each garbage collection, and adjusts the limit for the next.
+// tellCollections signals after each garbage collection, and adjusts the settings for the next.
 func tellCollections(collected chan<- struct{}) {
 	runtime.AddCleanup(new(*byte), func(struct{}) { // an object without a pointer could share its memory with a live one
 		adjustLimit()
+		adjustPercent()
 		select {
 		case collected <- struct{}{}:
 		default:
@@ -55,8 +56,11 @@ func tellCollections(collected chan<- struct{}) {
 }
 
 // allocated is how many bytes the process has allocated since it began.
-func allocated() uint64 {
-	sample := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}}
+func allocated() uint64 { return metric("/gc/heap/allocs:bytes") }
+
+// metric reads one of the runtime's integer metrics.
+func metric(name string) uint64 {
+	sample := []metrics.Sample{{Name: name}}
 	metrics.Read(sample)
 	return sample[0].Value.Uint64()
 }
