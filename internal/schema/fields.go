@@ -22,8 +22,9 @@ func Field[T any](f *Fields, key string) T {
 
 // Optional returns a field that may be missing.
 func Optional[T any](f *Fields, key string) T {
-	v, ok := f.Table[key].(T)
-	f.Require(ok || !f.Has(key), key)
+	value, present := f.Table[key]
+	v, ok := value.(T)
+	f.Require(ok || !present, key)
 	return v
 }
 

@@ -109,8 +109,13 @@ func (r *Replayer) applyEntry(payload []byte, lsn segment.LSN, at int64) error {
 	if err != nil {
 		return err
 	}
+	return r.applyToHost(&c, lsn, at)
+}
+
+// applyToHost applies a change to the virtual host that it names.
+func (r *Replayer) applyToHost(c *Change, lsn segment.LSN, at int64) error {
 	if h := r.state.host(c.VHost); h != nil {
-		return r.applyChange(h, &c, lsn, at)
+		return r.applyChange(h, c, lsn, at)
 	}
 	if c.Op == schema.NoteStream {
 		return nil // written while the virtual host was being deleted

@@ -1,6 +1,6 @@
 // Package state holds what the log's records describe: users, virtual hosts, exchanges, bindings, policies, queues and their messages. It
 // applies records and encodes topology snapshots. It knows no clients and no log files, and applying a record reads no clock, so the same
-// records always give the same state. It has no goroutines. Package broker documents the lock order.
+// records always give the same state. Only [Replayer.LoadIndex] starts a goroutine, and waits for it. Package broker documents the lock order.
 //
 // A leader changes the state through [Host.Commit] and [Batch.Commit], which append records and then apply them. Each host's [Leader]
 // makes deliveries whenever the state lock is released. Recovery and index rebuilds use a [Replayer]:

@@ -6,11 +6,14 @@ import (
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
-// recordDecoder decodes topology records in a replay. A field with the same bytes as last time reuses the decoded value, so 100,000 similar
-// bindings share one table of arguments. The zero value is ready for use.
+// recordDecoder decodes topology records in a replay. Neighbours mostly have the same fields and differ in few, so it decodes only the
+// fields whose bytes have changed. The zero value is ready for use.
 type recordDecoder struct {
-	table amqp.Table
-	last  map[string]*decodedField
+	table  amqp.Table
+	fields []*decodedField // those of table, in the order of their record
+	last   map[string]*decodedField
+	// tables, if not nil, holds recent tables by their bytes. So 100,000 bindings share a few tables of arguments, in whatever order.
+	tables map[string]any
 }
 
 type decodedField struct {
@@ -19,30 +22,75 @@ type decodedField struct {
 	value any
 }
 
-// decode is like [DecodeRecord]. The table is valid until the next call, and its values must not be modified.
+// decode is like [DecodeRecord]. The table is valid until the next call, and neither it nor its values may be modified.
 func (d *recordDecoder) decode(payload []byte) (t amqp.Table, op string, err error) {
-	clear(d.table)
+	if d.update(payload) {
+		if op, ok := d.table["op"].(string); ok {
+			return d.table, op, nil
+		}
+	}
+	*d = recordDecoder{tables: d.tables}
+	return DecodeRecord(payload) // for its error message
+}
+
+// update makes d.table that of a record, and reports whether the record is well formed.
+func (d *recordDecoder) update(payload []byte) bool {
 	if d.table == nil {
 		d.table, d.last = amqp.Table{}, map[string]*decodedField{}
 	}
+	n, sameKeys := 0, true
 	s := amqp.RawTable(payload).Scan()
-	for s.Next() {
-		last, raw := d.last[string(s.Key())], s.Value()
-		if last == nil {
-			last = &decodedField{key: string(s.Key())}
-			d.last[last.key] = last
+	for ; s.Next(); n++ {
+		if n == len(d.fields) || d.fields[n].key != string(s.Key()) {
+			d.fields, sameKeys = append(d.fields[:n], d.field(s.Key())), false
 		}
-		if raw.Type != last.raw.Type || !bytes.Equal(raw.Data, last.raw.Data) {
-			value, err := raw.Decode()
-			if err != nil {
-				return DecodeRecord(payload) // for its error message
-			}
-			last.value, last.raw = value, amqp.Value{Type: raw.Type, Data: append(last.raw.Data[:0], raw.Data...)}
+		f, raw := d.fields[n], s.Value()
+		if raw.Type == f.raw.Type && bytes.Equal(raw.Data, f.raw.Data) {
+			continue
 		}
-		d.table[last.key] = last.value
+		value, err := d.value(raw)
+		if err != nil {
+			return false
+		}
+		f.value, f.raw = value, amqp.Value{Type: raw.Type, Data: append(f.raw.Data[:0], raw.Data...)}
+		d.table[f.key] = value
 	}
-	if op, ok := d.table["op"].(string); ok && s.Err() == nil {
-		return d.table, op, nil
+	if !sameKeys || n < len(d.fields) {
+		d.fields = d.fields[:n]
+		clear(d.table)
+		for _, f := range d.fields {
+			d.table[f.key] = f.value
+		}
 	}
-	return DecodeRecord(payload)
+	return s.Err() == nil
+}
+
+// field returns the field with a key, as it was last decoded.
+func (d *recordDecoder) field(key []byte) *decodedField {
+	f := d.last[string(key)]
+	if f == nil {
+		f = &decodedField{key: string(key)}
+		d.last[f.key] = f
+	}
+	return f
+}
+
+// value decodes the value of a field.
+func (d *recordDecoder) value(raw amqp.Value) (any, error) {
+	const maxTables = 64
+	if _, isTable := raw.Table(); !isTable || d.tables == nil {
+		return raw.Decode()
+	}
+	if shared, ok := d.tables[string(raw.Data)]; ok {
+		return shared, nil
+	}
+	value, err := raw.Decode()
+	if err != nil {
+		return nil, err
+	}
+	if len(d.tables) == maxTables {
+		clear(d.tables)
+	}
+	d.tables[string(raw.Data)] = value
+	return value, nil
 }

@@ -82,19 +82,6 @@ func (r *Replayer) Close() { r.state.replay = nil }
 // HasTopology reports whether the replay has loaded a topology or has passed the start of the log.
 func (r *Replayer) HasTopology() bool { return r.hasTopology }
 
-// LoadIndex applies the topology of the index's last checkpoint. It calls found with each stored object.
-func (r *Replayer) LoadIndex(found func(key index.ObjectKey, value []byte)) error {
-	r.loaded = r.state.Index.LoadEmptyQueues()
-	err := r.state.Index.Objects(func(key index.ObjectKey, value []byte) error {
-		found(key, value)
-		entries, _ := StoredEntries(value)
-		return EachChange(entries, func(entry []byte) error { return r.applyEntry(entry, 0, 0) })
-	})
-	// A checkpoint without virtual hosts is a topology too. A snapshot on top of it would bring back what was deleted in between.
-	r.loaded, r.hasTopology = nil, r.state.Index.Mark() > 0
-	return err
-}
-
 var errEndOfSnapshot = errors.New("end of the topology snapshot")
 
 // LoadSnapshot applies the topology snapshot that begins at record lsn, where the cursor starts. The replay must not have a topology
