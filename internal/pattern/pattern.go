@@ -3,6 +3,7 @@ package pattern
 import (
 	"fmt"
 	"regexp"
+	grammar "regexp/syntax"
 	"strings"
 	"sync/atomic"
 
@@ -13,7 +14,8 @@ import (
 type Pattern struct {
 	// Immutable.
 	source       string
-	every        bool // matches everything, for sure
+	every        bool   // matches everything, for sure
+	prefix       string // every name that matches begins with it
 	main         *regexp.Regexp
 	lookaheads   []lookahead
 	backtracking *regexp2.Regexp // stands for main and lookaheads where these cannot say it; else nil
@@ -40,8 +42,25 @@ func Compile(source string) (*Pattern, error) {
 	if p.main == nil && p.backtracking == nil {
 		return nil, err
 	}
+	p.prefix = anchoredPrefix(source)
 	return p, nil
 }
+
+// anchoredPrefix returns the literal text that follows the ^ of an expression, or "".
+func anchoredPrefix(source string) string {
+	tree, err := grammar.Parse(source, grammar.Perl)
+	if err != nil || tree.Op != grammar.OpConcat || tree.Sub[0].Op != grammar.OpBeginText {
+		return ""
+	}
+	if next := tree.Sub[1]; next.Op == grammar.OpLiteral && next.Flags&grammar.FoldCase == 0 {
+		prefix, _, _ := strings.Cut(string(next.Rune), "\ufffd") // which any invalid byte matches
+		return prefix
+	}
+	return ""
+}
+
+// MayMatch reports false only if a name does not match. It is much quicker than Match, for a caller that tries many patterns.
+func (p *Pattern) MayMatch(name string) bool { return strings.HasPrefix(name, p.prefix) }
 
 // String returns the expression that the pattern was made of.
 func (p *Pattern) String() string { return p.source }

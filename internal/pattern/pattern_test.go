@@ -63,6 +63,34 @@ func TestPatterns(t *testing.T) {
 	}
 }
 
+func TestMayMatchRulesOutOnlyOtherPrefixes(t *testing.T) {
+	for _, c := range []struct {
+		pattern, name string
+		want          bool
+	}{
+		{`^tenant7\.`, "tenant7.orders", true},
+		{`^tenant7\.`, "tenant70.orders", false},
+		{`^q1$`, "q2", false},
+		{`^ab*`, "a", true},
+		{`^ab?c`, "ac", true},
+		{`^a|b`, "xb", true},
+		{`^ab|^ac`, "ac", true},
+		{`^(?i)a`, "A", true},
+		{`(?m)^a`, "x\na", true},
+		{`^(?!a)b`, "b", true},
+		{`^a\x{fffd}`, "a\xff", true},
+		{`a`, "ba", true},
+	} {
+		p, err := pattern.Compile(c.pattern)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if may, does := p.MayMatch(c.name), p.Match(c.name); may != c.want || does != c.want {
+			t.Errorf("%s and %q: MayMatch is %t and Match is %t, want %t", c.pattern, c.name, may, does, c.want)
+		}
+	}
+}
+
 func TestWhatCannotBeMatchedIsRefused(t *testing.T) {
 	for source, want := range map[string]string{
 		"(":       "error parsing regexp: missing closing ): `(`",
@@ -128,7 +156,9 @@ func FuzzPattern(f *testing.F) {
 		if err != nil {
 			return
 		}
-		p.Match(name)
+		if p.Match(name) && !p.MayMatch(name) {
+			t.Errorf("%q matches %q, which MayMatch rules out", source, name)
+		}
 		if p.String() != source {
 			t.Errorf("%q became %q", source, p)
 		}

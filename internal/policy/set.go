@@ -145,7 +145,7 @@ func (w Winners) merged() Applied {
 
 func first(list []Compiled, name string, covers func(*Policy) bool) *Policy {
 	for i := range list {
-		if e := &list[i]; covers(&e.Policy) && e.pattern.Match(name) {
+		if e := &list[i]; e.pattern.MayMatch(name) && covers(&e.Policy) && e.pattern.Match(name) {
 			return &e.Policy
 		}
 	}
