@@ -1,6 +1,7 @@
 package logscan
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -65,42 +66,71 @@ func (r *Reader) loadIndex(queues []*history.Queue, contents *history.Contents) 
 		return 0, err
 	}
 	defer release()
+	var pending []queuedRecord
 	for _, q := range queues {
-		if err := r.loadQueue(store, q.ID, contents); err != nil {
+		if pending, err = r.loadQueue(store, q.ID, contents, pending); err != nil {
 			return 0, err
 		}
 	}
+	r.hold(contents, pending)
 	r.indexCurrent = store.Mark() >= last
 	return store.Mark(), r.Interrupted()
 }
 
-func (r *Reader) loadQueue(store *index.Store, id segment.QueueID, contents *history.Contents) error {
+// queuedRecord is an entry of the index.
+type queuedRecord struct {
+	lsn   segment.LSN
+	queue segment.QueueID
+}
+
+// lookedUpAtOnce is how many entries are looked up in the order of the log. One queue after another would pass over the files many times.
+const lookedUpAtOnce = 1 << 20
+
+// loadQueue adds a queue's entries to those that have yet to be looked up, and returns these.
+func (r *Reader) loadQueue(store *index.Store, id segment.QueueID, contents *history.Contents, pending []queuedRecord) ([]queuedRecord, error) {
 	levels, err := store.LoadLevels(id)
 	if errors.Is(err, index.ErrNoQueue) { // the queue had no messages yet
-		return nil
+		return pending, nil
 	}
 	if err != nil {
-		return err
+		return nil, err
 	}
 	var some []segment.LSN
 	for _, level := range levels {
 		contents.Restore(id, level.Last(), level.Horizon())
 		for from := segment.LSN(0); r.Interrupted() == nil; from = some[len(some)-1] + 1 {
 			if some, err = level.LiveIn(some[:0], from, ^segment.LSN(0)); err != nil {
-				return err
+				return nil, err
 			}
 			if len(some) == 0 {
 				break
 			}
-			for cursor, found := range r.Lookup(slices.Values(some)) {
-				if found { // otherwise it has left the queue since the checkpoint
-					contents.Hold(id, cursor.LSN(), len(cursor.Record()), history.IsTransient(cursor.Record()))
-					contents.SetBundled(id, cursor.LSN(), bundle.More(cursor.Record()))
-				}
+			for _, lsn := range some {
+				pending = append(pending, queuedRecord{lsn, id})
+			}
+			if len(pending) >= lookedUpAtOnce {
+				r.hold(contents, pending)
+				pending = pending[:0]
 			}
 		}
 	}
-	return nil
+	return pending, nil
+}
+
+// hold looks up some entries, and adds their messages to contents.
+func (r *Reader) hold(contents *history.Contents, entries []queuedRecord) {
+	slices.SortFunc(entries, func(a, b queuedRecord) int { return cmp.Compare(a.lsn, b.lsn) })
+	for cursor, found := range r.Lookup(func(yield func(segment.LSN) bool) {
+		for len(entries) > 0 && r.Interrupted() == nil && yield(entries[0].lsn) {
+		}
+	}) {
+		for lsn := entries[0].lsn; len(entries) > 0 && entries[0].lsn == lsn; entries = entries[1:] {
+			if found { // otherwise it has left the queue since the checkpoint
+				contents.Hold(entries[0].queue, lsn, len(cursor.Record()), history.IsTransient(cursor.Record()))
+				contents.SetBundled(entries[0].queue, lsn, bundle.More(cursor.Record()))
+			}
+		}
+	}
 }
 
 // openIndex opens a data folder's index, or a copy of it that the running broker makes.
