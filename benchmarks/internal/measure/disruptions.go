@@ -178,16 +178,17 @@ func delaySyncs(ctx context.Context, nodes []member, _ *fleet) error {
 	return err
 }
 
-var harmColumns = []string{"closed connections", "repeated jobs", "failed calls", "missed transient deliveries", "wills", "longest wait for a confirm, s"}
+var harmColumns = []string{"closed connections", "repeated jobs", "failed calls", "missed transient deliveries", "wills", "longest wait for a confirm, s", "longest silence, s"}
 
 // cells returns the figures for harmColumns.
 func (h harm) cells() []string {
-	return append(strings.Fields(fmt.Sprint(h.closed, h.repeatedJobs, h.failedCalls, h.missed, h.wills)), fmt.Sprintf("%.1f", h.longestWait.Seconds()))
+	return append(strings.Fields(fmt.Sprint(h.closed, h.repeatedJobs, h.failedCalls, h.missed, h.wills)), fmt.Sprintf("%.1f", h.longestWait.Seconds()),
+		fmt.Sprintf("%.1f", h.longestSilence.Seconds()))
 }
 
 // reportDisruptions writes the table and the verdicts. theirs is empty if RabbitMQ was not measured.
 func reportDisruptions(s *sheet, rows []disruption, ours, theirs harms) {
-	title := "What thirty clients notice"
+	title := "What the clients notice"
 	if len(theirs) > 0 {
 		title += ", on Millrace / on RabbitMQ. **Bold** marks where Millrace does worse"
 	}
@@ -203,6 +204,7 @@ func reportDisruptions(s *sheet, rows []disruption, ours, theirs harms) {
 	}
 	if h, ok := ours[rollingRestart]; ok {
 		s.Target(h.repeatedJobs == 0, "jobs that a rolling restart repeats: %d; the target is 0", h.repeatedJobs)
+		s.Target(h.longestSilence < 2*time.Second, "the longest silence in a rolling restart: %.1f s; the target is under 2 s", h.longestSilence.Seconds())
 		if other, ok := theirs[rollingRestart]; ok {
 			s.Target(h.failedCalls <= other.failedCalls, "calls that a rolling restart fails: %d; the target is at most RabbitMQ's %d", h.failedCalls, other.failedCalls)
 		}

@@ -156,6 +156,38 @@ func (c *fleetClient) serve(ctx context.Context, node member) error {
 	})
 }
 
+// ackInBatches publishes events, and consumes them with one ack for each batch. A silence lasts until the next delivery, or the connection's end.
+func (c *fleetClient) ackInBatches(ctx context.Context, node member) error {
+	return withChannel(ctx, node, func(ch *amqp091.Channel) error {
+		if err := ch.Qos(10*ackBatch, 0, false); err != nil {
+			return err
+		}
+		deliveries, err := ch.Consume(c.events, "", false, false, false, false, nil)
+		if err != nil {
+			return err
+		}
+		c.noteConnected()
+		tick := time.NewTicker(eventPause)
+		defer tick.Stop()
+		for last := time.Now(); err == nil; {
+			select {
+			case <-tick.C:
+				err = ch.Publish("", c.events, false, false, persistentMessage(c.next()))
+			case d, open := <-deliveries:
+				if !open {
+					return amqp091.ErrClosed
+				}
+				c.noteWork(func() {})
+				if last = time.Now(); d.DeliveryTag%ackBatch == 0 {
+					err = d.Ack(true)
+				}
+			}
+			c.locked(func() { c.mu.longestSilence = max(c.mu.longestSilence, time.Since(last)) })
+		}
+		return err
+	})
+}
+
 // consumeOwn declares an exclusive queue, and consumes it without acks.
 func consumeOwn(ch *amqp091.Channel) (name string, deliveries <-chan amqp091.Delivery, err error) {
 	q, err := ch.QueueDeclare("", false, true, true, false, nil)

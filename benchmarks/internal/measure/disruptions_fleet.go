@@ -22,23 +22,25 @@ const (
 	callTimeout   = 3 * time.Second
 	publishPause  = 100 * time.Millisecond
 	reconnectWait = time.Second
+	eventPause    = 10 * time.Millisecond
+	ackBatch      = 50
 	queuedJobs    = 2000 // enough for a quarter of an hour
 )
 
 // harm is what a fleet has noticed.
 type harm struct {
 	closed, repeatedJobs, failedCalls, missed, wills int
-	longestWait                                      time.Duration
+	longestWait, longestSilence                      time.Duration
 }
 
-// fleet is thirty clients, ten on each node at first. Each has a goroutine. A client that loses its connection, or cannot make one,
+// fleet is 31 clients, which are spread over the nodes at first. Each has a goroutine. A client that loses its connection, or cannot make one,
 // waits for a second and tries a random node.
 type fleet struct {
-	nodes                            []member
-	orders, jobs, calls, wills, news string // queues, and the topic of the broadcasts
-	cancel                           context.CancelFunc
-	goroutines                       sync.WaitGroup
-	clients                          []*fleetClient
+	nodes                                    []member
+	orders, jobs, calls, wills, events, news string // queues, and the topic of the broadcasts
+	cancel                                   context.CancelFunc
+	goroutines                               sync.WaitGroup
+	clients                                  []*fleetClient
 
 	mu struct {
 		sync.Mutex
@@ -71,7 +73,7 @@ type behaviour func(*fleetClient, context.Context, member) error
 
 // startFleet declares new queues, and returns once all clients work.
 func startFleet(ctx context.Context, name string, nodes []member) (*fleet, error) {
-	f := &fleet{nodes: nodes, orders: name + "-orders", jobs: name + "-jobs", calls: name + "-calls", wills: name + "-wills", news: name + "-news"}
+	f := &fleet{nodes: nodes, orders: name + "-orders", jobs: name + "-jobs", calls: name + "-calls", wills: name + "-wills", events: name + "-events", news: name + "-news"}
 	f.mu.started, f.mu.ordered = map[string]bool{}, map[string]bool{}
 	if err := f.declare(ctx); err != nil {
 		return nil, fmt.Errorf("declare the queues: %w", err)
@@ -87,6 +89,7 @@ func startFleet(ctx context.Context, name string, nodes []member) (*fleet, error
 		f.start(running, "caller", 3, (*fleetClient).call)
 		f.start(running, "publisher", 3, (*fleetClient).order)
 		f.start(running, "broadcaster", 3, (*fleetClient).broadcast)
+		f.start(running, "batcher", 1, (*fleetClient).ackInBatches)
 		err = f.awaitAll(ctx, time.Time{})
 	}
 	if err != nil {
@@ -100,7 +103,7 @@ func startFleet(ctx context.Context, name string, nodes []member) (*fleet, error
 func (f *fleet) declare(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, proc.ClusterTimeout)
 	defer cancel()
-	for i, name := range []string{f.orders, f.jobs, f.calls, f.wills} {
+	for i, name := range []string{f.orders, f.jobs, f.calls, f.wills, f.events} {
 		err := withChannel(ctx, f.nodes[min(i, len(f.nodes)-1)], func(ch *amqp091.Channel) error {
 			_, err := ch.QueueDeclare(name, true, false, false, false, amqp091.Table{"x-queue-type": "quorum"})
 			return err
