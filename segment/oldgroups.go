@@ -20,6 +20,13 @@ const (
 	leastBlock = 8 << 10
 )
 
+// IsJump reports whether a consumer needs another disk read for its next record, given the bytes between that and its previous one, and
+// the size of the previous one. Grouping saves such reads.
+func IsJump(gap, previous int64) bool {
+	const page, skippedShare = 4096, 3
+	return gap >= max(page, skippedShare*previous)
+}
+
 // runRecord is a record that waits for its block.
 type runRecord struct {
 	record Record

@@ -52,7 +52,7 @@ type Compaction struct {
 	// Erased, if set, has messages to leave out. Their erasures must be safe. Filter gets what is left of their records.
 	Erased *erasure.Set
 
-	complete bool // see Regroup
+	complete, outruns bool // see Regroup
 	// verbatim keeps all records of one file as they are, except for the erased messages: see Eraser.Rewrite.
 	verbatim bool
 }
@@ -353,10 +353,10 @@ func (r *compaction) publish(record segment.Record, timeMs int64) error {
 func (c Compaction) newJob(l *Log) *pace.Job {
 	job := l.Sharing.device.NewJob()
 	job.Least, job.KeepsUp, job.CountsCPU = l.cfg.RelocationPace, true, true
-	if c.complete { // it frees no space, so it uses only the disk time that clients leave idle
-		job.Least, job.KeepsUp = 0, false
+	if c.complete { // it frees no space, so it needs no least rate
+		job.Least, job.KeepsUp, job.Outruns = 0, c.outruns, c.outruns
 	}
-	job.Hurry = func() bool { return c.Urgent || l.cfg.RelocationPace == 0 }
+	job.Hurry = func() bool { return c.Urgent || l.cfg.RelocationPace == 0 || l.AwaitsRegrouping() != nil }
 	return job
 }
 

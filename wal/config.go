@@ -46,11 +46,11 @@ type Config struct {
 	Direct      DirectWrites
 	WriteBuffer int64
 
-	// Backlog returns the total size of the appended messages that have to wait for a consumer. FreeMemory returns the free memory plus
-	// the size of the page cache. If both are set, DirectAuto writes a growing backlog through the page cache. They are
-	// called without a lock.
-	Backlog    func() int64
-	FreeMemory func() uint64
+	// Jumps, if set, counts the appended messages that are likely to wait long, and that lie apart from the previous one of their queue.
+	// Each would cost its consumer a disk read: see [SegmentInfo.Scattered]. It is called under the append lock.
+	Jumps func() int64
+	// KeepsScattered lets the write buffer grow to two segments, to keep a scattered backlog in memory until it is regrouped.
+	KeepsScattered bool
 
 	// KeepFree is how many bytes the log leaves free on its file system. With less free it creates no new file, and it is full
 	// when its spares are used up.

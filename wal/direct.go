@@ -3,6 +3,7 @@ package wal
 import (
 	"errors"
 	"io/fs"
+	"math"
 	"sync/atomic"
 	"time"
 
@@ -19,7 +20,7 @@ type DirectWrites int
 const (
 	// DirectNever writes everything through the page cache.
 	DirectNever DirectWrites = iota
-	// DirectAuto bypasses the page cache while the log grows quickly and the disk keeps up, except for a backlog: see Config.Backlog.
+	// DirectAuto bypasses the page cache while the log grows quickly and the disk keeps up, and for Config.KeepsScattered.
 	DirectAuto
 	// DirectAlways bypasses it at any rate.
 	DirectAlways
@@ -41,16 +42,18 @@ type direct struct {
 	buffer  atomic.Pointer[writeBuffer] // nil = appends use the page cache; changes under the log's mu
 	written atomic.Int64                // bytes flushed since Start
 	timed   atomic.Bool                 // timer is running
+	slow    atomic.Bool                 // the disk took the buffer's last writes at less than slowDisk; false without a buffer
 	timer   *time.Timer                 // wakes the flusher after flushDelay
 	wake    chan struct{}               // wakes the flusher; nil = this log never writes directly
 	sector  atomic.Int64                // the alignment of direct reads; 0 = there are none
 	rule    bypassRule                  // guarded by the log's mu
-	backlog backlogRule                 // owned by the flusher
+	jumps   int64                       // the last result of Config.Jumps; guarded by the log's mu
 }
 
 // sectorSize returns the alignment of direct reads, or 0 if there are none.
 func (d *direct) sectorSize() int64 { return d.sector.Load() }
 
+func (d *direct) diskIsSlow() bool    { return d.slow.Load() }
 func (d *direct) flushedBytes() int64 { return d.written.Load() }
 func (d *direct) countSync()          { d.rule.syncs.Add(1) }
 
@@ -96,8 +99,6 @@ func (d *direct) runFlusher() {
 			d.addWriteBuffer()
 		} else if err == nil && (reviewDue || b.refused.Load()) {
 			err = d.reviewWriteBuffer(b)
-		} else if err == nil && d.backlog.due(d.log.Written()) && d.backlogWantsCache() {
-			err = d.removeWriteBuffer()
 		}
 		if err != nil {
 			d.log.fail(err)
@@ -114,10 +115,10 @@ func (d *direct) addWriteBuffer() {
 	d.log.mu.Lock()
 	wanted := d.rule.wanted(d.log.cfg.Direct)
 	d.log.mu.Unlock()
-	if !wanted || d.backlogWantsCache() {
+	if !wanted {
 		return
 	}
-	b, err := newWriteBuffer(d.log.cfg.WriteBuffer, d.log.disk)
+	b, err := newWriteBuffer(&d.log.cfg, d.log.disk)
 	d.log.mu.Lock()
 	defer d.log.mu.Unlock()
 	if err != nil {
@@ -128,19 +129,12 @@ func (d *direct) addWriteBuffer() {
 	d.buffer.Store(b)
 }
 
-func (d *direct) backlogWantsCache() bool {
-	return d.backlog.wantsCache(&d.log.cfg, d.log.cfg.Now(), d.log.Written())
-}
-
-func (d *direct) removeWriteBuffer() error {
-	d.log.mu.Lock()
-	defer d.log.mu.Unlock()
-	return d.removeWriteBufferLocked()
-}
-
 // reviewWriteBuffer returns to the page cache if direct writes no longer pay.
 func (d *direct) reviewWriteBuffer(b *writeBuffer) error {
 	throughput := b.throughput()
+	if !math.IsInf(throughput, 0) {
+		d.slow.Store(throughput < slowDisk)
+	}
 	d.log.mu.Lock()
 	defer d.log.mu.Unlock()
 	if b.refused.Load() {
@@ -197,6 +191,7 @@ func (d *direct) closeWindowsLocked(s *segmentFile) error {
 func (d *direct) freeWriteBuffer() {
 	if b := d.buffer.Swap(nil); b != nil {
 		b.free()
+		d.slow.Store(false)
 	}
 }
 
@@ -217,8 +212,24 @@ func (d *direct) finishRunLocked() error {
 	return nil
 }
 
+// countJumpsLocked charges the jumps since the last append to the active segment.
+func (d *direct) countJumpsLocked() {
+	cfg := &d.log.cfg
+	if cfg.Jumps == nil {
+		return
+	}
+	if n := cfg.Jumps() - d.jumps; n > 0 {
+		d.jumps += n
+		d.log.mu.active.jumps.Add(n)
+		if cfg.KeepsScattered {
+			d.rule.jumps += n
+		}
+	}
+}
+
 // bufferLocked adds a batch to the write buffer. It returns false if the batch must go through the page cache instead.
 func (d *direct) bufferLocked(batch []byte) (buffered bool, err error) {
+	d.countJumpsLocked()
 	b := d.buffer.Load()
 	switch {
 	case b == nil:

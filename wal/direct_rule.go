@@ -7,6 +7,9 @@ import (
 
 // Bypassing the page cache saves CPU time in proportion to the rate, but a backlog must then be read back from the disk. So the log
 // does it only while the rate is high and the disk is fast, or while appends are frequent: each is otherwise a system call under the lock.
+//
+// A scattered backlog that grows quickly uses the write buffer on any disk. The kernel may evict its pages before they are regrouped, and
+// each message would then cost a read.
 const (
 	// bypassRate is the rate from which appends bypass the page cache, in bytes per second. They return to it below half of that.
 	bypassRate = 64 << 20
@@ -20,6 +23,10 @@ const (
 	appendsPerSync = 8
 	// slowDisk is the throughput below which the disk limits the log, and not the CPU, in bytes per second.
 	slowDisk = 150 << 20
+	// scatteredRate is the same as bypassRate for a scattered backlog.
+	scatteredRate = 16 << 20
+	// scatteredStay is how long the write buffer stays after such a backlog has grown, in ms. By then its last segment is usually regrouped.
+	scatteredStay = 30_000
 	// reviewEvery is how often the decision is reviewed while appends bypass the page cache.
 	reviewEvery = time.Second
 	// bypassPause is how long the log stays with the page cache after the disk was slow or a resource was short, in ms.
@@ -30,10 +37,12 @@ const (
 type bypassRule struct {
 	since, written int64        // at the start of the current measurement
 	appends        int64        // since then
+	jumps          int64        // likewise: see Config.Jumps
 	syncs          atomic.Int64 // likewise; the syncer adds to it without the lock
 	fast           bool         // the last measurement reached bypassRate or frequentAppends
 	pausedUntil    int64
-	refused        bool // the system does not support direct writes
+	scatteredUntil int64 // see scatteredStay
+	refused        bool  // the system does not support direct writes
 }
 
 // appended is called for each append through the page cache. It reports whether later ones should bypass it.
@@ -42,7 +51,7 @@ func (r *bypassRule) appended(now, written int64) bool {
 		return false
 	}
 	bulky, frequent := r.measure(now, written, 1)
-	r.fast = (bulky || frequent) && now >= r.pausedUntil && !r.refused
+	r.fast = ((bulky || frequent) && now >= r.pausedUntil || now < r.scatteredUntil) && !r.refused
 	return r.fast
 }
 
@@ -56,13 +65,17 @@ func (r *bypassRule) wanted(mode DirectWrites) bool {
 
 // begin records that appends bypass the page cache from now on.
 func (r *bypassRule) begin(now, written int64) {
-	r.since, r.written, r.appends, r.fast = now, written, 0, false
+	r.since, r.written, r.appends, r.jumps, r.fast = now, written, 0, 0, false
 }
 
 // review reports whether appends should go on bypassing the page cache. throughput is the disk's, in bytes per second. lagging says
 // that readers have fallen out of the write buffer.
 func (r *bypassRule) review(now, written int64, throughput float64, lagging bool) bool {
-	if bulky, frequent := r.measure(now, written, 2); !bulky {
+	bulky, frequent := r.measure(now, written, 2)
+	if now < r.scatteredUntil {
+		return true
+	}
+	if !bulky {
 		if frequent && lagging { // reading back costs more than the system calls
 			r.pause(now)
 		}
@@ -74,14 +87,20 @@ func (r *bypassRule) review(now, written int64, throughput float64, lagging bool
 	return throughput >= slowDisk
 }
 
-func (r *bypassRule) pause(now int64) { r.pausedUntil, r.fast = now+bypassPause, false }
+func (r *bypassRule) pause(now int64) {
+	r.pausedUntil, r.scatteredUntil, r.fast = now+bypassPause, 0, false
+}
 
-// measure reports whether bytes and appends have reached their rates, divided by divisor, since the last call.
+// measure reports whether bytes and appends have reached their rates, divided by divisor, since the last call. It also notes a
+// scattered backlog.
 func (r *bypassRule) measure(now, written int64, divisor float64) (bulky, frequent bool) {
 	seconds := float64(now-r.since) / 1000 / divisor
 	bulky, frequent = float64(written-r.written) > seconds*bypassRate, float64(r.appends) > seconds*frequentAppends
 	sharesSyncs := float64(r.appends)*divisor >= float64(r.syncs.Swap(0)*appendsPerSync)
 	frequent = frequent && sharesSyncs && written-r.written <= r.appends*smallAppend
-	r.since, r.written, r.appends = now, written, 0
+	if bytes := written - r.written; float64(bytes) > seconds*scatteredRate && isScattered(r.jumps, bytes) {
+		r.scatteredUntil = now + scatteredStay
+	}
+	r.since, r.written, r.appends, r.jumps = now, written, 0, 0
 	return bulky, frequent
 }

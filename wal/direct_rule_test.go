@@ -38,6 +38,40 @@ func TestBypassRule(t *testing.T) {
 	}
 }
 
+func TestAScatteredBacklogBypassesThePageCacheOfASlowDisk(t *testing.T) {
+	t.Parallel()
+	const mib = 1 << 20
+	var r bypassRule
+	var now, written int64
+	bypassing := false
+	for _, step := range []struct {
+		name                 string
+		seconds, rate, jumps int64 // per second
+		want                 bool
+	}{
+		{"a backlog in runs", 5, 40 * mib, 500, false},
+		{"a pause", 5, 0, 0, false},
+		{"a slow scattered one", 5, 10 * mib, 10_000, false},
+		{"a fast one", 2, 40 * mib, 40_000, true},
+		{"one that fills the disk", 5, 100 * mib, 100_000, true},
+		{"its last segment waits", 25, 0, 0, true},
+		{"it has been regrouped", 7, 0, 0, false},
+	} {
+		for range step.seconds * 100 {
+			now, written, r.jumps = now+10, written+step.rate/100, r.jumps+step.jumps/100
+			if !bypassing && r.appended(now, written) {
+				r.begin(now, written)
+				bypassing = true
+			} else if bypassing && now-r.since >= reviewEvery.Milliseconds() {
+				bypassing = r.review(now, written, 125*mib, false)
+			}
+		}
+		if bypassing != step.want {
+			t.Fatalf("%s: bypassing is %v", step.name, bypassing)
+		}
+	}
+}
+
 func TestFrequentSmallAppendsBypassThePageCache(t *testing.T) {
 	t.Parallel()
 	var r bypassRule

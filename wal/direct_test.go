@@ -135,6 +135,66 @@ func TestTheWriteBufferGrowsOnlyForAReaderThatFallsBehind(t *testing.T) {
 	}
 }
 
+func TestTheWriteBufferKeepsAScatteredSegmentUntilItIsRegrouped(t *testing.T) {
+	t.Parallel()
+	for _, keeps := range []bool{false, true} {
+		var jumps atomic.Int64
+		l := openDirect(t, Config{SegmentSize: 12 << 20, WriteBuffer: 8 << 20, KeepsScattered: keeps, Jumps: func() int64 { return jumps.Add(1000) }})
+		want := appendSized(t, l, 20, 1<<20)
+		first := l.list()[0]
+		if got := first.buffered.has(segment.HeaderSize, directPage); got != keeps {
+			t.Errorf("KeepsScattered is %v, and the buffer has the oldest record: %v", keeps, got)
+		}
+		await(t, "the footer", first.sealed)
+		if _, err := l.Regroup(t.Context(), first.base, first.lastLSN()); err != nil {
+			t.Fatal(err)
+		}
+		if first.buffered.to.Load() != 0 {
+			t.Error("the buffer still has the replaced segment")
+		}
+		wantBodies(t, l, want)
+	}
+}
+
+func TestBulkAppendsAwaitARegroupingOnlyOnASlowDisk(t *testing.T) {
+	t.Parallel()
+	var jumps atomic.Int64
+	var holds atomic.Bool
+	writing, resume, ended, disk := make(chan struct{}), make(chan struct{}), make(chan error), unsyncedDisk()
+	disk.Datasync = func(file *os.File) error {
+		if strings.HasSuffix(file.Name(), temporarySuffix) && holds.Swap(false) {
+			close(writing)
+			<-resume
+		}
+		return nil
+	}
+	l := openLog(t, Config{Dir: t.TempDir(), Disk: disk, SegmentSize: 6 << 20, Jumps: func() int64 { return jumps.Add(1000) }})
+	appendSized(t, l, 7, 1<<20)
+	first := l.list()[0]
+	await(t, "the footer", first.sealed)
+	holds.Store(true)
+	go func() {
+		_, err := l.Regroup(t.Context(), first.base, first.lastLSN())
+		ended <- err
+	}()
+	<-writing
+	l.direct.slow.Store(true)
+	if l.AwaitsRegrouping() != nil {
+		t.Error("appends wait although the active segment has room")
+	}
+	appendSized(t, l, 3, 1<<20)
+	awaited := l.AwaitsRegrouping()
+	l.direct.slow.Store(false)
+	if awaited == nil || l.AwaitsRegrouping() != nil {
+		t.Errorf("appends wait on a slow disk: %v, on a fast one: %v", awaited != nil, l.AwaitsRegrouping() != nil)
+	}
+	close(resume)
+	must(t, <-ended)
+	if awaited != nil {
+		<-awaited
+	}
+}
+
 func TestBatchesLargerThanTheWriteBufferOrASegment(t *testing.T) {
 	t.Parallel()
 	l := openDirect(t, Config{})

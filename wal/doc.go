@@ -44,8 +44,9 @@
 // from the disk. direct_rule.go says when this pays. Dropping cached pages close behind the writer was tried instead: it
 // avoids only the cost of unused memory, and gained less than a tenth with consumers that keep up.
 //
-// A growing backlog goes through the page cache at any rate while memory is free, because it will be read: see
-// direct_backlog.go. A follower cannot know of backlogs, so it decides by the rate alone.
+// A backlog whose queues are interleaved stays in the write buffer until [Log.Regroup] has written it again: see Config.KeepsScattered.
+// A follower cannot know of backlogs, so it decides by the rate alone. Writing every backlog through the page cache was tried: it
+// took up to five times the CPU time on a virtual machine, which pays much for memory that it has not used lately.
 //
 // A batch is only in this process until it is flushed: before each sync, after 1 MiB, or after 10 ms. So a kill can lose
 // unsynced records as a power cut can, and a Reader sees them that much later. The files are still written in order.

@@ -55,6 +55,7 @@ type segmentFile struct {
 	uncached    bool         // see uncacheConsumed; guarded by fileList.retiring
 	bypassed    atomic.Bool  // a part of it was written past the page cache
 	buffered    bufferedRange
+	jumps       atomic.Int64 // see Config.Jumps
 	places      atomic.Pointer[places]
 	sets        atomic.Pointer[[]uint32] // route-set records, number minus base; for segments without footer
 	end         atomic.Int64             // where the last batch ends
@@ -248,6 +249,7 @@ type SegmentInfo struct {
 	ReusedIDs    bool  // a version wrote it that could give a virtual host the id of a deleted one
 	Old          bool  // an old-generation file, which has only some records of its range unless it is Complete
 	Complete     bool  // an old-generation file with all records of its range: see [Log.Regroup]
+	Scattered    bool  // a segment to which this process has appended a backlog whose queues are interleaved: see Config.Jumps
 	Records      int   // that an old-generation file holds
 	Bytes        int64 // of them, before compression
 	Batches      int   // counted by Verify only
@@ -267,7 +269,7 @@ func (s *segmentFile) info() SegmentInfo {
 	info := SegmentInfo{
 		Path: s.path, Base: s.base, Last: s.lastLSN(), Epoch: s.epoch, Size: s.size, End: s.end.Load(),
 		MinTime: time.UnixMilli(s.minTime.Load()), MaxTime: time.UnixMilli(s.maxTime.Load()), Sealed: s.sealed(), Continues: s.continues, MessagesOnly: s.messagesOnly,
-		ReusedIDs: s.reusedIDs,
+		ReusedIDs: s.reusedIDs, Scattered: s.isScattered(),
 	}
 	if s.old != nil {
 		info.Old, info.Complete, info.Records, info.Bytes = true, s.complete, s.old.head.Records(), s.old.head.RawBytes

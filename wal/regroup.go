@@ -18,7 +18,8 @@ var ErrWideRoutes = errors.New("the lists of queues would be larger than the seg
 // consumer of one queue then reads its messages in runs. Since no record is dropped, the segment may be part of the history.
 //
 // Records keep their numbers and times, but their batches are gone: [Log.Entries] and [Log.Walk] report ErrGone for them. Regrouping uses
-// only disk time that clients leave idle. Its errors and its crash safety are those of [Log.Compact].
+// only disk time that clients leave idle. The exception is a scattered segment just before the active one: it is still in memory, so its
+// regrouping outruns the appends. Its errors and its crash safety are those of [Log.Compact].
 func (l *Log) Regroup(ctx context.Context, from, to segment.LSN) (Compacted, error) {
 	s := l.find(from)
 	if s == nil || s.old != nil || s.lastLSN() != to { // the compaction checks the rest
@@ -33,15 +34,47 @@ func (l *Log) Regroup(ctx context.Context, from, to segment.LSN) (Compacted, err
 		}
 		return queues, room >= 0
 	}
-	done, err := l.RunCompaction(ctx, Compaction{From: from, To: to, Filter: keep, Ready: ctx.Err, complete: true})
+	outruns := s.isScattered() && len(l.listFrom(from)) == 2
+	if outruns {
+		ended := make(chan struct{})
+		l.Sharing.outrunning.Store(&ended)
+		defer close(ended)
+		defer l.Sharing.outrunning.CompareAndSwap(&ended, nil)
+	}
+	done, err := l.RunCompaction(ctx, Compaction{From: from, To: to, Filter: keep, Ready: ctx.Err, complete: true, outruns: outruns})
 	if room < 0 {
 		return Compacted{}, fmt.Errorf("regroup records %d to %d: %w", from, to, ErrWideRoutes)
 	}
 	return done, err
 }
 
-// A consumer needs no further read for its next record if the gap is under a page, or under skippedShare times the previous record.
-const skippedShare = 3
+// AwaitsRegrouping tells callers that append much whether to wait. It returns a channel if the disk is slow, and the active segment is
+// about to push the previous one out of the write buffer before that is regrouped. The channel is closed when the regrouping has ended.
+//
+// On a fast disk nobody waits. Appends can be several times faster than regrouping there, and scattered reads are cheap.
+func (l *Log) AwaitsRegrouping() <-chan struct{} {
+	ended := l.Sharing.outrunning.Load()
+	if ended == nil || !l.direct.diskIsSlow() {
+		return nil
+	}
+	if list := l.list(); len(list) == 0 || list[len(list)-1].end.Load() < l.cfg.SegmentSize/4*3 { // the rest is for those that append little
+		return nil
+	}
+	return *ended
+}
+
+// Appends are scattered if they have at least leastScattered bytes, and a jump for each bytesPerJump. Their consumers would then need
+// 16 times as many disk operations as writing them again does.
+const (
+	leastScattered = 4 << 20
+	bytesPerJump   = 16 << 10
+)
+
+func isScattered(jumps, bytes int64) bool {
+	return bytes >= leastScattered && jumps*bytesPerJump >= bytes
+}
+
+func (s *segmentFile) isScattered() bool { return isScattered(s.jumps.Load(), s.end.Load()) }
 
 // ReadsSaved estimates how many disk reads [Log.Regroup] would save consumers of the segment that begins with record base. Each consumer reads
 // one of the ascending lists of records. The segment need not be sealed, and only its tables are read.
@@ -71,7 +104,7 @@ func (s *segmentFile) readsSaved(records iter.Seq[segment.LSN]) (jumps int) {
 			continue
 		}
 		at := p.at(int(lsn - s.base))
-		if from > 0 && at/segment.GroupedRun == from/segment.GroupedRun && at-to >= max(directPage, skippedShare*(to-from)) {
+		if from > 0 && at/segment.GroupedRun == from/segment.GroupedRun && segment.IsJump(at-to, to-from) {
 			jumps++
 		}
 		from, to = at, s.recordEnd(lsn, at)

@@ -18,7 +18,8 @@ type Sharing struct {
 	device *pace.Disk   // that holds the log's folder; immutable after Open
 	slow   atomic.Int64 // see SlowSyncTime
 
-	awaitingFile atomic.Int32 // see AwaitsFile
+	outrunning   atomic.Pointer[chan struct{}] // closed when the regrouping that outruns the appends has ended; nil without one
+	awaitingFile atomic.Int32                  // see AwaitsFile
 }
 
 // FavourSyncs says that a caller that appends little is waiting for a sync. For the next two seconds, readers keep the disk's queue short.

@@ -23,16 +23,19 @@ import (
 // it stands for: a window. Before the chunk is used again, its bytes are flushed and the file is mapped back. A reader sees the same
 // bytes at the same address throughout, so it needs no lock, and a stalled one holds no chunk.
 //
-// New memory is as expensive here as in the page cache, so the buffer stays small until a reader or the disk falls behind.
+// New memory is as expensive here as in the page cache, so the buffer stays small until a reader or the disk falls behind. With
+// Config.KeepsScattered it also grows to keep scattered segments. Their readers and their regrouping then need no disk.
 //
 // All methods but flush and throughput require the log's mu.
 type writeBuffer struct {
 	// Immutable.
-	disk      Disk
-	memory    *os.File // a memfd, because each chunk is mapped twice
-	addresses []byte   // the mapping that contains chunks and lastPage
-	chunks    []byte
-	chunk     int64 // bytes in each
+	disk           Disk
+	memory         *os.File // a memfd, because each chunk is mapped twice
+	addresses      []byte   // the mapping that contains chunks and lastPage
+	chunks         []byte
+	chunk          int64 // bytes in each
+	limit          int64 // bytes that it may allocate, unless it keeps a scattered segment
+	keepsScattered bool
 
 	windows   []window // oldest first
 	idle      []int64  // where the chunks begin that have memory and no window
@@ -83,10 +86,14 @@ var directPage = max(int64(os.Getpagesize()), blockSize)
 func roundDown(n, unit int64) int64 { return n / unit * unit }
 func roundUp(n, unit int64) int64   { return roundDown(n+unit-1, unit) }
 
-// newWriteBuffer returns a buffer that may grow to about size bytes.
-func newWriteBuffer(size int64, disk Disk) (*writeBuffer, error) {
-	b := &writeBuffer{disk: disk, chunk: min(max(roundDown(size/minChunks, directPage), directPage), hugePage)}
+// newWriteBuffer returns a buffer that may grow to about Config.WriteBuffer.
+func newWriteBuffer(cfg *Config, disk Disk) (*writeBuffer, error) {
+	size := cfg.WriteBuffer
+	b := &writeBuffer{disk: disk, keepsScattered: cfg.KeepsScattered, chunk: min(max(roundDown(size/minChunks, directPage), directPage), hugePage)}
 	b.wanted, size = minChunks*b.chunk, max(size/b.chunk, minChunks)*b.chunk
+	if b.limit = size; b.keepsScattered { // the active segment, and the one that is being regrouped
+		size = max(size, 2*roundUp(cfg.SegmentSize, b.chunk))
+	}
 	var err error
 	if b.memory, err = platform.MemoryFile("write-buffer"); err != nil {
 		return nil, fmt.Errorf("write buffer: %w", err)
@@ -219,10 +226,11 @@ func (b *writeBuffer) addIdleChunk() error {
 	}
 	w := b.windows[0]
 	if w.run.segment.buffered.missed.Load() > b.chunk/2 { // more than a look at single messages
-		b.wanted, b.lagging = int64(len(b.chunks)), true
+		b.wanted, b.lagging = b.limit, true
 	}
 	unflushed := w.run == b.run && w.run.flushed.Load() < w.to
-	if b.allocated < int64(len(b.chunks)) && (unflushed || b.allocated < b.wanted) {
+	kept := b.keepsScattered && w.run.segment.isScattered()
+	if kept && b.allocated < int64(len(b.chunks)) || unflushed && b.allocated < b.limit || b.allocated < b.wanted {
 		if b.allocate() == nil { // otherwise the buffer makes do with what it has
 			return nil
 		}

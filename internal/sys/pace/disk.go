@@ -8,13 +8,18 @@ import (
 	"time"
 )
 
-// clientMemory is how long a disk counts as needed by clients after one has waited for it.
-const clientMemory = time.Second
+const (
+	// clientMemory is how long a disk counts as needed by clients after one has waited for it.
+	clientMemory = time.Second
+	// readerMemory is the same for a job that yields only to some clients: see [Job.Outruns].
+	readerMemory = 100 * time.Millisecond
+)
 
 // Disk records how clients use one device. It is safe for concurrent use, and the zero value is an idle disk.
 type Disk struct {
 	syncing  atomic.Int32 // syncs in progress
 	waited   moment       // when a client last waited
+	read     moment       // when one last waited for a read
 	synced   atomic.Int64 // bytes of all syncs
 	syncSize atomic.Int64 // bytes of the largest recent sync
 	resting  atomic.Int32 // jobs
@@ -53,7 +58,10 @@ func (d *Disk) EndSync(bytes int64) {
 }
 
 // NoteRead says that a client has waited for a read.
-func (d *Disk) NoteRead() { d.waited.set() }
+func (d *Disk) NoteRead() {
+	d.waited.set()
+	d.read.set()
+}
 
 // Steps returns how many steps all jobs have taken, and their bytes.
 func (d *Disk) Steps() (count, bytes int64) { return d.steps.Load(), d.moved.Load() }

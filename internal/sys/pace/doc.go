@@ -14,6 +14,7 @@
 //   - If no client has waited for a sync or a read in the last second, the job takes its steps without a rest.
 //   - Otherwise it rests after each step, so that all jobs together work for a quarter of the time.
 //   - It skips rests to reach its least rate, to keep up with the log, or because a client needs its result.
+//   - A job that must outrun the log rests only for light publishers and for readers.
 //
 // # Reads for clients
 //
@@ -26,7 +27,7 @@
 // New background work belongs in this list, and in docs/reference/data-folder.md.
 //
 //	compaction                      wal/compact.go           a job that keeps up; no rests if it is urgent
-//	regrouping                      wal/compact.go           a job without a least rate
+//	regrouping                      wal/compact.go           a job without a least rate; it outruns bulk publishers while its segment is in memory
 //	zeros in spares                 wal/spares_make.go       a job that keeps up; no rests if a spare is needed soon
 //	long topology snapshots         wal/snapshots.go         the same job
 //	footers of full segments        wal/seal.go              steps without rests, because spares wait for them

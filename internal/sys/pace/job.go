@@ -8,6 +8,8 @@ const (
 	// idleStep is the step while no client needs the disk. The first client that comes waits for one.
 	idleStep = 1 << 20
 	maxStep  = 4 << 20
+	// outrunFactor enlarges the steps of a job that outruns the log. Each step waits for up to two syncs, so it must be larger than those.
+	outrunFactor = 8
 
 	// While clients need the disk, all jobs together work for one part in timeShare of the time.
 	timeShare = 4
@@ -30,6 +32,9 @@ type Job struct {
 	Least int64
 	// KeepsUp is for work that grows with the log. Such a job moves twice what the logs sync without a rest.
 	KeepsUp bool
+	// Outruns is for work that must be done before the logs have grown by as much. Such a job takes most of the disk from bulk
+	// publishers. It yields like any other while a light publisher or a reader needs the disk.
+	Outruns bool
 	// CountsCPU makes the time between two steps count as work too. It is for jobs that compute, and wait for nothing but the disk.
 	CountsCPU bool
 	// Hurry, if set, reports whether a client will soon wait for the job itself. The job then takes its steps without a rest.
@@ -55,7 +60,17 @@ func (j *Job) StepSize() int64 {
 	if !j.disk.hasClients() {
 		return idleStep
 	}
-	return min(max(j.disk.syncSize.Load()/2/minStep*minStep, minStep), maxStep)
+	size := min(j.disk.syncSize.Load()/2, maxStep)
+	if !j.yields() {
+		size *= outrunFactor
+	}
+	return max(size/minStep*minStep, minStep)
+}
+
+// yields reports whether the job must leave time for clients.
+func (j *Job) yields() bool {
+	d := j.disk
+	return d.hasClients() && (!j.Outruns || d.reads.favoured.within(lightMemory) || d.read.within(readerMemory))
 }
 
 // Begin begins a step. The time since the last one counts as work only with CountsCPU.
@@ -71,7 +86,7 @@ func (j *Job) End(bytes int64) {
 	j.began = j.began.Add(took)
 	j.disk.steps.Add(1)
 	j.disk.moved.Add(bytes)
-	if !j.disk.hasClients() || j.spend(bytes) {
+	if !j.yields() || j.spend(bytes) {
 		return
 	}
 	rest := took * time.Duration(timeShare*(1+j.disk.resting.Load())-1)

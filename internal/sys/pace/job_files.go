@@ -25,8 +25,8 @@ func (j *Job) Write(fd uintptr, p []byte, write func(piece []byte) error) error 
 			break
 		}
 		j.Begin()
-		// Without clients the disk writes one step while the job prepares the next.
-		if err := platform.WriteBack(fd, j.disk.hasClients()); err != nil {
+		// Unless the job yields, the disk writes one step while the job prepares the next.
+		if err := platform.WriteBack(fd, j.yields()); err != nil {
 			return fmt.Errorf("write back: %w", err)
 		}
 		j.End(j.dirty)

@@ -37,6 +37,9 @@ func TestJobsTakeWhatClientsLeave(t *testing.T) {
 		{name: "its least rate", client: syncing(0), setUp: func(j *pace.Job) { j.Least = 250 * step }, want: 250},
 		{name: "all in a hurry", client: syncing(0), setUp: func(j *pace.Job) { j.Hurry = func() bool { return true } }, want: 500},
 		{name: "enough to keep up", client: syncing(step / 2), setUp: func(j *pace.Job) { j.KeepsUp = true }, want: 500},
+		{name: "all to outrun syncs", client: syncing(0), setUp: func(j *pace.Job) { j.Outruns = true }, want: 500},
+		{name: "no more to outrun readers", client: (*pace.Disk).NoteRead, setUp: func(j *pace.Job) { j.Outruns = true }, want: 125},
+		{name: "no more to outrun light publishers", client: func(d *pace.Disk) { syncing(0)(d); d.FavourSyncs() }, setUp: func(j *pace.Job) { j.Outruns = true }, want: 125},
 		{name: "no more for a busy log if it need not keep up", client: syncing(step / 2), want: 125},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -64,16 +64,6 @@ func Usable() uint64 {
 	return limit
 }
 
-// Cacheable is the memory that the page cache may take, including what it has: all that is not otherwise in use, in the machine and in
-// the process's control groups. It is 0 if the system does not tell.
-func Cacheable() uint64 {
-	room := number(platform.ProcPath("meminfo"), "MemAvailable:") << 10
-	for line := range ownGroups() {
-		room = min(room, groupRoom(groupRoot, line))
-	}
-	return room
-}
-
 const groupRoot = "/sys/fs/cgroup"
 
 // ownGroups yields the lines of /proc/self/cgroup.
@@ -88,24 +78,6 @@ func groupLimit(root, line string) uint64 {
 	least := uint64(math.MaxUint64)
 	for _, limit := range memoryGroups(root, line) {
 		least = min(least, limit)
-	}
-	return least
-}
-
-// groupRoom is groupLimit without the memory that each group uses for other things than the page cache.
-func groupRoom(root, line string) uint64 {
-	least := uint64(math.MaxUint64)
-	for dir, limit := range memoryGroups(root, line) {
-		stat := filepath.Join(dir, "memory.stat")
-		used, prefix := number(filepath.Join(dir, "memory.current"), ""), ""
-		if used == 0 {
-			used, prefix = number(filepath.Join(dir, "memory.usage_in_bytes"), ""), "total_"
-		}
-		if high := number(filepath.Join(dir, "memory.high"), ""); high > 0 {
-			limit = min(limit, high)
-		}
-		used -= min(used, number(stat, prefix+"active_file ")+number(stat, prefix+"inactive_file "))
-		least = min(least, limit-min(limit, used))
 	}
 	return least
 }
@@ -140,7 +112,7 @@ func number(path, prefix string) uint64 {
 	text, _ := os.ReadFile(path) // most groups lack most files
 	for line := range strings.Lines(string(text)) {
 		if rest, ok := strings.CutPrefix(line, prefix); ok {
-			n, _ := strconv.ParseUint(strings.TrimSuffix(strings.TrimSpace(rest), " kB"), 10, 64)
+			n, _ := strconv.ParseUint(strings.TrimSpace(rest), 10, 64)
 			return n
 		}
 	}

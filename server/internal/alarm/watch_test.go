@@ -233,25 +233,3 @@ func TestUnreadInputDoesNotKeepTheMemoryAlarmOn(t *testing.T) {
 		w.held -= 150
 	}
 }
-
-func TestPageCacheMayTakeWhatGroupsDoNotUseOtherwise(t *testing.T) {
-	root := t.TempDir()
-	for path, text := range map[string]string{
-		"a/memory.max": "5000\n", "a/memory.current": "4500\n", "a/memory.stat": "anon 1000\ninactive_file 3000\nactive_file 500\n",
-		"a/b/memory.max": "max\n", "a/b/memory.current": "100\n",
-		"a/c/memory.max": "max\n", "a/c/memory.high": "300\n", "a/c/memory.current": "100\n",
-		"a/full/memory.max": "200\n", "a/full/memory.current": "210\n",
-		"memory/x/memory.limit_in_bytes": "700\n", "memory/x/memory.usage_in_bytes": "600\n",
-		"memory/x/memory.stat": "active_file 1\ntotal_inactive_file 300\ntotal_active_file 100\n",
-	} {
-		path = filepath.Join(root, path)
-		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, []byte(text), 0o644)); err != nil {
-			t.Fatal(err)
-		}
-	}
-	for line, want := range map[string]uint64{"0::/a/b": 4000, "0::/a/c": 200, "0::/a/full": 0, "7:memory:/x": 500} {
-		if got := groupRoom(root, line); got != want {
-			t.Errorf("%q: %d, want %d", line, got, want)
-		}
-	}
-}

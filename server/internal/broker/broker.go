@@ -141,7 +141,12 @@ const writeBufferShare = 12
 
 // WriteBuffer returns the most bytes for the write buffer of one of a process's logs. A memory limit of 0 is none.
 func WriteBuffer(memoryLimit int64, logs int) int64 {
-	return cmp.Or(min(memoryLimit/writeBufferShare/int64(max(logs, 1)), wal.DefaultWriteBuffer), wal.DefaultWriteBuffer)
+	return min(bufferRoom(memoryLimit, logs), wal.DefaultWriteBuffer)
+}
+
+// bufferRoom returns the memory that one log's write buffer may take even for a scattered backlog.
+func bufferRoom(memoryLimit int64, logs int) int64 {
+	return cmp.Or(memoryLimit/writeBufferShare/int64(max(logs, 1)), 2*wal.DefaultWriteBuffer)
 }
 
 func (c Config) withDefaults() Config {
@@ -371,7 +376,7 @@ func newBroker(cfg Config) *Broker {
 		Log: wal.Config{
 			Sync: cfg.Sync, KeepFree: cfg.Alarms.DiskFree, Disk: cfg.Disk, OnSegment: b.alarms.Notice, OnSynced: b.logSynced, OnFailure: b.logFailed,
 			Direct: cfg.Direct, WriteBuffer: WriteBuffer(b.alarms.MemoryLimit(), cfg.Logs),
-			FreeMemory: func() uint64 { return alarm.Cacheable() / uint64(max(cfg.Logs, 1)) },
+			KeepsScattered: bufferRoom(b.alarms.MemoryLimit(), cfg.Logs) >= 2*cfg.SegmentSize,
 		},
 	})
 	b.connected.init()

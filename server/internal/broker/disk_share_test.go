@@ -7,40 +7,27 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/sys/pace"
-	"github.com/millrace-mq/millrace/server/internal/alarm"
 	"github.com/millrace-mq/millrace/server/internal/broker"
-	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/rigs/coretest"
 	"github.com/millrace-mq/millrace/wal"
 )
 
 // The clock stands still, so any amount is published fast enough for direct writes.
-func TestOnlyMessagesThatAreConsumedAtOnceBypassThePageCache(t *testing.T) {
+func TestABacklogBypassesThePageCache(t *testing.T) {
 	t.Parallel()
-	if alarm.Cacheable() < 256<<20 {
-		t.Skip("the system has no free memory, or does not tell")
-	}
-	direct := func(consumed bool) (bytes int64) {
-		synctest.Test(t, func(t *testing.T) {
-			f := coretest.OpenWith(t, coretest.WithoutSyncs(broker.Config{SegmentSize: 8 << 20, Direct: wal.DirectAuto}))
-			c := f.Client()
-			c.Durable("q")
-			if consumed {
-				c.MustConsume("q", queue.Consumer{Tag: "c"})
-			}
-			for range 30 {
-				c.Send("q", strings.Repeat("x", 1<<20))
-				synctest.Wait()
-			}
-			bytes = f.Broker.Log().Stats().Direct
-		})
-		return bytes
-	}
-	if n := direct(false); n > 0 {
-		t.Errorf("%d bytes of a backlog must be read from the disk", n)
-	}
-	if direct(true) == 0 && directWritesWork(t) {
-		t.Error("the log uses the page cache although a consumer keeps up")
+	var direct int64
+	synctest.Test(t, func(t *testing.T) {
+		f := coretest.OpenWith(t, coretest.WithoutSyncs(broker.Config{SegmentSize: 8 << 20, Direct: wal.DirectAuto}))
+		c := f.Client()
+		c.Durable("q")
+		for range 30 {
+			c.Send("q", strings.Repeat("x", 1<<20))
+			synctest.Wait()
+		}
+		direct = f.Broker.Log().Stats().Direct
+	})
+	if direct == 0 && directWritesWork(t) {
+		t.Error("the log uses the page cache for a backlog")
 	}
 }
 

@@ -96,6 +96,23 @@ func TestScatteredBacklogIsRegroupedOnceWithinAMinute(t *testing.T) {
 	}
 }
 
+func TestAScatteredSegmentIsRegroupedAsSoonAsItIsFull(t *testing.T) {
+	for queues, want := range map[int]bool{1: false, scatteredQueues: true} {
+		t.Run(fmt.Sprint(queues, " queues"), func(t *testing.T) {
+			withColdFiles(t, broker.Config{SegmentSize: 5 << 20}, func(f *coldFixture) {
+				bodies := randomBodies(5500)
+				fillInTurn(f.Fixture, queues, bodies)
+				coretest.Elapse(3 * time.Second)
+				coretest.Want(f, "the full segment is regrouped", f.Broker.Log().Segments()[0].Complete, want)
+				if want {
+					f.Crash(coretest.LoseIndex)
+					wantQueueHas(f.Fixture, "q7", dealtTo(7, bodies))
+				}
+			})
+		})
+	}
+}
+
 // consumePromptly has consumers take all but the first few of the scatteredQueues, each second what they have been sent.
 func consumePromptly(f *coretest.Fixture, waiting int) (bodies []string) {
 	for range 30 {

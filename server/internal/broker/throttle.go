@@ -17,7 +17,7 @@ import (
 //   - while the log is about to run out of segments: an append would then block, and block all other publishers too;
 //   - while the light publisher needs syncs and the next sync already has a lot of data to write.
 //
-// Without an active light publisher, nothing is throttled. The gap between light and heavy is wide, so publishers with
+// Without an active light publisher, a heavy one pauses only for a regrouping: see [wal.Log.AwaitsRegrouping]. The gap between light and heavy is wide, so publishers with
 // similar rates never throttle each other. Rates are per connection. A connection that only consumes and acks is
 // neither light nor heavy. Nor is one that waits for each confirm before it sends the next message, however large:
 // others wait for at most one of its messages, and would wait just as long for each if it sent fewer per second.
@@ -191,10 +191,16 @@ func (t *Throttle) classify(bytes int, durable bool, now int64, slowSyncs time.D
 }
 
 // ShouldPause reports whether the connection must pause before it handles more input, because it is a heavy publisher or crowds the
-// disk, and a light one is active. A connection that was itself light a moment ago does not wait for itself.
+// disk, and a light one or a regrouping needs it to. A connection that was itself light a moment ago does not wait for itself.
 func (t *Throttle) ShouldPause(now int64) bool {
 	f, b := &t.conn.flow, t.conn.vhost.broker
-	return b.cfg.HeavyRate > 0 && (f.heavy() && b.turns.lightActive(now) && now-f.lightSince >= lightMemory || b.turns.lightest.crowdedBy(f, now))
+	switch {
+	case b.cfg.HeavyRate <= 0:
+		return false
+	case b.log.AwaitsRegrouping() != nil && (f.heavy() || f.crowds(now)):
+		return true
+	}
+	return f.heavy() && b.turns.lightActive(now) && now-f.lightSince >= lightMemory || b.turns.lightest.crowdedBy(f, now)
 }
 
 // delaysSyncs reports whether a light publisher may wait for a sync of what the connection publishes now.
@@ -238,6 +244,9 @@ func (t *Throttle) LogBackpressure(now int64) <-chan struct{} {
 	b := t.conn.vhost.broker
 	if tight := b.log.Tight(); tight != nil {
 		return tight
+	}
+	if regrouped := b.log.AwaitsRegrouping(); regrouped != nil {
+		return regrouped
 	}
 	if !t.delaysSyncs(now) {
 		return nil

@@ -3,6 +3,8 @@ package broker
 import (
 	"testing"
 	"time"
+
+	"github.com/millrace-mq/millrace/wal"
 )
 
 // A publisher that brings so many bytes every 10 ms, for so long, is then light, heavy, or neither.
@@ -65,7 +67,7 @@ func TestReadsAreLimitedFromAWaitingPublishersFirstMessage(t *testing.T) {
 
 func TestOnlyHeavyPublishersYieldAndOnlyWhileALightOneIsAtWork(t *testing.T) {
 	t.Parallel()
-	b := &Broker{cfg: Config{HeavyRate: turnRate}}
+	b := &Broker{cfg: Config{HeavyRate: turnRate}, log: new(wal.Log)}
 	vh := &VHost{broker: b}
 	connect := func() *Connection {
 		c := &Connection{vhost: vh, reader: &reader{}}
@@ -149,7 +151,7 @@ func TestPublishersThatFillASlowDiskYieldToAMuchLighterOne(t *testing.T) {
 		{name: "not for one of their own kind", bulk: 40, slow: true, otherRate: disk / 80, otherEvery: tick},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			vh := &VHost{broker: &Broker{cfg: Config{HeavyRate: turnRate}}}
+			vh := &VHost{broker: &Broker{cfg: Config{HeavyRate: turnRate}, log: new(wal.Log)}}
 			conns := make([]*Connection, 1+c.bulk)
 			for i := range conns {
 				conn := &Connection{vhost: vh, reader: &reader{}}

@@ -248,6 +248,9 @@ func (q *Queue) Backlogged() bool {
 	return q.stalled && q.stream == nil && q.lanes.readyBytes() > farBehind
 }
 
+// Previous returns the record that a consumer gets before a message that is pushed next, or 0. The queue must not be deleted.
+func (q *Queue) Previous(m *Message) segment.LSN { return q.lane(m).Last() }
+
 // push returns the message's place. The position is 0 if the queue has not taken it.
 func (q *Queue) push(m *Message) (*lane, index.Position) {
 	if q.deleted {

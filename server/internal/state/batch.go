@@ -266,9 +266,9 @@ func (b *Batch) Commit(log Log, h *Host) (c Committed, err error) {
 		}
 		c.Time = max(c.Time, p.message.Time)
 	}
-	if backlog.bytes > 0 || backlog.copies > 0 {
+	if backlog.jumps > 0 || backlog.copies > 0 {
 		h.IndexMemory.countCopiesLocked(backlog.copies)
-		h.of.Backlog.Add(backlog.bytes)
+		h.of.Jumps.Add(backlog.jumps)
 	}
 	if b.bundles != nil {
 		for _, m := range b.streamed {
@@ -287,23 +287,29 @@ func (b *Batch) Commit(log Log, h *Host) (c Committed, err error) {
 	return c, nil
 }
 
-// backlogMeter adds up the sizes of a batch's messages that are likely to wait long. It asks the queues only when the route changes.
+// backlogMeter counts a batch's messages that are likely to wait long. It looks for a backlog only when the route changes.
 type backlogMeter struct {
-	bytes  int64
-	copies int           // the entries of those messages, beyond one for each
+	jumps  int64         // those that lie apart from the previous one of their queue
+	copies int           // their entries, beyond one for each
 	route  **queue.Queue // the first element of the previous message's queues
-	waits  bool
+	first  int           // the first of those queues that has a backlog, or -1
 }
 
+// add counts a message before it is pushed.
 func (m *backlogMeter) add(p *publish) {
 	if len(p.queues) == 0 {
 		return
 	}
 	if m.route != &p.queues[0] {
-		m.route, m.waits = &p.queues[0], slices.ContainsFunc(p.queues, (*queue.Queue).Backlogged)
+		m.route, m.first = &p.queues[0], slices.IndexFunc(p.queues, (*queue.Queue).Backlogged)
 	}
-	if m.waits {
-		m.bytes, m.copies = m.bytes+int64(p.message.Size), m.copies+len(p.queues)-1
+	if m.first < 0 {
+		return
+	}
+	m.copies += len(p.queues) - 1
+	between, size := int64(p.message.LSN-p.queues[m.first].Previous(&p.message)-1), int64(p.message.Size)
+	if segment.IsJump(between*size, size) { // the records in between are taken to have the same size
+		m.jumps++
 	}
 }
 

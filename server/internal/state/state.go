@@ -39,7 +39,7 @@ type State struct {
 
 	Locks      locktime.Account // of the state locks of all hosts
 	Duplicates atomic.Uint64    // messages that were dropped as duplicates since the start, by any of their queues
-	Backlog    atomic.Int64     // bytes that were published to backlogged queues since the start: see wal.Config.Backlog
+	Jumps      atomic.Int64     // since the start: see wal.Config.Jumps
 
 	activity chan struct{} // capacity 1; see Activity
 

@@ -127,6 +127,16 @@ func (c *Checkpointer) want() {
 	c.Notice()
 }
 
+// begin has Run write a checkpoint at once, without waiting for it. It returns false if Run is busy.
+func (c *Checkpointer) begin() bool {
+	select {
+	case c.asked <- make(chan bool, 1):
+		return true
+	default:
+		return false
+	}
+}
+
 // hasWork reports whether a checkpoint may become due.
 func (c *Checkpointer) hasWork() bool {
 	s := c.store

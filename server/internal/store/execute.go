@@ -130,7 +130,7 @@ func (p *pass) execute(ctx context.Context, job *want, erasures []want) error {
 		erasing, wanted := waiting != nil || s.Erasures.begun.Load(), s.historyWanted.Load() > 0 // logging an erasure needs KeepHistory
 		switch {
 		case job.reason == toRegroup:
-			return erasing || l.short || l.held || s.overtakes(written)
+			return erasing || l.short || l.held || !job.fresh && s.overtakes(written)
 		case job.reason == toCompress && (l.held || wanted):
 			return true
 		}

@@ -64,6 +64,7 @@ func logFileOf(info wal.SegmentInfo) logFile {
 	f := logFile{
 		first: info.Base, last: info.Last, size: info.Size, needed: info.Size, raw: info.Size, written: info.End - segment.HeaderSize,
 		old: info.Old, compacted: info.Compacted(), messages: info.MessagesOnly, continues: info.Continues, newest: info.MaxTime,
+		interleaved: info.Scattered,
 	}
 	if info.Old {
 		f.raw = info.Bytes

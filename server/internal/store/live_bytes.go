@@ -50,10 +50,11 @@ type fileNotes struct {
 	compressed int64 // the estimated size of a segment after compression, or 0
 
 	// For regrouping: see scatteredPicker.
-	peak      int64     // the estimate when it last grew
-	grew      time.Time // by the log's clock
-	scattered bool      // regrouping the segment would pay
-	inRuns    int64     // it would not, unless the estimate exceeds this
+	peak         int64     // the estimate when it last grew
+	grew         time.Time // by the log's clock
+	scattered    bool      // regrouping the segment would pay
+	checkpointed bool      // a checkpoint has been requested for it
+	inRuns       int64     // it would not, unless the estimate exceeds this
 }
 
 // sendTime is how long a measurement counts unsent deliveries as needed.

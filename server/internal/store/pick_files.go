@@ -25,6 +25,7 @@ type logFile struct {
 	compacted   bool  // one that may lack records; the others were only regrouped
 	messages    bool  // it has no topology records
 	continues   bool  // it does not begin with a topology snapshot
+	interleaved bool  // see wal.SegmentInfo.Scattered
 	kept        bool  // the history covers some of it, or the pass is done with it
 	weighed     bool  // this pass has looked at its pinned records
 	overdue     bool  // it is held, but no message has left it since before the floor

@@ -3,7 +3,7 @@ package store
 import "time"
 
 const (
-	// restTime is how long messages must have waited before their file is regrouped.
+	// restTime is how long messages must have waited before their file is regrouped, unless it is fresh.
 	restTime = 15 * time.Second
 	// floorRestTime is how long the floor must stand still before the files of the history are expected to stay there.
 	floorRestTime = 30 * time.Second
@@ -33,14 +33,28 @@ type scatteredPicker struct {
 	compactable func(*logFile) bool
 }
 
+// isFresh reports whether the segment before the active one should have its reads counted at once.
+func (c *scatteredPicker) isFresh(f *logFile) bool {
+	return f.interleaved && c.now.Sub(f.newest) < restTime && !c.isExcluded(f) && f.mayPay() && f.estimate*100 >= f.written*leastWaitingPercent
+}
+
+func (c *scatteredPicker) isExcluded(f *logFile) bool {
+	return f.suspicion == damaged || f.isHalfDead() && c.compactable(f)
+}
+
+// mayPay reports whether the file's reads are worth counting. An entry saves at most one read.
+func (f *logFile) mayPay() bool {
+	return f.entries >= f.rewriteCost() && f.entries <= mostEntries && f.estimate > f.notes.inRuns
+}
+
 // wait returns 0 if the reads that a segment's consumers need should be counted now, and otherwise when to ask again.
 func (c *scatteredPicker) wait(f *logFile) time.Duration {
 	switch {
-	case f.suspicion == damaged, f.isHalfDead() && c.compactable(f):
+	case c.isExcluded(f):
 		return never
 	case f.notes.scattered && f.sealed() && f.written < f.size/2: // it was ended for this, and only the rewrite frees its unused part
 		return 0
-	case f.entries < f.rewriteCost(), f.entries > mostEntries, f.estimate <= f.notes.inRuns: // an entry saves at most one read
+	case !f.mayPay():
 		return never
 	}
 	age := c.now.Sub(f.newest)

@@ -30,6 +30,7 @@ type want struct {
 	fileGroup
 	reason  reason
 	batches bool          // it has a segment that others may still have to read batch by batch
+	fresh   bool          // a regrouping of the segment that has just filled up
 	gain    int64         // the bytes that it would free
 	cost    int64         // the room that it needs; a compaction may use the log's reserve instead
 	delay   error         // if set, the reason itself is not ready

@@ -182,7 +182,7 @@ func (s *Store) openLog() (err error) {
 	s.Floor.beginUploads()
 	cfg.NeededFrom = func() segment.LSN { return s.queues.neededFrom(s.Log) }
 	cfg.GiveRoom = func() bool { return s.Index.GiveRoom() }
-	cfg.Backlog = s.Backlog.Load
+	cfg.Jumps = s.Jumps.Load
 	cfg.OnSegment = func() {
 		s.Segments.Add(1)
 		chans.Signal(s.Compactor.full)
