@@ -3,8 +3,10 @@ package wal
 import (
 	"bytes"
 	"errors"
+	"iter"
 	"slices"
 
+	"github.com/millrace-mq/millrace/internal/sys/pace"
 	"github.com/millrace-mq/millrace/segment"
 )
 
@@ -20,6 +22,8 @@ const viewBlocks = 8
 type oldView struct {
 	inOrder bool       // the view is a cursor's
 	window  openWindow // if inOrder
+
+	missedBlock bool // the last block had to be read from the disk by itself
 
 	recent []blockKey     // the blocks that were used last, the latest first; at most viewBlocks
 	blocks []*cachedBlock // those that the records given since Release are in
@@ -105,8 +109,44 @@ func (o *oldView) borrow(b *cachedBlock, record segment.Record) segment.Record {
 func (v *View) loadBlock(s *segmentFile, b segment.OldBlock) {
 	if r := s.blockPages(b); r.to > 0 {
 		v.load(r)
-		v.sparse = false // Prefetch is only for segments
+		v.missedBlock, v.sparse = v.sparse && b.Raw >= ownBlock, false
 	}
+}
+
+const (
+	// ownBlock is the size from which a block has only one queue's records. In a shared block, they are seldom the first.
+	ownBlock = 16 << 10
+	// blockLookahead is how many upcoming records requestBlocks looks at.
+	blockLookahead = 2048
+)
+
+// requestBlocks has the disk read the blocks that begin with some of these records. A queue's blocks lie far apart, so each would
+// otherwise cost a round trip to the disk. It waits only if the disk must not be left busy.
+func (v *View) requestBlocks(records iter.Seq[segment.LSN]) {
+	v.missedBlock = false
+	upcoming := make([]segment.LSN, 0, blockLookahead)
+	for lsn := range records {
+		if upcoming = append(upcoming, lsn); len(upcoming) == blockLookahead {
+			break
+		}
+	}
+	var ranges []pageRange
+	_ = v.use(nil, func(segment.Record) error {
+		limit, _ := v.readLimit()
+		room := min(int64(limit)*pace.ReadBytes, prefetchBytes)
+		for i := 0; i < len(upcoming) && room > 0; i++ {
+			r := v.pagesOf(upcoming[i])
+			if v.current == nil || v.current.old == nil {
+				break
+			}
+			if room -= r.to - r.from; r.from < r.to && room >= 0 && !r.cached() {
+				r.countMiss()
+				ranges, _ = appendPages(ranges, r)
+			}
+		}
+		return nil
+	})
+	readTogether(ranges, 0)
 }
 
 // openWindow keeps the blocks of one window for a reader in log order.

@@ -185,6 +185,28 @@ func TestARegroupedBacklogIsReadInRuns(t *testing.T) {
 	}
 }
 
+func TestTheBlocksOfAQueueAreRequestedTogether(t *testing.T) {
+	t.Parallel()
+	l, records := fillInTurn(t, 24<<20, 100, 1, 1024)
+	regroupFirst(t, l)
+	s, v, wanted := l.list()[0], l.NewView(), records[7]
+	defer v.Release()
+	bytesRead(t, l, s)
+	_, err := v.Record(wanted[0])
+	must(t, err)
+	if !v.WantsPrefetch() {
+		t.Fatal("the view wants no prefetch after it has waited for a block")
+	}
+	v.Prefetch(slices.Values(wanted[1:]))
+	await(t, "the queue's last block", func() bool {
+		block, _ := s.blockWith(wanted[len(wanted)-1])
+		return s.blockPages(block).cached()
+	})
+	if read := cachedPages(t, s) * os.Getpagesize(); read > 2<<20 {
+		t.Errorf("%d bytes were read for %d messages", read, len(wanted))
+	}
+}
+
 func TestOnlyScatteredRecordsSaveReads(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {

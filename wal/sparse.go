@@ -260,12 +260,16 @@ func (v *View) want(r pageRange, now time.Time) (bulk bool) {
 	return bulk && (v.run < scatteredRun || !r.file.demand.thrashes())
 }
 
-// WantsPrefetch reports whether the view is reading scattered records from the disk, and has used up those of the last Prefetch.
-func (v *View) WantsPrefetch() bool { return v.sparse && v.taken == len(v.prefetched) }
+// WantsPrefetch reports whether the view is reading scattered records or blocks from the disk, and has used up those of the last Prefetch.
+func (v *View) WantsPrefetch() bool { return v.missedBlock || v.sparse && v.taken == len(v.prefetched) }
 
 // Prefetch has the disk read the first of these records together, and waits for them. The caller should then read them in this order.
 // Errors are left to those reads. It may iterate a second time, to have the following records read meanwhile.
 func (v *View) Prefetch(records iter.Seq[segment.LSN]) {
+	if v.missedBlock {
+		v.requestBlocks(records)
+		return
+	}
 	v.forgetFetched()
 	v.prefetched, v.taken = v.appendPrefetch(v.prefetched[:0], records, 0), 0
 	if v.fetch() {
@@ -301,6 +305,10 @@ func (v *View) readLimit() (records int, alone bool) {
 // ReadAhead starts to bring the first of these records into the page cache, for whichever view will read them. It waits only for the
 // first, unless the disk is slow and a light publisher needs it. They count as demand when they are read.
 func (v *View) ReadAhead(records []segment.LSN) {
+	if v.missedBlock {
+		v.requestBlocks(slices.Values(records))
+		return
+	}
 	limit, _ := v.readLimit()
 	ranges := make([]pageRange, 0, min(len(records), limit))
 	_ = v.use(nil, func(segment.Record) error {
