@@ -386,7 +386,7 @@ bench-aged: build ## pass 100 GB through a 10 GB disk that is 70% live, then the
 	$(if $(findstring -only,$(ARGS)),,$(FIGURES) -only aged-mix -aged-disk 1000 -serve=--disk-free-limit=10MB -aged-passes 20 $(ARGS))
 
 .PHONY: bench-volume
-bench-volume: build ## backlogs, publishers and their neighbours on a disk like a cloud volume, beside RabbitMQ 4: 12 minutes; needs root; ARGS="-volume-rows drain,bulk"
+bench-volume: build ## backlogs, publishers and their neighbours on a disk like a cloud volume, beside RabbitMQ 4: 17 minutes; needs root; ARGS="-volume-rows drain,bulk"
 	$(FIGURES) -only volume $(ARGS)
 
 .PHONY: bench-cold

@@ -22,6 +22,7 @@ var (
 		"drain":         "reading one queue among 100, after a pause",
 		"drain-leader":  "reading one queue among 100, from a new leader",
 		"drain-fresh":   "reading one queue among 100, right after publishing",
+		"drain-busy":    "reading one queue among 100, while a backlog larger than the memory grows",
 		"replay":        "reading one stream among 100, after a pause",
 		"replay-leader": "reading one stream among 100, from a new leader",
 		"replay-fresh":  "reading one stream among 100, right after publishing",

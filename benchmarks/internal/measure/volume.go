@@ -56,6 +56,7 @@ type volumeRun struct {
 	*volumeBench
 	*trial
 	figures volumeFigures
+	memory  proc.MemoryGroup // of the brokers that are started now, or ""
 }
 
 func (b *volumeBench) measure(ctx context.Context, t *trial) error {
@@ -98,6 +99,7 @@ func (b *volumeBench) measure(ctx context.Context, t *trial) error {
 func (r *volumeRun) steps(broker string) []func(context.Context) error {
 	steps := []func(context.Context) error{
 		func(ctx context.Context) error { return r.readBacklogs(ctx, broker, 1, singleBacklogs) },
+		func(ctx context.Context) error { return r.drainBesidePublishers(ctx, broker) },
 		func(ctx context.Context) error { return r.publishAll(ctx, broker) },
 	}
 	for _, n := range neighbours {

@@ -92,10 +92,19 @@ func (r *volumeRun) withBroker(ctx context.Context, name string, flags []string,
 	return errors.Join(use(b), b.process.CheckRunning(), b.close())
 }
 
+// prepare makes a command work in the run's folder and memory group.
+func (r *volumeRun) prepare(cmd *exec.Cmd) {
+	workIn(r.folder)(cmd)
+	if r.memory != "" {
+		cmd.Args = slices.Concat(r.memory.Wrapper(), []string{cmd.Path}, cmd.Args[1:])
+		cmd.Path = cmd.Args[0]
+	}
+}
+
 func (r *volumeRun) startMillrace(ctx context.Context, b *volumeBroker, flags ...string) (err error) {
 	args := []string{"serve", "--data", b.data(), "--listen", b.amqp, "--stream", b.streams, "--http=none", "--mqtt=none"}
 	cmd := exec.Command(r.brokers.millrace, slices.Concat(args, flags, strings.Fields(r.brokers.serve))...)
-	workIn(r.folder)(cmd)
+	r.prepare(cmd)
 	process, err := proc.Start(cmd)
 	if err != nil {
 		return err
@@ -106,8 +115,11 @@ func (r *volumeRun) startMillrace(ctx context.Context, b *volumeBroker, flags ..
 
 func (r *volumeRun) startRabbitMQ(ctx context.Context, b *volumeBroker) error {
 	rabbit := &proc.RabbitMQ{
-		Home: proc.RabbitMQ4Home(), Dir: b.disk.Folder, Prepare: workIn(r.folder), Plugins: []string{"rabbitmq_stream"},
+		Home: proc.RabbitMQ4Home(), Dir: b.disk.Folder, Prepare: r.prepare, Plugins: []string{"rabbitmq_stream"},
 		Settings: fmt.Sprintf("stream.listeners.tcp.1 = %s\n", b.streams),
+	}
+	if r.memory != "" { // it does not find the limit of a nested group
+		rabbit.Settings += fmt.Sprintf("total_memory_available_override_value = %d\n", busyMemory)
 	}
 	b.version, b.stop = "RabbitMQ "+proc.RabbitMQVersion(rabbit.Home), rabbit.Close
 	if err := rabbit.Start(ctx, 1); err != nil {

@@ -77,24 +77,47 @@ func (l interleaved) fill(ctx context.Context, n *volumeNode) error {
 	if l.streams {
 		return l.fillStreams(ctx, n)
 	}
+	d, err := l.openDealer(ctx, n)
+	if err != nil {
+		return err
+	}
+	for range l.perQueue {
+		if err := d.deal(ctx, 0); err != nil {
+			return err
+		}
+	}
+	return cmp.Or(d.Wait(ctx), d.Close())
+}
+
+// dealer publishes to the queues of a backlog in turn.
+type dealer struct {
+	*client.Publisher
+	keys   []amqp.Keys
+	random *rand.ChaCha8
+	body   []byte
+	rounds int
+}
+
+// openDealer declares the queues.
+func (l interleaved) openDealer(ctx context.Context, n *volumeNode) (*dealer, error) {
 	var names []string
 	for queue := range l.queues {
 		names = append(names, tenant(queue))
 	}
 	p, keys, err := openPublisher(ctx, n, names...)
-	if err != nil {
-		return err
-	}
-	random, body := rand.NewChaCha8([32]byte{}), make([]byte, volumeBodySize)
-	for message := range l.perQueue {
-		for queue := range l.queues {
-			fillBody(body, random, queue, message)
-			if _, err := p.Publish(ctx, client.Publishing{Keys: keys[queue], Header: persistent, Body: body}); err != nil {
-				return err
-			}
+	return &dealer{Publisher: p, keys: keys, random: rand.NewChaCha8([32]byte{}), body: make([]byte, volumeBodySize)}, err
+}
+
+// deal publishes one message to each queue from first on.
+func (d *dealer) deal(ctx context.Context, first int) error {
+	for queue := first; queue < len(d.keys); queue++ {
+		fillBody(d.body, d.random, queue, d.rounds)
+		if _, err := d.Publish(ctx, client.Publishing{Keys: d.keys[queue], Header: persistent, Body: d.body}); err != nil {
+			return err
 		}
 	}
-	return cmp.Or(p.Wait(ctx), p.Close())
+	d.rounds++
+	return nil
 }
 
 // fillStreams sends each message in a frame of its own.

@@ -69,6 +69,7 @@ var (
 	readInRuns = &volumeGoal{"RabbitMQ's rate, under 0.1 reads", true, func(m, r *volumeFigure) bool {
 		return m.rate() >= r.rate() && m.perMessage(m.Disk.Reads) < 0.1
 	}}
+	twiceAsFast  = &volumeGoal{"twice RabbitMQ's rate", true, func(m, r *volumeFigure) bool { return m.rate() >= 2*r.rate() }}
 	fillsTheDisk = &volumeGoal{"above RabbitMQ, 70%", true, func(m, r *volumeFigure) bool { return m.rate() > r.rate() && m.share() >= 0.7 }}
 	staysLight   = &volumeGoal{"p99 ≤ 25", false, func(m, _ *volumeFigure) bool { return m.P99 <= 25*time.Millisecond }}
 )
@@ -84,10 +85,11 @@ var (
 	rateRows = []volumeRow{
 		{"drain", "drain one of 100 queues", readInRuns, ""},
 		{"drain-leader", "the same, new leader", readInRuns, "drain"},
-		{"drain-fresh", "the same, no idle time", nil, ""},
+		{"drain-fresh", "the same, no idle time", twiceAsFast, ""},
+		{"drain-busy", "the same, beside publishers, with little memory", twiceAsFast, ""},
 		{"replay", "replay one of 100 streams", readInRuns, ""},
 		{"replay-leader", "the same, new leader", readInRuns, "replay"},
-		{"replay-fresh", "the same, no idle time", nil, ""},
+		{"replay-fresh", "the same, no idle time", twiceAsFast, ""},
 		{"drain-all", "drain all 100 queues", fillsTheDisk, ""},
 		{"publish", "publish with confirms", fillsTheDisk, ""},
 		{"flow", "the same, with a consumer", fillsTheDisk, ""},
