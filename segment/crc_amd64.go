@@ -4,11 +4,13 @@ import (
 	"hash/crc32"
 
 	"golang.org/x/sys/cpu"
+
+	"github.com/millrace-mq/millrace/segment/crc"
 )
 
 // canFold says that this machine has what fold256 needs, and canFold512 that it also has AVX-512. Both are constant after start.
 var (
-	canFold    = cpu.X86.HasAVX2 && cpu.X86.HasSSE42 && hasVPCLMULQDQ()
+	canFold    = crc.HasWideMultiply && cpu.X86.HasSSE42
 	canFold512 = canFold && cpu.X86.HasAVX512F && cpu.X86.HasAVX512VL
 )
 
@@ -17,18 +19,18 @@ var (
 const foldFrom = 256
 
 // extend returns the checksum after p. The assembly functions take and return its state, which is its complement.
-func extend(crc uint32, p []byte) uint32 {
+func extend(sum uint32, p []byte) uint32 {
 	switch {
 	case len(p) < foldFrom && cpu.X86.HasSSE42:
-		return ^sumWords(^crc, p)
+		return ^sumWords(^sum, p)
 	case canFold512:
-		return ^fold512(^crc, p)
+		return ^fold512(^sum, p)
 	case canFold:
-		return ^fold256(^crc, p)
+		return ^fold256(^sum, p)
 	case len(p) < thirdsBelow && cpu.X86.HasSSE42 && cpu.X86.HasPCLMULQDQ:
-		return extendInThirds(crc, p)
+		return extendInThirds(sum, p)
 	}
-	return crc32.Update(crc, castagnoli, p)
+	return crc32.Update(sum, castagnoli, p)
 }
 
 // thirdsBelow is the length from which the standard library is as fast as extendInThirds. Its three streams have fixed lengths, so it
@@ -46,18 +48,15 @@ var wordShifts = func() (shifts [2 * thirdsBelow / 24]uint32) {
 }()
 
 // extendInThirds is extend for at least 24 bytes, on a processor that cannot fold.
-func extendInThirds(crc uint32, p []byte) uint32 {
+func extendInThirds(sum uint32, p []byte) uint32 {
 	words := len(p) / 24
-	return ^sumWords(sumThirds(^crc, &p[0], words, wordShifts[words], wordShifts[2*words]), p[24*words:])
+	return ^sumWords(sumThirds(^sum, &p[0], words, wordShifts[words], wordShifts[2*words]), p[24*words:])
 }
 
 // sumThirds runs the CRC instruction over three adjacent runs of words at once.
 //
 //go:noescape
 func sumThirds(state uint32, p *byte, words int, shiftOne, shiftTwo uint32) uint32
-
-// hasVPCLMULQDQ asks the processor, which must have AVX2. Package cpu reports the instruction only together with AVX-512.
-func hasVPCLMULQDQ() bool
 
 // folds are what the low and the high half of sixteen bytes are multiplied with to fold them forward over a
 // distance: the remainders of x^(distance+32) and x^(distance-32). The last four pairs are for the four quarters of a

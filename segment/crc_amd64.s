@@ -224,15 +224,6 @@ done:
 	MOVL AX, ret+32(FP)
 	RET
 
-// func hasVPCLMULQDQ() bool
-TEXT ·hasVPCLMULQDQ(SB), NOSPLIT, $0-1
-	MOVL  $7, AX
-	XORL  CX, CX
-	CPUID
-	BTL   $10, CX
-	SETCS ret+0(FP)
-	RET
-
 // func sumThirds(state uint32, p *byte, words int, shiftOne, shiftTwo uint32) uint32
 TEXT ·sumThirds(SB), NOSPLIT, $0-36
 	MOVL state+0(FP), AX

@@ -14,6 +14,12 @@ import (
 // block is the number of bytes that fold takes in each step, and leaves at the end.
 const block = 128
 
+// HasWideMultiply says that the processor has carry-less multiplication for registers of 32 bytes. It is constant after start.
+var HasWideMultiply = cpu.X86.HasAVX2 && hasVPCLMULQDQ()
+
+// hasVPCLMULQDQ asks the processor, which must have AVX2. Package cpu reports the instruction only together with AVX-512.
+func hasVPCLMULQDQ() bool
+
 // Both returns the two checksums of the first n bytes of p, from one pass. The caller extends them over the rest. n is 0 if the
 // processor has no faster way than two passes.
 func Both(p []byte) (castagnoli, ieee uint32, n int) {
@@ -23,7 +29,11 @@ func Both(p []byte) (castagnoli, ieee uint32, n int) {
 	n = len(p) &^ (block - 1)
 	rest := blocks.Get().(*[block]byte)
 	defer blocks.Put(rest)
-	fold(rest, p[:n], &factors)
+	if HasWideMultiply {
+		foldWide(rest, p[:n], &factors)
+	} else {
+		fold(rest, p[:n], &factors)
+	}
 	return Castagnoli.finish(rest, n), IEEE.finish(rest, n), n
 }
 
@@ -57,3 +67,8 @@ func power(n int) uint64 {
 //
 //go:noescape
 func fold(rest *[block]byte, p []byte, factors *[2]uint64)
+
+// foldWide is fold in registers of 32 bytes, which takes half as many multiplications.
+//
+//go:noescape
+func foldWide(rest *[block]byte, p []byte, factors *[2]uint64)

@@ -65,7 +65,7 @@ func (c *conn) AppendDelivery(out *frontend.Output, d *queue.Delivery, record se
 		if stored {
 			chunk.CRC = crc.IEEE.Shift(chunk.CRC, len(piece)) ^ out.Body.CRC
 		} else {
-			chunk.CRC = crc32.Update(chunk.CRC, crc32.IEEETable, piece)
+			chunk.CRC = extendCRC(chunk.CRC, piece)
 		}
 		switch {
 		case i != bodyPiece || !out.ShouldSplice(len(piece)):
@@ -89,6 +89,16 @@ func (c *conn) AppendDelivery(out *frontend.Output, d *queue.Delivery, record se
 	u.sent.Add(uint64(messages))
 	u.next.Store(offset + uint64(messages))
 	return nil
+}
+
+// extendCRC returns a chunk's checksum after a piece. With wide registers, [crc.Both] is twice as fast as the standard library.
+func extendCRC(sum uint32, piece []byte) uint32 {
+	const foldFrom = 16 << 10 // joining the parts must not eat the gain
+	if len(piece) >= foldFrom {
+		_, folded, n := crc.Both(piece)
+		sum, piece = crc.IEEE.Shift(sum, n)^folded, piece[n:]
+	}
+	return crc32.Update(sum, crc32.IEEETable, piece)
 }
 
 // appendParts sends a bundle that exceeds the agreed frame size, or has erased messages, as several chunks, while the credit lasts. It leaves
