@@ -290,7 +290,7 @@ func (d *direct) flushLocked() error {
 // bufferedRange is the part of a segment that is read from the write buffer. It is empty if to is 0.
 type bufferedRange struct {
 	from, to atomic.Int64
-	missed   atomic.Int64 // bytes that were read from the segment after they had left the buffer
+	missed   atomic.Int64 // bytes that were read from the segment after they had left the buffer, since the buffer last grew for that
 }
 
 func (r *bufferedRange) has(from, to int64) bool { return to <= r.to.Load() && from >= r.from.Load() }

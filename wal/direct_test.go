@@ -112,7 +112,7 @@ func TestARecordStaysValidWhileItsChunkIsUsedAgain(t *testing.T) {
 func TestTheWriteBufferGrowsOnlyForAReaderThatFallsBehind(t *testing.T) {
 	t.Parallel()
 	const most = 8 * hugePage
-	l := openDirect(t, Config{SegmentSize: 64 << 20, WriteBuffer: most})
+	l := openDirect(t, Config{SegmentSize: 80 << 20, WriteBuffer: most})
 	v := l.NewView()
 	defer v.Release()
 	allocatedAfter := func(lag segment.LSN) int64 {
@@ -130,8 +130,15 @@ func TestTheWriteBufferGrowsOnlyForAReaderThatFallsBehind(t *testing.T) {
 	if got := allocatedAfter(2); got != minChunks*hugePage {
 		t.Errorf("with a reader 2 MiB behind, the buffer has %d bytes", got)
 	}
-	if got := allocatedAfter(12); got != most {
-		t.Errorf("with a reader 12 MiB behind, the buffer has %d bytes", got)
+	for lsn := l.Last() - 11; lsn <= l.Last()-10; lsn++ {
+		_, err := v.Record(lsn)
+		must(t, err)
+	}
+	if got := allocatedAfter(2); got <= minChunks*hugePage || got == most {
+		t.Errorf("after a reader has missed 2 MiB, the buffer has %d bytes", got)
+	}
+	if got := allocatedAfter(20); got != most {
+		t.Errorf("with a reader 20 MiB behind, the buffer has %d bytes", got)
 	}
 }
 

@@ -225,8 +225,8 @@ func (b *writeBuffer) addIdleChunk() error {
 		return b.allocate()
 	}
 	w := b.windows[0]
-	if w.run.segment.buffered.missed.Load() > b.chunk/2 { // more than a look at single messages
-		b.wanted, b.lagging = b.limit, true
+	if missed := &w.run.segment.buffered.missed; missed.Load() > b.chunk/2 { // more than a look at single messages
+		b.wanted, b.lagging = min(max(b.wanted, b.allocated+2*missed.Swap(0)), b.limit), true // a reader that stays behind asks again
 	}
 	unflushed := w.run == b.run && w.run.flushed.Load() < w.to
 	kept := b.keepsScattered && w.run.segment.isScattered()
