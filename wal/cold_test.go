@@ -44,7 +44,7 @@ func TestAViewTellsWhatComesFromDisk(t *testing.T) {
 func TestADrainFromDiskReadsAheadAndDropsWhatIsConsumed(t *testing.T) {
 	var needed atomic.Uint64
 	l := openLog(t, Config{
-		Dir: t.TempDir(), Disk: realDisk(), SegmentSize: 16 << 20, NeededFrom: func() segment.LSN { return segment.LSN(needed.Load()) },
+		Dir: t.TempDir(), Disk: realDisk(), SegmentSize: 16 << 20, UnreadFrom: func() segment.LSN { return segment.LSN(needed.Load()) },
 	})
 	for len(l.list()) < 3 {
 		appendSized(t, l, 1, 60_000)

@@ -84,6 +84,9 @@ type Config struct {
 	// NeededFrom returns the oldest record that may be read soon. Page cache that holds older ones may go
 	// to new files. It is called without a lock. May be nil: then all are needed.
 	NeededFrom func() segment.LSN
+	// UnreadFrom is the same for the readers that exist now. Older records that had to be read from the disk may give their page cache
+	// to further reads.
+	UnreadFrom func() segment.LSN
 	// OnSegment is called under the append lock when a segment has begun, before there is a record in it. It must not
 	// call the log. May be nil.
 	OnSegment func()

@@ -88,7 +88,7 @@ func (pr *pageReleaser) run() {
 			pr.log.releaseRead()
 		case <-drained:
 			start := time.Now()
-			needed := pr.neededFrom()
+			needed := pr.keepFrom(pr.log.cfg.UnreadFrom)
 			drained, rested = nil, time.After(20*time.Since(start)) // the answer takes longer the more queues there are
 			pr.uncacheDrained(needed)
 		case <-rested:

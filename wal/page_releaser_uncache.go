@@ -18,17 +18,17 @@ import (
 // uncacheStep is how much of a file is read from the disk between two calls of uncacheDrained.
 const uncacheStep = 8 << 20
 
-// neededFrom returns the oldest record whose pages should stay cached. The kernel has to keep what is not on disk yet.
-func (pr *pageReleaser) neededFrom() segment.LSN {
-	if pr.log.cfg.NeededFrom == nil {
+// keepFrom returns the oldest record whose pages should stay cached. ask may be nil. The kernel has to keep what is not on disk yet.
+func (pr *pageReleaser) keepFrom(ask func() segment.LSN) segment.LSN {
+	if ask == nil {
 		return 0
 	}
-	return min(pr.log.cfg.NeededFrom(), pr.log.Durable()+1)
+	return min(ask(), pr.log.Durable()+1)
 }
 
 // uncacheConsumed makes room for a new file: it drops the pages of the oldest consumed segments, up to that many bytes.
 func (pr *pageReleaser) uncacheConsumed(bytes int64) {
-	needed := pr.neededFrom()
+	needed := pr.keepFrom(pr.log.cfg.NeededFrom)
 	pr.log.retiring.Lock()
 	defer pr.log.retiring.Unlock()
 	for _, s := range pr.log.listFrom(pr.consumedTo) {
@@ -44,7 +44,8 @@ func (pr *pageReleaser) uncacheConsumed(bytes int64) {
 }
 
 // uncacheDrained makes room for a backlog that is read from the disk: it drops the pages of the records that were consumed since its
-// last call. Readers of older history are not affected. Only the page releaser calls it.
+// last call. Readers of older history are not affected. A file is dropped only once, so a stream that is replayed again stays cached.
+// Only the page releaser calls it.
 func (pr *pageReleaser) uncacheDrained(needed segment.LSN) {
 	pr.log.retiring.Lock()
 	defer pr.log.retiring.Unlock()
@@ -53,7 +54,7 @@ func (pr *pageReleaser) uncacheDrained(needed segment.LSN) {
 			break
 		}
 		read := s.readCold.Swap(0) > 0
-		if s.old != nil || !read && s.base >= pr.drainedTo {
+		if s.old != nil || s.uncached || !read && s.base >= pr.drainedTo {
 			continue
 		}
 		if s.lastLSN() < needed && s.sealed() {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io/fs"
 	"os"
+	"time"
 
 	"github.com/millrace-mq/millrace/internal/sys/platform"
 	"github.com/millrace-mq/millrace/segment"
@@ -20,10 +21,12 @@ const (
 	// sendFrom is the size of a body from which a system call costs less than a copy.
 	sendFrom = 16 << 10
 	// A new file costs more than a reused one. So the first 1/sendShare of a file's size is copied: a reader that keeps up, or looks at a few
-	// records, marks no file.
+	// records, marks no file. Sending the newest file to 100 readers was tried, and cost more than copying its hot bytes.
 	sendShare = 32
 	// sumFrom is the size of a body from which one pass for two checksums pays.
 	sumFrom = 4 << 10
+	// staysCached is how long pages that were just read are assumed to stay in memory.
+	staysCached = 10 * time.Millisecond
 )
 
 // mayOverwrite reports whether neither a copy of the log nor a socket can share a file's bytes.
@@ -36,8 +39,9 @@ type Body struct {
 	Size int
 	CRC  uint32 // with the IEEE polynomial
 
-	file *segmentFile // nil if the body must be copied
-	at   int64
+	file     *segmentFile // nil if the body must be copied
+	at       int64
+	verified time.Time
 }
 
 // InFile reports whether the body should be sent with [View.SendFile].
@@ -70,7 +74,7 @@ func (v *View) verify(record segment.Record, s *segmentFile, at int64) bool {
 	}
 	v.body = Body{Size: size, CRC: sum}
 	if platform.HasSendFile && size >= sendFrom && s.sealed() && s.buffered.to.Load() == 0 && s.replayed.Add(int64(size)) > s.size/sendShare {
-		v.body.file, v.body.at = s, at+int64(len(record)-size)
+		v.body.file, v.body.at, v.body.verified = s, at+int64(len(record)-size), time.Now()
 	}
 	return true
 }
@@ -90,7 +94,7 @@ func (v *View) SendFile(socket uintptr, b Body, from int) (n int, err error) {
 		return 0, errors.ErrUnsupported
 	}
 	at := b.at + int64(from)
-	cached := b.file.pages(at, b.at+int64(b.Size)).cached() // a slow client may have kept the body waiting since it was verified
+	cached := time.Since(b.verified) < staysCached || b.file.pages(at, b.at+int64(b.Size)).cached() // a slow client may keep it waiting
 	if closed := file.raw.Control(func(fd uintptr) { n, err = platform.SendFile(socket, fd, at, b.Size-from, cached) }); closed != nil {
 		return 0, closed
 	}

@@ -91,3 +91,26 @@ func BenchmarkNewSegments(b *testing.B) {
 		})
 	}
 }
+
+func TestAFileThatIsReplayedAgainStaysCached(t *testing.T) {
+	l := openLog(t, Config{Dir: t.TempDir(), Disk: realDisk(), SegmentSize: 1 << 20})
+	for len(l.list()) < 2 {
+		appendSized(t, l, 1, 60_000)
+	}
+	awaitSealed(t, l, 1)
+	s := l.list()[0]
+	must(t, s.dropPages(s.size))
+	if cachedPages(t, s) > 0 {
+		t.Skip("the temporary folder is in memory, from which nothing can be dropped")
+	}
+	pages := int(s.end.Load()) / unix.Getpagesize()
+	for replay, stays := range []bool{false, true} {
+		l.releaseRead()
+		l.pages.uncacheDrained(s.base)
+		bodies(t, l)
+		l.pages.uncacheDrained(s.lastLSN() + 1)
+		if n := cachedPages(t, s); n > pages/2 != stays {
+			t.Errorf("after replay %d, %d of %d pages are in memory", replay+1, n, pages)
+		}
+	}
+}

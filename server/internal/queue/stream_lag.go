@@ -3,6 +3,8 @@ package queue
 import (
 	"cmp"
 	"slices"
+
+	"github.com/millrace-mq/millrace/segment"
 )
 
 // Missed says that retention removed messages before a consumer got them.
@@ -98,6 +100,26 @@ func (s *Stream) ConsumerLag() uint64 {
 	}
 	lag, _ := s.Lag(slowest) // the consumers report a failed read
 	return lag
+}
+
+// UnreadFrom returns the oldest record that a consumer may have yet to get, or the highest LSN if all have reached the end. It is 0 if s is
+// nil or has no consumer.
+func (s *Stream) UnreadFrom() segment.LSN {
+	if s == nil || s.q.consumers.len() == 0 {
+		return 0
+	}
+	oldest := ^segment.LSN(0)
+	for c := range s.q.consumers.each {
+		switch r := c.Reading; {
+		case r.isCold:
+			return 0
+		case len(r.chosen) > 0:
+			oldest = min(oldest, r.chosen[0].LSN)
+		case r.place.Next() <= s.entries.Last():
+			oldest = min(oldest, r.place.Next())
+		}
+	}
+	return oldest
 }
 
 // LogStored has the journal write the stored offsets next, instead of within a second.

@@ -57,6 +57,18 @@ func TestConsumersOfAStreamHaveTheirOwnPlaces(t *testing.T) { // STR-03, STR-04
 	wantCounts(t, q, 5, 0)
 }
 
+func TestUnreadFromIsThePlaceOfTheSlowestConsumer(t *testing.T) {
+	f := newFixture(t)
+	q, out := f.stream(queue.NoRules), newOutlet()
+	f.push(q, 5)
+	want(t, "without consumers", q.AsStream().UnreadFrom(), 0)
+	f.read(q, queue.NewSession(1, out), "next", 2, queue.Reading{})
+	want(t, "at the end", q.AsStream().UnreadFrom(), ^segment.LSN(0))
+	f.read(q, queue.NewSession(2, out), "slow", 1, queue.Reading{Start: queue.StartFirst})
+	f.read(q, queue.NewSession(3, out), "fast", 3, queue.Reading{Start: queue.StartFirst})
+	want(t, "during a replay", q.AsStream().UnreadFrom(), 2)
+}
+
 func TestSettlingAMessageOfAStreamGivesCreditOnly(t *testing.T) { // STR-05
 	f := newFixture(t)
 	q, out := f.stream(queue.NoRules), newOutlet()

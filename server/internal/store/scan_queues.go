@@ -21,24 +21,43 @@ type queueScanner struct {
 // each calls visit for each queue, with its state lock held. It returns the oldest record that a queue holds or that a connection
 // has yet to send, or limit if that is older.
 func (s queueScanner) each(limit segment.LSN, visit func(*state.Host, *queue.Queue)) segment.LSN {
-	floor := limit
+	return s.oldest(limit, func(h *state.Host, q *queue.Queue) segment.LSN {
+		head := headOf(q)
+		visit(h, q)
+		return head
+	})
+}
+
+// oldest returns the least of limit, the records that connections have yet to send, and the result of ask for each queue.
+func (s queueScanner) oldest(limit segment.LSN, ask func(*state.Host, *queue.Queue) segment.LSN) segment.LSN {
 	for _, h := range s.state.Hosts() {
 		for q := range h.QueuesInTurn {
-			for level := range q.Levels() {
-				if head, ok := level.Head(); ok {
-					floor = min(floor, head)
-				}
-			}
-			visit(h, q)
+			limit = min(limit, ask(h, q))
 		}
-		h.Leader().EachUnsent(func(records []segment.LSN) { floor = min(floor, slices.Min(records)) })
+		h.Leader().EachUnsent(func(records []segment.LSN) { limit = min(limit, slices.Min(records)) })
 	}
-	return floor
+	return limit
+}
+
+// headOf returns a queue's oldest record, or the highest LSN if it is empty.
+func headOf(q *queue.Queue) segment.LSN {
+	oldest := ^segment.LSN(0)
+	for level := range q.Levels() {
+		if head, ok := level.Head(); ok {
+			oldest = min(oldest, head)
+		}
+	}
+	return oldest
 }
 
 // neededFrom returns the oldest record still needed. It reads the log's end first, because the scan may miss later publishes.
 func (s queueScanner) neededFrom(log *wal.Log) segment.LSN {
 	return s.each(log.Last()+1, func(*state.Host, *queue.Queue) {})
+}
+
+// unreadFrom is neededFrom without the messages that all consumers of a stream have passed.
+func (s queueScanner) unreadFrom(log *wal.Log) segment.LSN {
+	return s.oldest(log.Last()+1, func(_ *state.Host, q *queue.Queue) segment.LSN { return max(headOf(q), q.AsStream().UnreadFrom()) })
 }
 
 // estimateLive sets the estimate of each file, and returns the lowest live record.

@@ -181,6 +181,7 @@ func (s *Store) openLog() (err error) {
 	}
 	s.Floor.beginUploads()
 	cfg.NeededFrom = func() segment.LSN { return s.queues.neededFrom(s.Log) }
+	cfg.UnreadFrom = func() segment.LSN { return s.queues.unreadFrom(s.Log) }
 	cfg.GiveRoom = func() bool { return s.Index.GiveRoom() }
 	cfg.Jumps = s.Jumps.Load
 	cfg.OnSegment = func() {
