@@ -14,7 +14,8 @@ func TestWideFoldAgreesWithTheNarrowOne(t *testing.T) {
 		var narrow, wide [block]byte
 		p := data[blocks:][:blocks*block]
 		fold(&narrow, p, &factors)
-		if foldWide(&wide, p, &factors); wide != narrow {
+		foldWide(&wide, p, &factors)
+		if wide != narrow {
 			t.Fatalf("the folds of %d blocks differ", blocks)
 		}
 	}
