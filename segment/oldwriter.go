@@ -27,6 +27,8 @@ type OldWriter struct {
 	spaces [][]byte    // the memory of run; each has a capacity of blockTarget
 	space  int         // the one that is being filled
 
+	skips map[string]int // by group key, how many more blocks are stored without an attempt to compress them
+
 	// Scratch.
 	queues   []QueueID
 	rerouted []byte
@@ -45,7 +47,7 @@ func NewOldWriter(h OldHeader) (*OldWriter, error) {
 	if err != nil {
 		return nil, fmt.Errorf("zstd encoder: %w", err)
 	}
-	return &OldWriter{header: h, encoder: encoder, out: AppendOldHeader(nil, h)}, nil
+	return &OldWriter{header: h, encoder: encoder, out: AppendOldHeader(nil, h), skips: map[string]int{}}, nil
 }
 
 func (w *OldWriter) groups() bool { return w.header.Required&FeatureSelective != 0 }
@@ -204,7 +206,7 @@ func (w *OldWriter) appendBlock(block recordGroup) blockHeader {
 	raw, first, last := w.layOut(block), block.records[0], block.records[len(block.records)-1]
 	w.out = append(w.out, make([]byte, blockHeaderSize)...)
 	start := len(w.out)
-	w.out = w.encoder.EncodeAll(raw, w.out)
+	w.encode(raw, first.record)
 	h := blockHeader{last: last.record.LSN(), maxTime: last.timeMs, OldBlock: OldBlock{
 		Offset: w.at + int64(start), First: block.first(), MinTime: first.timeMs,
 		Compressed: len(w.out) - start, Raw: len(raw), CRC: checksum(raw), Count: len(block.records),
@@ -219,6 +221,52 @@ func (w *OldWriter) appendBlock(block recordGroup) blockHeader {
 	}
 	w.table.add(h.OldBlock, flags, w.places)
 	return h
+}
+
+// Compression is half of a regrouping's CPU time, and publishers may wait for that. So if a queue's block has shrunk by less than one
+// part in leastSaving, its next skippedBlocks are stored as they are.
+const (
+	leastSaving   = 8
+	skippedBlocks = 7
+)
+
+// encode appends a block's frame to out.
+func (w *OldWriter) encode(raw []byte, first Record) {
+	if w.header.Required&FeatureComplete == 0 || len(raw) < 2*leastBlock || len(raw) > blockTarget { // a smaller block may be shared
+		w.out = w.encoder.EncodeAll(raw, w.out)
+		return
+	}
+	key, start := string(appendGroupKey(nil, first)), len(w.out)
+	if w.skips[key] > 0 {
+		w.skips[key]--
+		w.out = appendStoredFrame(w.out, raw)
+		return
+	}
+	w.out = w.encoder.EncodeAll(raw, w.out)
+	if len(w.out)-start > len(raw)-len(raw)/leastSaving {
+		w.skips[key] = skippedBlocks
+	}
+}
+
+// appendStoredFrame appends a zstd frame of raw blocks (RFC 8878, section 3.1.1). The library has no level that skips the search for matches.
+func appendStoredFrame(dst, raw []byte) []byte {
+	const (
+		magic      = 0xFD2FB528
+		descriptor = 2<<6 | 1<<5 // a content size of four bytes, which is also the window
+		maxBlock   = 128 << 10
+	)
+	dst = append(binary.LittleEndian.AppendUint32(dst, magic), descriptor)
+	dst = binary.LittleEndian.AppendUint32(dst, uint32(len(raw)))
+	for len(raw) > 0 {
+		n := min(len(raw), maxBlock)
+		header := n << 3
+		if n == len(raw) {
+			header |= 1 // the last block
+		}
+		dst = append(append(dst, byte(header), byte(header>>8), byte(header>>16)), raw[:n]...)
+		raw = raw[n:]
+	}
+	return dst
 }
 
 // layOut returns the raw bytes of a block, and lists its records in w.places.

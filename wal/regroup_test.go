@@ -207,6 +207,35 @@ func TestTheBlocksOfAQueueAreRequestedTogether(t *testing.T) {
 	}
 }
 
+func TestRegroupingSkipsCompressionOnlyForQueuesThatGainLittle(t *testing.T) {
+	t.Parallel()
+	l, body := openLog(t, Config{Dir: t.TempDir(), SegmentSize: 4 << 20}), make([]byte, 4000)
+	for len(l.list()) < 2 {
+		var b segment.Batch
+		rand.Read(body)
+		addPublish(&b, string(body), 1)
+		addPublish(&b, strings.Repeat("x", len(body)), 2)
+		must(t, l.Append(&b, func(segment.LSN) {}))
+	}
+	last := l.Segments()[0].Last
+	want := describeRecords(t, l.Cursor(1), last)
+	if file := regroupFirst(t, l); file.Size > file.Bytes*6/10 {
+		t.Errorf("%d bytes of records take %d", file.Bytes, file.Size)
+	}
+	if !slices.Equal(describeRecords(t, l.Cursor(1), last), want) {
+		t.Error("the records have changed")
+	}
+	stored, footer := 0, &l.list()[0].old.head
+	for i := range footer.Blocks() {
+		if b := footer.Block(i); b.Compressed > b.Raw {
+			stored++
+		}
+	}
+	if stored < 6 {
+		t.Errorf("only %d of %d blocks are stored as they are", stored, footer.Blocks())
+	}
+}
+
 func TestOnlyScatteredRecordsSaveReads(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
