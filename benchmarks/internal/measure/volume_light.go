@@ -56,7 +56,7 @@ var neighbours = []neighbour{
 	}},
 	// With the default history, a further GiB would have to pass first.
 	{row: "compaction", flags: []string{"--retain-bytes=64MiB"}, prepare: leaveAFifth, rewrites: true},
-	{row: "regrouping", prepare: fillQueues, rewrites: true},
+	{row: "regrouping", run: fillQueues},
 	{row: "check", prepare: func(ctx context.Context, r *volumeRun, b *volumeBroker) error {
 		if err := fillOneQueue(ctx, r, b); err != nil {
 			return err
