@@ -189,7 +189,7 @@ matrix-cluster: ## the permission matrix through a follower, and on several raft
 
 .PHONY: contract
 contract: plain-build ## check that all ways to send, carry or bring back messages keep the same promises; ARGS are more flags of go test
-	$(PREBUILT) $(GO_TEST) -count=1 -timeout 10m -parallel 6 ./internal/e2e/contract $(ARGS)
+	$(PREBUILT) $(GO_TEST) -count=1 -timeout 20m -parallel 6 ./internal/e2e/contract $(ARGS)
 
 .PHONY: floods
 floods: ## flood a broker that has 256 MiB of memory, beside a client that must keep working; ARGS are more flags of go test

@@ -22,7 +22,7 @@ jobs:
       fail-fast: false
       matrix:
         # A test in internal/dev/checks compares this list with .ci/run.
-        lane: [rules, test, lint, unit, e2e, race, race-rest, race-e2e, cluster, matrix, upgrade, storage, backups, clients, peers, portable, packaging]
+        lane: [rules, test, lint, unit, e2e, models, contract, race, race-rest, race-e2e, cluster, matrix, upgrade, storage, backups, clients, peers, portable, packaging]
     runs-on: ubuntu-24.04
     timeout-minutes: 60 # a lane's 30 minutes, plus installing packages and compiling without a cache
     # .ci/run installs Debian's packages. Tests need root and --privileged to mount disks and create namespaces.

@@ -10,6 +10,8 @@ import (
 var lanes = []struct{ name, paths string }{
 	{"unit", "docs cmd wal segment index access admin broker queue rules state store rigs"},
 	{"e2e", "README.md docs cmd server tools router wal internal/e2e internal/message internal/policy internal/wire internal/dev/brokertest"},
+	{"models", "access admin broker frontend queue rules state rigs/modeltest rigs/permtest rigs/conservation"},
+	{"contract", "admin bridge frontend tools/operate internal/e2e/contract internal/e2e/floods"},
 	{"race", "wal internal/forward broker state store frontend bridge cluster group role"},
 	{"race-rest", "index benchmarks admin offsite queue"},
 	{"cluster", "cluster group role rigs/chaos rigs/simtest rigs/powercut"},
