@@ -120,10 +120,14 @@ func (r *Reader) loadQueue(store *index.Store, id segment.QueueID, contents *his
 // hold looks up some entries, and adds their messages to contents.
 func (r *Reader) hold(contents *history.Contents, entries []queuedRecord) {
 	slices.SortFunc(entries, func(a, b queuedRecord) int { return cmp.Compare(a.lsn, b.lsn) })
-	for cursor, found := range r.Lookup(func(yield func(segment.LSN) bool) {
-		for len(entries) > 0 && r.Interrupted() == nil && yield(entries[0].lsn) {
+	lsns := make([]segment.LSN, len(entries))
+	for i, e := range entries {
+		lsns[i] = e.lsn
+	}
+	for cursor, found := range r.Lookup(slices.Values(slices.Compact(lsns))) {
+		if r.Interrupted() != nil {
+			return
 		}
-	}) {
 		for lsn := entries[0].lsn; len(entries) > 0 && entries[0].lsn == lsn; entries = entries[1:] {
 			if found { // otherwise it has left the queue since the checkpoint
 				contents.Hold(entries[0].queue, lsn, len(cursor.Record()), history.IsTransient(cursor.Record()))
