@@ -51,7 +51,7 @@ func (l *Log) Regroup(ctx context.Context, from, to segment.LSN) (Compacted, err
 // AwaitsRegrouping tells callers that append much whether to wait. It returns a channel if the disk is slow, and the active segment is
 // about to push the previous one out of the write buffer before that is regrouped. The channel is closed when the regrouping has ended.
 //
-// On a fast disk nobody waits. Appends can be several times faster than regrouping there, and scattered reads are cheap.
+// It returns nil on a fast disk, where appends can be several times faster than regrouping, and scattered reads are cheap.
 func (l *Log) AwaitsRegrouping() <-chan struct{} {
 	ended := l.Sharing.outrunning.Load()
 	if ended == nil || !l.direct.diskIsSlow() {

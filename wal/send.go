@@ -21,7 +21,7 @@ const (
 	// sendFrom is the size of a body from which a system call costs less than a copy.
 	sendFrom = 16 << 10
 	// A new file costs more than a reused one. So the first 1/sendShare of a file's size is copied: a reader that keeps up, or looks at a few
-	// records, marks no file. Sending the newest file to 100 readers was tried, and cost more than copying its hot bytes.
+	// records, marks no file. The active segment is always copied: its bytes are in the CPU cache, so that is cheaper.
 	sendShare = 32
 	// sumFrom is the size of a body from which one pass for two checksums pays.
 	sumFrom = 4 << 10
