@@ -116,7 +116,7 @@ func (w *jobWorker) work() {
 	}
 	if w.batch != nil {
 		if n := w.batch(); n > 0 && n <= len(w.held) {
-			w.Ack(w.held[n-1].Tag, true)
+			w.ackBatch(w.held[:n])
 			w.held, w.finished = w.held[n:], w.finished+n
 		}
 		return
@@ -128,6 +128,19 @@ func (w *jobWorker) work() {
 		w.Ack(w.held[0].Tag, false)
 		w.held, w.since, w.finished = w.held[1:], time.Now(), w.finished+1
 	}
+}
+
+// ackBatch acks some deliveries at once: with one ack, or with a commit if the channel is transactional.
+func (w *jobWorker) ackBatch(batch []queue.Delivery) {
+	if !w.Ch.Transactional() {
+		w.Ack(batch[len(batch)-1].Tag, true)
+		return
+	}
+	for _, d := range batch {
+		w.Ack(d.Tag, false)
+	}
+	w.F.Succeeds(w.Ch.Commit())
+	w.MustFlush()
 }
 
 // wantEnd checks that the wait ends within a time from its start, and interrupts no job.
@@ -169,6 +182,19 @@ func TestPlannedStopCompletesTheBatchOfAConsumerAndBeginsNoOther(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestPlannedStopCompletesTheTransactionOfAConsumer(t *testing.T) {
+	inEachPlannedStop(t, func(s *plannedStop) {
+		w := s.worker("events", 500)
+		w.F.Succeeds(w.Ch.SelectTx())
+		w.batch = func() int { return 20 }
+		s.send("events", "0s", 25)
+		s.begin()
+		s.send("events", "0s", 15)
+		s.wantEnd(100 * time.Millisecond)
+		coretest.Want(s, "finished messages", w.finished, 40)
+	})
 }
 
 func TestAConsumerThatAcksByTheClockDoesNotProlongAPlannedStop(t *testing.T) {

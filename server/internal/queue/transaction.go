@@ -122,10 +122,11 @@ func (q *Queue) settlementOf(u *unsettled, o Outcome) Settlement {
 
 // CommitTransaction is Commit for settlements that the client has chosen to commit together.
 func (s *Session) CommitTransaction() {
-	if len(s.reserved) > 0 {
-		s.noteBatch(len(s.reserved))
-	}
+	before := s.Unsettled()
 	s.Commit()
+	if settled := before - s.Unsettled(); settled > 0 {
+		s.noteBatch(settled)
+	}
 }
 
 // Commit makes the reserved settlements take effect.
