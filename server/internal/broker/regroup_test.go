@@ -14,6 +14,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/broker/past"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/rigs/coretest"
+	"github.com/millrace-mq/millrace/wal"
 )
 
 // scatteredQueues is how many queues share the files of these tests.
@@ -107,6 +108,56 @@ func TestAScatteredSegmentIsRegroupedAsSoonAsItIsFull(t *testing.T) {
 				if want {
 					f.Crash(coretest.LoseIndex)
 					wantQueueHas(f.Fixture, "q7", dealtTo(7, bodies))
+				}
+			})
+		})
+	}
+}
+
+// The segment is in the write buffer, where the file system allows that.
+func TestARegroupingOfAFullSegmentMayBeInterrupted(t *testing.T) {
+	for name, interrupt := range map[string]func(f *coldFixture, resume func()){
+		"by a kill, without the index": func(f *coldFixture, resume func()) {
+			f.FlushJournal()
+			killed := f.CopyData()
+			resume()
+			f.Stop()
+			f.Config.Data = killed
+			coretest.LoseIndex(killed)
+			f.Start()
+			eraseBody(f.Fixture, leaked)
+		},
+		"by an erasure": func(f *coldFixture, resume func()) {
+			eraseBody(f.Fixture, leaked)
+			coretest.Elapse(time.Second)
+			resume()
+		},
+		"by a failed write": func(f *coldFixture, resume func()) {
+			f.onWrite.Store(new(func() error { return unix.EIO }))
+			resume()
+			coretest.Elapse(time.Second)
+			f.onWrite.Store(nil)
+			eraseBody(f.Fixture, leaked)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withColdFiles(t, broker.Config{SegmentSize: 5 << 20, Direct: wal.DirectAlways}, func(f *coldFixture) {
+				writing, resume := make(chan struct{}), make(chan struct{})
+				f.onWrite.Store(new(func() error { f.onWrite.Store(nil); close(writing); <-resume; return nil }))
+				c, bodies, began := f.Client(), randomBodies(5500), time.Now()
+				c.SendConfirmed(c.Durable("q0"), leaked)
+				fillInTurn(f.Fixture, scatteredQueues, bodies)
+				c.SendConfirmed(c.Durable("last"), "confirms all before it")
+				<-writing
+				coretest.Want(f, "it has begun at once", time.Since(began) < 3*time.Second, true)
+				interrupt(f, func() { close(resume) })
+				coretest.Elapse(10 * time.Second)
+				coretest.Want(f, "unfinished erasures", f.Broker.Eraser.Unfinished(), nil)
+				coretest.Want(f, "the erased message", firstWithBody(f.Fixture, leaked), nil)
+				coretest.Want(f, "files with its bytes", filesWithText(f.Fixture, leaked), nil)
+				f.Crash(f.Verifies())
+				for _, q := range []int{0, 7, scatteredQueues - 1} {
+					wantQueueHas(f.Fixture, fmt.Sprint("q", q), dealtTo(q, bodies))
 				}
 			})
 		})
