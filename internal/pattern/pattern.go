@@ -14,8 +14,7 @@ import (
 type Pattern struct {
 	// Immutable.
 	source       string
-	every        bool   // matches everything, for sure
-	prefix       string // every name that matches begins with it
+	every        bool // matches everything, for sure
 	main         *regexp.Regexp
 	lookaheads   []lookahead
 	backtracking *regexp2.Regexp // stands for main and lookaheads where these cannot say it; else nil
@@ -42,13 +41,12 @@ func Compile(source string) (*Pattern, error) {
 	if p.main == nil && p.backtracking == nil {
 		return nil, err
 	}
-	p.prefix = anchoredPrefix(source)
 	return p, nil
 }
 
-// anchoredPrefix returns the literal text that follows the ^ of an expression, or "".
-func anchoredPrefix(source string) string {
-	tree, err := grammar.Parse(source, grammar.Perl)
+// Prefix returns a text with which every matching name begins, or "". A caller that tries many patterns can rule out most by it.
+func (p *Pattern) Prefix() string {
+	tree, err := grammar.Parse(p.source, grammar.Perl)
 	if err != nil || tree.Op != grammar.OpConcat || tree.Sub[0].Op != grammar.OpBeginText {
 		return ""
 	}
@@ -58,9 +56,6 @@ func anchoredPrefix(source string) string {
 	}
 	return ""
 }
-
-// MayMatch reports false only if a name does not match. It is much quicker than Match, for a caller that tries many patterns.
-func (p *Pattern) MayMatch(name string) bool { return strings.HasPrefix(name, p.prefix) }
 
 // String returns the expression that the pattern was made of.
 func (p *Pattern) String() string { return p.source }

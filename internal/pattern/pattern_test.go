@@ -63,7 +63,7 @@ func TestPatterns(t *testing.T) {
 	}
 }
 
-func TestMayMatchRulesOutOnlyOtherPrefixes(t *testing.T) {
+func TestThePrefixRulesOutOnlyOtherNames(t *testing.T) {
 	for _, c := range []struct {
 		pattern, name string
 		want          bool
@@ -85,8 +85,8 @@ func TestMayMatchRulesOutOnlyOtherPrefixes(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if may, does := p.MayMatch(c.name), p.Match(c.name); may != c.want || does != c.want {
-			t.Errorf("%s and %q: MayMatch is %t and Match is %t, want %t", c.pattern, c.name, may, does, c.want)
+		if may, does := strings.HasPrefix(c.name, p.Prefix()), p.Match(c.name); may != c.want || does != c.want {
+			t.Errorf("%s and %q: the test of the prefix is %t and Match is %t, want %t", c.pattern, c.name, may, does, c.want)
 		}
 	}
 }
@@ -156,8 +156,8 @@ func FuzzPattern(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if p.Match(name) && !p.MayMatch(name) {
-			t.Errorf("%q matches %q, which MayMatch rules out", source, name)
+		if p.Match(name) && !strings.HasPrefix(name, p.Prefix()) {
+			t.Errorf("%q matches %q, which its prefix rules out", source, name)
 		}
 		if p.String() != source {
 			t.Errorf("%q became %q", source, p)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/millrace-mq/millrace/internal/pattern"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
@@ -21,6 +22,7 @@ type Set struct {
 type Compiled struct {
 	Policy
 	pattern   *pattern.Pattern
+	prefix    string // the pattern's
 	footprint router.Footprint
 	additive  bool
 }
@@ -31,7 +33,7 @@ func (p Policy) Compile() (*Compiled, error) {
 	if err != nil {
 		return nil, fmt.Errorf("policy %q: %w", p.Name, err)
 	}
-	return &Compiled{p, compiled, p.Footprint(), IsAdditive(p.Definition)}, nil
+	return &Compiled{p, compiled, compiled.Prefix(), p.Footprint(), IsAdditive(p.Definition)}, nil
 }
 
 // Put adds a policy, or replaces the one of the same name in its list. The caller validates a new policy first.
@@ -145,7 +147,7 @@ func (w Winners) merged() Applied {
 
 func first(list []Compiled, name string, covers func(*Policy) bool) *Policy {
 	for i := range list {
-		if e := &list[i]; e.pattern.MayMatch(name) && covers(&e.Policy) && e.pattern.Match(name) {
+		if e := &list[i]; strings.HasPrefix(name, e.prefix) && covers(&e.Policy) && e.pattern.Match(name) {
 			return &e.Policy
 		}
 	}
