@@ -286,7 +286,8 @@ func (l listPage[T]) each(r *request, write func(i int, one []byte) error) error
 	for i := range l.all {
 		var one []byte
 		err := r.memory.inTurn(func() (err error) {
-			if one, err = json.Marshal(l.columns.object(r, &l.all[i], l.wanted)); err == nil && len(one) > largest {
+			var o any = l.columns.object(r, &l.all[i], l.wanted) // package json needs no reflection for a map in an interface
+			if one, err = json.Marshal(&o); err == nil && len(one) > largest {
 				err, largest = r.memory.reserve(int64(len(one)-largest)), len(one)
 			}
 			return err
