@@ -370,3 +370,26 @@ func reachableBytes(v reflect.Value, seen map[uintptr]bool) (bytes int) {
 	}
 	return bytes
 }
+
+// A restore compacts as soon as it has taken the last batch.
+func TestFollowerCompactsOnlyOnceItsFullSegmentsAreSealed(t *testing.T) {
+	t.Parallel()
+	f := coretest.OpenWith(t, broker.Config{SegmentSize: 16 << 10, RetainBytes: 1 << 30})
+	c, r := f.Client(), follow(f)
+	r.stop()
+	r.cfg.Disk.Datasync = func(*os.File) error {
+		time.Sleep(20 * time.Millisecond) // pause: a slow disk
+		return nil
+	}
+	r.start()
+	c.SendConfirmed(c.Durable("q"), "first")
+	for range 4 {
+		c.SendConfirmed("q", strings.Repeat("x", 10<<10))
+	}
+	r.catchUp()
+	f.Succeeds(r.Compact(f.Context()))
+	files := r.Log().Segments()
+	for _, file := range files[:len(files)-1] {
+		coretest.Want(t, file.Path+" is sealed", file.Sealed, true)
+	}
+}
