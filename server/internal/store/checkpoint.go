@@ -166,10 +166,10 @@ func (c *Checkpointer) due(since time.Duration, volume int64) bool {
 // try writes a checkpoint. It logs the first of a series of failures, and the recovery.
 func (c *Checkpointer) try() bool {
 	s := c.store
-	c.forgetting.running = c.forgetting.wanted.Swap(false)
+	forgets := c.forgetting.wanted.Swap(false)
 	err := c.rebuild.run(c.forgetStored, c.Write)
 	if err == nil {
-		err = c.Write()
+		err = c.write(forgets)
 	}
 	if err != nil && s.cfg.handingOver() {
 		return false
@@ -187,14 +187,17 @@ func (c *Checkpointer) try() bool {
 	}
 	c.pause = 0
 	c.rebuild.finish()
-	if c.forgetting.running {
+	if forgets {
 		c.forget()
 	}
 	return true
 }
 
 // Write stores one checkpoint and retires log files that are no longer needed.
-func (c *Checkpointer) Write() error {
+func (c *Checkpointer) Write() error { return c.write(false) }
+
+// write is Write. If forgets is set, the checkpoint has no deleted names.
+func (c *Checkpointer) write(forgets bool) error {
 	s := c.store
 	s.checkpointing.Lock()
 	defer s.checkpointing.Unlock()
@@ -203,7 +206,7 @@ func (c *Checkpointer) Write() error {
 	}
 	unlogged, _ := s.Floor.raise() // before the mark, so that its record does not call for another checkpoint
 	ck := s.Index.Checkpoint()
-	mark := c.copyTopology(ck)
+	mark := c.copyTopology(ck, forgets)
 
 	dropped := s.TakeDropped()
 	needed := s.queues.each(mark+1, func(h *state.Host, q *queue.Queue) { c.copyQueue(ck, h, q) })
@@ -332,13 +335,13 @@ func (c *Checkpointer) forgetStored() {
 }
 
 // copyTopology takes the mark. If the topology has changed since the last checkpoint, it stores it as of the mark.
-func (c *Checkpointer) copyTopology(ck *index.Checkpoint) segment.LSN {
+func (c *Checkpointer) copyTopology(ck *index.Checkpoint, forgets bool) segment.LSN {
 	// Every record up to the mark has been applied, or its writer holds the state lock and applies it before unlocking. Deleting ensures
 	// that the queues of a deleted virtual host have been dropped.
 	c.store.cfg.Deleting.Lock()
 	v, mark, since, complete := c.store.TakeView()
 	c.store.cfg.Deleting.Unlock()
-	if (c.store.cfg.stopping() || c.forgetting.running) && c.topology.changes+len(since) > 0 {
+	if (c.store.cfg.stopping() || forgets) && c.topology.changes+len(since) > 0 {
 		complete = false // store the whole topology: the next start has less to apply, and deleted names are gone
 	}
 	c.topology.update(ck, &v, since, complete)

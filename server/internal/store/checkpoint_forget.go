@@ -17,12 +17,9 @@ import (
 
 // forgetting is the checkpointer's state for that.
 type forgetting struct {
-	wanted atomic.Bool
-	doneTo atomic.Uint64 // the mark of the checkpoint after which it last succeeded
-
-	// Owned by Run.
-	running bool // the present checkpoint is followed by forget
-	failing bool
+	wanted  atomic.Bool
+	doneTo  atomic.Uint64 // the mark of the checkpoint after which it last succeeded
+	failing bool          // owned by Run
 }
 
 // forgetTimeout bounds how long checkpoints wait for the rewrite. Pebble then finishes its present step in the background.
