@@ -45,8 +45,8 @@
 // avoids only the cost of unused memory, and gained less than a tenth with consumers that keep up.
 //
 // A backlog whose queues are interleaved stays in the write buffer until [Log.Regroup] has written it again: see Config.KeepsScattered.
-// A follower cannot know of backlogs, so it decides by the rate alone. Other backlogs bypass the page cache too, which would
-// take up to five times the CPU time on a virtual machine, which pays much for memory that it has not used lately.
+// A follower cannot know of backlogs, so it decides by the rate alone. Other backlogs bypass the page cache too. Writing them
+// through it takes up to five times the CPU time on a virtual machine, which pays much for memory that it has not used lately.
 //
 // A batch is only in this process until it is flushed: before each sync, after 1 MiB, or after 10 ms. So a kill can lose
 // unsynced records as a power cut can, and a Reader sees them that much later. The files are still written in order.
