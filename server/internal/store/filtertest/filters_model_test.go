@@ -23,7 +23,7 @@ import (
 
 func TestExplainSaysTheSameWithAnyFilters(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(testsize.Pick(1, 6, 200)) {
+	for seed := range uint64(testsize.Pick(2, 6, 200)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			cfg := wholeHistory
 			cfg.RetainBytes = []int64{1 << 30, 384 << 10, 128 << 10}[seed%3]
