@@ -125,10 +125,6 @@ lint-workflow: ## check the GitHub Actions workflow with actionlint; needs only 
 unit: plain-build ## the tests of all packages at their normal sizes, except the rules of 'make lint'; needs only Go
 	$(PREBUILT) $(call NOTED_TEST,-omit-passed) $(OVERLAP) -timeout 20m $$(echo "$(PACKAGES)" | grep -v -e /permtest -e /dev/checks)
 
-.PHONY: released
-released: plain-build ## the data, backups, commands and routes of the releases; 'make unit' includes them
-	$(PREBUILT) $(GO_TEST) -parallel $(AT_ONCE) -run '^TestReleased' ./cmd/millrace
-
 .PHONY: models
 models: plain-build ## the model test, the conservation check and the permission matrix; needs only Go
 	$(PREBUILT) $(GO_TEST) $(OVERLAP) -count=1 ./server/internal/rigs/modeltest ./server/internal/rigs/permtest
