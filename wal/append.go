@@ -228,6 +228,7 @@ func (l *Log) stopLocked(cause error) error {
 	if l.mu.stopped == nil {
 		l.mu.stopped = fmt.Errorf("%w: %w", ErrStopped, cause)
 		l.spares.signalRoomLocked()
+		l.sealer.reportLocked(l.mu.stopped)
 	}
 	return l.mu.stopped
 }

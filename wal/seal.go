@@ -1,9 +1,11 @@
 package wal
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -24,6 +26,46 @@ type sealer struct {
 	waiting []*segmentFile // oldest first; guarded by the log's mu
 	after   atomic.Uint64  // the record whose sync the next footer waits for, or 0
 	noRoom  bool           // the next footer has found the disk full; owned by the preallocator
+	waiters []chan<- error // each gets the result of the next footer; guarded by the log's mu
+}
+
+// AwaitSealed returns once the segments that are full now have their footers. A compaction skips files without one. The error matches
+// ErrFull if a footer has found no room.
+func (l *Log) AwaitSealed(ctx context.Context) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, s := range slices.Clone(l.sealer.waiting) {
+		if !slices.Contains(l.sealer.waiting, s) {
+			continue
+		}
+		if l.mu.stopped != nil {
+			return l.mu.stopped
+		}
+		result := make(chan error, 1)
+		l.sealer.waiters = append(l.sealer.waiters, result)
+		l.mu.Unlock()
+		var err error
+		select {
+		case err = <-result:
+		case <-ctx.Done():
+			err = ctx.Err()
+		case <-l.backgroundCtx.Done():
+			err = ErrClosed
+		}
+		l.mu.Lock()
+		if err != nil {
+			return fmt.Errorf("seal %s: %w", s.path, err)
+		}
+	}
+	return nil
+}
+
+// reportLocked tells the callers of AwaitSealed the result of a footer, or why the log has stopped.
+func (se *sealer) reportLocked(err error) {
+	for _, waiter := range se.waiters {
+		waiter <- err
+	}
+	se.waiters = nil
 }
 
 func (se *sealer) addLocked(s *segmentFile) { se.waiting = append(se.waiting, s) }
@@ -74,16 +116,23 @@ func (se *sealer) sealNext() bool {
 	}
 	se.after.Store(0)
 	err := se.seal(s)
-	if se.noRoom = errors.Is(err, ErrFull); se.noRoom {
-		return se.log.spares.deleteOne()
-	}
-	if err != nil {
+	se.noRoom = errors.Is(err, ErrFull)
+	if err != nil && !se.noRoom {
 		se.log.fail(err)
 		return false
 	}
+	if se.noRoom && se.log.spares.deleteOne() {
+		return true
+	}
 	se.log.mu.Lock()
-	se.waiting = se.waiting[1:]
+	if err == nil {
+		se.waiting = se.waiting[1:]
+	}
+	se.reportLocked(err)
 	se.log.mu.Unlock()
+	if err != nil {
+		return false
+	}
 	se.log.cfg.heads().add(se.log, s.path)
 	return true
 }

@@ -68,6 +68,9 @@ func (b *Broker) compact(ctx context.Context) error {
 			return damaged
 		}
 		done = runs
+		if err := b.store.Log.AwaitSealed(ctx); err != nil && !errors.Is(err, wal.ErrFull) { // this pass may make room for the footer
+			return err
+		}
 		if err := b.store.Checkpoints.Write(); err != nil { // openOffline has disabled automatic checkpoints
 			return err
 		}

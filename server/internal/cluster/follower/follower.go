@@ -7,14 +7,12 @@ import (
 	"fmt"
 	"log/slog"
 	"math"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/millrace-mq/millrace/internal/chans"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/group"
@@ -268,27 +266,13 @@ func (f *Follower) Log() *wal.Log { return f.store.Log }
 // Checkpointed returns the last record that the latest checkpoint covers.
 func (f *Follower) Checkpointed() segment.LSN { return f.store.Index.Mark() }
 
-// Compact frees now what the applied history floors have given up. It first waits for the footers of the full segments, because a compaction
-// skips the files without one.
+// Compact frees now what the applied history floors have given up.
 func (f *Follower) Compact(ctx context.Context) error {
-	const poll, patience = 5 * time.Millisecond, 30 * time.Second // a full disk may have no room for a footer
-	unsealed := func(file wal.SegmentInfo) bool { return !file.Sealed }
-	for began := time.Now(); ; {
-		files := f.store.Log.Segments()
-		if !slices.ContainsFunc(files[:max(len(files)-1, 0)], unsealed) {
-			return f.compactSealed(ctx)
-		}
-		if time.Since(began) > patience || !chans.Sleep(ctx, poll) {
-			return errors.Join(errors.New("a full log file has no footer yet"), f.compactSealed(ctx))
-		}
-	}
-}
-
-func (f *Follower) compactSealed(ctx context.Context) error {
+	unsealed := f.store.Log.AwaitSealed(ctx) // on a full disk, compacting the other files makes room for the footer
 	if err := f.store.Checkpoints.WriteNow(); err != nil {
 		return err
 	}
-	return f.store.Compactor.Compact(ctx)
+	return errors.Join(unsealed, f.store.Compactor.Compact(ctx))
 }
 
 // TakeWithCompaction is Take for a caller that can outrun the compactor, such as a restore. It returns wal.ErrFull only
@@ -296,7 +280,7 @@ func (f *Follower) compactSealed(ctx context.Context) error {
 func (f *Follower) TakeWithCompaction(ctx context.Context, e wal.Entry) error {
 	err := f.Take(e)
 	for before := int64(math.MaxInt64); errors.Is(err, wal.ErrFull); {
-		failure := f.compactSealed(ctx) // even a failed pass may have freed enough
+		failure := f.Compact(ctx) // even a failed pass may have freed enough
 		size := f.store.Log.TotalsFrom(0).Bytes
 		if err = f.Take(e); errors.Is(err, wal.ErrFull) && size >= before {
 			return errors.Join(err, failure)
