@@ -281,7 +281,7 @@ func TestASlowLinkHoldsBoundedMemory(t *testing.T) {
 	}
 }
 
-func TestReleasedMemoryIsKeptOnlyUpToABound(t *testing.T) {
+func TestFreedMemoryIsKeptOnlyUpToABound(t *testing.T) {
 	b := newBacklog(1000, 1<<20)
 	for range 1000 {
 		b.push(&slot{Message: Message{Body: make([]byte, 100_000)}})

@@ -25,7 +25,7 @@ func TestParkingAtTheDeliveryLimitAndItsReleaseSurvive(t *testing.T) {
 	})
 }
 
-func TestReleasedMessageHasNoTTLAfterACrash(t *testing.T) {
+func TestUnparkedMessageHasNoTTLAfterACrash(t *testing.T) {
 	t.Parallel()
 	var machine coretest.Clocks
 	f := coretest.OpenOn(t, &machine, 0)

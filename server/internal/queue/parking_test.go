@@ -37,7 +37,7 @@ func (f *fixture) releaseParked(q *queue.Queue) {
 	f.pass(q, 1)
 }
 
-func TestReleasedMessagesOutliveTTLAndLengthLimits(t *testing.T) {
+func TestUnparkedMessagesOutliveTTLAndLengthLimits(t *testing.T) {
 	for name, change := range map[string]func(*queue.Rules){
 		"ttl":    func(r *queue.Rules) { r.TTL = 100 },
 		"length": func(r *queue.Rules) { r.MaxLength = 1 },
