@@ -39,7 +39,8 @@ func TestAnonymousHTTPConnectionsDisplaceOnlyEachOther(t *testing.T) {
 	if _, err := idle.Read(make([]byte, 1)); err != nil {
 		t.Fatal(err)
 	}
-	for range 300 {
+	// The server may mark the connection idle only once some of these have arrived, so they replace all 256 twice.
+	for range 600 {
 		send("")
 	}
 	ask("PUT /api/vhosts/later", "Content-Length: 0\r\n\r\n")
