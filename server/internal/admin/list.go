@@ -2,9 +2,13 @@ package admin
 
 import (
 	"bufio"
+	"bytes"
 	"cmp"
 	"encoding/json"
+	"encoding/json/jsontext"
+	jsonv2 "encoding/json/v2"
 	"fmt"
+	"maps"
 	"net/http"
 	"net/url"
 	"reflect"
@@ -82,6 +86,45 @@ func (c columns[T]) object(r *request, of *T, wanted []string) object {
 		}
 	}
 	return o
+}
+
+// encoder returns a function that encodes what [columns.object] returns. Its result is valid until the next call. Whole objects are
+// written field by field, because building and sorting a map for each costs as much as the encoding.
+func (c columns[T]) encoder(r *request, wanted []string) func(*T) ([]byte, error) {
+	if len(wanted) > 0 {
+		return func(of *T) ([]byte, error) { return json.Marshal(c.object(r, of, wanted)) }
+	}
+	names := slices.DeleteFunc(slices.Sorted(maps.Keys(c)), func(name string) bool { return strings.HasPrefix(name, sortOnly) })
+	var text bytes.Buffer
+	out := jsontext.NewEncoder(&text, json.DefaultOptionsV1())
+	return func(of *T) ([]byte, error) {
+		text.Reset()
+		err := out.WriteToken(jsontext.BeginObject)
+		for _, name := range names {
+			if value := c[name](r, of); err == nil && value != (absent{}) {
+				err = cmp.Or(out.WriteToken(jsontext.String(name)), writeValue(out, value))
+			}
+		}
+		err = cmp.Or(err, out.WriteToken(jsontext.EndObject))
+		return bytes.TrimSpace(text.Bytes()), err
+	}
+}
+
+// writeValue encodes a field's value. The common types are written as tokens, which needs no reflection.
+func writeValue(out *jsontext.Encoder, value any) error {
+	switch v := value.(type) {
+	case nil:
+		return out.WriteToken(jsontext.Null)
+	case bool:
+		return out.WriteToken(jsontext.Bool(v))
+	case int:
+		return out.WriteToken(jsontext.Int(int64(v)))
+	case int64:
+		return out.WriteToken(jsontext.Int(v))
+	case string:
+		return out.WriteToken(jsontext.String(v))
+	}
+	return jsonv2.MarshalEncode(out, new(value))
 }
 
 // unlessStatsDisabled returns all columns, or only the named ones if the request has disable_stats=true.
@@ -280,14 +323,13 @@ func (l listPage[T]) write(w http.ResponseWriter, r *request) error {
 	return out.end()
 }
 
-// each encodes one object at a time, and passes it to write.
+// each encodes one object at a time, and passes it to write, which must not keep the bytes.
 func (l listPage[T]) each(r *request, write func(i int, one []byte) error) error {
-	largest := streamCost / 2
+	largest, encode := streamCost/2, l.columns.encoder(r, l.wanted)
 	for i := range l.all {
 		var one []byte
 		err := r.memory.inTurn(func() (err error) {
-			var o any = l.columns.object(r, &l.all[i], l.wanted) // package json needs no reflection for a map in an interface
-			if one, err = json.Marshal(&o); err == nil && len(one) > largest {
+			if one, err = encode(&l.all[i]); err == nil && len(one) > largest {
 				err, largest = r.memory.reserve(int64(len(one)-largest)), len(one)
 			}
 			return err
