@@ -17,6 +17,8 @@ var (
 	// slowDiskLoads names the rows of the part volume for the README. The paced row has no rate to win or lose.
 	slowDiskLoads = map[string]string{
 		"publish":       "publishing with confirms",
+		"fill":          "publishing to 100 queues in turn",
+		"fill-streams":  "publishing to 100 streams in turn",
 		"flow":          "publishing with confirms, and consuming",
 		"drain-all":     "reading the backlogs of 100 queues",
 		"drain":         "reading one queue among 100, after a pause",

@@ -19,13 +19,13 @@ const samples = 3
 
 // backlogRows names the rows that one backlog serves. Any may be empty.
 type backlogRows struct {
-	streams          bool
-	fresh, idle, all string
+	streams                bool
+	fill, fresh, idle, all string
 }
 
 // Streams come first, because RabbitMQ fills them sooner and replays them at once.
 var (
-	singleBacklogs  = []backlogRows{{true, "replay-fresh", "replay", ""}, {false, "drain-fresh", "drain", "drain-all"}}
+	singleBacklogs  = []backlogRows{{true, "fill-streams", "replay-fresh", "replay", ""}, {false, "fill", "drain-fresh", "drain", "drain-all"}}
 	clusterBacklogs = []backlogRows{{streams: true, idle: "replay-leader"}, {idle: "drain-leader"}}
 )
 
@@ -41,7 +41,7 @@ type backlogRun struct {
 func (r *volumeRun) readBacklogs(ctx context.Context, name string, nodes int, backlogs []backlogRows) (err error) {
 	var runs []*backlogRun
 	for _, rows := range backlogs {
-		if !r.wants(rows.fresh, rows.idle, rows.all) {
+		if !r.wants(rows.fill, rows.fresh, rows.idle, rows.all) {
 			continue
 		}
 		// The samples are extra queues, so that 100 are left for the last row.
@@ -50,8 +50,12 @@ func (r *volumeRun) readBacklogs(ctx context.Context, name string, nodes int, ba
 			return err
 		}
 		defer func() { err = errors.Join(err, b.broker.close()) }()
-		if err := b.fill(ctx, b.broker.volumeNode); err != nil {
+		f, err := b.broker.count(func() (int, error) { return b.queues * b.perQueue, b.fill(ctx, b.broker.volumeNode) })
+		if err != nil {
 			return fmt.Errorf("fill the backlog for %s: %w", rows.idle, err)
+		}
+		if r.wants(rows.fill) {
+			r.record(rows.fill, b.broker, f)
 		}
 		if err := r.readSamples(ctx, b, rows.fresh, 0); err != nil {
 			return err

@@ -70,6 +70,7 @@ var (
 		return m.rate() >= r.rate() && m.perMessage(m.Disk.Reads) < 0.1
 	}}
 	twiceAsFast  = &volumeGoal{"twice RabbitMQ's rate", true, func(m, r *volumeFigure) bool { return m.rate() >= 2*r.rate() }}
+	thriceAsFast = &volumeGoal{"three times RabbitMQ's rate", true, func(m, r *volumeFigure) bool { return m.rate() >= 3*r.rate() }}
 	fillsTheDisk = &volumeGoal{"above RabbitMQ, 70%", true, func(m, r *volumeFigure) bool { return m.rate() > r.rate() && m.share() >= 0.7 }}
 	staysLight   = &volumeGoal{"p99 ≤ 25", false, func(m, _ *volumeFigure) bool { return m.P99 <= 25*time.Millisecond }}
 )
@@ -94,6 +95,8 @@ var (
 		{"publish", "publish with confirms", fillsTheDisk, ""},
 		{"flow", "the same, with a consumer", fillsTheDisk, ""},
 		{"paced", "the same, paced", nil, ""},
+		{"fill", "publish to 100 queues in turn, without consumers", thriceAsFast, ""},
+		{"fill-streams", "the same for streams", thriceAsFast, ""},
 	}
 	lightRows = []volumeRow{
 		{"alone", "nothing", nil, ""},
@@ -154,14 +157,17 @@ func (v *volumeFigures) tabulate(s *sheet) {
 		}
 	}
 	title := fmt.Sprintf("Each queue or stream holds %d messages, and the broker has been idle for %.0f s", v.PerQueue, v.Idle.Seconds())
-	columns := []string{"load", "Millrace, messages/s", "RabbitMQ, messages/s", "Millrace, reads+writes per message", "RabbitMQ, the same", "share of 125 MB/s"}
+	columns := []string{"load", "Millrace, messages/s", "RabbitMQ, messages/s", "Millrace, reads+writes per message", "RabbitMQ, the same", "share of 125 MB/s", "Millrace, bytes written per byte"}
 	rate := (*volumeFigure).wholeRate
 	operations := func(f *volumeFigure) string {
 		return fmt.Sprintf("%.3f+%.3f", f.perMessage(f.Disk.Reads), f.perMessage(f.Disk.Writes))
 	}
 	share := func(f *volumeFigure) string { return fmt.Sprintf("%.0f%%", 100*f.share()) }
+	written := func(f *volumeFigure) string {
+		return fmt.Sprintf("%.2f", f.perMessage(f.Disk.BytesWritten)/volumeBodySize)
+	}
 	v.table(s, title, columns, rateRows, func(m, r *volumeFigure) []string {
-		return []string{m.cell(rate), r.cell(rate), m.cell(operations), r.cell(operations), m.cell(share)}
+		return []string{m.cell(rate), r.cell(rate), m.cell(operations), r.cell(operations), m.cell(share), m.cell(written)}
 	})
 
 	columns = []string{"beside", "Millrace", "RabbitMQ", "Millrace's disk, MB/s"}
