@@ -75,6 +75,23 @@ func TestFilesAreRegroupedOnlyAfterTheirUpload(t *testing.T) {
 	})
 }
 
+func TestASegmentThatWasRegroupedAtOnceIsRestored(t *testing.T) {
+	inFakeTime(t, func(t *testing.T, n *node) {
+		n.cfg.SegmentSize = 5 << 20 // a smaller one never counts as scattered
+		n.start()
+		for range 2 {
+			n.interleave()
+		}
+		pass(10 * time.Second) // less than a late regrouping waits
+		if files := n.regrouped(); files != 1 {
+			t.Fatalf("%d files are regrouped", files)
+		}
+		n.start()
+		n.wantComplete(1)
+		n.wantRestorable()
+	})
+}
+
 func TestABaseWithRegroupedFilesHasTheWholeHistory(t *testing.T) {
 	inFakeTime(t, func(t *testing.T, n *node) {
 		n.cfg.RetainBytes = 1 << 30
