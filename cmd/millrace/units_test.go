@@ -91,3 +91,17 @@ func TestAmbiguousTimeIsRefused(t *testing.T) {
 		}
 	}
 }
+
+func TestARoutingKeyOfDigitsStaysText(t *testing.T) {
+	b := brokertest.Start(t, t.TempDir())
+	for _, args := range [][]string{
+		{"queue", "declare", "q", "--argument", "x-dead-letter-exchange=1.10", "--argument", "x-dead-letter-routing-key=123"},
+		{"policy", "set", "p", "^$", "dead-letter-exchange=1.10", "dead-letter-routing-key=123"},
+	} {
+		_, stderr, _ := runHere(t, append(args, "--data", b.Dir)...)
+		listed, _, _ := runHere(t, args[0], "ls", "--json", "--data", b.Dir)
+		if listed = strings.ReplaceAll(listed, " ", ""); !strings.Contains(listed, `exchange":"1.10"`) || !strings.Contains(listed, `key":"123"`) {
+			t.Errorf("%q: %s%s", args, stderr, listed)
+		}
+	}
+}

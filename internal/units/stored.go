@@ -37,6 +37,15 @@ var storedForms = map[string]storedForm{
 	"retry-delays":    asDelays,
 }
 
+// IsText reports whether brokers read a key or an argument as text, even if it looks like a number.
+func IsText(key string) bool {
+	switch strings.TrimPrefix(key, "x-") {
+	case "dead-letter-exchange", "dead-letter-routing-key", "alternate-exchange", "last-value-key", "stream-filter", "stream-filter-value":
+		return true
+	}
+	return false
+}
+
 // storedForm converts a typed value to the form that brokers store. It returns a value that has this form unchanged, because a queue
 // that is declared again must have exactly the same arguments.
 type storedForm func(value any) (any, error)

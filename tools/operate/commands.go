@@ -102,7 +102,7 @@ func note(c *cobra.Command, format string, args ...any) {
 
 // arguments parses the KEY=VALUE pairs of a queue or an exchange.
 func arguments(pairs []string) (object, error) {
-	return parsePairs(pairs, func(name, text string) (any, error) { return units.Argument(name, parseValue(text)) })
+	return parsePairs(pairs, func(name, text string) (any, error) { return units.Argument(name, parseSetting(name, text)) })
 }
 
 // bindingArguments parses those of a binding. A headers exchange compares the other values with headers, so they stay as typed.
@@ -118,7 +118,7 @@ func bindingArguments(pairs []string) (object, error) {
 // settings parses those of a policy or a bridge. A JSON object, such as a shovel's src-queue-args, holds arguments.
 func settings(pairs []string) (object, error) {
 	return parsePairs(pairs, func(key, text string) (_ any, err error) {
-		value := parseValue(text)
+		value := parseSetting(key, text)
 		if table, ok := value.(map[string]any); ok && strings.HasSuffix(key, "-args") {
 			for name := range table {
 				if table[name], err = units.Argument(name, table[name]); err != nil {
@@ -142,6 +142,15 @@ func parsePairs(pairs []string, parse func(key, text string) (any, error)) (_ ob
 		}
 	}
 	return all, nil
+}
+
+// parseSetting is like parseValue, but a name such as a routing key stays text even if it looks like a number.
+func parseSetting(key, text string) any {
+	value := parseValue(text)
+	if _, quoted := value.(string); !quoted && units.IsText(key) {
+		return text
+	}
+	return value
 }
 
 // parseValue reads text as JSON if possible, and otherwise as a string.
