@@ -25,7 +25,8 @@ func TestAwaitSealedReturnsTheResultOfTheFooter(t *testing.T) {
 			disk, allowed := unsyncedDisk(), make(chan struct{})
 			disk.WriteAt = func(file *os.File, p []byte, offset int64) (int, error) {
 				if offset+int64(len(p)) == testSegmentSize { // a footer
-					if <-allowed; c.write != nil {
+					<-allowed
+					if c.write != nil {
 						return 0, c.write
 					}
 				}
