@@ -314,7 +314,7 @@ compared: plain-build ## compare logins, events, the API, metrics, rabbitmqctl, 
 .PHONY: peers
 peers: plain-build ## check that every way to carry messages keeps one promise with RabbitMQ 4 and Mosquitto; ARGS are more flags of go test
 	$(PREBUILT) $(STRICT_TEST) -count=1 -timeout 15m -parallel 6 -run '^TestCarry$$' ./internal/e2e/contract $(ARGS) -args -peers
-	$(PREBUILT) $(STRICT_TEST) -count=1 -timeout 15m -run '^(TestGuideRehearsesProduction|TestBench.*RabbitMQ)$$' ./internal/e2e $(ARGS) -args -rehearse.rabbitmq
+	$(PREBUILT) $(STRICT_TEST) -count=1 -timeout 15m -run '^(TestGuideRehearsesProduction|TestGuideLoadsAnExistingSystem|TestBench.*RabbitMQ)$$' ./internal/e2e $(ARGS) -args -rehearse.rabbitmq
 
 .PHONY: provisioning
 provisioning: plain-build ## set up a broker with Debian's Puppet and Ansible, and their modules for RabbitMQ

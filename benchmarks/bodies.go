@@ -38,7 +38,7 @@ func (b *bodyFlags) apply(flags *pflag.FlagSet, workloads []load.Workload) error
 	given := flags.Changed
 	switch wanted := given("body") || given("body-lines"); {
 	case !wanted && given("body-content-type"):
-		return errors.New("--body-content-type requires --body or --body-lines")
+		return errors.New("--body-content-type requires --body or --body-lines; for other bodies, use --property content-type=TYPE")
 	case !wanted:
 		return nil
 	case given("body") && given("body-lines"), given("size"), given("consume-only"):

@@ -22,20 +22,20 @@ import (
 // mostListed keeps the question on one screen.
 const mostListed = 15
 
-// consent protects messages that were on a broker before the run.
+// consent protects the queues that were on a broker before the run.
 type consent struct {
 	yes, dryRun bool
 	streamHost  string // of --stream-address
 }
 
 func (k *consent) declare(flags *pflag.FlagSet) {
-	flags.BoolVarP(&k.yes, "yes", "y", false, "do not ask at a terminal before deleting or draining queues that are in use")
-	flags.BoolVar(&k.dryRun, "dry-run", false, "only list the queues in use that the run would delete or drain")
+	flags.BoolVarP(&k.yes, "yes", "y", false, "delete or drain existing queues without asking")
+	flags.BoolVar(&k.dryRun, "dry-run", false, "only list the existing queues that the run would delete or drain")
 }
 
 // obtain reports whether the run may begin. It asks once for all brokers and workloads, so that a no leaves everything as it was.
 func (k *consent) obtain(ctx context.Context, c *cobra.Command, brokers []contender.Contender, workloads []load.Workload) (bool, error) {
-	if !k.dryRun && (k.yes || !command.Interactive(c)) {
+	if !k.dryRun && k.yes {
 		return true, nil
 	}
 	lines, err := k.endangered(ctx, brokers, workloads)
@@ -43,7 +43,7 @@ func (k *consent) obtain(ctx context.Context, c *cobra.Command, brokers []conten
 	case err != nil:
 		return false, err
 	case len(lines) == 0 && k.dryRun:
-		_, err = fmt.Fprintln(c.OutOrStdout(), "The run would not delete or drain any queue that is in use.")
+		_, err = fmt.Fprintln(c.OutOrStdout(), "The run would not delete or drain any existing queue.")
 		return false, err
 	case len(lines) == 0:
 		return true, nil
@@ -55,11 +55,15 @@ func (k *consent) obtain(ctx context.Context, c *cobra.Command, brokers []conten
 		_, err = fmt.Fprint(c.OutOrStdout(), list)
 		return false, err
 	}
+	if !command.Interactive(c) {
+		fmt.Fprint(c.ErrOrStderr(), list)
+		return false, errors.New("nothing was changed; pass --yes to allow that")
+	}
 	err = command.Confirm(ctx, c, list+"Discard these messages?", errors.New("nothing was changed"))
 	return err == nil, err
 }
 
-// endangered describes each queue in use that the workloads would delete or drain.
+// endangered describes each existing queue that the workloads would delete or drain.
 func (k *consent) endangered(ctx context.Context, brokers []contender.Contender, workloads []load.Workload) (lines []string, err error) {
 	for _, b := range brokers {
 		if b.Started() {
@@ -122,6 +126,7 @@ func workloadsOf(cfg suite.Config) (all []load.Workload, err error) {
 			resolve, _ := declareOptions(flags)
 			parseErr := flags.Parse(append([]string{"--url", "amqp://unused.invalid"}, c.Beside.Flags...))
 			o, resolveErr := resolve()
+			o.isolate()
 			all, err = append(all, o.workloads...), errors.Join(err, parseErr, resolveErr)
 		}
 	}

@@ -4,6 +4,7 @@
 //   - contender starts or identifies a broker and measures its processes.
 //   - suite runs named scenarios on several brokers in turn and compares them.
 //   - internal/ramp searches for the highest rate within a latency bound.
+//   - internal/compose makes messages from templates.
 //   - figures is the program that measures and renders the manual's figures.
 //   - chart draws the comparison.
 //   - limit measures the machine's limits without a broker.

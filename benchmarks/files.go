@@ -3,14 +3,18 @@ package benchmarks
 import (
 	"cmp"
 	"encoding/csv"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"os"
+	"path/filepath"
 	"strconv"
 	"time"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
 
+	"github.com/millrace-mq/millrace/benchmarks/chart"
 	"github.com/millrace-mq/millrace/benchmarks/load"
 )
 
@@ -19,6 +23,8 @@ type files struct {
 	csvFile, hdrFile *os.File // nil: not asked for
 	csv              *csv.Writer
 	hdr              *hdrhistogram.HistogramLogWriter
+	folder           string // of --out, or ""
+	results          []load.Result
 	start            time.Time
 	err              error
 }
@@ -32,7 +38,12 @@ func csvColumns() []string {
 }
 
 func openFiles(o output) (*files, error) {
-	f := &files{start: time.Now()}
+	f := &files{start: time.Now(), folder: o.folder}
+	if o.folder != "" { // fail now, and not after the run
+		if err := cmp.Or(os.MkdirAll(o.folder, 0o755), mayWrite(filepath.Join(o.folder, resultsFile), o.force)); err != nil {
+			return nil, err
+		}
+	}
 	if o.csv != "" {
 		if f.csvFile, f.err = create(o.csv, o.force); f.err != nil {
 			return nil, f.err
@@ -54,12 +65,49 @@ func openFiles(o output) (*files, error) {
 	return f, f.err
 }
 
-// create makes a file that grows while the load runs. One in which there is something is the result of another run, perhaps.
+// create makes a file that grows while the load runs.
 func create(path string, force bool) (*os.File, error) {
-	if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() && info.Size() > 0 && !force {
-		return nil, fmt.Errorf("%s already exists; use --force to overwrite it", path)
+	if err := mayWrite(path, force); err != nil {
+		return nil, err
 	}
 	return os.Create(path)
+}
+
+// mayWrite refuses a file that is not empty: it may be the result of another run.
+func mayWrite(path string, force bool) error {
+	if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() && info.Size() > 0 && !force {
+		return fmt.Errorf("%s already exists; use --force to overwrite it", path)
+	}
+	return nil
+}
+
+const resultsFile = "results.json"
+
+// write writes a file into the folder.
+func (f *files) write(name string, content func(io.Writer) error) {
+	file, err := os.Create(filepath.Join(f.folder, name))
+	if err == nil {
+		err = errors.Join(content(file), file.Close())
+	}
+	f.keep(err)
+}
+
+func (f *files) writeJSON(name string, v any) {
+	f.write(name, func(w io.Writer) error { return json.NewEncoder(w).Encode(v) })
+}
+
+// writeFolder writes the results, and a chart for each. The charts after the first are numbered.
+func (f *files) writeFolder() {
+	f.writeJSON(resultsFile, documentOf(f.results))
+	for i, r := range f.results {
+		name := "timeline.svg"
+		if i > 0 {
+			name = fmt.Sprintf("timeline-%d.svg", i+1)
+		}
+		if r.Timeline != nil {
+			f.write(name, func(w io.Writer) error { return timelineChart(&r).Write(w, chart.SVG) })
+		}
+	}
 }
 
 func (f *files) keep(err error) { f.err = cmp.Or(f.err, err) }
@@ -88,7 +136,7 @@ func (f *files) tick(workload string, t load.Tick) {
 
 // result writes the histograms of a phase, each with a tag that names it.
 func (f *files) result(r load.Result) {
-	if f.hdr == nil {
+	if f.results = append(f.results, r); f.hdr == nil {
 		return
 	}
 	end := time.Now()
@@ -107,6 +155,9 @@ func (f *files) result(r load.Result) {
 }
 
 func (f *files) close() error {
+	if f.folder != "" && f.results != nil {
+		f.writeFolder()
+	}
 	if f.csv != nil {
 		f.csv.Flush()
 		f.keep(f.csv.Error())

@@ -38,7 +38,7 @@ type searchOptions struct {
 func (s *searchOptions) declare(flags *pflag.FlagSet) {
 	flags.DurationVar(&s.bound, "find-limit", 0, "find the highest rate whose p99 latency is within this bound, such as 50ms; --rate and --duration set the first step")
 	flags.StringArrayVar(&s.against, "against", nil, "with --find-limit, a broker as in 'millrace bench run', instead of --url; can be repeated")
-	flags.StringVar(&s.out, "out", "", "with --find-limit, a folder for report.md, results.json and the chart")
+	flags.StringVar(&s.out, "out", "", "folder for results.json and a chart; --find-limit adds report.md")
 }
 
 // resolveSearch lists the brokers, and turns the workload into the first step of a search if one is wanted.
@@ -46,8 +46,8 @@ func (o *options) resolveSearch(flags *pflag.FlagSet, trust client.TLS) (err err
 	s, given := &o.search, flags.Changed
 	o.brokers = []contender.Contender{o.broker}
 	switch {
-	case !given("find-limit") && (given("against") || given("out")):
-		return errors.New("--against and --out require --find-limit; 'millrace bench run' has them for suites")
+	case !given("find-limit") && given("against"):
+		return errors.New("--against requires --find-limit; 'millrace bench run' has it for suites")
 	case !given("find-limit") || len(o.workloads) == 0:
 		return nil
 	case s.bound <= 0:
@@ -158,10 +158,11 @@ func (o *options) newSearch(errOut io.Writer) ramp.Search {
 		}
 		live := newLive(errOut, o.broker.Name)
 		defer live.clear()
-		return measureOne(ctx, o, w, func(t load.Tick) {
+		results, _, err := measureOne(ctx, o, w, func(t load.Tick) {
 			live.show(t)
 			ticks(t)
 		})
+		return results, err
 	}
 	s.Progress = func(broker string, step ramp.Step) {
 		fmt.Fprintf(errOut, "%-16s %10s/s  p99 %-8v %s\n", broker, rate(float64(step.Rate)), short(step.P99), step.Verdict)

@@ -35,7 +35,7 @@ func TestSearchFindsTheLimitOfASlowConsumer(t *testing.T) {
 func TestUnsuitableSearchesAndBodiesAreRefused(t *testing.T) {
 	for args, want := range map[string]string{
 		"--find-limit 0s":                                          "positive latency",
-		"--against millrace":                                       "require --find-limit",
+		"--against millrace":                                       "requires --find-limit",
 		"--find-limit 1s --workload W3,W9":                         "one workload",
 		"--find-limit 1s --workload W11":                           "publishes and consumes",
 		"--find-limit 1s --backlog":                                "publishes and consumes",

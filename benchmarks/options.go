@@ -4,13 +4,13 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/spf13/pflag"
 
 	"github.com/millrace-mq/millrace/benchmarks/contender"
+	"github.com/millrace-mq/millrace/benchmarks/internal/compose"
 	"github.com/millrace-mq/millrace/benchmarks/load"
 	"github.com/millrace-mq/millrace/internal/client"
 	"github.com/millrace-mq/millrace/internal/units"
@@ -34,12 +34,20 @@ type options struct {
 
 // output says what is written beside the table.
 type output struct {
-	json  bool
-	locks bool
-	hdr   string // a file; "" is none
-	csv   string
+	json   bool
+	locks  bool
+	hdr    string // a file; "" is none
+	csv    string
+	folder string
 
 	force bool // replace files in which there is something
+}
+
+// declare declares the flags that 'millrace bench merge' has too.
+func (o *output) declare(flags *pflag.FlagSet) {
+	flags.BoolVar(&o.json, "json", false, "print one JSON document instead of the table")
+	flags.StringVar(&o.hdr, "hdr", "", "write latencies to this file, in HdrHistogram's log format")
+	flags.BoolVarP(&o.force, "force", "f", false, "overwrite existing result files")
 }
 
 const measureText = `Benchmark an AMQP 0-9-1, 1.0, 0-10 or MQTT broker, with a predefined workload or one that you set up with flags.
@@ -49,7 +57,11 @@ the default exchange, with a prefetch count of 1,000 and one ack per 100 message
 
 Bodies of 16 bytes or more carry a producer id and a sequence number. If any message is lost, duplicated, reordered, misrouted
 or left over, the exit code is 1. Ctrl-C or closing the terminal stops the run, prints the results so far, deletes the queues
-and exits with 130; a second Ctrl-C exits immediately. If a run is killed, the next one cleans up after it.
+and exits with 130; a second Ctrl-C exits immediately. The queues of a run that is killed expire after a day.
+
+A run deletes and drains only queues of its own, unless you agree at a terminal or pass --yes. With --to-exchange and
+--from-queue it loads your own topology, and declares nothing. Templates are those of Go's text/template, with {{.N}},
+{{random 1 100}}, {{choice "a" "b"}}, {{uuid}} and {{now.Unix}}.
 
 On a running Millrace, the load displaces older history, so consumed messages may no longer be found or replayed.`
 
@@ -65,6 +77,8 @@ const measureExample = `
   millrace bench --protocol amqp1 --persistent --window 1000 --url amqp://host
   millrace bench --protocol stream --super-stream 12 --url amqp://host/events
   millrace bench --protocol mqtt --qos 1 --consumers 100 --url mqtt://host
+  millrace bench --url amqp://host --to-exchange shop --routing-key 'order.{{choice "new" "paid"}}' --watch-queue billing --rate 500
+  millrace bench --phase '10s rate=100' --phase '5s rate=5000' --phase '20s rate=100' --consumer-time 1ms --reject 2% --out burst
   millrace bench --find-limit 50ms --body-lines orders.jsonl --persistent --window 1000 --out limits
   millrace bench --recording /var/lib/millrace --from 1h --speed 10x
   millrace bench --workload W3,W9                    named workloads, or all; flags change them`
@@ -82,15 +96,17 @@ func declareOptions(flags *pflag.FlagSet) (resolve func() (options, error), data
 	flags.StringVar(&o.settings.Data, "data", "", "folder for the temporary data of brokers that the benchmark starts")
 	flags.StringVar(&o.settings.Sync, "sync", "disk", "sync level of brokers that the benchmark starts: disk or os")
 	flags.DurationVar(&o.patience, "patience", load.DefaultPatience, "fail after this long without progress")
-	flags.BoolVar(&o.output.json, "json", false, "print one JSON document instead of the table")
+	o.output.declare(flags)
 	flags.BoolVar(&o.output.locks, "locks", false, "also print the time that a temporary broker spends under its locks, and that of kernel threads")
-	flags.StringVar(&o.output.hdr, "hdr", "", "write latencies to this file, in HdrHistogram's log format")
 	flags.StringVar(&o.output.csv, "csv", "", "write per-second rates to this CSV file")
-	flags.BoolVarP(&o.output.force, "force", "f", false, "overwrite existing --csv and --hdr files")
 	load := newLoadFlags(flags)
 	o.recording.declare(flags)
 	var bodies bodyFlags
 	bodies.declare(flags)
+	var realism realismFlags
+	realism.declare(flags)
+	var instance instanceFlags
+	instance.declare(flags)
 	o.search.declare(flags)
 	o.consent.declare(flags)
 
@@ -99,7 +115,11 @@ func declareOptions(flags *pflag.FlagSet) (resolve func() (options, error), data
 		o.workloads, err = load.workloads(*names, *url == "")
 		o.workloads = o.protocol.adapt(o.workloads, slices.Contains(*names, "all"))
 		faults := []error{err, o.protocol.validate(flags), o.locate(*url, *pids, trust), o.recording.apply(flags, o.workloads)}
-		faults = append(faults, bodies.apply(flags, o.workloads), o.resolveSearch(flags, trust))
+		faults = append(faults, bodies.apply(flags, o.workloads), realism.apply(flags, o.workloads), o.resolveSearch(flags, trust), instance.apply(flags, o.workloads))
+		if err := errors.Join(faults...); err != nil && realism.phases != nil { // a half-read schedule would add misleading errors
+			return o, err
+		}
+		o.output.folder = o.search.out
 		o.settings.MQTT = o.protocol.name == protocolMQTT
 		for i := range o.workloads {
 			if len(*names) == 0 && !flags.Changed("latency") {
@@ -166,6 +186,7 @@ type loadFlags struct {
 	flags                        *pflag.FlagSet
 	change                       load.Workload // what the flags say
 	exchange                     string
+	existing                     existingFlags
 	arguments, consumerArguments []string
 	only                         struct{ publish, consume, backlog bool }
 }
@@ -181,7 +202,7 @@ func newLoadFlags(flags *pflag.FlagSet) *loadFlags {
 	flags.IntVar(&c.Consumers, "consumers", 0, "number of consumers; at least one per queue")
 	flags.IntVar(&c.Connections, "connections", 0, "number of shared connections, with one channel per producer or consumer; 0 gives each its own connection")
 	flags.IntVar(&c.Queues, "queues", 0, "number of queues")
-	flags.StringVar(&c.QueueName, "queue-name", "", "queue name, with the suffixes .0, .1, … for several queues; the queues are DELETED before and after the run, except with --consume-only")
+	flags.StringVar(&c.QueueName, "queue-name", "", "queue name, with the suffixes .0, .1, … for several queues; existing queues of that name are DELETED if you agree, except with --consume-only")
 	flags.StringArrayVar(&f.arguments, "queue-arg", nil, "queue argument, such as x-queue-type=quorum; can be repeated")
 	flags.StringArrayVar(&f.consumerArguments, "consumer-arg", nil, "consumer argument, such as x-stream-offset=first; can be repeated")
 	flags.IntVar(&c.IdleQueues, "idle-queues", 0, "number of extra queues that stay unused")
@@ -189,7 +210,7 @@ func newLoadFlags(flags *pflag.FlagSet) *loadFlags {
 	flags.IntVar(&c.Bindings, "bindings", 0, "number of bindings, spread over the queues; for direct, topic and headers exchanges")
 	flags.IntVar(&c.IdleBindings, "idle-bindings", 0, "number of extra bindings that never match")
 	flags.StringArrayVar(&c.BindingKeys, "binding-key", nil, "binding key or pattern; can be repeated, and keys are assigned to queues round-robin")
-	flags.StringArrayVar(&c.RoutingKeys, "routing-key", nil, "routing key; can be repeated, and keys are used round-robin")
+	flags.StringArrayVar(&c.RoutingKeys, "routing-key", nil, "routing key, or a template for one; can be repeated, and keys are used round-robin")
 	flags.BoolVar(&c.Persistent, "persistent", false, "publish persistent messages")
 	flags.IntVar(&c.Window, "window", 0, "maximum unconfirmed messages per producer; 0 disables confirms")
 	flags.BoolVar(&c.Batches, "batches", false, "publish a whole window, then wait for all of its confirms")
@@ -199,6 +220,9 @@ func newLoadFlags(flags *pflag.FlagSet) *loadFlags {
 	flags.IntVar(&c.AckEvery, "ack-every", 0, "send one ack per this many deliveries")
 	flags.IntVar(&c.ConsumerRate, "consumer-rate", 0, "total consume rate in messages per second; 0 is unlimited")
 	flags.DurationVar(&c.ConsumerTime, "consumer-time", 0, "time that a consumer takes for each message, before its ack")
+	flags.Var((*percent)(&c.Requeue), "requeue", "share of the first deliveries that consumers requeue, such as 10%")
+	flags.Var((*percent)(&c.Reject), "reject", "share of the messages that consumers reject without requeuing, such as 2%")
+	f.existing.declare(flags)
 	flags.BoolVar(&c.StopReading, "stop-reading", false, "simulate hung consumers that stop reading from their sockets")
 	flags.BoolVar(&c.Reconnect, "reconnect", false, reconnectUsage)
 	flags.BoolVar(&c.AutoAck, "auto-ack", false, "consume without acknowledgements")
@@ -248,7 +272,10 @@ func (f *loadFlags) prepare() (err error) {
 	switch f.change.Exchange {
 	case "", load.ExchangeDefault, load.ExchangeDirect, load.ExchangeFanout, load.ExchangeTopic, load.ExchangeHeaders:
 	default:
-		return fmt.Errorf("--exchange must be default, direct, fanout, topic or headers, not %q", f.exchange)
+		return fmt.Errorf("--exchange must be default, direct, fanout, topic or headers, not %q; --to-exchange takes the name of an existing one", f.exchange)
+	}
+	if err := f.existing.check(); err != nil {
+		return err
 	}
 	modes := 0
 	for mode, on := range map[load.Mode]bool{
@@ -287,6 +314,8 @@ func (f *loadFlags) apply(w *load.Workload) {
 		"idle-bindings": func() { w.IdleBindings = c.IdleBindings },
 		"consumer-rate": func() { w.ConsumerRate = c.ConsumerRate },
 		"consumer-time": func() { w.ConsumerTime = c.ConsumerTime },
+		"requeue":       func() { w.Requeue = c.Requeue },
+		"reject":        func() { w.Reject = c.Reject },
 		"stop-reading":  func() { w.StopReading = c.StopReading },
 		"binding-key":   func() { w.BindingKeys = c.BindingKeys },
 		"routing-key":   func() { w.RoutingKeys = c.RoutingKeys },
@@ -308,6 +337,7 @@ func (f *loadFlags) apply(w *load.Workload) {
 	if f.only.backlog || f.only.publish || f.only.consume {
 		w.Mode = c.Mode
 	}
+	f.existing.apply(w)
 	if given("duration") && !given("messages") {
 		w.Messages = 0
 	}
@@ -317,7 +347,7 @@ func (f *loadFlags) apply(w *load.Workload) {
 	if w.Messages == 0 && w.Duration == 0 && !given("messages") && w.Mode != load.ModeConsume && w.Mode != load.ModeDeclare {
 		w.Duration = defaultDuration
 	}
-	if given("queues") && !given("consumers") && w.Consumers < w.Queues {
+	if (given("queues") || given("from-queue")) && !given("consumers") && w.Consumers < w.Queues {
 		w.Consumers = w.Queues
 	}
 	if !given("ack-every") && w.Prefetch > 0 {
@@ -331,27 +361,18 @@ func (f *loadFlags) apply(w *load.Workload) {
 // defaultDuration is how long a workload publishes if nothing says how much.
 const defaultDuration = 10 * time.Second
 
-// parseArguments reads NAME=VALUE of a flag for arguments. A value that is a whole number or true or false is sent as
-// such. A size or a time is converted to the argument's unit, and any other value is sent as text.
+// parseArguments reads NAME=VALUE of a flag for arguments. A size or a time is converted to the argument's unit.
 func parseArguments(flag string, fields []string) (amqp.Table, error) {
 	if len(fields) == 0 {
 		return nil, nil
 	}
 	table := amqp.Table{}
 	for _, field := range fields {
-		name, value, ok := strings.Cut(field, "=")
-		if !ok || name == "" {
-			return nil, fmt.Errorf("--%s: expected NAME=VALUE, got %q", flag, field)
+		name, value, err := compose.Pair(flag, field)
+		if err != nil {
+			return nil, err
 		}
-		if n, err := strconv.ParseInt(value, 10, 64); err == nil {
-			table[name] = n
-		} else if value == "true" || value == "false" {
-			table[name] = value == "true"
-		} else {
-			table[name] = value
-		}
-		var err error
-		if table[name], err = units.Argument(name, table[name]); err != nil {
+		if table[name], err = units.Argument(name, compose.Value(name, value)); err != nil {
 			return nil, fmt.Errorf("--%s %w", flag, err)
 		}
 	}

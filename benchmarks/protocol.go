@@ -28,6 +28,7 @@ var protocols = []string{protocolAMQP, protocolAMQP1, protocolAMQP010, protocolS
 var notForMQTT = []string{
 	"connections", "queue-name", "queue-arg", "idle-queues", "exchange", "bindings", "idle-bindings", "binding-key", "routing-key", "persistent",
 	"prefetch", "ack-every", "consumer-rate", "stop-reading", "auto-ack", "prefill", "backlog", "publish-only", "consume-only", "warm-up", "workload",
+	"header", "to-exchange", "from-queue",
 }
 
 // protocol holds the flags that choose the protocol.
@@ -53,7 +54,7 @@ func (p *protocol) validate(flags *pflag.FlagSet) error {
 	case !slices.Contains(protocols, p.name):
 		return fmt.Errorf("--protocol must be amqp, amqp1, amqp010, stream or mqtt, not %q", p.name)
 	case p.name != protocolMQTT && flags.Changed("qos"):
-		return errors.New("--qos requires --protocol mqtt")
+		return withPerfTestHint(errors.New("--qos requires --protocol mqtt"), "--qos")
 	case flags.Changed("super-stream") && p.name != protocolStream:
 		return errors.New("--super-stream requires --protocol stream")
 	case flags.Changed("super-stream") && (p.partitions < 1 || p.partitions > maxPartitions):

@@ -33,6 +33,7 @@ const (
 var notForRecordings = []string{
 	"workload", "size", "body", "body-lines", "body-content-type", "persistent", "queues", "queue-name", "consumer-arg", "idle-queues", "exchange",
 	"bindings", "idle-bindings", "binding-key", "routing-key", "super-stream", "prefill", "publish-only", "consume-only",
+	"to-exchange", "from-queue", "header", "property", "body-template", "phase",
 }
 
 // recordingOptions are --recording and the flags that go with it.

@@ -2,6 +2,7 @@ package benchmarks
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"math"
@@ -13,6 +14,7 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"github.com/millrace-mq/millrace/benchmarks/load"
+	"github.com/millrace-mq/millrace/tools/command"
 )
 
 // report shows results, each as soon as it is there, or as one JSON document at the end.
@@ -72,6 +74,20 @@ func (r *report) add(result load.Result) {
 func (r *report) details(result *load.Result) {
 	for _, line := range result.Account() {
 		fmt.Fprintf(r.out, "  %s\n", line)
+	}
+	if result.Schedule != nil {
+		writeSchedule(r.out, result)
+	} else if result.PeakBacklog > 0 {
+		fmt.Fprintf(r.out, "  peak backlog: %s\n", rate(float64(result.PeakBacklog)))
+	}
+	if result.Rejected+result.Requeued > 0 {
+		fmt.Fprintf(r.out, "  consumers rejected %d messages, and requeued %d\n", result.Rejected, result.Requeued)
+	}
+	if result.Unroutable > 0 {
+		fmt.Fprintf(r.out, "  %d messages were routed to no queue\n", result.Unroutable)
+	}
+	if back := result.Return; back != nil {
+		fmt.Fprintf(r.out, "  received %d of this run's messages, and %d others\n", back.Own, back.Others)
 	}
 	if result.Declared > 0 {
 		fmt.Fprintf(r.out, "  %s queues declared in %v, %s per second\n", rate(float64(result.Declared)), short(result.Elapsed), rate(result.DeclareRate()))
@@ -137,11 +153,26 @@ func (r *report) finish() error {
 	}
 	encoder := json.NewEncoder(r.out)
 	encoder.SetIndent("", "  ")
-	return encoder.Encode(struct {
-		CPUs    int           `json:"cpus"`
-		Go      string        `json:"go"`
-		Results []load.Result `json:"results"`
-	}{runtime.NumCPU(), runtime.Version(), r.results})
+	return encoder.Encode(documentOf(r.results))
+}
+
+// document is the JSON of a run.
+type document struct {
+	CPUs    int           `json:"cpus"`
+	Go      string        `json:"go"`
+	Results []load.Result `json:"results"`
+}
+
+func documentOf(results []load.Result) document {
+	return document{runtime.NumCPU(), runtime.Version(), results}
+}
+
+// conclude finishes the report, and returns the command's error.
+func (r *report) conclude(faults ...error) error {
+	if err := errors.Join(append(faults, r.finish())...); err != nil || !r.failed() {
+		return err
+	}
+	return command.ErrFaults
 }
 
 // failed reports whether any result has a fault.

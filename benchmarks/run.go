@@ -17,7 +17,7 @@ import (
 // Command is 'millrace bench'.
 func Command() *cobra.Command {
 	c := measureCommand()
-	c.AddCommand(listCommand(), suiteCommand(), limitCommand())
+	c.AddCommand(listCommand(), suiteCommand(), limitCommand(), mergeCommand())
 	return c
 }
 
@@ -64,11 +64,13 @@ func measureCommand() *cobra.Command {
 	command.Choices(c, "exchange", "default", "direct", "fanout", "topic", "headers")
 	command.List(c, "workload", workloadNames()...)
 	c.Args = command.Args()
+	helpPerfTestUsers(c)
 	c.RunE = tidily(data, func(ctx context.Context, c *cobra.Command, _ []string) error {
 		o, err := resolve()
 		if err != nil {
 			return command.Usage(err)
 		}
+		o.isolate()
 		o.consent.streamHost = o.protocol.streamHost
 		return o.withRecording(ctx, c, func() error {
 			if proceed, err := o.consent.obtain(ctx, c, o.brokers, o.workloads); !proceed {
@@ -101,7 +103,13 @@ func measure(ctx context.Context, o options, out, errOut io.Writer) error {
 				files.tick(w.Name, t)
 			}
 		}
-		results, err := measureOne(ctx, &o, w, ticks)
+		if w.Instances > 0 {
+			fmt.Fprintf(errOut, "This is instance %d of %d. The run %s begins once all have been started.\n", w.Instance+1, w.Instances, w.Run)
+		}
+		results, part, err := measureOne(ctx, &o, w, ticks)
+		if part != nil {
+			files.writeJSON(fmt.Sprintf(partFile, w.Instance+1), part)
+		}
 		live.clear()
 		measured = measured || len(results) > 0
 		for _, result := range results {
@@ -119,30 +127,24 @@ func measure(ctx context.Context, o options, out, errOut io.Writer) error {
 			break
 		}
 	}
-	faults = append(faults, files.close(), r.finish())
+	err = r.conclude(append(faults, files.close())...)
 	if measured && !o.broker.Started() {
 		fmt.Fprintf(errOut, "Changed the broker at %s.\n", o.broker.Name)
 	}
-	if err := errors.Join(faults...); err != nil {
-		return err
-	}
-	if r.failed() {
-		return command.ErrFaults
-	}
-	return nil
+	return err
 }
 
-// measureOne runs one workload, against the broker that is named or one of its own.
-func measureOne(ctx context.Context, o *options, w load.Workload, ticks func(load.Tick)) (results []load.Result, err error) {
+// measureOne runs one workload, against the broker that is named or one of its own. An instance of a larger run also returns its part.
+func measureOne(ctx context.Context, o *options, w load.Workload, ticks func(load.Tick)) (results []load.Result, part *load.Part, err error) {
 	settings := o.settings
 	settings.TLS, settings.Stream = w.TLS, w.Stream
 	broker, err := o.broker.Start(ctx, settings)
 	if err != nil {
-		return nil, &load.Unreachable{Reason: err}
+		return nil, nil, &load.Unreachable{Reason: err}
 	}
 	defer func() { err = errors.Join(err, broker.Stop()) }()
 	if err := o.checkEmpty(ctx, &w); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	var meter load.Meter
 	if broker.Meter != nil {
@@ -150,5 +152,9 @@ func measureOne(ctx context.Context, o *options, w load.Workload, ticks func(loa
 	}
 	m := load.Measurement{Workload: w, Address: broker.Address, Others: broker.Others(), Meter: meter, Patience: o.patience, Ticks: ticks}
 	m.StreamHost = cmp.Or(o.protocol.streamHost, broker.StreamHost)
-	return m.Run(ctx)
+	m.Timeline = o.search.bound == 0 && o.output.folder != "" || w.Existing != nil && w.Existing.Watched != nil
+	if results, err = m.Run(ctx); w.Instances > 0 && len(results) > 0 {
+		part = m.Part(results[0], err)
+	}
+	return results, part, err
 }

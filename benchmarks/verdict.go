@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/millrace-mq/millrace/benchmarks/load"
+	"github.com/millrace-mq/millrace/internal/units"
 )
 
 // inWords describes a result for a reader who does not know the table's columns.
@@ -19,7 +20,12 @@ func inWords(r *load.Result) string {
 	if r.Delivered > 0 {
 		fmt.Fprintf(&text, "The broker delivered %s messages per second.\n", rate(r.DeliverRate()))
 	}
-	if p := r.Pace; p != nil && !p.Published {
+	if r.Delivered > 0 && r.Published == 0 {
+		fmt.Fprintf(&text, "The generator consumed %s.\n", units.Count(r.Delivered, "message"))
+	}
+	if p := r.Pace; p != nil && !p.Published && r.Schedule != nil {
+		text.WriteString("The publishers fell behind the schedule.\n")
+	} else if p != nil && !p.Published {
 		fmt.Fprintf(&text, "The rate of %s messages per second was not reached.\n", rate(float64(p.Rate)))
 	}
 	if l, _ := r.EndToEndAtRate(); l != nil {

@@ -13,12 +13,19 @@ func (m *Measurement) conclude(ctx context.Context, last *Result, failed error) 
 	w := &m.Workload
 	m.gaveUp = failed != nil
 	last.Unchecked = append(w.Unchecked(), last.Unchecked...)
+	if w.Existing != nil {
+		return errors.Join(failed, m.concludeExisting(last))
+	}
 	if !w.checked() {
 		m.enterUnchecked(last)
 		if w.StopReading {
 			return errors.Join(failed, m.tidy(ctx))
 		}
 		return failed
+	}
+	if m.team != nil {
+		last.Unchecked = append(last.Unchecked, uncheckedByInstance)
+		return m.concludeInstance(ctx, last, failed)
 	}
 	in := inspection{Measurement: m}
 	last.enter(m.audit(func(queue int) remains { return in.inspect(ctx, queue) }))
@@ -31,7 +38,12 @@ func (m *Measurement) conclude(ctx context.Context, last *Result, failed error) 
 	if w.mqtt || w.superStream {
 		return errors.Join(in.err, m.tidy(ctx))
 	}
-	counted := false
+	return errors.Join(in.err, m.cleanUp(ctx, last))
+}
+
+// cleanUp counts what is left in the queues, and deletes them.
+func (m *Measurement) cleanUp(ctx context.Context, last *Result) error {
+	w, counted := &m.Workload, false
 	err := m.manage(ctx, func(a client.Address) (err error) {
 		if counted { // some queues may have been deleted already
 			return m.manager.remove(ctx, a)
@@ -43,16 +55,16 @@ func (m *Measurement) conclude(ctx context.Context, last *Result, failed error) 
 	if len(w.discarding()) > 0 || w.keepsConsumed() {
 		last.Left = 0 // such queues decide for themselves what they keep
 	}
-	if m.outages.any() {
+	if w.Reconnect && m.outages.any() {
 		last.Left = min(last.Left, last.Queued) // the others were delivered, and an outage swallowed their acks
 	}
-	return errors.Join(in.err, err)
+	return err
 }
 
 // enterUnchecked counts the messages of a run that nobody has consumed and compared as unknown.
 func (m *Measurement) enterUnchecked(last *Result) {
 	last.Unconfirmed, last.Unverified = m.published.unconfirmed(), true
-	for queue := range m.byQueue {
+	for queue := 0; queue < len(m.byQueue) && m.Workload.leads(); queue++ { // the first instance counts for all
 		routed, refused, unconfirmed := m.published.countRouted(queue)
 		if m.Workload.Window == 0 {
 			unconfirmed = 0

@@ -12,19 +12,20 @@ import (
 // consumer takes messages from one queue until it is cancelled. All of it is owned by the goroutine that
 // reads its link.
 type consumer struct {
-	link         *link
-	channel      uint16
-	queue        string
-	autoAck      bool
-	arguments    amqp.Table
-	ackEvery     int
-	ackAfterRead bool
-	rejectEvery  int
-	timed        bool // stamps tell when messages were due
-	progress     *progress
-	number       int // of the queue
-	tally        *tally
-	got          *atomic.Uint64 // of the tally
+	link              *link
+	channel           uint16
+	queue             string
+	autoAck           bool
+	arguments         amqp.Table
+	ackEvery          int
+	ackAfterRead      bool
+	requeues, rejects share
+	quota             *atomic.Int64 // the messages that all consumers may still take; nil is no limit
+	timed             bool          // stamps tell when messages were due
+	progress          *progress
+	number            int // of the queue
+	tally             *tally
+	got               *atomic.Uint64 // of the tally
 	// published, if it is not nil, is how many messages were published: the consumer keeps in step with it
 	// until the measurement ends, so that the backlog stays.
 	published func() uint64
@@ -35,15 +36,16 @@ type consumer struct {
 	offset      uint64 // of the next message, in the stream protocol
 	complete    uint64 // the tag of the last message that has arrived completely and was not rejected
 	redelivered bool   // the flag of the last delivery
-	rejecting   bool   // the message that is arriving has been rejected
-	firsts      int    // deliveries without the redelivered flag, if some are rejected
 	unacked     int    // deliveries since the last acknowledgement staged
 	missing     uint64 // bytes of a body that are still to come
 	head        []byte // the stamp's bytes so far
 	headRoom    [stampSize]byte
 	fresh       int64 // deliveries of this read that count as progress
 
-	stampInHeader       bool
+	mark                []byte        // see [Workload.mark]
+	countsAll           bool          // repeats and foreign messages count as progress too
+	schedule            Schedule      // sets workTime
+	leastTime           time.Duration // for each message
 	workTime, overslept time.Duration // see work
 }
 
@@ -51,11 +53,17 @@ type consumer struct {
 func newConsumer(l *link, w *Workload, queue int, progress *progress, tally *tally) (*consumer, error) {
 	c := &consumer{
 		queue: w.queueName(queue), autoAck: w.AutoAck, arguments: w.ConsumerArguments, ackEvery: w.AckEvery,
-		ackAfterRead: w.AckAfterRead, rejectEvery: w.RejectEvery,
+		ackAfterRead: w.AckAfterRead, requeues: share{of: w.Requeue}, rejects: share{of: w.Reject},
 		timed: w.latency() && l.recorder != nil, progress: progress, ledger: newLedger(w),
 		number: queue, tally: tally, got: tally.consumer(queue),
-		pace:          pacer{start: l.clock.now(), interval: w.consumerInterval()},
-		stampInHeader: w.stampInHeader(), workTime: w.ConsumerTime,
+		pace: pacer{start: l.clock.now(), interval: w.consumerInterval()},
+		mark: w.mark(), countsAll: w.Existing != nil, schedule: w.Schedule, workTime: w.ConsumerTime,
+	}
+	if w.takesOthers() && (!w.AutoAck || w.Mode == ModeConsume && w.Messages > 0) {
+		c.quota = &progress.quota
+	}
+	if w.takesOthers() { // lingering after a read would take all that is prefetched at once
+		c.leastTime, c.workTime, c.pace.interval = c.pace.interval, max(c.workTime, c.pace.interval), 0
 	}
 	return c, c.attach(l, w)
 }
@@ -63,7 +71,7 @@ func newConsumer(l *link, w *Workload, queue int, progress *progress, tally *tal
 // attach opens the consumer's channel on a link.
 func (c *consumer) attach(l *link, w *Workload) error {
 	c.link, c.channel = l, l.nextChannel()
-	c.unacked, c.missing, c.rejecting = 0, 0, false
+	c.unacked, c.missing = 0, 0
 	if err := l.protocol.openConsumer(c, w); err != nil {
 		return err
 	}
@@ -72,12 +80,34 @@ func (c *consumer) attach(l *link, w *Workload) error {
 	return nil
 }
 
-// message records a message that has arrived completely.
-func (c *consumer) message() {
-	if c.rejecting {
-		return
+// share picks a share of some events, evenly.
+type share struct{ of, owed float64 }
+
+func (s *share) picks() bool {
+	if s.of == 0 {
+		return false
 	}
-	c.complete = c.tag
+	if s.owed += s.of; s.owed < 1-1e-9 {
+		return false
+	}
+	s.owed--
+	return true
+}
+
+// message records a message that has arrived completely. It returns false for one beyond the quota, which must not be acked.
+func (c *consumer) message() bool {
+	if c.quota != nil && c.quota.Load() <= 0 {
+		return false
+	}
+	if !c.redelivered && c.requeues.picks() { // it counts when it returns
+		c.work()
+		c.ledger.requeued++
+		c.reject(true)
+		return true
+	}
+	if c.quota != nil && c.quota.Add(-1) < 0 {
+		return false
+	}
 	c.ledger.messages++
 	if c.redelivered {
 		if c.ledger.flagged++; c.ledger.flagged == 1 {
@@ -92,17 +122,33 @@ func (c *consumer) message() {
 			c.link.recorder.deliveryLocked(time.Duration(s.due), c.link.now)
 		}
 	}
-	if c.workTime > 0 {
+	if c.workTime > 0 || c.schedule != nil {
 		c.work()
 	}
-	if fresh {
+	if fresh || c.countsAll {
 		c.fresh++
 	}
-	if c.autoAck {
-		return
+	switch {
+	case c.autoAck:
+	case c.rejects.picks():
+		c.ledger.rejected++
+		c.reject(false)
+	default:
+		c.complete = c.tag
+		if c.unacked++; c.unacked >= c.ackEvery {
+			c.acknowledge()
+		}
 	}
-	if c.unacked++; c.unacked >= c.ackEvery {
-		c.acknowledge()
+	return true
+}
+
+// report adds the deliveries since the last call to the run's progress.
+func (c *consumer) report() {
+	if c.fresh > 0 {
+		c.tally.queues[c.number].fresh.Add(uint64(c.fresh))
+		c.progress.last.Store(int64(c.link.clock.now()))
+		c.progress.add(c.fresh)
+		c.fresh = 0
 	}
 }
 
@@ -133,8 +179,12 @@ func (c *consumer) turn() {
 		defer c.progress.working.Add(-1)
 	}
 	c.count()
-	c.progress.add(c.fresh)
-	c.fresh = 0
+	c.report()
+	if c.pace.interval == 0 && c.published == nil {
+		return
+	}
+	c.progress.resting.Add(1)
+	defer c.progress.resting.Add(-1)
 	c.linger()
 	for c.published != nil && uint64(c.progress.count.Load()) > c.published() && !c.progress.free() {
 		platform.SleepPrecisely(stepTime) // the broker has had our acknowledgements, and nothing else is to be said
@@ -175,6 +225,12 @@ type progress struct {
 	all      goal // when nothing more is to come
 	aborted  atomic.Bool
 
+	start     time.Duration // of the phase; set before its goroutines run
+	last      atomic.Int64  // the time of the last delivery
+	elsewhere atomic.Int64  // the deliveries of other instances
+	resting   atomic.Int64  // consumers that are slow on purpose at the moment
+	quota     atomic.Int64  // see consumer
+
 	// These help to find the end of a run with Reconnect.
 	repeats atomic.Bool   // a delivery had the redelivered flag
 	turns   atomic.Uint64 // reads that brought deliveries
@@ -202,7 +258,16 @@ func (p *progress) add(n int64) {
 	if n == 0 {
 		return
 	}
-	now := p.count.Add(n)
+	p.check(p.count.Add(n) + p.elsewhere.Load())
+}
+
+// addElsewhere notes how many deliveries the other instances have counted.
+func (p *progress) addElsewhere(all uint64) {
+	p.elsewhere.Store(int64(all))
+	p.check(p.count.Load() + int64(all))
+}
+
+func (p *progress) check(now int64) {
 	p.measured.check(now)
 	p.all.check(now)
 }
@@ -211,7 +276,7 @@ func (p *progress) add(n int64) {
 func (p *progress) aim(measured, all uint64) {
 	for g, n := range map[*goal]uint64{&p.measured: measured, &p.all: all} {
 		g.at.Store(int64(n) + 1)
-		g.check(p.count.Load())
+		g.check(p.count.Load() + p.elsewhere.Load())
 	}
 }
 

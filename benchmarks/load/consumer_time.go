@@ -9,6 +9,15 @@ const maxOversleep = 2 * time.Millisecond
 // Prefetched messages wait meanwhile, which adds to their latency, as in an application.
 func (c *consumer) work() {
 	l := c.link
+	if c.schedule != nil {
+		stage, _ := c.schedule.at(l.clock.now() - c.progress.start)
+		c.workTime = max(stage.ConsumerTime, c.leastTime)
+	}
+	if c.workTime == 0 {
+		return
+	}
+	c.progress.resting.Add(1)
+	defer c.progress.resting.Add(-1)
 	l.unlock()
 	defer l.lock()
 	c.progress.working.Add(1)
@@ -19,8 +28,7 @@ func (c *consumer) work() {
 		l.watchdog.Stop()
 		defer l.listen()
 	}
-	c.progress.add(c.fresh)
-	c.fresh = 0
+	c.report()
 	done := l.clock.now() + c.workTime - c.overslept
 	for !c.progress.free() {
 		left := done - l.clock.now()

@@ -14,11 +14,14 @@
 // missing messages. With [Workload.Reconnect], producers and consumers move to a new link when theirs breaks. The number of
 // deliveries is then unknown, so the run ends when deliveries have stopped and the queues are empty.
 //
+// Several instances can share a run (team.go). Each then returns a [Part], and [Merge] audits them together.
+//
 // The package knows a broker only by its protocol. Package contender starts brokers.
 //
 //	m := load.Measurement{Workload: w, Address: address, Meter: meter}
 //	results, err := m.Run(ctx)
 //
 // A run has a reader goroutine per connection and a writer per producer. One more samples the counters each second, and
-// one wakes the producers if many are rate-limited. Run waits for all of them.
+// one wakes the producers if many are rate-limited. One counts the messages of an [Existing] topology, and two talk to other instances.
+// Run waits for all of them.
 package load

@@ -58,6 +58,7 @@ type tally struct {
 type queueTally struct {
 	consumers []*atomic.Uint64 // what each has got; written by its reader
 	delivered atomic.Uint64
+	fresh     atomic.Uint64 // without repeats
 	supply    atomic.Uint64 // one more than all that there will ever be; 0: not known yet
 }
 
@@ -218,7 +219,7 @@ func (m *Measurement) backlog() []uint64 {
 // a backlog it is the same for all that have one.
 func (m *Measurement) evenness(r *running) *Evenness {
 	w := r.workload
-	if !r.consume || w.StopReading || w.mqtt || w.Recording != nil { // a recording does not feed its queues evenly
+	if !r.consume || w.StopReading || w.mqtt || w.Instances > 0 || w.Existing != nil || w.Recording != nil { // a recording does not feed its queues evenly
 		return nil
 	}
 	supplies := make([]uint64, w.Queues)

@@ -88,7 +88,7 @@ func (in *inspection) read(ctx context.Context, conn *client.Conn, number int) (
 		return remains{}, err
 	}
 	// Messages cannot be seen while another consumer holds them, or while they wait for a retry.
-	found := remains{queued: newLedger(w), complete: stream || state.ConsumerCount == 0 && w.RejectEvery == 0}
+	found := remains{queued: newLedger(w), complete: stream || state.ConsumerCount == 0 && !w.delays()}
 	count := uint64(state.MessageCount)
 	if count == 0 && !stream {
 		return found, nil
@@ -105,7 +105,7 @@ func (in *inspection) read(ctx context.Context, conn *client.Conn, number int) (
 func (in *inspection) browse(conn *client.Conn, queue string, stream bool, count uint64, into *ledger) error {
 	l, tally := newLink091(conn), newTally(1, in.clock)
 	c := &consumer{queue: queue, ackEvery: math.MaxInt, progress: newProgress(), ledger: into, tally: tally, got: tally.consumer(0)}
-	c.stampInHeader = in.Workload.stampInHeader()
+	c.mark = in.Workload.mark()
 	var w Workload
 	if stream || count <= math.MaxUint16 { // RabbitMQ's quorum queues take "no limit" to mean 2,000
 		w.Prefetch = math.MaxUint16
@@ -131,7 +131,7 @@ func (in *inspection) browse(conn *client.Conn, queue string, stream bool, count
 func (in *inspection) newReader(queue int) *consumer {
 	w, tally := &in.Workload, newTally(queue+1, in.clock)
 	return &consumer{
-		queue: w.queueName(queue), number: queue, autoAck: w.AutoAck, ackEvery: 1, stampInHeader: w.stampInHeader(),
+		queue: w.queueName(queue), number: queue, autoAck: w.AutoAck, ackEvery: 1, mark: w.mark(),
 		progress: newProgress(), ledger: newLedger(w), tally: tally, got: tally.consumer(queue),
 	}
 }
@@ -167,9 +167,17 @@ func (m *Measurement) queuesEmpty(ctx context.Context) bool {
 			continue
 		}
 		state, err := queueState(c, w.queueName(queue))
-		empty = err == nil && state.MessageCount == 0 && (w.Mode == ModeConsume || int(state.ConsumerCount) <= len(m.byQueue[queue]))
+		empty = err == nil && state.MessageCount == 0 && (w.Mode == ModeConsume || int(state.ConsumerCount) <= m.consumersOf(queue))
 	}
 	return c.Close() == nil && empty
+}
+
+// consumersOf returns the number of a queue's consumers, in all instances.
+func (m *Measurement) consumersOf(queue int) int {
+	if w := &m.Workload; w.Instances > 0 {
+		return (w.Consumers + w.Queues - 1 - queue) / w.Queues
+	}
+	return len(m.byQueue[queue])
 }
 
 // keepsConsumed reports whether the queues are streams.

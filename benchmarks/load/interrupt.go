@@ -16,14 +16,16 @@ func (m *Measurement) interrupted(ctx context.Context, results []Result) ([]Resu
 		last := &results[len(results)-1]
 		last.Interrupted = true
 		last.Unchecked = append(m.Workload.Unchecked(), "the run was interrupted, so messages in flight are not checked")
-		if m.published.sent != nil && m.Workload.checked() {
+		if m.team != nil || m.Workload.Existing != nil {
+			last.Unverified = true
+		} else if m.published.sent != nil && m.Workload.checked() {
 			last.enter(m.audit(nil))
 		} else if m.published.sent != nil {
 			m.enterUnchecked(last)
 		}
 	}
 	err := context.Cause(ctx)
-	if !m.reached || m.Workload.Mode == ModePublish || m.Workload.Mode == ModeConsume {
+	if !m.reached || !m.Workload.leads() || m.Workload.Mode == ModePublish || m.Workload.Mode == ModeConsume {
 		return results, err // there are no queues yet, or they stay in any case
 	}
 	m.gaveUp = true
@@ -32,7 +34,9 @@ func (m *Measurement) interrupted(ctx context.Context, results []Result) ([]Resu
 }
 
 // checked says whether what was consumed is compared with what was published.
-func (w *Workload) checked() bool { return w.produces() && w.consumes() && !w.StopReading }
+func (w *Workload) checked() bool {
+	return w.produces() && w.consumes() && !w.StopReading && w.Existing == nil
+}
 
 // Leftovers is the error of a run that could not remove its queues or sessions from the broker.
 type Leftovers struct{ error }

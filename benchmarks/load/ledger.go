@@ -5,13 +5,14 @@ import "slices"
 // ledger is one consumer's account of what it got from its queue. It is owned by the goroutine that reads
 // the consumer's connection; when that has ended, audit compares it with what was sent.
 type ledger struct {
-	messages  uint64
-	stamped   bool
-	sparse    bool     // its tracks are
-	producers []*track // nil until a message of that producer arrives
-	foreign   uint64   // stamps of no message of this run
-	flagged   uint64   // deliveries with the redelivered flag
-	cut       bool     // a connection of the consumer ended without a close handshake
+	messages           uint64
+	stamped            bool
+	sparse             bool     // its tracks are
+	producers          []*track // nil until a message of that producer arrives
+	foreign            uint64   // stamps of no message of this run
+	flagged            uint64   // deliveries with the redelivered flag
+	rejected, requeued uint64
+	cut                bool // a connection of the consumer ended without a close handshake
 	// mayBeLate, if set, excuses a message that arrives out of order.
 	mayBeLate func(stamp) bool
 }

@@ -23,6 +23,7 @@ type link struct {
 	clock    clock
 	deaf     bool          // nothing is read once it runs
 	lossy    bool          // the broker may drop its messages, so a pause in deliveries ends the run
+	number   int           // among the links of all instances
 	node     int           // an index of Measurement.nodes
 	resumed  bool          // it replaces a broken link
 	opened   time.Duration // when it did so

@@ -3,6 +3,7 @@ package load
 import (
 	"errors"
 	"fmt"
+	"maps"
 
 	"github.com/millrace-mq/millrace/internal/client"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
@@ -31,6 +32,9 @@ func (l *link091) openChannel(channel uint16) (err error) {
 func (l *link091) openConsumer(c *consumer, w *Workload) error {
 	if w.playsStream(c.number) { // the stream began empty, so the count is the next offset
 		c.arguments = amqp.Table{"x-stream-offset": int64(c.ledger.messages)}
+	} else if w.keepsConsumed() { // by default, a consumer would miss a backlog
+		c.arguments = amqp.Table{"x-stream-offset": "first"}
+		maps.Copy(c.arguments, w.ConsumerArguments)
 	}
 	err := l.openChannel(c.channel)
 	if err == nil && !w.AutoAck && w.Prefetch > 0 {
@@ -61,7 +65,7 @@ func encode091(w *Workload, channel uint16, frameMax uint32) encoder {
 		properties := w.properties(r)
 		header := amqp.AppendHeader(nil, uint64(len(body)), &properties)
 		var s slot
-		dst = amqp.AppendMethod(dst, channel, &amqp.BasicPublish{Keys: amqp.MakeKeys(w.exchangeName(), r.key)})
+		dst = amqp.AppendMethod(dst, channel, &amqp.BasicPublish{Keys: amqp.MakeKeys(w.exchangeName(), r.key), Mandatory: w.Existing != nil})
 		if w.Label != nil {
 			s.label = len(dst) + amqp.FrameHeadSize + w.Label.offsetIn(header)
 		}
@@ -187,8 +191,8 @@ func (c *consumer) frame(f amqp.Frame) error {
 			return err
 		}
 		c.missing, c.head = size, c.headRoom[:0]
-		if c.stampInHeader {
-			c.head = findStamp(&c.headRoom, f.Payload)
+		if c.mark != nil {
+			c.head = findStamp(&c.headRoom, c.mark, f.Payload)
 		}
 		if c.missing == 0 {
 			c.message()
@@ -211,9 +215,6 @@ func (c *consumer) frame(f amqp.Frame) error {
 func (c *consumer) method(f amqp.Frame) error {
 	switch amqp.PeekMethod(f.Payload) {
 	case amqp.BasicDeliverID:
-		if c.rejectEvery > 0 {
-			return c.rejectSome(f.Payload)
-		}
 		var err error
 		c.tag, c.redelivered, err = peekDelivery(f.Payload)
 		return err
@@ -236,20 +237,9 @@ func (c *consumer) method(f amqp.Frame) error {
 	return nil
 }
 
-// rejectSome handles a basic.deliver, and stages a rejection if one is due.
-func (c *consumer) rejectSome(payload []byte) error {
-	var d amqp.BasicDeliver
-	if err := d.Decode(payload); err != nil {
-		return err
-	}
-	if !d.Redelivered {
-		c.firsts++
-	}
-	if c.rejecting = !d.Redelivered && c.firsts%c.rejectEvery == 0; c.rejecting {
-		c.link.out = amqp.AppendMethod(c.link.out, c.channel, &amqp.BasicReject{DeliveryTag: d.DeliveryTag})
-	}
-	c.tag, c.redelivered = d.DeliveryTag, d.Redelivered
-	return nil
+// reject stages the rejection of the last delivery. Only AMQP 0-9-1 has it.
+func (c *consumer) reject(requeue bool) {
+	c.link.out = amqp.AppendMethod(c.link.out, c.channel, &amqp.BasicReject{DeliveryTag: c.tag, Requeue: requeue})
 }
 
 func (p *producer) frame(f amqp.Frame) error {
@@ -269,6 +259,8 @@ func (p *producer) frame(f amqp.Frame) error {
 			return err
 		}
 		return p.refuse(nack.DeliveryTag, nack.Multiple)
+	case amqp.BasicReturnID:
+		p.unroutable++
 	case amqp.ChannelCloseOkID:
 		p.ended.Store(true)
 		close(p.moved)

@@ -148,8 +148,8 @@ func (l *linkStream) deliver(c *consumer, f *wire.Frame) error {
 			return
 		}
 		c.head = message[min(len(dataSection)+4, len(message)):]
-		if c.stampInHeader {
-			c.head = findStamp(&c.headRoom, message)
+		if c.mark != nil {
+			c.head = findStamp(&c.headRoom, c.mark, message)
 		}
 		c.message()
 	})
@@ -181,7 +181,7 @@ func (w *Workload) OverStreams() {
 }
 
 // broadcasts reports whether each consumer of a queue gets all its messages.
-func (w *Workload) broadcasts() bool { return w.Stream || w.mqtt }
+func (w *Workload) broadcasts() bool { return w.Stream || w.mqtt || w.keepsConsumed() }
 
 // readers returns how many consumers get each message of a queue. No queue has more than the first.
 func (w *Workload) readers(queue int) uint64 {

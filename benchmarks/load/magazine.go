@@ -1,16 +1,27 @@
 package load
 
 import (
+	"cmp"
 	"encoding/binary"
 	"maps"
 
+	"github.com/millrace-mq/millrace/benchmarks/internal/compose"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
 // magazine holds a producer's messages encoded for the wire, over and over: sending needs neither
 // encoding nor copying, only a new stamp in each body. Its slots are used in turn; their number is a
 // multiple of the number of routes, so that the slots and the routes of the messages keep in step.
+// If templates make each message different, compose replaces the slots before each write.
 type magazine struct {
+	workload *Workload
+	routes   []route
+	encode   encoder
+	stage    *Stage // whose sizes it has, in a schedule
+	sizes    []int  // of the bodies, in turn
+	pattern  []byte // of the bodies that are not given
+	composed compose.Message
+
 	buf      []byte
 	slots    []slot
 	next     int // the slot of the next message
@@ -50,40 +61,85 @@ const (
 
 // newMagazine fills a magazine. Its first message is the producer's number first.
 func newMagazine(w *Workload, routes []route, first uint64, encode encoder) *magazine {
+	m := &magazine{workload: w, routes: routes, encode: encode, stamped: w.stamped(), inHeader: w.stampInHeader(), label: w.Label}
+	if w.content != nil {
+		_ = w.content.Compose(&m.composed, compose.Place{}) // if this fails, messages vary, and compose reports it
+	}
+	m.fill(w.Size, first)
+	return m
+}
+
+// fill encodes messages of these sizes. The next one has the sequence number next.
+func (m *magazine) fill(size Sizes, next uint64) {
+	w, routes := m.workload, len(m.routes)
 	most := min(max(allMagazines/w.Producers, leastMagazine), magazineSize)
-	count := len(routes)
+	count := routes
 	const around = 80 // what method, header and frames take
-	typical := w.Size.Mean() + around
-	for count*typical < most || count < len(w.Bodies) || !w.Size.fixed() && count < sizedSlots {
-		count += len(routes)
+	typical := size.Mean() + around
+	for count*typical < most || count < len(w.Bodies) || !size.fixed() && count < sizedSlots {
+		count += routes
 	}
 	// All bodies are to be sent equally often, unless that takes much more memory.
-	for w.wholeBodies && count%len(w.Bodies) != 0 && count*typical < 4*most {
-		count += len(routes)
+	for w.WholeBodies && count%len(w.Bodies) != 0 && count*typical < 4*most {
+		count += routes
 	}
-	m := &magazine{stamped: w.stamped(), inHeader: w.stampInHeader(), label: w.Label, slots: make([]slot, 0, count), next: int(first % uint64(count))}
-	if w.wholeBodies {
+	m.buf, m.slots, m.next = m.buf[:0], make([]slot, 0, count), int(next%uint64(count))
+	if w.WholeBodies {
 		m.batch = most/typical + 1
 		m.buf = make([]byte, 0, count*(typical+around))
 	}
-	content := newBody(w.Size.most())
-	for i, size := range w.Size.sample(count) {
-		var buf []byte
-		var s slot
-		switch r := routes[i%len(routes)]; {
-		case w.wholeBodies:
-			buf, s = w.encodeWhole(encode, m.buf, r, w.Bodies[i%len(w.Bodies)])
-		case len(w.Bodies) > 0:
-			copy(content, w.Bodies[i%len(w.Bodies)])
-			fallthrough
-		default:
-			buf, s = encode(m.buf, r, content[:size])
-		}
-		s.start, s.end = len(m.buf), len(buf)
-		m.buf, m.mostFrames = buf, max(m.mostFrames, s.frames)
-		m.slots = append(m.slots, s)
+	m.sizes, m.pattern = size.sample(count), newBody(size.most())
+	for i := range count {
+		m.add(uint64(i))
 	}
-	return m
+}
+
+// add encodes a producer's nth message into a new slot.
+func (m *magazine) add(n uint64) {
+	w, r := m.workload, m.routes[n%uint64(len(m.routes))]
+	body := m.pattern[:m.sizes[n%uint64(len(m.sizes))]]
+	switch {
+	case w.content.HasBody():
+		body = m.composed.Body
+	case w.WholeBodies:
+		body = w.Bodies[n%uint64(len(w.Bodies))]
+	case len(w.Bodies) > 0:
+		copy(body, w.Bodies[n%uint64(len(w.Bodies))])
+	}
+	if w.content != nil {
+		headers := maps.Clone(m.composed.Properties.Headers)
+		if headers == nil {
+			headers = amqp.Table{}
+		}
+		maps.Copy(headers, r.headers)
+		r.headers, r.properties = headers, &m.composed.Properties
+	}
+	if w.content.HasKeys() {
+		r.key = m.composed.Key
+	}
+	var buf []byte
+	var s slot
+	if w.WholeBodies || m.inHeader {
+		buf, s = w.encodeWhole(m.encode, m.buf, r, body)
+	} else {
+		buf, s = m.encode(m.buf, r, body)
+	}
+	s.start, s.end = len(m.buf), len(buf)
+	m.buf, m.mostFrames, m.slots = buf, max(m.mostFrames, s.frames), append(m.slots, s)
+}
+
+// compose replaces the slots by the next messages, at most limit of them.
+func (m *magazine) compose(limit int, stamps func(i int) stamp) error {
+	w := m.workload
+	m.buf, m.slots, m.next = m.buf[:0], m.slots[:0], 0
+	for i := 0; i < min(limit, cmp.Or(m.batch, limit)) && len(m.buf) < magazineSize; i++ {
+		s := stamps(i)
+		if err := w.content.Compose(&m.composed, compose.PlaceOf(int(s.producer), w.Producers, s.sequence)); err != nil {
+			return permanent{err}
+		}
+		m.add(s.sequence)
+	}
+	return nil
 }
 
 // newBody returns a body that is not all zeros, since a broker may compress it.
@@ -97,7 +153,8 @@ func newBody(size int) []byte {
 
 // properties returns the properties of the messages that take a route.
 func (w *Workload) properties(r route) amqp.Properties {
-	p := amqp.Properties{Headers: amqp.Table{}, ContentType: w.contentType}
+	p := *cmp.Or(r.properties, &amqp.Properties{})
+	p.Headers, p.ContentType = amqp.Table{}, cmp.Or(p.ContentType, w.contentType)
 	maps.Copy(p.Headers, r.headers)
 	maps.Copy(p.Headers, w.Headers)
 	if w.Persistent {

@@ -29,6 +29,8 @@ func (m *Measurement) locate() {
 		m.nodes, m.streamNodes = pairStreamHosts(m.nodes, m.StreamHost)
 	}
 	switch {
+	case w.Existing != nil:
+		m.manager = existingManager{queueManager{m}}
 	case w.superStream:
 		m.nodes, m.manager = m.streamNodes, superStream{w}
 	case w.mqtt:

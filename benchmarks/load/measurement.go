@@ -26,29 +26,35 @@ type Measurement struct {
 	Patience   time.Duration    // the longest time without any progress; 0 is DefaultPatience
 	// Ticks is called each second; it may be nil.
 	Ticks func(Tick)
+	// Timeline asks for [Result.Timeline].
+	Timeline bool
 
-	reached     bool             // the broker was there when the run began
-	nodes       []client.Address // Address and Others
-	node        int              // the node that answered last
-	gaveUp      bool             // the run has failed, so nothing waits for the broker any more
-	manager     manager
-	streamNodes []client.Address // the same nodes for the stream protocol
-	sessions    *sessions        // nil except over MQTT
-	outages     *outages
-	clock       clock
-	routing     routing
-	progress    *progress
-	tally       *tally // of the phase
-	recorders   []*recorder
-	links       []*link
-	producers   []*producer
-	byQueue     [][]*ledger
-	published   account
-	excused     uint64                  // the deliveries that refused and unconfirmed messages would make
-	there       []uint64                // messages in each queue, when they are only consumed
-	before      int64                   // the broker's memory before there were connections
-	confirm     *hdrhistogram.Histogram // of the whole phase
-	delivery    *hdrhistogram.Histogram
+	reached      bool             // the broker was there when the run began
+	nodes        []client.Address // Address and Others
+	node         int              // the node that answered last
+	gaveUp       bool             // the run has failed, so nothing waits for the broker any more
+	manager      manager
+	streamNodes  []client.Address // the same nodes for the stream protocol
+	sessions     *sessions        // nil except over MQTT
+	outages      *outages
+	team         *team         // nil unless there are several instances
+	ownProducers []int         // the numbers of this instance's
+	remains      []savedLedger // see [Part]
+	depth        depth         // of an existing topology
+	clock        clock
+	routing      routing
+	progress     *progress
+	tally        *tally // of the phase
+	recorders    []*recorder
+	links        []*link
+	producers    []*producer
+	byQueue      [][]*ledger
+	published    account
+	excused      uint64                  // the deliveries that refused and unconfirmed messages would make
+	there        []uint64                // messages in each queue, when they are only consumed
+	before       int64                   // the broker's memory before there were connections
+	confirm      *hdrhistogram.Histogram // of the whole phase
+	delivery     *hdrhistogram.Histogram
 }
 
 // Meter measures a broker's processes. Begin and End stand around each phase that is measured.
@@ -74,6 +80,9 @@ func (m *Measurement) Run(ctx context.Context) ([]Result, error) {
 	m.locate()
 	m.outages = &outages{}
 	results, err := m.run(ctx)
+	if m.team != nil {
+		m.team.leave(cmp.Or(context.Cause(ctx), err))
+	}
 	if ctx.Err() != nil {
 		results, err = m.interrupted(ctx, results)
 	} else if err != nil && m.reached && (m.Workload.Recording != nil || m.Workload.mqtt) {
@@ -90,20 +99,35 @@ func (m *Measurement) run(ctx context.Context) ([]Result, error) {
 	if err := m.findNode(ctx, m.Patience); err != nil {
 		return nil, err
 	}
-	m.reached, m.clock, m.routing = true, newClock(), w.routing()
+	m.clock, m.routing = newClock(), w.routing()
+	if w.Instances > 0 {
+		if err := m.join(ctx); err != nil {
+			return nil, err
+		}
+	}
+	m.reached = true
 	if w.Mode == ModeDeclare {
 		return m.declareOnly(ctx)
 	}
-	if w.Mode != ModeConsume {
-		if err := m.manage(ctx, func(a client.Address) error { return m.manager.declare(ctx, a) }); err != nil {
+	if w.Existing != nil || w.Mode != ModeConsume && w.leads() {
+		if err := m.manage(ctx, func(a client.Address) error { return m.manager.declare(ctx, a) }); err != nil && w.Existing != nil {
+			return nil, err
+		} else if err != nil {
 			return nil, fmt.Errorf("declare the workload's queues and exchanges: %w", err)
 		}
+	}
+	if err := m.team.meet(ctx, declared); err != nil {
+		return nil, err
 	}
 	if w.Mode == modeApp {
 		return m.runApp(ctx)
 	}
 	m.byQueue = make([][]*ledger, w.Queues)
 	m.progress = newProgress()
+	m.progress.quota.Store(never)
+	if w.Mode == ModeConsume && w.Messages > 0 {
+		m.progress.quota.Store(int64(w.Messages))
+	}
 	m.published = newAccount(m.routing)
 	results, err := m.phases(ctx)
 	if err != nil && (len(results) == 0 || ctx.Err() != nil) {
@@ -120,6 +144,9 @@ func (m *Measurement) phases(ctx context.Context) (results []Result, err error) 
 			return fmt.Errorf("broker's memory: %w", err)
 		}
 		if err := m.openPhase(ctx, p); err != nil {
+			return err
+		}
+		if err := m.team.meet(ctx, opened); err != nil {
 			return err
 		}
 		r, err := m.phase(ctx, p)
@@ -189,10 +216,7 @@ func (m *Measurement) open(ctx context.Context, p phase) error {
 	if p.produce {
 		producers = w.Producers
 	}
-	count := consumers + producers
-	if w.Connections > 0 {
-		count = min(count, w.Connections)
-	}
+	count := w.links(p.produce, p.consume)
 	m.recorders = nil
 	if w.latency() && !p.unmeasured && p.produce {
 		for range min(count, maxRecorders) {
@@ -200,12 +224,15 @@ func (m *Measurement) open(ctx context.Context, p phase) error {
 		}
 	}
 	m.tally = newTally(w.Queues, m.clock)
-	if err := m.dial(ctx, count); err != nil {
+	links, err := m.dial(ctx, count)
+	if err != nil {
 		return err
 	}
 	for i := range consumers { // before the producers: a message is to find its consumer there
-		if err := m.openConsumer(m.links[i%count], i%w.Queues); err != nil {
-			return err
+		if l := links[i%count]; l != nil {
+			if err := m.openConsumer(l, i%w.Queues); err != nil {
+				return err
+			}
 		}
 	}
 	if err := m.subscribe(); err != nil {
@@ -216,16 +243,18 @@ func (m *Measurement) open(ctx context.Context, p phase) error {
 		if w.Connections > 0 { // producer i beside consumer i
 			at = i % count
 		}
-		share := w.share(p.messages, i)
-		if err := m.openProducer(m.links[at], i, uint64(share)); err != nil {
+		if links[at] == nil {
+			continue
+		}
+		if err := m.openProducer(links[at], i, uint64(w.share(p.messages, i))); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// dial opens so many connections, some at the same time.
-func (m *Measurement) dial(ctx context.Context, count int) error {
+// dial opens so many connections, some at the same time. Those of other instances are nil in the result.
+func (m *Measurement) dial(ctx context.Context, count int) ([]*link, error) {
 	links, faults := make([]*link, count), make([]error, count)
 	var failed atomic.Bool
 	var dialers sync.WaitGroup
@@ -233,7 +262,7 @@ func (m *Measurement) dial(ctx context.Context, count int) error {
 	for range min(count, dialling) {
 		dialers.Go(func() {
 			for i := range next {
-				if failed.Load() {
+				if failed.Load() || !m.Workload.owns(i) {
 					continue
 				}
 				l, err := m.dialFirst(ctx, i, count)
@@ -242,7 +271,7 @@ func (m *Measurement) dial(ctx context.Context, count int) error {
 					failed.Store(true)
 					continue
 				}
-				links[i], l.clock = l, m.clock
+				links[i], l.clock, l.number = l, m.clock, i
 				if len(m.recorders) > 0 {
 					links[i].recorder = m.recorders[i%len(m.recorders)]
 				}
@@ -254,8 +283,8 @@ func (m *Measurement) dial(ctx context.Context, count int) error {
 	}
 	close(next)
 	dialers.Wait()
-	m.links = slices.DeleteFunc(links, func(l *link) bool { return l == nil })
-	return cmp.Or(faults...) // one is enough, they are all alike
+	m.links = slices.DeleteFunc(slices.Clone(links), func(l *link) bool { return l == nil })
+	return links, cmp.Or(faults...) // one is enough, they are all alike
 }
 
 // subscribe begins all consumers at the same time, as nearly as can be.
@@ -282,7 +311,9 @@ func (m *Measurement) openConsumer(l *link, queue int) error {
 		c.published = m.toDeliver
 	}
 	if m.Workload.Reconnect {
-		c.ledger.mayBeLate = m.published.mayBeLate
+		c.ledger.mayBeLate = func(s stamp) bool { // the doubts of other instances are not known here
+			return m.published.mayBeLate(s) || m.team != nil && !slices.Contains(m.ownProducers, int(s.producer))
+		}
 	}
 	l.deaf = m.Workload.StopReading
 	m.byQueue[queue] = append(m.byQueue[queue], c.ledger)
@@ -307,7 +338,9 @@ func (m *Measurement) openProducer(l *link, number int, share uint64) error {
 	if m.Workload.Reconnect {
 		p.outages = m.outages
 	}
-	m.producers = append(m.producers, p)
+	if m.producers = append(m.producers, p); m.team != nil {
+		m.ownProducers = append(m.ownProducers, number)
+	}
 	m.tally.feeds(routes)
 	p.last = func() { m.tally.ended(routes, p.next()) }
 	return nil

@@ -29,7 +29,7 @@ const (
 func (w *Workload) OverMQTT(qos uint8) {
 	w.mqtt, w.qos, w.AMQP1, w.AMQP010, w.Stream = true, qos, false, false, false
 	w.Mode, w.Exchange, w.AutoAck, w.AckEvery, w.StopReading = ModeFlow, ExchangeDefault, qos == 0, 1, false
-	w.Connections, w.Prefill, w.IdleBindings, w.RejectEvery, w.ConsumerRate, w.WarmUp = 0, 0, 0, 0, 0, 0
+	w.Connections, w.Prefill, w.IdleBindings, w.ConsumerRate, w.WarmUp = 0, 0, 0, 0, 0
 	w.Arguments, w.Headers, w.Label, w.BindingKeys, w.RoutingKeys = nil, nil, nil, nil, nil
 	w.Window = min(cmp.Or(w.Window, defaultTopicWindow), packetIDs)
 	if qos == 0 {

@@ -13,6 +13,13 @@ type Pace struct {
 // pace judges what was measured; nil is a workload without a rate. All that was sent is known.
 func (m *Measurement) pace(r *running, result *Result) *Pace {
 	w := &m.Workload
+	if w.Schedule != nil && r.produce { // a burst is meant to build a backlog, so deliveries may be late
+		var all uint64
+		for i := range w.Schedule {
+			all += w.Schedule[i].messages()
+		}
+		return &Pace{Rate: int(perSecond(all, w.Duration)), Published: !farBehind(w.Duration, result.PublishTime), Delivered: true}
+	}
 	if w.keepsTiming() && r.produce {
 		return recordedPace(m.producers, r, result)
 	}
@@ -20,6 +27,11 @@ func (m *Measurement) pace(r *running, result *Result) *Pace {
 		return nil
 	}
 	rate := float64(w.Rate)
+	if m.team != nil { // this instance's share of the deliveries is not known
+		own := rate * float64(len(m.producers)) / float64(w.Producers)
+		planned := time.Duration(float64(sum(m.published.sent))/rate*float64(time.Second)) - w.WarmUp
+		return &Pace{w.Rate, own == 0 || kept(result.Published, own, result.PublishTime, result.Confirm), !farBehind(planned, result.Elapsed)}
+	}
 	p := &Pace{Rate: w.Rate, Published: kept(result.Published, rate, result.PublishTime, result.Confirm)}
 	if result.Delivered > 0 {
 		p.Delivered = kept(result.Delivered, rate*m.copies(), result.Elapsed, result.EndToEnd)

@@ -13,7 +13,7 @@ import (
 type pacer struct {
 	start    time.Duration // of the run
 	interval time.Duration
-	times    *timetable // of a recording, whose interval is only the mean
+	times    timetable // of a recording or a schedule, whose interval is only the mean
 }
 
 // due is when the message is to be sent.
@@ -30,7 +30,7 @@ func (p *pacer) ready(now time.Duration) uint64 {
 		return 0
 	}
 	if p.times != nil {
-		return p.times.ready(now - p.start)
+		return readyIn(p.times, now-p.start)
 	}
 	return uint64((now-p.start)/p.interval) + 1
 }

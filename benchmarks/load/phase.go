@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -29,11 +30,13 @@ type running struct {
 	timing     timing
 	window     window
 	measuring  bool
+	aimed      bool // all instances have published, and the goals are set
 	interrupt  context.CancelCauseFunc
 	produced   chan struct{} // closed when all is published
 	producedAt time.Duration // valid then
 	readers    sync.WaitGroup
 	sampler    sampler
+	monitor    monitor
 	quiet      quiet
 
 	// Shared with the goroutines that serve the links.
@@ -57,7 +60,7 @@ type counters struct{ sent, confirmed, delivered uint64 }
 // phase lets the producers and consumers that are open run, until all is published and delivered.
 func (m *Measurement) phase(ctx context.Context, p phase) (Result, error) {
 	w := &m.Workload
-	result := Result{Workload: w.Name, ID: w.ID, Phase: p.name, PerDelivery: w.PerDelivery, Reconnect: w.Reconnect, began: m.clock.now()}
+	result := Result{Workload: w.Name, ID: w.ID, Phase: p.name, PerDelivery: w.PerDelivery, Reconnect: w.Reconnect, Limited: w.refusesWhenFull(), began: m.clock.now()}
 	r := &running{phase: p, workload: w, produced: make(chan struct{})}
 	m.confirm, m.delivery = newHistogram(), newHistogram()
 	for _, l := range m.links {
@@ -71,21 +74,46 @@ func (m *Measurement) phase(ctx context.Context, p phase) (Result, error) {
 	m.tellSupplies(r)
 	ctx, r.interrupt = context.WithCancelCause(ctx)
 	defer r.interrupt(nil)
+	if e := w.Existing; e != nil && len(e.observed()) > 0 {
+		var following sync.WaitGroup
+		defer following.Wait()
+		defer r.interrupt(nil)
+		following.Go(func() { m.depth.follow(ctx, m.nodes, e.observed(), m.clock) })
+	}
 	m.start(ctx, r)
 	err := m.watch(ctx, r)
+	m.progress.quota.Store(0) // prefetched messages return to their queues
 	if r.measuring {
 		err = errors.Join(err, m.end(r, &result))
 	}
 	if err == nil {
 		err = m.drain(ctx, r)
 	}
-	err = errors.Join(err, m.wind(r, err))
-	if err == nil {
-		err = context.Cause(ctx) // one that did not end well
+	if err != nil {
+		m.enterOngoing(r)
+	}
+	windErr := m.wind(r, err)
+	if err == nil && ctx.Err() != nil { // a link did not end well, which also explains a failure to close it
+		err, windErr = context.Cause(ctx), nil
+	}
+	err = errors.Join(err, windErr)
+	if w.takesOthers() && r.measuring { // some may have been taken since
+		result.Delivered = m.counters().delivered - r.window.counters.delivered
+	}
+	if m.team != nil {
+		_, _ = m.team.exchange(m.ownTotals(r)) // the others need the last deliveries, and this instance needs nothing more
 	}
 	for _, p := range m.producers {
 		result.Faults.Refused += p.refused
+		result.Unroutable += p.unroutable
 	}
+	for _, l := range slices.Concat(m.byQueue...) {
+		result.Rejected, result.Requeued = result.Rejected+l.rejected, result.Requeued+l.requeued
+	}
+	if err != nil { // the phase has had no last tick
+		r.sampler.collect()
+	}
+	m.enterTimeline(r, &result)
 	result.Confirm, result.ConfirmHistogram = summarise(m.confirm), m.confirm
 	result.EndToEnd, result.EndToEndHistogram = summarise(m.delivery), m.delivery
 	if r.measuring {
@@ -117,6 +145,8 @@ func (m *Measurement) end(r *running, result *Result) error {
 	}
 	if r.quiet.reached {
 		now = max(r.quiet.since, r.window.at) // the wait for more deliveries is not the broker's time
+	} else if last := time.Duration(m.progress.last.Load()); m.team != nil && r.workload.Schedule == nil && isClosed(r.produced) {
+		now = max(last, r.producedAt, r.window.at) // nor is the wait for the other instances
 	}
 	result.Elapsed = now - r.window.at
 	result.GeneratorCPU = processors.Own() - r.window.own
@@ -127,6 +157,9 @@ func (m *Measurement) end(r *running, result *Result) error {
 		case <-r.produced:
 			result.PublishTime = max(r.producedAt-r.window.at, 0)
 		default:
+		}
+		if r.workload.Schedule != nil { // a last pause counts, as it does for deliveries
+			result.PublishTime = max(result.PublishTime, min(r.workload.Duration, result.Elapsed))
 		}
 	}
 	result.PublishedBytes = result.Published * uint64(r.workload.Size.Mean())
@@ -195,9 +228,12 @@ func (m *Measurement) start(ctx context.Context, r *running) {
 		r.timing.until = r.timing.measured + w.Duration
 	}
 	for _, recorder := range m.recorders {
-		recorder.from = r.timing.measured
+		if m.team == nil || w.WarmUp > 0 { // another instance may have begun a moment sooner
+			recorder.from = r.timing.measured
+		}
 	}
 	r.sampler = sampler{measurement: m, phase: r.name, start: now, last: now, counters: m.counters()}
+	r.monitor, m.progress.start = m.newMonitor(r), now
 	m.schedule(r)
 	r.producing.Add(len(m.producers))
 	for i, l := range m.links {
@@ -225,12 +261,17 @@ func (m *Measurement) schedule(r *running) {
 	if r.unmeasured {
 		interval = 0
 	}
-	for i, p := range m.producers {
+	for _, p := range m.producers {
+		i := int(p.number)
+		if r.workload.Schedule != nil {
+			p.schedule(r.timing, pacer{start: r.timing.start, interval: 1, times: scheduled{r.workload, i}})
+			continue
+		}
 		if r.workload.keepsTiming() {
 			p.schedule(r.timing, r.workload.recordedPacer(r.timing.start, i))
 			continue
 		}
-		offset := time.Duration(float64(interval) * float64(i) / float64(len(m.producers)))
+		offset := time.Duration(float64(interval) * float64(i) / float64(r.workload.Producers))
 		if interval > 0 && len(m.producers) > manyProducers {
 			p.wake = make(chan struct{}, 1)
 		}

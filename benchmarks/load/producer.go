@@ -36,18 +36,21 @@ type producer struct {
 	last     func()        // if set, called after the last send, without waiting for confirms
 
 	// Owned by the sender.
-	magazine *magazine
-	player   *player       // replaces the magazine for a recording
-	done     bool          // all is published
-	total    uint64        // of its messages; unknown until the warm-up is over or the time is up
-	now      time.Duration // when the messages being sent are sent
+	magazine   *magazine
+	player     *player       // replaces the magazine for a recording
+	varies     bool          // its messages are composed one by one
+	stage      *Stage        // of a schedule
+	stageTotal uint64        // of its messages up to the end of that
+	done       bool          // all is published
+	total      uint64        // of its messages; unknown until the warm-up is over or the time is up
+	now        time.Duration // when the messages being sent are sent
 
 	// Owned by the link's reader until it has ended.
-	confirms client.Confirms
-	refused  uint64
-	excused  uint64        // the deliveries that its refused and unconfirmed messages would make
-	served   time.Duration // when confirms last moved; kept only with Reconnect
-	stranded bool          // its link broke after that
+	confirms   client.Confirms
+	refused    uint64
+	unroutable uint64
+	served     time.Duration // when confirms last moved; kept only with Reconnect
+	stranded   bool          // its link broke after that
 
 	// sentAt tells when publish n%window was sent, without a rate. The sender writes it before it counts the
 	// publish as sent, and again only when that is confirmed.
@@ -56,6 +59,7 @@ type producer struct {
 	sent      atomic.Uint64 // set by the sender before it writes
 	confirmed atomic.Uint64 // the floor of confirms, plus base; set by the reader
 	answered  atomic.Uint64 // the same without the publishes that were written off
+	excused   atomic.Uint64 // the deliveries that its refused and unconfirmed messages would make
 	moved     chan struct{} // confirmed or credit has moved; closed when the reader or the channel has ended
 	ended     atomic.Bool   // the channel was closed in good order
 }
@@ -74,7 +78,7 @@ const unlimited = math.MaxUint64
 func newProducer(l *link, w *Workload, routes []route, number int, first, share uint64) (*producer, error) {
 	p := &producer{
 		workload: w, routes: routes, number: uint16(number), first: first, window: uint64(w.Window), batches: w.Batches, share: share,
-		timed: w.latency() && l.recorder != nil, clock: l.clock,
+		timed: w.latency() && l.recorder != nil, clock: l.clock, varies: w.content.Varies(),
 	}
 	return p, p.attach(l, w)
 }
@@ -145,6 +149,9 @@ func (p *producer) publish() error {
 		if limit == 0 {
 			continue
 		}
+		if p.workload.Schedule != nil {
+			limit = min(limit, p.enterStage(sent))
+		}
 		frames, n, err := p.take(int(min(limit, math.MaxInt32)), stamps)
 		if err != nil {
 			return err
@@ -177,6 +184,11 @@ func (p *producer) isOverdue() bool {
 func (p *producer) take(limit int, stamps func(i int) stamp) (frames []byte, n int, err error) {
 	if p.player != nil {
 		return p.player.take(limit, stamps)
+	}
+	if p.varies {
+		if err := p.magazine.compose(limit, stamps); err != nil {
+			return nil, 0, err
+		}
 	}
 	frames, n = p.magazine.take(limit, stamps)
 	return frames, n, nil
@@ -232,7 +244,7 @@ func (p *producer) fixTotal(sent uint64) {
 
 // rest waits until a message is due.
 func (p *producer) rest(d time.Duration) error {
-	if p.player != nil && d > longRest {
+	if p.pace.times != nil && d > longRest {
 		return p.doze(d)
 	}
 	if p.wake == nil {
@@ -325,7 +337,7 @@ func (p *producer) doubt(set *track, tag uint64, multiple bool) (n uint64, err e
 	p.confirms.Each = func(publish uint64) {
 		sequence := p.first + p.base + publish - 1
 		set.add(sequence)
-		p.excused += uint64(len(p.routes[p.workload.routeIndex(int(p.number), sequence, len(p.routes))].queues))
+		p.excused.Add(uint64(len(p.routes[p.workload.routeIndex(int(p.number), sequence, len(p.routes))].queues)))
 		n++
 		if timed != nil {
 			timed(publish)
@@ -380,7 +392,7 @@ func (p *producer) waitingSince() time.Duration {
 func (p *producer) noteWait() {
 	since, now := p.waitingSince(), p.clock.now()
 	if now-since >= longWait || p.stranded && since <= p.link.opened {
-		p.outages.add(Outage{At: since, Length: now - since, Cause: "the broker sent no confirms"})
+		p.outages.add(Outage{At: since, Length: now - since, Cause: causeNoConfirms})
 	}
 	p.served, p.stranded = now, false
 }

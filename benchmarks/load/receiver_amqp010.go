@@ -60,10 +60,12 @@ func (r *receiver010) transfer(a *amqp010.Assembly) error {
 	}
 	r.nextID++
 	r.head = a.Body[:min(len(a.Body), stampSize)]
-	if r.stampInHeader {
-		r.head = findStamp(&r.headRoom, a.Header)
+	if r.mark != nil {
+		r.head = findStamp(&r.headRoom, r.mark, a.Header)
 	}
-	r.message()
+	if !r.message() {
+		r.nextID-- // it returns to its queue, as all later ones will
+	}
 	if r.autoAck && !r.ending && r.nextID-r.incomplete >= completeEvery {
 		r.completeAll()
 	}

@@ -77,8 +77,8 @@ func (r *receiver1) receive(b *amqp1.Body) error {
 	}
 	if !r.more {
 		r.tag, r.head = uint64(t.DeliveryID.Value), r.headRoom[:0]
-		if r.stampInHeader {
-			r.head = findStamp(&r.headRoom, b.Payload)
+		if r.mark != nil {
+			r.head = findStamp(&r.headRoom, r.mark, b.Payload)
 		} else if r.ledger.stamped {
 			body := peekData(b.Payload)
 			r.head = append(r.head, body[:min(len(body), stampSize)]...)

@@ -121,11 +121,11 @@ func (m *Measurement) reconnect(ctx context.Context, r *running, index int, old 
 		}
 		node := (old.node + 1 + try) % len(m.nodes)
 		l, err = within(ctx, attemptTime, func(ctx context.Context) (*link, error) {
-			l, err := m.dialLink(ctx, node, index, len(m.links))
+			l, err := m.dialLink(ctx, node, old.number, len(m.links))
 			if err != nil {
 				return nil, err
 			}
-			l.clock, l.recorder, l.node, l.resumed = old.clock, old.recorder, node, true
+			l.clock, l.recorder, l.number, l.node, l.resumed = old.clock, old.recorder, old.number, node, true
 			return l, l.adopt(ends, &m.Workload)
 		})
 		return err
@@ -181,7 +181,7 @@ func (m *Measurement) disturbed(r *running) bool {
 	if (w.lossy() || w.mayDrop() && r.consume) && !isClosed(m.progress.all.done) {
 		return true
 	}
-	if !w.Reconnect || !r.consume || w.StopReading || w.Mode == ModeConsume && (w.Messages > 0 || w.Duration > 0) {
+	if !w.Reconnect || !r.consume || w.Existing != nil && r.produce || w.StopReading || w.Mode == ModeConsume && (w.Messages > 0 || w.Duration > 0) {
 		return false
 	}
 	return r.broken.Load() > 0 || m.outages.any() || m.excused > 0 || m.progress.repeats.Load()
@@ -199,11 +199,11 @@ type quiet struct {
 func (m *Measurement) ranDry(ctx context.Context, r *running) bool {
 	q := &r.quiet
 	busy := func() bool {
-		return m.progress.turns.Load() != q.turns || m.progress.working.Load() > 0 || r.broken.Load() > 0
+		return m.progress.turns.Load()+uint64(m.progress.elsewhere.Load()) != q.turns || m.progress.working.Load() > 0 || r.broken.Load() > 0
 	}
 	now := m.clock.now()
 	if busy() || q.since == 0 {
-		q.turns, q.since = m.progress.turns.Load(), now
+		q.turns, q.since = m.progress.turns.Load()+uint64(m.progress.elsewhere.Load()), now
 		return false
 	}
 	wait := quietTime

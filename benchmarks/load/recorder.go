@@ -81,26 +81,32 @@ type Tick struct {
 	EndToEnd  *Latency
 }
 
-// collect enters the latencies since the last tick, and adds them to those of the whole phase.
-func (t *Tick) collect(from []*recorder, confirms, deliveries *hdrhistogram.Histogram) {
-	if len(from) == 0 {
+// sampler makes the ticks of a phase. It is owned by the goroutine that watches.
+type sampler struct {
+	measurement       *Measurement
+	phase             string
+	start, last       time.Duration
+	counters          counters
+	confirm, delivery *hdrhistogram.Histogram // since the last tick; nil before the first latencies
+}
+
+// collect adds the latencies since the last call to those of the tick and of the phase.
+func (s *sampler) collect() {
+	m := s.measurement
+	if len(m.recorders) == 0 {
 		return
 	}
 	confirm, delivery := newHistogram(), newHistogram()
-	for _, r := range from {
+	for _, r := range m.recorders {
 		r.collect(confirm, delivery)
 	}
-	t.Confirm, t.EndToEnd = summarise(confirm), summarise(delivery)
-	confirms.Merge(confirm)
-	deliveries.Merge(delivery)
-}
-
-// sampler makes the ticks of a phase. It is owned by the goroutine that watches.
-type sampler struct {
-	measurement *Measurement
-	phase       string
-	start, last time.Duration
-	counters    counters
+	m.confirm.Merge(confirm)
+	m.delivery.Merge(delivery)
+	if s.confirm != nil {
+		confirm.Merge(s.confirm)
+		delivery.Merge(s.delivery)
+	}
+	s.confirm, s.delivery = confirm, delivery
 }
 
 // tick collects the latencies since the last one and tells what happened.
@@ -111,7 +117,10 @@ func (s *sampler) tick(now time.Duration, warmUp bool) {
 	t.Sent, t.Confirmed = counters.sent-s.counters.sent, counters.confirmed-s.counters.confirmed
 	t.Delivered = counters.delivered - s.counters.delivered
 	s.counters, s.last = counters, now
-	t.collect(m.recorders, m.confirm, m.delivery)
+	s.collect()
+	if s.confirm != nil {
+		t.Confirm, t.EndToEnd, s.confirm, s.delivery = summarise(s.confirm), summarise(s.delivery), nil, nil
+	}
 	if m.Ticks != nil && t.Span > 0 {
 		m.Ticks(t)
 	}

@@ -46,6 +46,16 @@ type Result struct {
 	// Neighbour is what another load did meanwhile; nil: there was none.
 	Neighbour *Neighbour `json:"neighbour,omitempty"`
 
+	Schedule    []StageResult `json:"schedule,omitempty"`
+	Timeline    []Sample      `json:"timeline,omitempty"` // with a schedule or [Measurement.Timeline], as is the peak
+	PeakBacklog uint64        `json:"peak_backlog,omitempty"`
+
+	Rejected   uint64  `json:"rejected,omitempty"`   // they count as delivered
+	Requeued   uint64  `json:"requeued,omitempty"`   // they count when they return
+	Unroutable uint64  `json:"unroutable,omitempty"` // publishes to an existing exchange that reached no queue
+	Return     *Return `json:"return,omitempty"`
+	Limited    bool    `json:"limited,omitempty"` // the queues were asked to refuse publishes at a limit
+
 	Faults Faults `json:"faults"`
 	Fates
 	Left      uint64   `json:"left"` // messages in the queues after all had been delivered and acknowledged
@@ -59,6 +69,12 @@ type Result struct {
 	Outages   []Outage `json:"outages,omitempty"`
 
 	began time.Duration // on the run's clock
+}
+
+// Return counts the deliveries of a run that publishes to an existing topology, and consumes from it.
+type Return struct {
+	Own    uint64 `json:"own"`    // messages of the run that arrived at least once
+	Others uint64 `json:"others"` // deliveries of other messages
 }
 
 // Cost is what the broker's processes used.
@@ -117,20 +133,29 @@ func (r *Result) enter(found findings) {
 func (r *Result) Failed() bool {
 	faults := r.Faults
 	faults.Refused = r.unexpectedRefusals()
-	return faults.Any() || r.Left+r.Queued+r.unexpectedRepeats() > 0
+	return faults.Any() || r.Left+r.unexpectedQueued()+r.unexpectedRepeats() > 0
 }
 
-// unexpectedRefusals is 0 after an outage, in which a broker should refuse what it cannot store.
+// unexpectedQueued is 0 after an interrupt, which leaves messages in the queues.
+func (r *Result) unexpectedQueued() uint64 {
+	if r.Interrupted {
+		return 0
+	}
+	return r.Queued
+}
+
+// unexpectedRefusals is 0 after an outage, in which a broker should refuse what it cannot store, and if it was asked to refuse.
 func (r *Result) unexpectedRefusals() uint64 {
-	if len(r.Outages) > 0 {
+	if r.Reconnect && len(r.Outages) > 0 || r.Limited {
 		return 0
 	}
 	return r.Faults.Refused
 }
 
-// unexpectedRepeats is 0 with Reconnect, because a fail-over redelivers even on connections that survive it.
+// unexpectedRepeats is 0 with Reconnect, because a fail-over redelivers even on connections that survive it. An interrupted
+// instance leaves its messages to the others.
 func (r *Result) unexpectedRepeats() uint64 {
-	if r.Reconnect {
+	if r.Reconnect || r.Interrupted {
 		return 0
 	}
 	return r.Redelivered
@@ -146,7 +171,7 @@ func (r *Result) Account() (lines []string) {
 		cause, _, _ := strings.Cut(o.Cause, "\n")
 		lines = append(lines, fmt.Sprintf("outage %d: %s, from %.1fs into the run; %s", i+1, length, o.At.Seconds(), cause))
 	}
-	if len(lines) == 0 && r.Fates == (Fates{}) {
+	if len(lines) == 0 && r.Fates == (Fates{}) && (!r.Limited || r.Faults.Refused == 0) {
 		return nil
 	}
 	if r.Unverified {
@@ -180,7 +205,7 @@ func (r *Result) Trouble() string {
 		{"foreign", r.Faults.Foreign},
 		{"refused", r.unexpectedRefusals()},
 		{"left", r.Left},
-		{"still queued", r.Queued},
+		{"still queued", r.unexpectedQueued()},
 		{"redelivered", r.unexpectedRepeats()},
 		{"unknown", r.Unknown},
 	} {

@@ -6,12 +6,13 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/millrace-mq/millrace/internal/client"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
-// QueueAtRisk is an existing queue whose messages a run would discard.
+// QueueAtRisk is an existing queue that a run would delete or drain.
 type QueueAtRisk struct {
 	Name      string
 	Ready     int
@@ -19,12 +20,19 @@ type QueueAtRisk struct {
 	Drained   bool // the run consumes from the queue instead of deleting it
 }
 
-// QueuesAtRisk returns the queues with messages or consumers that the workloads would delete or drain. It changes nothing.
+// needsConsent is false only for a queue with a made-up name that no run uses: it may be drained, or deleted if it is empty.
+func (q QueueAtRisk) needsConsent() bool {
+	return !strings.HasPrefix(q.Name, ownPrefix) || q.Consumers > 0 || q.Ready > 0 && !q.Drained
+}
+
+// QueuesAtRisk returns the existing queues that the workloads would delete or drain. It changes nothing.
 func QueuesAtRisk(ctx context.Context, a client.Address, workloads []Workload) (found []QueueAtRisk, err error) {
 	drained := map[string]bool{}
 	for _, w := range workloads {
 		for i := range w.queuesAtRisk() {
-			drained[w.nameOf(i)] = w.Mode == ModeConsume
+			if name := w.nameOf(i); !w.isUnique(name) {
+				drained[name] = w.Mode == ModeConsume || w.Existing != nil
+			}
 		}
 	}
 	if len(drained) == 0 {
@@ -40,8 +48,11 @@ func QueuesAtRisk(ctx context.Context, a client.Address, workloads []Workload) (
 		if err != nil {
 			return nil, errors.Join(fmt.Errorf("check whether the queues are in use: %w", err), ctx.Err())
 		}
-		if q.MessageCount > 0 || q.ConsumerCount > 0 {
-			found = append(found, QueueAtRisk{name, int(q.MessageCount), int(q.ConsumerCount), drained[name]})
+		if q == nil {
+			continue
+		}
+		if at := (QueueAtRisk{name, int(q.MessageCount), int(q.ConsumerCount), drained[name]}); at.needsConsent() {
+			found = append(found, at)
 		}
 	}
 	return found, c.Close()
@@ -54,15 +65,17 @@ func (w *Workload) queuesAtRisk() int {
 		return 0
 	case w.mqtt || w.superStream: // see PartitionsAtRisk
 		return 0
-	case w.Mode != ModeConsume:
+	case w.Existing != nil && !w.consumes():
+		return 0
+	case w.Mode != ModeConsume && w.Existing == nil:
 		return w.Queues + w.IdleQueues
-	case w.Stream || w.ConsumerArguments["x-browse"] == true:
+	case w.onlyReads():
 		return 0
 	}
 	return w.Queues
 }
 
-// lookUpQueue returns zero counts for a missing queue, and then reopens the channel, which the broker has closed.
+// lookUpQueue returns nil for a missing queue, and then reopens the channel, which the broker has closed.
 func lookUpQueue(c *client.Conn, name string) (*amqp.QueueDeclareOk, error) {
 	q, err := queueState(c, name)
 	if !queueIsGone(err) {
@@ -71,5 +84,5 @@ func lookUpQueue(c *client.Conn, name string) (*amqp.QueueDeclareOk, error) {
 	if err = c.Send(client.FirstChannel, &amqp.ChannelCloseOk{}); err == nil {
 		_, err = call(c, &amqp.ChannelOpen{}, amqp.ChannelOpenOkID)
 	}
-	return &amqp.QueueDeclareOk{}, err
+	return nil, err
 }

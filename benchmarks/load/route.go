@@ -15,6 +15,8 @@ type route struct {
 	key     string
 	headers amqp.Table // of a headers exchange
 	queues  []int      // that it leads to, each once
+
+	properties *amqp.Properties // of the message that is being encoded, without its headers; may be nil
 }
 
 // binding is one of the queues' ties to the exchange.
@@ -102,6 +104,11 @@ func (w *Workload) routing() routing {
 	switch {
 	case w.Recording != nil:
 		r.shared, r.counts = w.recordedRoutes(), make([]routeCounts, w.Producers)
+	case w.Existing != nil: // nobody knows where its keys lead
+		r.shared = make([]route, max(len(w.RoutingKeys), 1))
+		for i, key := range w.RoutingKeys {
+			r.shared[i].key = key
+		}
 	case w.Exchange == ExchangeFanout:
 		r.shared = w.routesToAll()
 	case w.keyed() && len(w.BindingKeys)+len(w.RoutingKeys) > 0:

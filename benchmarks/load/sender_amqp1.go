@@ -34,7 +34,7 @@ func (c *credit) room(m *magazine) uint64 {
 
 // openProducer attaches a link to the address of the only route, or else an anonymous one.
 func (l *link1) openProducer(p *producer, w *Workload, routes []route) error {
-	anonymous := len(routes) > 1
+	anonymous := len(routes) > 1 || w.content.HasKeys()
 	p.credit, p.magazine = &credit{}, newMagazine(w, routes, p.first, encode1(w, l.conn, p.channel-1, anonymous))
 	a := &amqp1.Attach{Role: amqp1.Sender, Source: &amqp1.Source{}, Target: &amqp1.Target{}, InitialDeliveryCount: amqp1.Some[uint32](0)}
 	if !anonymous {
@@ -127,6 +127,9 @@ func (s *sender1) settleRange(d *amqp1.Disposition) error {
 	settle := (*producer).settle
 	if d.State.Code == amqp1.CodeRejected {
 		settle = (*producer).refuse
+	}
+	if d.State.Code == amqp1.CodeReleased && s.workload.Existing != nil {
+		s.unroutable += last - first + 1
 	}
 	if first == floor+1 {
 		return settle(s.producer, last, true)

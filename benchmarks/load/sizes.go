@@ -84,6 +84,12 @@ func (s *Sizes) Set(text string) (err error) {
 	return err
 }
 
+// MarshalText implements [encoding.TextMarshaler].
+func (s *Sizes) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
+
+// UnmarshalText implements [encoding.TextUnmarshaler].
+func (s *Sizes) UnmarshalText(text []byte) error { return s.Set(string(text)) }
+
 // Type is how a flag's usage names the value.
 func (s *Sizes) Type() string { return "bytes" }
 

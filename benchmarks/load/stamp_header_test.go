@@ -11,13 +11,13 @@ func FuzzStampIsFoundAmongOtherHeaders(f *testing.F) {
 	f.Fuzz(func(t *testing.T, others []byte, n uint32) {
 		var room [stampSize]byte
 		l := ledger{producers: make([]*track, 1)}
-		if _, ours := l.note(findStamp(&room, others)); ours && !bytes.Contains(others, []byte(stampMark)) {
+		if _, ours := l.note(findStamp(&room, []byte(stampMark), others)); ours && !bytes.Contains(others, []byte(stampMark)) {
 			t.Error("a message without a stamp is not foreign")
 		}
 		want := stamp{producer: 3, sequence: uint64(n), due: int64(n) << 8}
 		encoded := append([]byte(stampMark+blankStamp), others...)
-		want.putDigits(encoded[stampOffset(encoded):])
-		if got := parseStamp(findStamp(&room, encoded)); got != want {
+		want.putDigits(encoded[stampOffset(encoded, []byte(stampMark)):])
+		if got := parseStamp(findStamp(&room, []byte(stampMark), encoded)); got != want {
 			t.Errorf("got %+v, want %+v", got, want)
 		}
 	})

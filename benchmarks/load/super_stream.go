@@ -25,10 +25,6 @@ func (w *Workload) OverSuperStream(partitions int) {
 	w.Consumers *= partitions
 }
 
-func (w *Workload) superStreamName() string {
-	return cmp.Or(w.QueueName, "millrace-bench."+w.Name+".super")
-}
-
 // superStream is the [manager] of a super stream. It uses the stream protocol, because AMQP reaches only one shard.
 type superStream struct{ w *Workload }
 
@@ -137,26 +133,35 @@ func (s superStream) count(ctx context.Context, a client.Address) ([]uint64, err
 	return countStreams(ctx, a, streams)
 }
 
-// countStreams asks each stream's leader for the number of its messages. A missing stream has none.
+// countStreams counts the messages of each stream. A missing one has none.
 func countStreams(ctx context.Context, a client.Address, streams []string) (counts []uint64, err error) {
 	for _, stream := range streams {
-		var first, end uint64
-		conn, err := streamDialer{follow: true}.dialFor(ctx, a, stream)
-		if err == nil {
-			first, end, err = streamBounds(conn, stream)
-			closeStream(conn)
-		}
+		n, err := countStream(ctx, a, stream)
 		if unlessMissing(err) != nil {
-			return nil, fmt.Errorf("count the messages of %s: %w", stream, err)
+			return nil, err
 		}
-		counts = append(counts, excess(end, first))
+		counts = append(counts, n)
 	}
 	return counts, nil
 }
 
-// PartitionsAtRisk returns the streams with messages that the run would delete to make its super stream. It changes nothing.
+// countStream asks a stream's leader for the number of its messages.
+func countStream(ctx context.Context, a client.Address, stream string) (uint64, error) {
+	var first, end uint64
+	conn, err := streamDialer{follow: true}.dialFor(ctx, a, stream)
+	if err == nil {
+		first, end, err = streamBounds(conn, stream)
+		closeStream(conn)
+	}
+	if err != nil {
+		return 0, fmt.Errorf("count the messages of %s: %w", stream, err)
+	}
+	return excess(end, first), nil
+}
+
+// PartitionsAtRisk returns the streams that the run would delete to make its super stream. It changes nothing.
 func (m *Measurement) PartitionsAtRisk(ctx context.Context) (found []QueueAtRisk, err error) {
-	if !m.Workload.superStream || m.Workload.Mode == ModeConsume {
+	if !m.Workload.superStream || m.Workload.Mode == ModeConsume || m.Workload.isUnique(m.Workload.superStreamName()) {
 		return nil, nil
 	}
 	m.locate()
@@ -170,11 +175,14 @@ func (m *Measurement) PartitionsAtRisk(ctx context.Context) (found []QueueAtRisk
 	}
 	streams, _ := s.partitions()
 	streams = slices.Compact(slices.Sorted(slices.Values(append(streams, existing...))))
-	counts, err := countStreams(ctx, a, streams)
-	for i, n := range counts {
-		if n > 0 {
-			found = append(found, QueueAtRisk{Name: streams[i], Ready: int(n)})
+	for _, stream := range streams {
+		n, err := countStream(ctx, a, stream)
+		if unlessMissing(err) != nil {
+			return nil, err
+		}
+		if q := (QueueAtRisk{Name: stream, Ready: int(n)}); err == nil && q.needsConsent() {
+			found = append(found, q)
 		}
 	}
-	return found, err
+	return found, nil
 }

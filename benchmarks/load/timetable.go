@@ -7,8 +7,13 @@ import (
 	"time"
 )
 
-// timetable says when the messages of a recording are due at one producer, counted from the start. It is immutable.
-type timetable struct {
+// timetable says when the messages of one producer are due, counted from the start. It is immutable.
+type timetable interface {
+	due(sequence uint64) time.Duration
+}
+
+// recordedTimes is the timetable of a recording.
+type recordedTimes struct {
 	workload *Workload
 	producer int
 	stretch  float64 // multiplies the recorded times
@@ -25,7 +30,7 @@ func (w *Workload) keepsTiming() bool { return w.Recording != nil && (w.Rate > 0
 // recordedPacer returns a producer's pacer for such a workload. A Rate is the mean of the part that is played, which may be busier or
 // quieter than the whole recording.
 func (w *Workload) recordedPacer(start time.Duration, producer int) pacer {
-	t := &timetable{workload: w, producer: producer, stretch: 1 / w.Speed}
+	t := &recordedTimes{workload: w, producer: producer, stretch: 1 / w.Speed}
 	if rate := float64(w.Rate); rate > 0 {
 		warm, measured := math.Ceil(rate*w.WarmUp.Seconds()), math.Ceil(float64(w.Messages)+rate*w.Duration.Seconds())
 		gap, from, to := float64(time.Second)/rate, w.Recording.At(uint64(warm)), w.Recording.At(uint64(warm+measured))
@@ -37,9 +42,9 @@ func (w *Workload) recordedPacer(start time.Duration, producer int) pacer {
 }
 
 // saturated converts nanoseconds to a Duration to which a time of the run can still be added.
-func saturated(ns float64) time.Duration { return time.Duration(min(math.Round(ns), 1<<62)) }
+func saturated(ns float64) time.Duration { return time.Duration(min(math.Round(ns), never)) }
 
-func (t *timetable) due(sequence uint64) time.Duration {
+func (t *recordedTimes) due(sequence uint64) time.Duration {
 	n := t.workload.recordedNumber(t.producer, sequence)
 	at := t.workload.Recording.At(n)
 	if n < t.warmUp {
@@ -48,8 +53,8 @@ func (t *timetable) due(sequence uint64) time.Duration {
 	return saturated(t.stretch*at + t.shift)
 }
 
-// ready returns how many messages are due by a time.
-func (t *timetable) ready(now time.Duration) uint64 {
+// readyIn returns how many messages are due by a time.
+func readyIn(t timetable, now time.Duration) uint64 {
 	most := 1
 	for most < 1<<(sequenceBits-1) && t.due(uint64(most)) <= now {
 		most *= 2
@@ -57,7 +62,7 @@ func (t *timetable) ready(now time.Duration) uint64 {
 	return uint64(sort.Search(most, func(n int) bool { return t.due(uint64(n)) > now }))
 }
 
-// longRest is the wait from which a producer of a recording watches its link, instead of sleeping precisely. A recording can pause for hours.
+// longRest is the wait from which a producer with a timetable watches its link, instead of sleeping precisely. It can pause for hours.
 const longRest = 20 * time.Millisecond
 
 // doze waits for most of a long rest.
@@ -72,7 +77,7 @@ func (p *producer) doze(d time.Duration) error {
 	return nil
 }
 
-// pausing reports whether a producer waits for the next message of a recording, so that a lack of progress is no stall.
+// pausing reports whether a producer waits for the next message of its timetable, so that a lack of progress is no stall.
 func pausing(producers []*producer, now time.Duration) bool {
 	return slices.ContainsFunc(producers, func(p *producer) bool {
 		sent := p.sent.Load()

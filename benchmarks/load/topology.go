@@ -3,7 +3,6 @@ package load
 import (
 	"context"
 	"fmt"
-	"strconv"
 
 	"github.com/millrace-mq/millrace/internal/client"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
@@ -33,7 +32,7 @@ func declare(ctx context.Context, a client.Address, w *Workload) error {
 	if err != nil || w.Exchange == ExchangeDefault {
 		return closeAfter(c, err)
 	}
-	exchange := &amqp.ExchangeDeclare{Exchange: w.exchangeName(), Type: string(w.Exchange), Durable: true}
+	exchange := &amqp.ExchangeDeclare{Exchange: w.exchangeName(), Type: string(w.Exchange), Durable: true, AutoDelete: w.isolated}
 	if _, err := call(c, exchange, amqp.ExchangeDeclareOkID); err != nil {
 		return err
 	}
@@ -52,21 +51,12 @@ func closeAfter(c *client.Conn, err error) error {
 	return c.Close()
 }
 
-// nameOf names the queues and then the idle ones.
-func (w *Workload) nameOf(i int) string {
-	if i < w.Queues || w.Recording != nil {
-		return w.queueName(i)
-	}
-	return "millrace-bench." + w.Name + ".idle." + strconv.Itoa(i-w.Queues)
-}
-
 func declaration(w *Workload, name string) amqp.Method {
+	arguments := w.Arguments
 	if w.app.ttl > 0 && name == w.queueName(1) {
-		return &amqp.QueueDeclare{Queue: name, Durable: true, Arguments: amqp.Table{
-			"x-message-ttl": int32(w.app.ttl.Milliseconds()), "x-dead-letter-exchange": "", "x-dead-letter-routing-key": w.queueName(0),
-		}}
+		arguments = amqp.Table{"x-message-ttl": int32(w.app.ttl.Milliseconds()), "x-dead-letter-exchange": "", "x-dead-letter-routing-key": w.queueName(0)}
 	}
-	return &amqp.QueueDeclare{Queue: name, Durable: true, Arguments: w.Arguments}
+	return &amqp.QueueDeclare{Queue: name, Durable: true, Arguments: w.withExpiry(name, arguments)}
 }
 
 // ready is how many messages are in each queue.

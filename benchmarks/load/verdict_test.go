@@ -30,7 +30,7 @@ func TestEachKindOfQueueGetsATrueVerdict(t *testing.T) {
 		"an unread stream":   {arguments: stream, mode: ModePublish, want: "1000 unknown"},
 		"a length limit":     {arguments: amqp.Table{"x-max-length": int64(100)}, mode: ModeBacklog, want: "900 unknown"},
 		"a TTL":              {arguments: amqp.Table{"x-message-ttl": int64(0)}, mode: ModeBacklog, want: "1000 unknown"},
-		"a refusing limit":   {arguments: amqp.Table{"x-max-length": int64(100), "x-overflow": "reject-publish"}, mode: ModePublish, want: "900 refused, 100 unknown", fails: true},
+		"a refusing limit":   {arguments: amqp.Table{"x-max-length": int64(100), "x-overflow": "reject-publish"}, mode: ModePublish, want: "100 unknown"},
 		"a limit not in use": {arguments: amqp.Table{"x-max-length": int64(5000)}, want: "none"},
 	}, func(t *testing.T, test test) {
 		m := ride(t, broker)

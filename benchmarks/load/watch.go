@@ -1,6 +1,7 @@
 package load
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,21 +20,31 @@ func (m *Measurement) watch(ctx context.Context, r *running) error {
 	if !r.consume || r.workload.StopReading {
 		delivered = nil
 	}
+	// open says that it is not known yet how many deliveries are to come, or that an existing topology is still at work.
+	open, existing := true, r.workload.Existing != nil && r.produce
+	if existing {
+		delivered = nil
+	}
 	warm, enough := m.timers(r)
-	stall := m.newStall()
-	tick := time.NewTicker(time.Second)
-	defer tick.Stop()
+	stall, stageEnd := m.newStall(), r.monitor.timeline.nextEnd(m.clock.now())
+	tick, samples := time.Tick(time.Second), time.Tick(sampleEvery)
 	var poll <-chan time.Time
-	for produced != nil || delivered != nil || poll != nil && r.workload.Prefill == 0 && m.disturbed(r) {
+	for open || delivered != nil || stageEnd != nil || poll != nil && r.workload.Prefill == 0 && m.disturbed(r) {
+		var err error
 		select {
 		case <-ctx.Done():
 			r.sampler.tick(m.clock.now(), !r.measuring)
 			return context.Cause(ctx)
 		case <-produced:
-			produced, poll = nil, m.poll()
-			if err := m.setGoals(ctx, r); err != nil {
-				return err
+			if produced = nil; m.team != nil {
+				m.team.tell(func(own *status) { own.Totals, own.Step = m.ownTotals(r), published })
 			}
+		case <-samples:
+			err = m.sample(r)
+		case <-stageEnd:
+			err = m.sample(r)
+			m.endStage(r)
+			stageEnd = r.monitor.timeline.nextEnd(m.clock.now())
 		case <-delivered:
 			delivered = nil
 		case <-poll:
@@ -43,17 +54,29 @@ func (m *Measurement) watch(ctx context.Context, r *running) error {
 		case <-enough:
 			delivered = nil
 		case <-warm:
-			if err := m.begin(r); err != nil {
-				return err
-			}
-		case <-tick.C:
+			err = m.begin(r)
+		case <-tick:
 			if m.Ticks != nil { // else it is work for nobody, on a CPU that a broker may want
 				r.sampler.tick(m.clock.now(), !r.measuring)
 			}
-			if err := stall.check(); err != nil {
-				return err
+			if !existing || !r.aimed {
+				err = stall.check()
 			}
 		}
+		if err == nil && !r.aimed && produced == nil && (m.team == nil || m.team.reached(published)) {
+			r.aimed, open, poll = true, existing, m.poll()
+			err = m.setGoals(ctx, r)
+		}
+		if err != nil {
+			return err
+		}
+		if open && r.aimed && stageEnd == nil {
+			r.quiet.reached, r.quiet.since = r.monitor.aftermath.isOver(m, r)
+			open = !r.quiet.reached
+		}
+	}
+	if r.monitor.timeline != nil {
+		_ = m.sample(r) // the end of another instance no longer matters
 	}
 	r.sampler.tick(m.clock.now(), !r.measuring)
 	if !r.measuring && !r.unmeasured {
@@ -92,10 +115,17 @@ func (m *Measurement) setGoals(ctx context.Context, r *running) error {
 	before := m.deliveries()
 	for _, p := range m.producers {
 		m.published.sent[p.number] += p.sent.Load()
-		m.excused += p.excused // the producer's channel has closed, so the count is final
+		m.excused += p.excused.Load() // the producer's channel has closed, so the count is final
+	}
+	if m.team != nil {
+		others := m.team.others()
+		for producer, n := range others.Sent {
+			m.published.sent[producer] += n
+		}
+		m.excused += others.Excused
 	}
 	all := m.deliveries()
-	if r.consume {
+	if r.consume && r.workload.Existing == nil {
 		measured := all
 		if r.workload.Prefill > 0 {
 			measured = all - before
@@ -134,8 +164,7 @@ func (m *Measurement) drain(ctx context.Context, r *running) error {
 		return nil
 	}
 	stall := m.newStall()
-	tick := time.NewTicker(time.Second)
-	defer tick.Stop()
+	tick := time.Tick(sampleEvery)
 	for done, poll := m.progress.all.done, m.poll(); done != nil || m.disturbed(r); {
 		select {
 		case <-ctx.Done():
@@ -146,8 +175,8 @@ func (m *Measurement) drain(ctx context.Context, r *running) error {
 			if m.ranDry(ctx, r) {
 				return nil
 			}
-		case <-tick.C:
-			if err := stall.check(); err != nil {
+		case <-tick:
+			if err := cmp.Or(m.sample(r), stall.check()); err != nil {
 				return err
 			}
 		}
@@ -169,7 +198,8 @@ func (m *Measurement) wind(r *running, failed error) (err error) {
 		}
 	}
 	m.progress.aborted.Store(failed != nil || r.quiet.reached || r.workload.ConsumerTime > 0)
-	orderly := failed == nil || errors.Is(failed, errStalled) && isClosed(r.produced)
+	_, elsewhere := errors.AsType[instanceFailed](failed)
+	orderly := failed == nil || (elsewhere || errors.Is(failed, errStalled)) && isClosed(r.produced)
 	if !orderly {
 		abort()
 	} else if failed != nil {
@@ -199,17 +229,30 @@ func (m *Measurement) wind(r *running, failed error) (err error) {
 type stall struct {
 	measurement *Measurement
 	last        counters
+	others      uint64 // the sum of the other instances' counters
 	since       time.Duration
 }
 
-func (m *Measurement) newStall() stall { return stall{m, m.counters(), m.clock.now()} }
+func (m *Measurement) newStall() stall { return stall{m, m.counters(), 0, m.clock.now()} }
 
 // check returns an error when nothing has moved for too long.
 func (s *stall) check() error {
 	m := s.measurement
 	now, at := m.counters(), m.clock.now()
-	if now != s.last || pausing(m.producers, at) {
-		s.last, s.since = now, at
+	others, lull := uint64(0), false
+	if m.team != nil {
+		t := m.team.others()
+		others = sum(t.Sent) + sum(t.Confirmed) + sum(t.Delivered)
+	}
+	if w, elapsed := &m.Workload, at-m.progress.start; w.Schedule != nil && elapsed < w.Duration {
+		stage, _ := w.Schedule.at(elapsed)
+		lull = stage.Rate == 0
+	}
+	if w := &m.Workload; w.Existing != nil && !w.produces() && w.Duration > 0 { // the user's services may have nothing to send
+		lull = true
+	}
+	if now != s.last || others != s.others || lull || pausing(m.producers, at) {
+		s.last, s.others, s.since = now, others, at
 		return nil
 	}
 	idle := at - s.since
@@ -217,7 +260,7 @@ func (s *stall) check() error {
 		return nil
 	}
 	return fmt.Errorf("%w for %v, with %d messages sent, %d confirmed and %s delivered",
-		errStalled, idle.Round(time.Second), now.sent, now.confirmed, m.progress.all.of(now.delivered))
+		errStalled, idle.Round(time.Second), now.sent, now.confirmed, m.progress.all.of(now.delivered+uint64(m.progress.elsewhere.Load())))
 }
 
 // of formats a number of deliveries and the goal.

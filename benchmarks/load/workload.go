@@ -5,19 +5,27 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"strconv"
+	"slices"
 	"strings"
 	"time"
 
+	"github.com/millrace-mq/millrace/benchmarks/internal/compose"
 	"github.com/millrace-mq/millrace/benchmarks/internal/recording"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
-// Workload says what load is put on a broker.
+// Workload says what load is put on a broker. Its JSON has what the instances of a run must agree on, and what their audit needs.
 type Workload struct {
 	ID      string // in the list of workloads that brokers are compared by, such as W3; may be ""
 	Name    string
 	Summary string
+
+	// Run is a part of the names that are made up, if it is not "". See [Workload.Isolate].
+	Run      string
+	isolated bool // Run is random
+	// Instances share the run, if there are any. This one has the number Instance, from 0.
+	Instances int
+	Instance  int `json:"-"`
 
 	Mode Mode
 	// Messages are published by all producers together, not counting those of the warm-up. With a Duration
@@ -26,6 +34,8 @@ type Workload struct {
 	Duration time.Duration
 	// WarmUp is how long the load runs before anything is measured. What is sent then is checked all the same.
 	WarmUp time.Duration
+	// Schedule is set by [Workload.UseSchedule], and replaces Rate, Size and ConsumerTime.
+	Schedule Schedule
 
 	// TLS asks for the broker's TLS port. The caller of a measurement must choose the address accordingly.
 	TLS bool
@@ -43,11 +53,13 @@ type Workload struct {
 	Size       Sizes
 	Persistent bool
 	Headers    amqp.Table // the same in every message
-	Label      *Label     // nil for none
+	Label      *Label     `json:"-"` // nil for none
 	// Bodies are sent in turn instead of one fixed pattern, and then Size must be their size. The stamp replaces their first bytes.
-	Bodies      [][]byte
-	wholeBodies bool // see UseBodies
-	contentType string
+	Bodies            [][]byte          `json:"-"`
+	WholeBodies       bool              // see UseBodies
+	content           *compose.Composer // see UseContent
+	Expiring, Delayed bool              // the messages ask for that themselves
+	contentType       string
 	// Window is how many publishes of a producer may be unconfirmed; 0 asks for no confirms.
 	Window int
 	// Batches has a producer wait for all confirms each time that it has sent a window.
@@ -63,6 +75,9 @@ type Workload struct {
 	Consumers int
 	// Connections that producers and consumers share, each with a channel of its own; 0 gives each a connection.
 	Connections int
+
+	// Existing is set by [Workload.UseExisting], and replaces the queues and the exchange.
+	Existing *Existing
 
 	Queues    int
 	QueueName string     // "" makes one up; with several queues ".0", ".1" and so on stand behind it
@@ -80,15 +95,15 @@ type Workload struct {
 	// IdleQueues are declared and not used.
 	IdleQueues int
 	// Kept, unless nil, lets runs reuse the queues. Its owner must call Remove.
-	Kept *KeptQueues
+	Kept *KeptQueues `json:"-"`
 
 	AutoAck  bool
 	Prefetch int // 0 is no limit
 	AckEvery int
 	// AckAfterRead also acknowledges whatever each read has brought. A queue with message groups may send no more until then.
 	AckAfterRead bool
-	// RejectEvery rejects every nth message on its first delivery, without requeue; 0 rejects none. The queue must retry them.
-	RejectEvery int
+	// Requeue is the share of first deliveries that consumers return to their queue. Reject is the share of the others that they reject for good.
+	Requeue, Reject float64
 	// Unordered says that the queues may reorder a producer's messages, so that is no fault.
 	Unordered bool
 	// ConsumerRate is how many deliveries are taken in a second, by all consumers together; 0 is as fast as they come.
@@ -107,7 +122,7 @@ type Workload struct {
 	Reconnect bool
 
 	// Recording is set by [Workload.Play]. Speed multiplies its speed, unless there is a Rate; 0 is as fast as possible.
-	Recording *recording.Recording
+	Recording *recording.Recording `json:"-"`
 	Speed     float64
 
 	app app
@@ -136,6 +151,7 @@ const (
 	ExchangeTopic    ExchangeKind = "topic"      // by patterns
 	ExchangeHeaders  ExchangeKind = "headers"    // by a header of the message
 	ExchangeSelector ExchangeKind = "x-selector" // by a selector on that header
+	ExchangeExisting ExchangeKind = "existing"   // the user's own
 )
 
 const (
@@ -171,6 +187,9 @@ func (w *Workload) Validate() error {
 	if w.Connections > 0 {
 		between("channels per connection", (w.Producers+w.Consumers+w.Connections-1)/w.Connections, 1, maxChannels)
 	}
+	if w.Instances != 0 {
+		between("instances (each needs a producer or a consumer on a connection of its own)", w.Instances, 2, min(w.links(w.produces(), w.consumes()), maxInstances))
+	}
 	return errors.Join(append(faults, w.contradictions()...)...)
 }
 
@@ -179,7 +198,7 @@ func (w *Workload) validateProducing(between func(what string, value, from, to i
 		between("messages", w.Messages, 1, 1<<40)
 	}
 	between("window", w.Window, 0, 1<<24)
-	between("rate", w.Rate, 0, 1e9)
+	between("rate", w.Rate, 0, maxRate)
 	between("producers", w.Producers, 1, maxProducers)
 	between("prefill", w.Prefill, 0, 1<<40)
 	between("idle bindings", w.IdleBindings, 0, maxBindings)
@@ -217,7 +236,18 @@ func (w *Workload) contradictions() (faults []error) {
 		{!w.AMQP091() && w.Mode == ModeDeclare, "this workload only declares queues, which is always done over AMQP 0-9-1"},
 		{w.AMQP1 && len(w.ConsumerArguments) > 0, "--consumer-arg cannot be used with AMQP 1.0, which has no basic.consume"},
 		{w.AMQP010 && len(w.ConsumerArguments) > 0, "--consumer-arg cannot be used with AMQP 0-10, which has no basic.consume"},
-		{!w.AMQP091() && (w.Label != nil || len(w.Headers) > 0 || w.RejectEvery > 0), "labels, headers and rejections require AMQP 0-9-1"},
+		{!w.AMQP091() && (w.Label != nil || len(w.Headers) > 0), "labels and headers require AMQP 0-9-1"},
+		{!w.AMQP091() && (w.rejects() || w.content.HasProperties()), "--property, --reject and --requeue require AMQP 0-9-1"},
+		{w.rejects() && (w.AutoAck || w.keepsConsumed() || !w.consumes() || w.StopReading), "--reject and --requeue need consumers that ack, and queues that are not streams"},
+		{w.Mode == ModeConsume && w.Messages > 0 && w.AutoAck && (w.QueueName != "" || w.Existing != nil) && !w.onlyReads() && w.ConsumerArguments["x-replay-from"] == nil, "--messages cannot limit what --auto-ack takes from a queue; leave out one of them"},
+		{w.Reject > 0 && w.retries(), "--reject cannot be used with queues that retry rejected messages; use --requeue"},
+		{w.content.HasKeys() && w.Exchange != ExchangeExisting && w.Exchange != ExchangeFanout, "a template in --routing-key needs --to-exchange or --exchange fanout: the run must know the route of each message that it checks"},
+		{w.Existing != nil && (w.Stream || w.mqtt), "--to-exchange and --from-queue require AMQP 0-9-1, 1.0 or 0-10"},
+		{w.keepsConsumed() && (w.AMQP1 || w.AMQP010) && w.consumes() && (w.Mode != ModeFlow || w.Prefill > 0), "reading a stream from its start requires AMQP 0-9-1 or the stream protocol"},
+		{w.Schedule != nil && (w.WarmUp > 0 || w.Prefill > 0 || w.Mode == ModeBacklog || w.Mode == ModeDeclare), "--phase cannot be used with --warm-up, --prefill or --backlog, or to declare queues"},
+		{w.Instances > 0 && (w.mqtt || w.superStream), "--instance cannot be used with MQTT or --super-stream: instances talk over AMQP 0-9-1"},
+		{w.Instances > 0 && (w.Prefill > 0 || w.Mode == ModeBacklog || w.StopReading), "--instance cannot be used with --prefill, --backlog or --stop-reading"},
+		{w.Instances > 0 && w.Mode == ModeConsume && w.Duration == 0, "instances that only consume need --duration"},
 		{w.IdleBindings > 0 && !w.keyed(), "--idle-bindings requires a direct, topic or headers exchange"},
 		{len(w.BindingKeys) > 0 && !w.keyed(), "--binding-key requires a direct, topic or headers exchange"},
 		{w.Exchange == ExchangeDefault && len(w.RoutingKeys) > 0, "--routing-key cannot be used with the default exchange, which routes by queue name"},
@@ -238,6 +268,44 @@ func (w *Workload) consumes() bool {
 	return w.Mode == ModeFlow || w.Mode == ModeBacklog || w.Mode == ModeConsume
 }
 
+// links returns the number of connections of a phase, in all instances.
+func (w *Workload) links(produce, consume bool) (n int) {
+	if produce {
+		n += w.Producers
+	}
+	if consume {
+		n += w.Consumers
+	}
+	return min(n, cmp.Or(w.Connections, n))
+}
+
+// takesOthers reports whether the consumers take messages that the run has not published. They must ack no more than the report counts.
+func (w *Workload) takesOthers() bool {
+	return w.Mode == ModeConsume || w.Existing != nil && w.consumes()
+}
+
+// onlyReads reports whether consumers leave the messages in their queues.
+func (w *Workload) onlyReads() bool {
+	return w.Stream || w.ConsumerArguments["x-browse"] == true
+}
+
+func (w *Workload) rejects() bool { return w.Reject > 0 || w.Requeue > 0 }
+
+func (w *Workload) hasArgument(names ...string) bool {
+	return slices.ContainsFunc(names, func(name string) bool { return w.Arguments[name] != nil })
+}
+
+// retries reports whether the queues deliver a rejected message again after a delay.
+func (w *Workload) retries() bool { return w.hasArgument("x-retry-delays", "x-delayed-retry-type") }
+
+// delays reports whether a message may wait in its queue unseen.
+func (w *Workload) delays() bool { return w.Delayed || w.retries() && w.rejects() }
+
+// refusesWhenFull reports whether the queues are asked to nack publishes at their limit.
+func (w *Workload) refusesWhenFull() bool {
+	return strings.HasPrefix(fmt.Sprint(w.Arguments["x-overflow"]), "reject-publish")
+}
+
 func (w *Workload) latency() bool { return (w.Rate > 0 || w.Latency) && w.Mode != ModeConsume }
 
 // keyed says whether bindings of the exchange are looked through.
@@ -252,7 +320,7 @@ func (w *Workload) routesByHeader() bool {
 
 // stamped reports whether messages carry a producer and a sequence number.
 func (w *Workload) stamped() bool {
-	return w.Mode != ModeConsume && (w.wholeBodies || w.stampInHeader() || w.Size.least() >= stampSize)
+	return w.Mode != ModeConsume && (w.WholeBodies || w.stampInHeader() || w.Size.least() >= stampSize)
 }
 
 // Unchecked says what of the checks a workload does not allow, and why; nothing of it means that all is checked.
@@ -261,6 +329,8 @@ func (w *Workload) Unchecked() []string {
 	switch {
 	case w.Mode == ModeDeclare:
 		return nil
+	case w.Existing != nil && w.Mode == ModeFlow:
+		return []string{"messages are only counted, because the routes and the other clients of an existing topology are not known"}
 	case w.Mode == ModePublish:
 		return []string{"nothing is consumed, so only confirms are checked"}
 	case w.StopReading:
@@ -278,6 +348,9 @@ func (w *Workload) Unchecked() []string {
 	if w.lossy() {
 		reasons = append(reasons, "brokers may drop QoS 0 messages")
 	}
+	if w.Instances > 0 && w.Reconnect {
+		reasons = append(reasons, "order is checked only between a producer and a consumer of the same instance")
+	}
 	if w.Unordered {
 		reasons = append(reasons, "order is not checked")
 	}
@@ -287,17 +360,20 @@ func (w *Workload) Unchecked() []string {
 	return reasons
 }
 
-// mayDrop reports whether fewer deliveries than publishes end a run once its queues are empty. A rejected message may wait unseen.
+// mayDrop reports whether fewer deliveries than publishes end a run once its queues are empty. A delayed message may wait unseen.
 func (w *Workload) mayDrop() bool {
-	return w.checked() && w.RejectEvery == 0 && len(w.discarding()) > 0
+	return w.checked() && !w.delays() && len(w.discarding()) > 0
 }
 
 // discarding names the queue arguments by which a broker may drop messages.
 func (w *Workload) discarding() (names []string) {
-	for _, name := range []string{"x-message-ttl", "x-expires", "x-max-length", "x-max-length-bytes", "x-max-age", "x-delivery-limit"} {
+	for _, name := range []string{"x-message-ttl", "x-expires", "x-max-length", "x-max-length-bytes", "x-max-age", "x-delivery-limit", "x-last-value-key", "x-deduplicate-ids", "x-message-deduplication"} {
 		if _, ok := w.Arguments[name]; ok {
 			names = append(names, name)
 		}
+	}
+	if w.Expiring {
+		names = append(names, "the property expiration")
 	}
 	return names
 }
@@ -322,29 +398,6 @@ func intervalAt(rate, clients int) time.Duration {
 		return 0
 	}
 	return max(time.Duration(float64(time.Second)*float64(clients)/float64(rate)), 1)
-}
-
-func (w *Workload) queueName(queue int) string {
-	if w.Recording != nil {
-		return w.Recording.Queues[queue].Name
-	}
-	if w.superStream {
-		return w.superStreamName() + "-" + strconv.Itoa(queue)
-	}
-	if w.QueueName != "" && w.Queues == 1 {
-		return w.QueueName
-	}
-	if w.QueueName != "" {
-		return w.QueueName + "." + strconv.Itoa(queue)
-	}
-	return "millrace-bench." + w.Name + "." + strconv.Itoa(queue)
-}
-
-func (w *Workload) exchangeName() string {
-	if w.Exchange == ExchangeDefault {
-		return ""
-	}
-	return "millrace-bench." + w.Name
 }
 
 // AMQP091 reports whether producers and consumers speak AMQP 0-9-1.

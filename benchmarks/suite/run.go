@@ -57,11 +57,14 @@ func (c *Config) Validate() error {
 	return errors.Join(faults...)
 }
 
-// Cases returns the cases that Run will run, at their final size.
+// Cases returns the cases that Run will run, at their final size. Each call gives their queues new names.
 func (c *Config) Cases() ([]Case, error) {
 	s := c.Suite
 	s.Cases = slices.Clone(s.Cases)
 	err := s.scale(c.Scale, c.Only)
+	for i := range s.Cases {
+		s.Cases[i].Workload.Isolate()
+	}
 	return s.Cases, err
 }
 
@@ -93,7 +96,8 @@ func Run(ctx context.Context, cfg Config) (*Outcome, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
-	if err := cfg.Suite.scale(cfg.Scale, cfg.Only); err != nil {
+	var err error
+	if cfg.Suite.Cases, err = cfg.Cases(); err != nil {
 		return nil, err
 	}
 	if err := cfg.checkReconnect(); err != nil {

@@ -101,7 +101,7 @@ var commandUses = map[use][]string{
 	readsFolder:   {"log bindings", "log ls: --quick", "log queue: q", "log verify"},
 	changesFolder: {"cluster recover", "log compact", "log rebuild-index", "log verify: --repair", "restore: -"},
 	noBroker: {
-		"bench list", "cluster secret", "completion: bash", "context add: x nonsense", "context delete: x", "context ls", "context use: x",
+		"bench list", "bench merge: x", "cluster secret", "completion: bash", "context add: x nonsense", "context delete: x", "context ls", "context use: x",
 		"definitions mosquitto", "man", "target init", "target take-over", "version",
 		"rabbitmqctl add_member", "rabbitmqctl delete_member", "rabbitmqctl drain", "rabbitmqctl eval", "rabbitmqctl force_boot",
 		"rabbitmqctl grow", "rabbitmqctl join_cluster", "rabbitmqctl peek", "rabbitmqctl post_upgrade", "rabbitmqctl rebalance",

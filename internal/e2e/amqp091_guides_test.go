@@ -10,13 +10,17 @@ import (
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 )
 
+func needsPika(t *testing.T) {
+	if exec.Command(debianPython, "-c", "import pika").Run() != nil {
+		t.Skip("python3-pika is not installed")
+	}
+}
+
 // The Python examples in the guides print the output shown below them.
 func TestExamplesOfPagesPrintWhatTheyShow(t *testing.T) {
 	t.Parallel()
 	brokertest.NeedsProcess(t)
-	if exec.Command(debianPython, "-c", "import pika").Run() != nil {
-		t.Skip("python3-pika is not installed")
-	}
+	needsPika(t)
 	example := regexp.MustCompile("```python\n([^`]*)amqp://guest:guest@127.0.0.1:5672([^`]*)```\n\n```\n([^`]+)```")
 	for _, name := range []string{"streams.md", "work-queues.md"} {
 		page, err := os.ReadFile("../../docs/" + name)

@@ -43,6 +43,29 @@ func TestBenchChecksOwnBodiesWithSlowConsumers(t *testing.T) {
 	}
 }
 
+func TestBenchLeavesExistingQueuesAloneWithoutATerminal(t *testing.T) {
+	t.Parallel()
+	b := brokertest.Start(t, t.TempDir())
+	c := b.Connect(t)
+	c.ConfirmMode()
+	c.Declare("empty", brokertest.QueueSpec{Durable: true})
+	c.Declare("orders", brokertest.QueueSpec{Durable: true})
+	c.SendConfirmed("", "orders", brokertest.Persistent("precious"))
+	for _, args := range []string{"--queue-name empty", "--queue-name orders", "--queue-name orders --publish-only", "--queue-name orders --consume-only", "--from-queue orders"} {
+		if got := brokertest.Run(t, strings.Fields("bench --messages 1 --url "+b.URL+" "+args)...); got.Code != 1 || !strings.Contains(got.Stderr, "--yes") {
+			t.Errorf("%s: %+v", args, got)
+		}
+	}
+	c.WantReady("empty", 0)
+	c.WantBodies("orders", "precious")
+
+	benchJSON(t, "--url", b.URL, "--publish-only", "--messages", "50", "--window", "10")
+	benchJSON(t, "--url", b.URL, "--messages", "10") // it has queues of its own
+	if n := benchJSON(t, "--url", b.URL, "--consume-only").Results[0].Delivered; n != 50 {
+		t.Errorf("%d messages of the first run were left", n)
+	}
+}
+
 func TestBenchAsksBeforeItDiscardsMessages(t *testing.T) {
 	t.Parallel()
 	b := brokertest.Start(t, t.TempDir())
@@ -59,13 +82,13 @@ func TestBenchAsksBeforeItDiscardsMessages(t *testing.T) {
 		{own + "--consume-only", "orders", "n\n", true, true},
 		{own + "--protocol amqp1", "orders", "n\n", true, true},
 		{"--find-limit 1s --queue-name orders --against millrace --against URL", "orders", "n\n", true, true},
-		{"--url URL --workload W1,W2", second, "n\n", true, true},
-		{"run compare --against URL --only W1,W2", second, "n\n", true, true},
+		{"--url URL --workload W1,W2 --publish-only", second, "n\n", true, true},
+		{"--url URL --workload W2 --messages 1", second, "n\n", false, true},
+		{"run compare --against URL --only W2 --scale 0.0001", second, "n\n", false, true},
+		{"--url URL --from-queue orders", "orders", "n\n", true, true},
 		{own + "--dry-run", "orders", "", false, true},
-		{own + "--messages 1", "unrelated", "n\n", false, true}, // orders exists, but is empty
 		{own + "--messages 1", "orders", "y\n", true, false},
 		{own + "--messages 1 --yes", "orders", "n\n", false, false},
-		{own + "--messages 1 </dev/null", "orders", "n\n", false, false},
 	} {
 		c.Declare(test.queue, brokertest.QueueSpec{Durable: true})
 		c.SendConfirmed("", test.queue, brokertest.Persistent("precious"))

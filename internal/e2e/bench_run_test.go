@@ -78,7 +78,7 @@ func TestBenchPublishesAndConsumesAlone(t *testing.T) {
 	b := brokertest.New(t)
 	queue := "millrace-bench-test." + t.Name()
 	published := benchJSON(t, "--url", b.URL, "--publish-only", "--messages", "300", "--window", "50", "--queue-name", queue).Results[0]
-	consumed := benchJSON(t, "--url", b.URL, "--consume-only", "--queue-name", queue).Results[0]
+	consumed := benchJSON(t, "--url", b.URL, "--consume-only", "--queue-name", queue, "--yes").Results[0]
 	if published.Published != 300 || consumed.Delivered != 300 || len(consumed.Unchecked) == 0 {
 		t.Errorf("published %+v, consumed %+v", published, consumed)
 	}

@@ -51,7 +51,7 @@ func (b superStreamBench) wantFilled(t *testing.T) {
 func (b superStreamBench) rideThrough(t *testing.T, failure func()) {
 	var stdout, stderr brokertest.LockedBuffer
 	seconds := filepath.Join(t.TempDir(), "seconds.csv")
-	cmd := exec.Command(brokertest.Binary(t), append([]string{"bench", "--csv", seconds}, b.args("--json --reconnect --patience 2m --rate 600 --duration 3s")...)...)
+	cmd := exec.Command(brokertest.Binary(t), append([]string{"bench", "--csv", seconds}, b.args("--yes --json --reconnect --patience 2m --rate 600 --duration 3s")...)...)
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
 	bench := brokertest.StartProcess(t, cmd)
 	brokertest.Eventually(t, "a second of load", func() bool { return benchLines(seconds) > 1 || !bench.Running() })

@@ -88,7 +88,7 @@ func TestScaleOfAStream(t *testing.T) {
 	before := records()
 	for _, consumers := range []int{1, 50, 100} {
 		s.deliveries(fmt.Sprintf("stream of 1 KiB, consumers: %d", consumers), min(consumers, 25)*n,
-			fmt.Sprint("--consume-only --queue-name s --consumer-arg x-stream-offset=first --consumers ", consumers))
+			fmt.Sprint("--yes --consume-only --queue-name s --consumer-arg x-stream-offset=first --consumers ", consumers))
 	}
 	if after := records(); after != before {
 		t.Errorf("consumers of a stream wrote to the log: %.200s", after)
@@ -101,8 +101,8 @@ func TestScaleOfAReplay(t *testing.T) {
 	const messages = "--size 100 --persistent --window 1000"
 	s.deliveries("classic queue, live, 100 B", n/5, messages)
 	s.bench("--publish-only --queue-name q --messages %d %s", n, messages)
-	s.deliveries(fmt.Sprintf("replay of %d such messages", n), n, "--consume-only --queue-name q --auto-ack --consumer-arg x-replay-from=first")
-	s.deliveries("browsing them", n, "--consume-only --queue-name q --auto-ack --consumer-arg x-browse=true")
+	s.deliveries(fmt.Sprintf("replay of %d such messages", n), n, "--yes --consume-only --queue-name q --auto-ack --consumer-arg x-replay-from=first")
+	s.deliveries("browsing them", n, "--yes --consume-only --queue-name q --auto-ack --consumer-arg x-browse=true")
 	s.broker.Connect(t).WantReady("q", n)
 }
 
@@ -145,7 +145,7 @@ func TestScaleOfAColdDrain(t *testing.T) {
 	paced("2,000 persistent messages a second, alone", n/200)
 	var drain sync.WaitGroup
 	drain.Go(func() {
-		s.deliveries(fmt.Sprintf("drain of %d MB from disk meanwhile", n<<10/1e6), n, "--consume-only --queue-name cold")
+		s.deliveries(fmt.Sprintf("drain of %d MB from disk meanwhile", n<<10/1e6), n, "--yes --consume-only --queue-name cold")
 	})
 	paced("the same during a drain from disk", n/(50*runtime.GOMAXPROCS(0))) // lasts about as long as the drain
 	drain.Wait()

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -167,9 +168,15 @@ func checkChild(c *cobra.Command, args []string) error {
 	flags.ParseErrorsAllowlist.UnknownFlags = true
 	_ = flags.ParseAll(args, func(*pflag.Flag, string) error { return nil }) // sets nothing; cobra reports faulty flags
 	if word := flags.Arg(0); flags.NArg() > 0 && word != cobra.ShellCompRequestCmd && word != cobra.ShellCompNoDescRequestCmd {
-		return unknownCommand(c, word)
+		return c.FlagErrorFunc()(c, StrayWord{unknownCommand(c, word), args[max(slices.Index(args, word)-1, 0)]})
 	}
 	return nil
+}
+
+// StrayWord is the error for a word that names no subcommand. It goes to the command's FlagErrorFunc, since it may be meant as a flag's value.
+type StrayWord struct {
+	error
+	After string // the argument before the word
 }
 
 // unknownCommand returns the error for a word that names no subcommand of c. It suggests similar subcommands, and commands of that
