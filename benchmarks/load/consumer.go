@@ -16,6 +16,7 @@ type consumer struct {
 	channel           uint16
 	queue             string
 	autoAck           bool
+	passesSome        bool // see passOver
 	arguments         amqp.Table
 	ackEvery          int
 	ackAfterRead      bool
@@ -65,6 +66,7 @@ func newConsumer(l *link, w *Workload, queue int, progress *progress, tally *tal
 	if w.takesOthers() { // lingering after a read would take all that is prefetched at once
 		c.leastTime, c.workTime, c.pace.interval = c.pace.interval, max(c.workTime, c.pace.interval), 0
 	}
+	c.passesSome = c.quota != nil || w.Requeue > 0
 	return c, c.attach(l, w)
 }
 
@@ -94,19 +96,26 @@ func (s *share) picks() bool {
 	return true
 }
 
-// message records a message that has arrived completely. It returns false for one beyond the quota, which must not be acked.
-func (c *consumer) message() bool {
+// passOver decides whether a message is left alone, because it is beyond the quota, or is requeued. Either way it is not recorded.
+func (c *consumer) passOver() (passed, requeued bool) {
 	if c.quota != nil && c.quota.Load() <= 0 {
-		return false
+		return true, false
 	}
-	if !c.redelivered && c.requeues.picks() { // it counts when it returns
+	if !c.redelivered && c.requeues.picks() {
 		c.work()
 		c.ledger.requeued++
 		c.reject(true)
-		return true
+		return true, true
 	}
-	if c.quota != nil && c.quota.Add(-1) < 0 {
-		return false
+	return c.quota != nil && c.quota.Add(-1) < 0, false
+}
+
+// message records a message that has arrived completely. It returns false for one beyond the quota, which must not be acked.
+func (c *consumer) message() bool {
+	if c.passesSome {
+		if passed, requeued := c.passOver(); passed {
+			return requeued
+		}
 	}
 	c.ledger.messages++
 	if c.redelivered {
