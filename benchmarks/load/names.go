@@ -21,16 +21,20 @@ const leftoverTime = 24 * time.Hour
 // by which the two find each other.
 func (w *Workload) Isolate() {
 	if w.Run == "" && (w.Mode != ModePublish && w.Mode != ModeConsume || w.QueueName != "" || w.Existing != nil) {
-		w.Run, w.isolated = strings.ToLower(rand.Text()[:10]), true
+		w.Run, w.isolated = strings.ToLower(rand.Text()[:6]), true
 	}
 }
 
-// prefix begins the names that are made up for this run.
+// prefix begins the names that are made up for this run. A random id replaces the workload's name: each message carries its queue's
+// name, and a longer one costs the smallest messages a few percent.
 func (w *Workload) prefix() string {
-	if w.Run == "" {
-		return ownPrefix + w.Name
+	switch {
+	case w.isolated:
+		return ownPrefix + w.Run
+	case w.Run != "":
+		return ownPrefix + w.Name + "." + w.Run
 	}
-	return ownPrefix + w.Name + "." + w.Run
+	return ownPrefix + w.Name
 }
 
 func (w *Workload) queueName(queue int) string {

@@ -97,8 +97,8 @@ func (m *Measurement) phase(ctx context.Context, p phase) (Result, error) {
 		err, windErr = context.Cause(ctx), nil
 	}
 	err = errors.Join(err, windErr)
-	if w.takesOthers() && r.measuring { // some may have been taken since
-		result.Delivered = m.counters().delivered - r.window.counters.delivered
+	if w.takesOthers() && w.WarmUp == 0 { // some may have been taken before or after the measurement
+		result.Delivered = m.counters().delivered
 	}
 	if m.team != nil {
 		_, _ = m.team.exchange(m.ownTotals(r)) // the others need the last deliveries, and this instance needs nothing more

@@ -32,7 +32,7 @@ func declare(ctx context.Context, a client.Address, w *Workload) error {
 	if err != nil || w.Exchange == ExchangeDefault {
 		return closeAfter(c, err)
 	}
-	exchange := &amqp.ExchangeDeclare{Exchange: w.exchangeName(), Type: string(w.Exchange), Durable: true, AutoDelete: w.isolated}
+	exchange := &amqp.ExchangeDeclare{Exchange: w.exchangeName(), Type: string(w.Exchange), Durable: true, AutoDelete: w.isolated || w.Instances > 0}
 	if _, err := call(c, exchange, amqp.ExchangeDeclareOkID); err != nil {
 		return err
 	}
