@@ -112,7 +112,7 @@ type aftermath struct {
 
 // isOver reports whether the run should end, and when its work ended.
 func (a *aftermath) isOver(m *Measurement, r *running) (over bool, at time.Duration) {
-	now, ready := m.clock.now(), m.depth.ready.Load()
+	now, ready := m.clock.now(), r.depth.ready.Load()
 	if a.began == 0 {
 		*a = aftermath{began: now, least: ready, fell: now}
 	}
@@ -122,7 +122,7 @@ func (a *aftermath) isOver(m *Measurement, r *running) (over bool, at time.Durat
 	if ready < a.least {
 		a.least, a.fell = ready, now
 	}
-	if a.emptied == 0 && ready == 0 && time.Duration(m.depth.asked.Load()) > a.began {
+	if a.emptied == 0 && ready == 0 && time.Duration(r.depth.asked.Load()) > a.began {
 		a.emptied = now
 	}
 	last := time.Duration(m.progress.last.Load())

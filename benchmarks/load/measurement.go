@@ -40,7 +40,6 @@ type Measurement struct {
 	team         *team         // nil unless there are several instances
 	ownProducers []int         // the numbers of this instance's
 	remains      []savedLedger // see [Part]
-	depth        depth         // of an existing topology
 	clock        clock
 	routing      routing
 	progress     *progress

@@ -142,7 +142,7 @@ func (m *Measurement) sample(r *running) (err error) {
 		}
 	}
 	if mon.timeline != nil {
-		backlog := m.depth.ready.Load()
+		backlog := r.depth.ready.Load()
 		if w.Existing == nil {
 			backlog = excess(sum(m.owed(&t)), t.Excused*w.readers(0))
 		}

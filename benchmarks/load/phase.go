@@ -42,6 +42,7 @@ type running struct {
 	// Shared with the goroutines that serve the links.
 	producing sync.WaitGroup
 	broken    atomic.Int64 // links that are reconnecting
+	depth     depth        // of an existing topology
 	mu        sync.Mutex   // a leaf; guards the elements of Measurement.links until winding is set
 	winding   atomic.Bool  // set under mu
 }
@@ -78,7 +79,7 @@ func (m *Measurement) phase(ctx context.Context, p phase) (Result, error) {
 		var following sync.WaitGroup
 		defer following.Wait()
 		defer r.interrupt(nil)
-		following.Go(func() { m.depth.follow(ctx, m.nodes, e.observed(), m.clock) })
+		following.Go(func() { r.depth.follow(ctx, m.nodes, e.observed(), m.clock) })
 	}
 	m.start(ctx, r)
 	err := m.watch(ctx, r)
