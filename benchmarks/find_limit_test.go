@@ -15,7 +15,7 @@ func TestSearchFindsTheLimitOfASlowConsumer(t *testing.T) {
 	t.Parallel()
 	var out, errOut bytes.Buffer
 	url := "amqp://" + startServer(t)
-	args := strings.Fields("--find-limit 50ms --consumer-time 10ms --rate 200 --duration 200ms --json --url " + url)
+	args := strings.Fields("--find-limit 50ms --consumer-time 10ms --rate 200 --duration 200ms --json --run-id search --url " + url)
 	if code := bench(t.Context(), args, &out, &errOut); code != command.ExitOK {
 		t.Fatalf("exit code %d: %s", code, &errOut)
 	}
@@ -26,7 +26,7 @@ func TestSearchFindsTheLimitOfASlowConsumer(t *testing.T) {
 	if l := got.Limits[0]; !l.Complete || l.Rate == 0 || l.Rate > 150 || l.Rate >= 80 && l.Cause != ramp.ByConsumers {
 		t.Errorf("limit %d, by %q:\n%s", l.Rate, l.Cause, &errOut)
 	}
-	bench(t.Context(), []string{"--url", url, "--consume-only"}, &out, &errOut)
+	bench(t.Context(), []string{"--url", url, "--consume-only", "--run-id", "search"}, &out, &errOut)
 	if !strings.Contains(errOut.String(), "NOT_FOUND") {
 		t.Errorf("the search left its queue behind:\n%s", &errOut)
 	}
