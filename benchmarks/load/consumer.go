@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/chans"
 	"github.com/millrace-mq/millrace/internal/sys/platform"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
@@ -249,7 +250,7 @@ type progress struct {
 }
 
 // free says that nobody needs to keep in step any more.
-func (p *progress) free() bool { return isClosed(p.measured.done) || p.aborted.Load() }
+func (p *progress) free() bool { return chans.Closed(p.measured.done) || p.aborted.Load() }
 
 // goal is a number of deliveries. It is known when all is published.
 type goal struct {

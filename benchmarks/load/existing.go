@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/chans"
 	"github.com/millrace-mq/millrace/internal/client"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
@@ -77,11 +78,11 @@ func (d *depth) follow(ctx context.Context, nodes []client.Address, queues []str
 	for try := 0; ctx.Err() == nil; try++ {
 		c, err := dial(context.WithoutCancel(ctx), nodes[try%len(nodes)], 1)
 		if err != nil {
-			pause(ctx, sampleEvery)
+			chans.Sleep(ctx, sampleEvery)
 			continue
 		}
 		stop := context.AfterFunc(ctx, func() { time.AfterFunc(leaveTime, c.HangUp) })
-		for more := true; more; more = pause(ctx, sampleEvery/2) && err == nil {
+		for more := true; more; more = chans.Sleep(ctx, sampleEvery/2) && err == nil {
 			var n uint64
 			asked := clock.now()
 			if n, err = sumReady(c, queues); err == nil {

@@ -8,6 +8,7 @@ import (
 	"os"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/chans"
 	"github.com/millrace-mq/millrace/internal/client"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
@@ -49,7 +50,7 @@ func (in *inspection) inspect(ctx context.Context, queue int) (found remains) {
 		return in.readSessions(ctx, queue)
 	}
 	if in.deadline.IsZero() {
-		pause(ctx, requeueTime)
+		chans.Sleep(ctx, requeueTime)
 		in.deadline = time.Now().Add(leaveTime)
 	}
 	if in.err != nil {
@@ -81,7 +82,7 @@ func (in *inspection) read(ctx context.Context, conn *client.Conn, number int) (
 	state, err := queueState(conn, queue)
 	for held := err == nil && state.ConsumerCount > 0; held && err == nil; {
 		held = state.ConsumerCount > 0 && time.Now().Before(in.deadline)
-		pause(ctx, requeueTime)
+		chans.Sleep(ctx, requeueTime)
 		state, err = queueState(conn, queue)
 	}
 	if err != nil {
@@ -175,7 +176,7 @@ func (m *Measurement) queuesEmpty(ctx context.Context) bool {
 // consumersOf returns the number of a queue's consumers, in all instances.
 func (m *Measurement) consumersOf(queue int) int {
 	if w := &m.Workload; w.Instances > 0 {
-		return (w.Consumers + w.Queues - 1 - queue) / w.Queues
+		return w.consumersOn(queue)
 	}
 	return len(m.byQueue[queue])
 }

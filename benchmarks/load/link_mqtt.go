@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"sync/atomic"
 
+	"github.com/millrace-mq/millrace/internal/chans"
 	"github.com/millrace-mq/millrace/internal/client"
 	"github.com/millrace-mq/millrace/internal/wire/buffered"
 	"github.com/millrace-mq/millrace/internal/wire/mqtt"
@@ -289,7 +290,7 @@ func (l *linkMQTT) wind() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.closing = true
-	if c, ok := l.ends[0].(*consumer); ok && !l.lossy && !l.session.persistent && !l.session.drained && !isClosed(c.progress.all.done) {
+	if c, ok := l.ends[0].(*consumer); ok && !l.lossy && !l.session.persistent && !l.session.drained && !chans.Closed(c.progress.all.done) {
 		return l.sendEndMark(c, 1)
 	}
 	return l.conclude(nil)

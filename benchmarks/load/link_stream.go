@@ -186,7 +186,7 @@ func (w *Workload) broadcasts() bool { return w.Stream || w.mqtt || w.keepsConsu
 // readers returns how many consumers get each message of a queue. No queue has more than the first.
 func (w *Workload) readers(queue int) uint64 {
 	if w.broadcasts() {
-		return uint64(max((w.Consumers+w.Queues-1-queue)/w.Queues, 1))
+		return uint64(max(w.consumersOn(queue), 1))
 	}
 	return 1
 }

@@ -252,7 +252,7 @@ func (m *Measurement) open(ctx context.Context, p phase) error {
 	return nil
 }
 
-// dial opens so many connections, some at the same time. Those of other instances are nil in the result.
+// dial opens count connections, several at a time. The result has nil for the connections of other instances.
 func (m *Measurement) dial(ctx context.Context, count int) ([]*link, error) {
 	links, faults := make([]*link, count), make([]error, count)
 	var failed atomic.Bool

@@ -2,7 +2,10 @@ package load
 
 import (
 	"slices"
+	"sync"
 	"time"
+
+	"github.com/millrace-mq/millrace/internal/chans"
 )
 
 // sampleEvery is the time between two looks at a running phase, and so the precision of a standstill and of a catch-up.
@@ -122,21 +125,16 @@ func (m *Measurement) sample(r *running) (err error) {
 		var others totals
 		others, err = m.team.exchange(t)
 		m.progress.addElsewhere(sum(others.Delivered))
-		t = m.ownTotals(r) // the team keeps the first
-		t.add(others)
+		others.add(t) // the team keeps t
+		t = others
 	}
 	if o, ok := mon.publishing.observe(own.published(w), m.awaitsBroker(r, now), now); ok {
 		m.enterStandstill(o, w.publishingCause())
 	}
-	var owed []uint64 // it may take long to compute, and a busy run does not need it
+	owed := sync.OnceValue(func() []uint64 { return m.owed(&t) }) // it may take long to compute, and a busy run does not need it
 	for queue := range mon.delivering {
-		s, waiting := &mon.delivering[queue], false
-		if t.Delivered[queue] == s.count && !t.Resting {
-			if owed == nil {
-				owed = m.owed(&t)
-			}
-			waiting = owed[queue] > t.Excused*w.readers(queue)
-		}
+		s := &mon.delivering[queue]
+		waiting := t.Delivered[queue] == s.count && !t.Resting && owed()[queue] > t.Excused*w.readers(queue)
 		if o, ok := s.observe(t.Delivered[queue], waiting, now); ok {
 			m.enterStandstill(o, causeNoDeliveries)
 		}
@@ -144,7 +142,7 @@ func (m *Measurement) sample(r *running) (err error) {
 	if mon.timeline != nil {
 		backlog := r.depth.ready.Load()
 		if w.Existing == nil {
-			backlog = excess(sum(m.owed(&t)), t.Excused*w.readers(0))
+			backlog = excess(sum(owed()), t.Excused*w.readers(0))
 		}
 		mon.timeline.add(now, own.published(w), own.delivered, backlog)
 	}
@@ -153,7 +151,7 @@ func (m *Measurement) sample(r *running) (err error) {
 
 // awaitsBroker reports whether a producer waits for a confirm, or without confirms has a message to send.
 func (m *Measurement) awaitsBroker(r *running, now time.Duration) bool {
-	return !isClosed(r.produced) && slices.ContainsFunc(m.producers, func(p *producer) bool {
+	return !chans.Closed(r.produced) && slices.ContainsFunc(m.producers, func(p *producer) bool {
 		sent := p.sent.Load()
 		if p.window > 0 {
 			return p.confirmed.Load() < sent

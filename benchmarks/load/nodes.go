@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/chans"
 	"github.com/millrace-mq/millrace/internal/client"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
@@ -49,22 +50,12 @@ func queueIsGone(err error) bool {
 func retry(ctx context.Context, patience time.Duration, attempt func(try int) error) error {
 	err := attempt(0)
 	for try, start := 1, time.Now(); err != nil && curable(err) && time.Since(start) < patience; try++ {
-		if !pause(ctx, retryPause) {
+		if !chans.Sleep(ctx, retryPause) {
 			return context.Cause(ctx)
 		}
 		err = attempt(try)
 	}
 	return err
-}
-
-// pause waits, and returns false if the context ends first.
-func pause(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
-	}
 }
 
 // persist runs a step outside the phases. With Reconnect it repeats a step that fails, and records the outage.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/millrace-mq/millrace/benchmarks/contender"
 	"github.com/millrace-mq/millrace/benchmarks/processors"
+	"github.com/millrace-mq/millrace/internal/chans"
 	"github.com/millrace-mq/millrace/internal/sys/platform"
 )
 
@@ -146,7 +147,7 @@ func (m *Measurement) end(r *running, result *Result) error {
 	}
 	if r.quiet.reached {
 		now = max(r.quiet.since, r.window.at) // the wait for more deliveries is not the broker's time
-	} else if last := time.Duration(m.progress.last.Load()); m.team != nil && r.workload.Schedule == nil && isClosed(r.produced) {
+	} else if last := time.Duration(m.progress.last.Load()); m.team != nil && r.workload.Schedule == nil && chans.Closed(r.produced) {
 		now = max(last, r.producedAt, r.window.at) // nor is the wait for the other instances
 	}
 	result.Elapsed = now - r.window.at

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/millrace-mq/millrace/internal/chans"
 )
 
 const (
@@ -113,7 +115,7 @@ func (l *link) brokenSince(err error) time.Duration {
 // reconnect tries the nodes in turn until one of them serves the ends of a broken link.
 func (m *Measurement) reconnect(ctx context.Context, r *running, index int, old *link, ends []end) (l *link, err error) {
 	if old.resumed {
-		pause(ctx, retryPause) // or a broker that drops every new connection would get them at full speed
+		chans.Sleep(ctx, retryPause) // or a broker that drops every new connection would get them at full speed
 	}
 	err = retry(ctx, m.Patience, func(try int) (err error) {
 		if r.winding.Load() {
@@ -178,7 +180,7 @@ const (
 // messages may or may not arrive, and others arrive twice.
 func (m *Measurement) disturbed(r *running) bool {
 	w := &m.Workload
-	if (w.lossy() || w.mayDrop() && r.consume) && !isClosed(m.progress.all.done) {
+	if (w.lossy() || w.mayDrop() && r.consume) && !chans.Closed(m.progress.all.done) {
 		return true
 	}
 	if !w.Reconnect || !r.consume || w.Existing != nil && r.produce || w.StopReading || w.Mode == ModeConsume && (w.Messages > 0 || w.Duration > 0) {
@@ -209,7 +211,7 @@ func (m *Measurement) ranDry(ctx context.Context, r *running) bool {
 	wait := quietTime
 	if !m.Workload.Reconnect {
 		wait = min(dropTime, m.Patience/2)
-	} else if !isClosed(m.progress.all.done) { // the missing messages may be behind a connection that has gone silent
+	} else if !chans.Closed(m.progress.all.done) { // the missing messages may be behind a connection that has gone silent
 		wait = min(silenceLimit+quietTime, m.Patience/2)
 	}
 	if now-q.since < wait || now-q.asked < quietTime || !m.disturbed(r) {
@@ -218,13 +220,4 @@ func (m *Measurement) ranDry(ctx context.Context, r *running) bool {
 	q.asked = now
 	q.reached = m.queuesEmpty(ctx) && !busy()
 	return q.reached
-}
-
-func isClosed(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
-	}
 }

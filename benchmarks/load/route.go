@@ -104,7 +104,7 @@ func (w *Workload) routing() routing {
 	switch {
 	case w.Recording != nil:
 		r.shared, r.counts = w.recordedRoutes(), make([]routeCounts, w.Producers)
-	case w.Existing != nil: // nobody knows where its keys lead
+	case w.Existing != nil: // its bindings are unknown, so the routes have no queues
 		r.shared = make([]route, max(len(w.RoutingKeys), 1))
 		for i, key := range w.RoutingKeys {
 			r.shared[i].key = key

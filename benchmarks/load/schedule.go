@@ -29,8 +29,8 @@ const (
 	maxLength = 30 * 24 * time.Hour // of a stage
 )
 
-// UseSchedule makes the workload follow stages such as "10s rate=500 size=4KiB consumer-time=5ms name=burst". What a stage leaves out is
-// the workload's.
+// UseSchedule makes the workload follow stages such as "10s rate=500 size=4KiB consumer-time=5ms name=burst". An omitted setting keeps
+// the workload's value.
 func (w *Workload) UseSchedule(texts []string) error {
 	if len(texts) > maxStages {
 		return fmt.Errorf("--phase can be given at most %d times", maxStages)
@@ -123,8 +123,8 @@ func (t scheduled) due(sequence uint64) (at time.Duration) {
 
 // enterStage gives the magazine the size of the stage in which the next message is due. It returns how many more are due in that stage.
 func (p *producer) enterStage(sent uint64) uint64 {
-	if due := p.pace.due(sent) - p.pace.start; p.stageTotal <= sent {
-		stage, end := p.workload.Schedule.at(due)
+	if p.stageTotal <= sent {
+		stage, end := p.workload.Schedule.at(p.pace.due(sent) - p.pace.start)
 		p.stage, p.stageTotal = stage, p.pace.ready(p.pace.start+end-1)
 	}
 	if p.magazine.stage != p.stage {

@@ -101,7 +101,7 @@ func (m *Measurement) join(ctx context.Context) error {
 			if err == nil {
 				t.talk(stopped, c)
 			}
-			if pause(stopped, sampleEvery) {
+			if chans.Sleep(stopped, sampleEvery) {
 				c, err = t.connect(lasting, m.nodes[try%len(m.nodes)])
 			}
 		}
@@ -117,7 +117,7 @@ func (m *Measurement) join(ctx context.Context) error {
 		return fmt.Errorf("this machine's clock is at least %v behind that of instance 1; synchronise the clocks", -since.Round(time.Millisecond))
 	}
 	m.clock = clock{time.Now().Add(-since)}
-	pause(ctx, -since)
+	chans.Sleep(ctx, -since)
 	return nil
 }
 
@@ -146,7 +146,7 @@ func (t *team) talk(stopped context.Context, c *client.Conn) {
 		t.listen(c)
 	}()
 	defer context.AfterFunc(stopped, func() { time.AfterFunc(leaveTime, c.HangUp) })()
-	for last := false; !last && !isClosed(ended); {
+	for last := false; !last && !chans.Closed(ended); {
 		last = stopped.Err() != nil
 		body, _ := json.Marshal(t.statuses()[t.workload.Instance]) // it has only plain values
 		var out []byte
@@ -230,7 +230,7 @@ func (t *team) tell(change func(own *status)) {
 	}
 }
 
-// meet announces a step, and waits until all instances have reached it. A nil team has nobody to wait for.
+// meet announces a step, and waits until all instances have reached it. It returns at once for a nil team.
 func (t *team) meet(ctx context.Context, s step) error {
 	if t == nil {
 		return nil

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"github.com/millrace-mq/millrace/internal/chans"
 )
 
 var (
@@ -199,7 +201,7 @@ func (m *Measurement) wind(r *running, failed error) (err error) {
 	}
 	m.progress.aborted.Store(failed != nil || r.quiet.reached || r.workload.ConsumerTime > 0)
 	_, elsewhere := errors.AsType[instanceFailed](failed)
-	orderly := failed == nil || (elsewhere || errors.Is(failed, errStalled)) && isClosed(r.produced)
+	orderly := failed == nil || (elsewhere || errors.Is(failed, errStalled)) && chans.Closed(r.produced)
 	if !orderly {
 		abort()
 	} else if failed != nil {

@@ -381,6 +381,9 @@ func (w *Workload) discarding() (names []string) {
 // consumerInterval is the time between two deliveries that one consumer takes; 0 is none.
 func (w *Workload) consumerInterval() time.Duration { return intervalAt(w.ConsumerRate, w.Consumers) }
 
+// consumersOn returns how many consumers a queue gets. They are dealt to the queues in turn.
+func (w *Workload) consumersOn(queue int) int { return (w.Consumers + w.Queues - 1 - queue) / w.Queues }
+
 // share is how many of a number of messages the producer sends.
 func (w *Workload) share(of, producer int) int {
 	n := of / w.Producers
