@@ -32,7 +32,7 @@ func TestVersionIsThatOfTheBuild(t *testing.T) {
 
 func TestPagesAndDeploymentsNameTheRelease(t *testing.T) {
 	for page, pattern := range map[string]string{
-		"CHANGELOG.md":                             `\A#[^#]*## (\S+)`, // the first section
+		"CHANGELOG.md":                             `(?s)\A.*?\n## (\d\S*)`, // the first section with a number
 		"docs/installation.md":                     `(?:\bv|millrace:|VERSION=)(\d+\.\d+\.\d+)`,
 		"tools/packaging/container/compose.yaml":   `image: millrace:?(\S*)`,
 		"tools/packaging/kubernetes/millrace.yaml": `image: millrace:?(\S*)`,

@@ -34,7 +34,7 @@ func TestGuidesNameNoTests(t *testing.T) {
 
 // Only the upgrade notes say which commit a release is. Stored results may name the commit that they measured.
 func TestOnlyTheUpgradeNotesNameReleasesByCommit(t *testing.T) {
-	commit := regexp.MustCompile(`ade636a|f782ebe|894722e|c7c9e27|32308c4|2a4105c|40f479c`)
+	commit := regexp.MustCompile(`ade636a|f782ebe|894722e|c7c9e27|32308c4|2a4105c|40f479c|a695ed0`)
 	forUsers := regexp.MustCompile(`^(README|CHANGELOG|SECURITY|docs/.*)\.md$`)
 	for _, page := range files(t) {
 		if !forUsers.MatchString(page) || page == "docs/reference/upgrading.md" || strings.HasPrefix(page, "docs/results/") {
