@@ -10,8 +10,6 @@ import (
 	"strings"
 
 	"github.com/spf13/pflag"
-
-	"github.com/millrace-mq/millrace/tools/command"
 )
 
 const variablePrefix = "MILLRACE_"
@@ -21,18 +19,34 @@ func Variable(flag string) string {
 	return variablePrefix + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 }
 
-// rabbitMQVariables are the variables of RabbitMQ, and then of Bitnami's image, by flag.
-var rabbitMQVariables = map[string][]string{
-	"default-user":  {"RABBITMQ_DEFAULT_USER", "RABBITMQ_USERNAME"},
-	"default-pass":  {"RABBITMQ_DEFAULT_PASS", "RABBITMQ_PASSWORD"},
-	"default-vhost": {"RABBITMQ_DEFAULT_VHOST", "RABBITMQ_VHOST"},
+// firstStartFlags are the settings that RabbitMQ's variables can set, and that a variable can take from a file.
+var firstStartFlags = []string{"default-user", "default-pass", "default-vhost"}
+
+// variablesOf returns the variables that can set a flag, in order of precedence: Millrace's, RabbitMQ's, and that of Bitnami's image.
+func variablesOf(flag string, env func(string) (string, bool)) []string {
+	names := []string{Variable(flag)}
+	switch flag {
+	case "default-user":
+		return append(names, "RABBITMQ_DEFAULT_USER", "RABBITMQ_USERNAME")
+	case "default-pass":
+		return append(names, "RABBITMQ_DEFAULT_PASS", "RABBITMQ_PASSWORD")
+	case "default-vhost":
+		names = append(names, "RABBITMQ_DEFAULT_VHOST")
+		for _, official := range []string{"RABBITMQ_DEFAULT_USER", "RABBITMQ_DEFAULT_PASS", "RABBITMQ_DEFAULT_USER_FILE", "RABBITMQ_DEFAULT_PASS_FILE"} {
+			if value, _ := env(official); value != "" {
+				return names // the environment is meant for the official image, so RABBITMQ_VHOST belongs to an application
+			}
+		}
+		return append(names, "RABBITMQ_VHOST")
+	}
+	return names
 }
 
 // FromEnvironment returns the settings in the environment. An empty variable counts as unset.
 func FromEnvironment(flags *pflag.FlagSet, env func(string) (string, bool)) (given []Setting) {
 	given = nodeAddress(env)
 	flags.VisitAll(func(f *pflag.Flag) {
-		for _, name := range append([]string{Variable(f.Name)}, rabbitMQVariables[f.Name]...) {
+		for _, name := range variablesOf(f.Name, env) {
 			if value, _ := env(name); value != "" {
 				given = append(given, Setting{f.Name, value, Place{Variable: name}})
 				return
@@ -67,8 +81,8 @@ func nodeAddress(env func(string) (string, bool)) []Setting {
 // FromSecretFiles returns the default user, password and virtual host from the files that variables such as RABBITMQ_PASSWORD_FILE and
 // MILLRACE_DEFAULT_PASS_FILE name.
 func FromSecretFiles(on Machine) (given []Setting, err error) {
-	for _, flag := range []string{"default-user", "default-pass", "default-vhost"} {
-		for _, name := range append([]string{Variable(flag)}, rabbitMQVariables[flag]...) {
+	for _, flag := range firstStartFlags {
+		for _, name := range variablesOf(flag, on.Variable) {
 			from := Place{Variable: name + "_FILE"}
 			file, _ := on.Variable(from.Variable)
 			if file == "" {
@@ -89,46 +103,38 @@ func FromSecretFiles(on Machine) (given []Setting, err error) {
 	return given, err
 }
 
-// otherVariables match the MILLRACE_ variables that are not settings, without that prefix.
-var otherVariables = regexp.MustCompile(`^(` +
-	`CA_FILE|CONFIG|IMAGE|URL|VERSION|DEFAULT_(USER|PASS|VHOST)_FILE|` +
-	`TEST_.*|API|LAG|QUICK|RESULTS|SLOW_DISK|SOAK|SRC|` + // of tests
-	`(.*_)?(SERVICE_HOST|SERVICE_PORT(_.*)?|PORT_\d+_(TCP|UDP|SCTP)(_.*)?)|NAME|ENV_.*` + // of Kubernetes' services and Docker's links
-	`)$`)
-
-// serviceURL is the value of the variable NAME_PORT that Kubernetes sets for a service.
-var serviceURL = regexp.MustCompile(`^(tcp|udp|sctp)://`)
-
-// imageVariables match the variables from which the scripts of RabbitMQ's images write settings. The harmless ones only get a warning.
+// These match the variables from which the scripts of RabbitMQ's images write settings. The harmless ones only get a warning.
 var (
-	imageVariables = []string{
-		"RABBITMQ_SSL_*", "RABBITMQ_MANAGEMENT_SSL_*", "RABBITMQ_MANAGEMENT_BIND_IP", "RABBITMQ_VM_MEMORY_*", "RABBITMQ_DISK_FREE_*",
-		"RABBITMQ_LOAD_DEFINITIONS", "RABBITMQ_DEFINITIONS_FILE", "RABBITMQ_ENABLE_LDAP", "RABBITMQ_CLUSTER_NODE_NAME",
-	}
-	harmlessImageVariables = []string{"RABBITMQ_*_PORT_NUMBER", "RABBITMQ_MANAGEMENT_ALLOW_WEB_ACCESS"}
+	imageVariables = regexp.MustCompile(`^RABBITMQ_((MANAGEMENT_)?SSL_(\w*FILE|DEPTH|VERIFY|FAIL_IF_NO_PEER_CERT)|MANAGEMENT_BIND_IP|` +
+		`VM_MEMORY_\w+|DISK_FREE_\w+|LOAD_DEFINITIONS|DEFINITIONS_FILE|ENABLE_LDAP|CLUSTER_NODE_NAME)$`)
+	harmlessImageVariables = regexp.MustCompile(`^RABBITMQ_(\w+_PORT_NUMBER|MANAGEMENT_ALLOW_WEB_ACCESS)$`)
 )
 
-// CheckVariables refuses the variables that look like settings and would have no effect. environ is as from os.Environ.
+// CheckVariables refuses the variables that look like settings and would have no effect. It ignores all others, since the broker may
+// share its environment with applications, which have variables such as MILLRACE_HOST. environ is as from os.Environ.
 func CheckVariables(flags *pflag.FlagSet, environ []string) (notes []string, err error) {
-	var names []string
-	flags.VisitAll(func(f *pflag.Flag) { names = append(names, strings.TrimPrefix(Variable(f.Name), variablePrefix)) })
+	known := []string{Variable("config")}
+	flags.VisitAll(func(f *pflag.Flag) { known = append(known, Variable(f.Name)) })
+	for _, flag := range firstStartFlags {
+		known = append(known, Variable(flag)+"_FILE")
+	}
 	var faults []error
 	for _, one := range environ {
 		name, value, _ := strings.Cut(one, "=")
-		own, ours := strings.CutPrefix(name, variablePrefix)
-		isIn := func(patterns []string) bool {
-			on, isBoolean := boolean(value)
-			return (on || !isBoolean) && slices.ContainsFunc(patterns, func(p string) bool { return matches(p, name) })
-		}
+		on, isBoolean := boolean(value)
+		enabled := on || !isBoolean
 		switch {
-		case value == "", strings.HasSuffix(name, "_PORT") && serviceURL.MatchString(value):
-		case isIn(harmlessImageVariables):
+		case value == "", slices.Contains(known, name):
+		case enabled && harmlessImageVariables.MatchString(name):
 			notes = append(notes, name+" is ignored; put its setting in the configuration file")
-		case isIn(imageVariables), name == ErlangVariable && strings.Contains(value, "-rabbit"):
+		case enabled && imageVariables.MatchString(name), name == ErlangVariable && strings.Contains(value, "-rabbit"):
 			faults = append(faults, errors.New(name+": Millrace does not read this variable; unset it, and put its setting in the configuration file"))
-		case ours && !slices.Contains(names, own) && !otherVariables.MatchString(own):
-			advice := strings.ReplaceAll(command.Suggestion(own, names), ` "`, ` "`+variablePrefix) // the prefix must not make names alike
-			faults = append(faults, errors.New(name+": unknown setting"+cmp.Or(advice, "; correct it or unset it")))
+		case name == Variable("temporary"):
+			faults = append(faults, errors.New(name+": unknown setting; --temporary works only as a flag"))
+		case strings.HasPrefix(name, variablePrefix):
+			if meant := meantVariable(name, known); meant != "" {
+				faults = append(faults, fmt.Errorf("%s: unknown setting; did you mean %q?", name, meant))
+			}
 		}
 	}
 	return notes, joinFaults(faults)

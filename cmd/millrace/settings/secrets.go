@@ -20,7 +20,7 @@ func CheckSecrets(flags *pflag.FlagSet, given []Setting, env func(string) (strin
 				err = errors.Join(err, at(s.From, cmp.Or(s.From.Key, strings.TrimPrefix(s.Flag, s.From.Flag)), errEmptySecret))
 			}
 		}
-		for _, name := range append([]string{Variable(f.Name)}, rabbitMQVariables[f.Name]...) {
+		for _, name := range variablesOf(f.Name, env) {
 			for _, name := range []string{name, name + "_FILE"} {
 				if value, set := env(name); set && value == "" {
 					err = errors.Join(err, at(Place{Variable: name}, "", errEmptySecret))

@@ -310,20 +310,26 @@ func TestTheCommandLineCountsMoreThanTheEnvironmentAndThatMoreThanTheFile(t *tes
 	}
 }
 
-func TestUnknownVariablesAreRefused(t *testing.T) {
+func TestRabbitMQsImageVariablesAreRefused(t *testing.T) {
 	notes, err := settings.CheckVariables(newFlags(), []string{
-		"MILLRACE_MAX_QUEUES=1", "MILLRACE_URL=amqp://", "HOME=/", "MILLRACE_UNSET=", "RABBITMQ_SSL_VERIFY=false",
-		"MILLRACE_SERVICE_PORT_HTTP=5672", "MILLRACE_PORT=tcp://10.0.0.1:5672", "MILLRACE_PORT_5672_TCP_ADDR=10.0.0.1", "MILLRACE_NODES_SERVICE_HOST=10.0.0.2",
+		"MILLRACE_MAX_QUEUES=1", "HOME=/", "MILLRACE_MAX_QUEUS=", "RABBITMQ_SSL_VERIFY=false", "RABBITMQ_SSL_ENABLED=true", "RABBITMQ_SSL_PORT=5671",
+		"RABBITMQ_SSL_SERVICE_HOST=10.0.0.1",
 	})
 	if notes != nil || err != nil {
 		t.Errorf("harmless variables: %q, %v", notes, err)
 	}
-	for variable, want := range map[string]string{
-		"MILLRACE_MAX_QUEUS=1": `MILLRACE_MAX_QUEUS: unknown setting; did you mean "MILLRACE_MAX_QUEUES"`, "MILLRACE_COLOUR=red": "unknown setting",
-		"MILLRACE_PORT=5673": "unknown setting", "RABBITMQ_SSL_VERIFY=verify_peer": "does not read this variable",
-	} {
-		if _, err := settings.CheckVariables(newFlags(), []string{variable}); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: error %v, want %q", variable, err, want)
+	for _, variable := range []string{"RABBITMQ_SSL_VERIFY=verify_peer", "RABBITMQ_MANAGEMENT_SSL_CERTFILE=/c.pem", "RABBITMQ_SSL_CA_FILE=/ca.pem"} {
+		if _, err := settings.CheckVariables(newFlags(), []string{variable}); !strings.Contains(fmt.Sprint(err), "does not read this variable") {
+			t.Errorf("%s: error %v", variable, err)
+		}
+	}
+}
+
+func TestBitnamisVirtualHostDoesNotCountBesideTheOfficialVariables(t *testing.T) {
+	for user, want := range map[string]string{"RABBITMQ_USERNAME": "RABBITMQ_VHOST", "RABBITMQ_DEFAULT_USER": "default"} {
+		given := settings.FromEnvironment(newFlags(), environment{user: "ann", "RABBITMQ_VHOST": "%2F"}.lookup)
+		if got := settings.Places(given)["default-vhost"].String(); got != want {
+			t.Errorf("with %s, the virtual host comes from %s, want %s", user, got, want)
 		}
 	}
 }

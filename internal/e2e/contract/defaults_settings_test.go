@@ -52,7 +52,7 @@ func settingsRefuseLines(t *testing.T) {
 func settingsRefuseVariables(t *testing.T) {
 	for variable, starts := range map[string]bool{
 		"MILLRACE_CLUSTER_PEER=a,b,c": false, "MILLRACE_BACKUP_KEY_FILE=": false, "MILLRACE_DEFAULT_USER=admin": false, "RABBITMQ_SSL_VERIFY=verify_peer": false,
-		"MILLRACE_PORT=tcp://10.0.0.1:5672": true, "MILLRACE_SERVICE_HOST=10.0.0.1": true,
+		"MILLRACE_PORT=tcp://10.0.0.1:5672": true, "MILLRACE_SERVICE_HOST=10.0.0.1": true, "MILLRACE_HOST=broker": true,
 	} {
 		if code, output := scopeRun(t, "", "serve --print-config --backup-to "+t.TempDir(), variable); (code == 0) != starts {
 			t.Errorf("%s: exit code %d: %.300s", variable, code, output)
