@@ -7,9 +7,9 @@ import (
 	"fmt"
 	"iter"
 	"net/http"
-	"slices"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"github.com/minio/minio-go/v7"
 )
@@ -56,39 +56,96 @@ func (s *s3) Purge(ctx context.Context, prefix string) error {
 	return failure(s, "delete the versions of", prefix, err)
 }
 
+// purge removes the markers only after a listing has shown that they hide nothing. Otherwise an object would come back.
 func (s *s3) purge(ctx context.Context, prefix string) error {
-	deleted, err := s.deletedVersions(ctx, prefix)
-	if len(deleted) == 0 || err != nil {
+	contents, markers, err := s.deletedVersions(ctx, prefix)
+	if len(contents) > 0 {
+		if err := s.removeVersions(ctx, contents); err != nil {
+			return err
+		}
+		if contents, markers, err = s.deletedVersions(ctx, prefix); len(contents) > 0 {
+			return errors.New("the store still lists one")
+		}
+	}
+	if err != nil {
 		return err
 	}
-	for _, version := range slices.Backward(deleted) { // an object would come back if its marker went first
-		err := s.client.RemoveObject(ctx, s.bucket, version.Key, minio.RemoveObjectOptions{VersionID: cmp.Or(version.VersionID, "null")})
+	return s.removeVersions(ctx, markers)
+}
+
+func (s *s3) removeVersions(ctx context.Context, versions []minio.ObjectInfo) error {
+	for _, version := range versions {
+		err := s.client.RemoveObject(ctx, s.bucket, version.Key, minio.RemoveObjectOptions{VersionID: cmp.Or(version.VersionID, nullVersion)})
 		if err != nil {
 			return s.explain(err)
 		}
 	}
-	left, err := s.deletedVersions(ctx, prefix)
-	if slices.ContainsFunc(left, func(version minio.ObjectInfo) bool { return !version.IsDeleteMarker }) {
-		return errors.New("the store still lists one")
-	}
-	return err
+	return nil
 }
 
-// deletedVersions lists the versions of the deleted objects with a prefix. Those of one object begin with the newest, which is a marker.
-func (s *s3) deletedVersions(ctx context.Context, prefix string) (all []minio.ObjectInfo, _ error) {
-	last, isDeleted := "", false
+// deletedVersions lists the versions and the delete markers of the deleted objects with a prefix.
+func (s *s3) deletedVersions(ctx context.Context, prefix string) (contents, markers []minio.ObjectInfo, _ error) {
+	var all []minio.ObjectInfo
+	newest := newestVersions{}
 	for info := range s.client.ListObjectsIter(ctx, s.bucket, minio.ListObjectsOptions{Prefix: s.prefix + prefix, Recursive: true, WithVersions: true}) {
 		if info.Err != nil {
-			return nil, s.explain(info.Err)
+			return nil, nil, s.explain(info.Err)
 		}
-		if info.Key != last {
-			last, isDeleted = info.Key, info.IsDeleteMarker
-		}
-		if isDeleted {
-			all = append(all, info)
+		all = append(all, info)
+		newest.add(&info)
+	}
+	if err := ctx.Err(); err != nil { // the library ends a cancelled listing as if it were complete
+		return nil, nil, err
+	}
+	for _, info := range all {
+		switch {
+		case !newest[info.Key].isMarker:
+		case info.IsDeleteMarker:
+			markers = append(markers, info)
+		default:
+			contents = append(contents, info)
 		}
 	}
-	return all, ctx.Err()
+	return contents, markers, nil
+}
+
+// nullVersion is the id of a version that was written while versioning was off.
+const nullVersion = "null"
+
+// newestVersions finds the newest version of each name in a listing. The order of the entries says nothing: the API has one list of
+// versions and another of delete markers, and only some stores merge them.
+type newestVersions map[string]version
+
+type version struct {
+	id       string
+	isMarker bool
+	rank     int
+	written  time.Time
+}
+
+// The ranks of a version, by how sure it is to be the newest.
+const (
+	notLatest   = iota
+	maybeLatest // SeaweedFS sets IsLatest for a version from before the versioning, even if there is a newer one
+	latest
+)
+
+func rankOf(info *minio.ObjectInfo) int {
+	switch {
+	case !info.IsLatest:
+		return notLatest
+	case cmp.Or(info.VersionID, nullVersion) == nullVersion:
+		return maybeLatest
+	}
+	return latest
+}
+
+// add goes by the time if the ranks are equal, as for a name that is written between two pages of the listing.
+func (n newestVersions) add(info *minio.ObjectInfo) {
+	v := version{info.VersionID, info.IsDeleteMarker, rankOf(info), info.LastModified}
+	if old, known := n[info.Key]; !known || cmp.Or(cmp.Compare(v.rank, old.rank), v.written.Compare(old.written)) > 0 {
+		n[info.Key] = v
+	}
 }
 
 // needsVersions reports whether plain listings cannot be trusted. It needs an earlier reply, and asks the store at most once.
@@ -131,14 +188,29 @@ func (s *s3) objects(ctx context.Context, options minio.ListObjectsOptions) iter
 	}
 }
 
-// currentVersions is objects by way of a listing of versions.
+// currentVersions is objects by way of a listing of versions. Most callers want only the first entries, so it reads ahead only from the
+// first version that a later entry may replace.
 func (s *s3) currentVersions(ctx context.Context, options minio.ListObjectsOptions, yield func(minio.ObjectInfo) bool) {
 	options.WithVersions, options.MaxKeys = true, 0
-	var last string
+	var held []minio.ObjectInfo
+	newest := newestVersions{}
 	for info := range s.client.ListObjectsIter(ctx, s.bucket, options) {
-		// A name's newest version comes first. IsLatest is of no use: a version from before the versioning always has it.
-		isCurrent := info.Key != last && !info.IsDeleteMarker
-		if last = info.Key; (isCurrent || info.Err != nil) && !yield(info) {
+		if info.Err != nil {
+			yield(info)
+			return
+		}
+		newest.add(&info)
+		isFolder := !options.Recursive && strings.HasSuffix(info.Key, "/")
+		switch rank := rankOf(&info); {
+		case info.IsDeleteMarker || rank == notLatest && !isFolder:
+		case len(held) > 0 || rank == maybeLatest:
+			held = append(held, info)
+		case !yield(info):
+			return
+		}
+	}
+	for _, info := range held {
+		if ctx.Err() != nil || newest[info.Key].id == info.VersionID && !yield(info) { // a cancelled listing may lack a marker
 			return
 		}
 	}
