@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"io"
 	"net/http"
 	"strings"
 	"sync"
@@ -14,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	main "github.com/millrace-mq/millrace/cmd/millrace"
+	"github.com/millrace-mq/millrace/internal/dev/apitest"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/dev/streamtest"
 	"github.com/millrace-mq/millrace/internal/logquery"
@@ -95,18 +95,12 @@ func TestLogCommandsAnswerTheQueriesOfTheAPI(t *testing.T) {
 		if body != "" {
 			method = http.MethodPost
 		}
-		request, err := http.NewRequestWithContext(t.Context(), method, strings.TrimSuffix(b.HTTPURL, "/")+path, strings.NewReader(body))
-		check(t, err)
+		client := apitest.At(strings.TrimSuffix(b.HTTPURL, "/"))
 		if user != "guest" {
-			request.SetBasicAuth(user, "password")
+			client = client.As(user, "password")
 		}
-		response, err := http.DefaultClient.Do(request)
-		check(t, err)
-		defer response.Body.Close()
-		answer, err := io.ReadAll(response.Body)
-		check(t, err)
-		if response.StatusCode != http.StatusOK || !bytes.Contains(answer, []byte(want)) {
-			t.Errorf("%s %s: %s, %s; want %s", path, body, response.Status, answer, want)
+		if got := client.Do(t, method, path, body); got.StatusCode != http.StatusOK || !strings.Contains(got.Text, want) {
+			t.Errorf("%s %s: %s; want %s", path, body, got, want)
 		}
 	}
 	ask("guest", "/api/search?text=order-&limit=1", "", `"order-3"`)

@@ -3,8 +3,6 @@ package main_test
 import (
 	"encoding/json"
 	"fmt"
-	"net/http"
-	"net/url"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -13,6 +11,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/bundle"
+	"github.com/millrace-mq/millrace/internal/dev/apitest"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/dev/streamtest"
 	wire "github.com/millrace-mq/millrace/internal/wire/amqp1"
@@ -40,16 +39,13 @@ func TestTimelineShowsRelatedMessagesOnEveryPath(t *testing.T) {
 	check(t, d.Reject(false))
 
 	ask := func(user, query string) string {
-		address, err := url.Parse(strings.TrimSuffix(b.HTTPURL, "/") + "/api/timeline?" + query)
-		check(t, err)
+		client := apitest.At(strings.TrimSuffix(b.HTTPURL, "/"))
 		if user != "guest" {
-			address.User = url.UserPassword(user, "password")
+			client = client.As(user, "password")
 		}
-		response, err := http.Get(address.String())
-		check(t, err)
-		defer response.Body.Close()
+		response := client.Do(t, "GET", "/api/timeline?"+query, nil)
 		var timeline api.Timeline
-		check(t, json.NewDecoder(response.Body).Decode(&timeline))
+		check(t, json.Unmarshal([]byte(response.Text), &timeline))
 		got := fmt.Sprint(response.StatusCode, timeline.Messages, timeline.More)
 		for _, e := range timeline.Entries[:min(len(timeline.Entries), 4)] {
 			got += " " + e.Queue + ":" + e.Event

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -21,7 +20,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/rogpeppe/go-internal/testscript"
 
-	"github.com/millrace-mq/millrace/internal/control"
+	"github.com/millrace-mq/millrace/internal/dev/apitest"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/dev/proc"
 )
@@ -199,13 +198,8 @@ func brokerCommand(ts *testscript.TestScript, neg bool, args []string) {
 
 // managementAddress asks a broker for its management port.
 func managementAddress(ts *testscript.TestScript, dir string) string {
-	socket, err := control.Dial(ts.MkAbs(dir))
-	ts.Check(err)
-	response, err := (&http.Client{Transport: socket.Transport()}).Get("http://millrace/api/overview")
-	ts.Check(err)
-	defer response.Body.Close()
 	var overview struct{ Contexts []struct{ Port json.Number } }
-	ts.Check(json.NewDecoder(response.Body).Decode(&overview))
+	ts.Check(apitest.Socket(ts.MkAbs(dir)).Request("GET", "/api/overview", nil, &overview))
 	return "127.0.0.1:" + overview.Contexts[0].Port.String()
 }
 

@@ -12,6 +12,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/millrace-mq/millrace/internal/dev/apitest"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
 	"github.com/millrace-mq/millrace/internal/wire/mqtt"
@@ -149,10 +150,7 @@ func TestLDAPOutageIsNotReportedAsAWrongPassword(t *testing.T) {
 			api, devices := brokertest.FreeAddress(t, "127.0.0.1"), brokertest.FreeAddress(t, "127.0.0.1")
 			b := startWithLDAP(t, fmt.Sprintf("--login-wait 5s --http %s --mqtt %s --auth-ldap ldap://%s%s", api, devices, directory.Addr(), flags), "worker")
 			for range 7 {
-				response, err := http.Get("http://worker:secret@" + api + "/api/whoami")
-				check(t, err)
-				response.Body.Close()
-				if response.StatusCode != http.StatusServiceUnavailable {
+				if response := apitest.Do(t, "GET", "http://worker:secret@"+api+"/api/whoami", nil); response.StatusCode != http.StatusServiceUnavailable {
 					t.Fatalf("the API answers %s", response.Status)
 				}
 			}
@@ -160,7 +158,7 @@ func TestLDAPOutageIsNotReportedAsAWrongPassword(t *testing.T) {
 			if answer.Code != mqtt.ServerUnavailable {
 				t.Errorf("MQTT answers %v", answer.Code)
 			}
-			if found := answerOf(t, "GET", "http://guest:guest@"+api+"/api/attention", ""); !strings.Contains(found, "logins-down") {
+			if found := apitest.Must(t, "GET", "http://guest:guest@"+api+"/api/attention", nil); !strings.Contains(found, "logins-down") {
 				t.Errorf("attention has %s", found)
 			}
 			if strings.Contains(b.Stderr.String(), "after failed logins") {

@@ -15,6 +15,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/millrace-mq/millrace/internal/dev/apitest"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/dev/proc"
 )
@@ -108,7 +109,7 @@ func eventSession(t *testing.T, url, api string) {
 		{http.MethodDelete, "users/ann", ""},
 		{http.MethodDelete, "vhosts/shop", ""},
 	} {
-		ask(t, call.method, api+call.path, call.body)
+		apitest.Guest.Must(t, call.method, api+call.path, call.body)
 	}
 }
 

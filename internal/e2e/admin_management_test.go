@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"net/url"
 	"os"
@@ -17,6 +16,7 @@ import (
 	rabbithole "github.com/michaelklishin/rabbit-hole/v2"
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/millrace-mq/millrace/internal/dev/apitest"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/dev/proc"
 )
@@ -318,33 +318,16 @@ func exchangeDefinitions(t *testing.T, apis ...string) {
 			"queues/%2F/": `{"durable":true,"arguments":{"x-max-length":5}}`, "exchanges/%2F/": `{"type":"topic"}`,
 			"policies/%2F/": `{"pattern":"^q","definition":{"max-length":5},"apply-to":"queues"}`, "users/": `{"password":"x","tags":"monitoring"}`,
 		} {
-			ask(t, http.MethodPut, api+"/api/"+path+fmt.Sprint("of", i), body)
+			apitest.Guest.Must(t, http.MethodPut, api+"/api/"+path+fmt.Sprint("of", i), body)
 		}
 	}
-	exported := []string{ask(t, http.MethodGet, apis[0]+"/api/definitions", ""), ask(t, http.MethodGet, apis[1]+"/api/definitions", "")}
+	exported := []string{apitest.Guest.Must(t, http.MethodGet, apis[0]+"/api/definitions", nil), apitest.Guest.Must(t, http.MethodGet, apis[1]+"/api/definitions", nil)}
 	for i, api := range apis {
-		ask(t, http.MethodPost, api+"/api/definitions", exported[1-i])
+		apitest.Guest.Must(t, http.MethodPost, api+"/api/definitions", exported[1-i])
 		for _, path := range []string{"queues/%2F/", "exchanges/%2F/", "policies/%2F/", "users/"} {
-			ask(t, http.MethodGet, api+"/api/"+path+fmt.Sprint("of", 1-i), "")
+			apitest.Guest.Must(t, http.MethodGet, api+"/api/"+path+fmt.Sprint("of", 1-i), nil)
 		}
 	}
-}
-
-// ask sends a request as guest, which must succeed.
-func ask(t *testing.T, method, at, body string) string {
-	t.Helper()
-	r, err := http.NewRequestWithContext(t.Context(), method, at, strings.NewReader(body))
-	check(t, err)
-	r.SetBasicAuth("guest", "guest")
-	r.Header.Set("Content-Type", "application/json")
-	response, err := http.DefaultClient.Do(r)
-	check(t, err)
-	defer response.Body.Close()
-	answer, err := io.ReadAll(response.Body)
-	if err != nil || response.StatusCode >= 300 {
-		t.Errorf("%s %s: %s %s, %v", method, at, response.Status, answer, err)
-	}
-	return string(answer)
 }
 
 // An operator who closes a connection can give the client a reason (API-01,
@@ -357,13 +340,7 @@ func TestClosedConnectionIsToldWhy(t *testing.T) {
 	if err != nil || len(all) != 1 || all[0].User != "guest" || all[0].Protocol != "AMQP 0-9-1" || all[0].Port == 0 {
 		t.Fatalf("%+v, %v", all, err)
 	}
-	r, err := http.NewRequestWithContext(t.Context(), http.MethodDelete, api+"/api/connections/"+url.PathEscape(all[0].Name), nil)
-	check(t, err)
-	r.SetBasicAuth("guest", "guest")
-	r.Header.Set("X-Reason", "maintenance at noon")
-	response, err := http.DefaultClient.Do(r)
-	check(t, err)
-	response.Body.Close()
+	response := apitest.Guest.WithHeader("X-Reason", "maintenance at noon").Do(t, http.MethodDelete, api+"/api/connections/"+url.PathEscape(all[0].Name), nil)
 	if told := <-client.Closed; told == nil || told.Code != 320 || !strings.Contains(told.Reason, "maintenance at noon") {
 		t.Errorf("told %v, after %s", told, response.Status)
 	}
@@ -379,20 +356,20 @@ func TestConsumersAreShownWithTheirStatus(t *testing.T) { // SAC-06
 		ch.Must(err)
 	}
 	var seen []map[string]any
-	if err := json.Unmarshal([]byte(ask(t, http.MethodGet, api+"/api/consumers?columns=consumer_tag,activity_status,active", "")), &seen); err != nil {
+	if err := json.Unmarshal([]byte(apitest.Guest.Must(t, http.MethodGet, api+"/api/consumers?columns=consumer_tag,activity_status,active", nil)), &seen); err != nil {
 		t.Fatal(err)
 	}
 	want := "[map[active:true activity_status:single_active consumer_tag:first] map[active:false activity_status:waiting consumer_tag:second]]"
 	if fmt.Sprint(seen) != want {
 		t.Errorf("%v", seen)
 	}
-	got := ask(t, http.MethodGet, api+"/api/queues/%2F/q", "")
+	got := apitest.Guest.Must(t, http.MethodGet, api+"/api/queues/%2F/q", nil)
 	for _, field := range []string{`"single_active_consumer_tag":"first"`, `"consumer_timeout":1800000`, `"user_provided_name":"billing"`} {
 		if !strings.Contains(got, field) {
 			t.Errorf("no %s in %s", field, got)
 		}
 	}
-	if got := ask(t, http.MethodGet, api+"/api/connections?name=BILL&columns=user", ""); got != `[{"user":"guest"}]` {
+	if got := apitest.Guest.Must(t, http.MethodGet, api+"/api/connections?name=BILL&columns=user", nil); got != `[{"user":"guest"}]` {
 		t.Errorf("connections by the client's name: %s", got)
 	}
 }
@@ -451,16 +428,10 @@ func TestManagementOverTLS(t *testing.T) {
 	brokertest.NeedsProcess(t)
 	a, address := brokertest.NewAuthority(t), fmt.Sprint("127.0.0.1:", brokertest.FreePort(t))
 	brokertest.Start(t, t.TempDir(), a.ServerFlags(t, "--tls-verify", "require", "--https", address)...)
-	client := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: a.ClientConfig(t, nil).RootCAs}}}
-	defer client.CloseIdleConnections()
-	r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "https://"+address+"/api/attention", nil)
-	check(t, err)
-	r.SetBasicAuth("guest", "guest")
-	response, err := client.Do(r)
-	check(t, err)
-	defer response.Body.Close()
+	client := apitest.Guest.At("https://" + address)
+	client.HTTP.Transport = &http.Transport{TLSClientConfig: &tls.Config{RootCAs: a.ClientConfig(t, nil).RootCAs}, DisableKeepAlives: true}
 	var findings []struct{ Kind string }
-	if err := json.NewDecoder(response.Body).Decode(&findings); err != nil || len(findings) != 1 || findings[0].Kind != "certificate-expires" {
-		t.Errorf("%s: %+v, %v", response.Status, findings, err)
+	if err := client.Request(http.MethodGet, "/api/attention", nil, &findings); err != nil || len(findings) != 1 || findings[0].Kind != "certificate-expires" {
+		t.Errorf("%+v, %v", findings, err)
 	}
 }

@@ -3,13 +3,13 @@ package e2e_test
 import (
 	"encoding/json"
 	"fmt"
-	"io"
 	"net/http"
 	"strings"
 	"testing"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/millrace-mq/millrace/internal/dev/apitest"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
 	"github.com/millrace-mq/millrace/internal/wire/mqtt"
@@ -18,17 +18,12 @@ import (
 // readPage fetches a page as user, or anonymously if user is empty.
 func readPage(t *testing.T, at, user string) (status int, text string) {
 	t.Helper()
-	r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, at, nil)
-	check(t, err)
+	var client apitest.Client
 	if user != "" {
-		r.SetBasicAuth(user, user)
+		client = client.As(user, user)
 	}
-	response, err := http.DefaultClient.Do(r)
-	check(t, err)
-	defer response.Body.Close()
-	body, err := io.ReadAll(response.Body)
-	check(t, err)
-	return response.StatusCode, string(body)
+	got := client.Do(t, http.MethodGet, at, nil)
+	return got.StatusCode, got.Text
 }
 
 // Metrics require a login on the management port, but not on the dedicated
@@ -39,7 +34,7 @@ func TestMetricsAskForALoginOnOnePortOnly(t *testing.T) {
 	api, open := fmt.Sprint("127.0.0.1:", brokertest.FreePort(t)), fmt.Sprint("127.0.0.1:", brokertest.FreePort(t))
 	brokertest.Start(t, t.TempDir(), "--http", api, "--metrics", open)
 	for name, tags := range map[string]string{"grafana": "management", "app": ""} {
-		ask(t, http.MethodPut, "http://"+api+"/api/users/"+name, fmt.Sprintf(`{"password":%q,"tags":%q}`, name, tags))
+		apitest.Guest.Must(t, http.MethodPut, "http://"+api+"/api/users/"+name, fmt.Sprintf(`{"password":%q,"tags":%q}`, name, tags))
 	}
 	for _, row := range []struct {
 		address, user string
@@ -82,7 +77,7 @@ func TestChannelsTellWhatTheyDid(t *testing.T) {
 		var channels []struct {
 			Stats map[string]any `json:"message_stats"`
 		}
-		if err := json.Unmarshal([]byte(ask(t, http.MethodGet, api+"/api/channels", "")), &channels); err != nil || len(channels) != 1 {
+		if err := json.Unmarshal([]byte(apitest.Guest.Must(t, http.MethodGet, api+"/api/channels", nil)), &channels); err != nil || len(channels) != 1 {
 			t.Fatalf("%v: %+v", err, channels)
 		}
 		s := channels[0].Stats

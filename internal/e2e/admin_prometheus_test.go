@@ -1,10 +1,10 @@
 package e2e_test
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net/http"
 	"net/url"
 	"os"
 	"os/exec"
@@ -16,6 +16,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/millrace-mq/millrace/internal/dev/apitest"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 )
 
@@ -65,11 +66,10 @@ func startPrometheus(t *testing.T, targets ...string) *prometheus {
 
 // query returns the labels of each series that matches expression.
 func (p *prometheus) query(expression string) (series []map[string]string, err error) {
-	response, err := http.Get(p.api + "query?query=" + url.QueryEscape(expression))
+	response, err := apitest.At(p.api).Try(context.Background(), "GET", "query?query="+url.QueryEscape(expression), nil)
 	if err != nil {
 		return nil, err
 	}
-	defer response.Body.Close()
 	var answer struct {
 		Status, Error string
 		Data          struct {
@@ -77,7 +77,7 @@ func (p *prometheus) query(expression string) (series []map[string]string, err e
 			Result     json.RawMessage
 		}
 	}
-	if err := json.NewDecoder(response.Body).Decode(&answer); err != nil {
+	if err := json.Unmarshal([]byte(response.Text), &answer); err != nil {
 		return nil, err
 	}
 	if answer.Status != "success" {

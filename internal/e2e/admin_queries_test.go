@@ -14,6 +14,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/millrace-mq/millrace/internal/dev/apitest"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/dev/proc"
 )
@@ -272,18 +273,12 @@ func answerTo(t *testing.T, api, query string) string {
 	path, sent, _ := strings.Cut(path, " ")
 	if strings.Contains(path, "NODE") {
 		var overview struct{ Node string }
-		check(t, json.Unmarshal([]byte(ask(t, http.MethodGet, api+"/api/overview", "")), &overview))
+		apitest.Guest.Call(t, http.MethodGet, api+"/api/overview", nil, &overview)
 		path = strings.Replace(path, "NODE", overview.Node, 1)
 	}
-	r, err := http.NewRequestWithContext(t.Context(), method, api+"/api/"+path, strings.NewReader(sent))
-	check(t, err)
-	r.Header.Set("Content-Type", "application/json")
-	r.SetBasicAuth("guest", "guest")
-	response, err := http.DefaultClient.Do(r)
-	check(t, err)
-	defer response.Body.Close()
+	response := apitest.Guest.Do(t, method, api+"/api/"+path, sent)
 	var body any
-	if err := json.NewDecoder(response.Body).Decode(&body); err != nil && err != io.EOF {
+	if err := json.NewDecoder(strings.NewReader(response.Text)).Decode(&body); err != nil && err != io.EOF {
 		t.Fatalf("%s: %s, %v", query, response.Status, err)
 	}
 	var text strings.Builder
@@ -304,7 +299,7 @@ func fieldsOf(t *testing.T, api string) []string {
 	t.Helper()
 	found := make(map[string]bool)
 	for _, path := range describedObjects {
-		text := ask(t, http.MethodGet, api+"/api/"+path, "")
+		text := apitest.Guest.Must(t, http.MethodGet, api+"/api/"+path, nil)
 		if !strings.HasPrefix(text, "[") {
 			text = "[" + text + "]"
 		}
@@ -339,7 +334,7 @@ func metricsOf(t *testing.T, address string) []string {
 	found := make(map[string]bool)
 	for _, page := range metricPages {
 		path, _, _ := strings.Cut(page, "?")
-		for _, series := range seriesLine.FindAllStringSubmatch(ask(t, http.MethodGet, address+page, ""), -1) {
+		for _, series := range seriesLine.FindAllStringSubmatch(apitest.Guest.Must(t, http.MethodGet, address+page, nil), -1) {
 			if internalMetrics.MatchString(series[1]) {
 				continue
 			}

@@ -15,6 +15,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/millrace-mq/millrace/internal/dev/apitest"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/dev/proc"
 )
@@ -119,8 +120,8 @@ func (b *ctlTarget) play(t *testing.T, calls []ctlCall) map[string]string {
 func (b *ctlTarget) step(t *testing.T, name string) {
 	switch name {
 	case "declare":
-		ask(t, http.MethodPut, b.api+"/api/queues/%2F/safe", `{"durable":true,"arguments":{"x-queue-type":"quorum"}}`)
-		ask(t, http.MethodPut, b.api+"/api/exchanges/%2F/sales", `{"type":"headers"}`) // the upstream of the one in shop
+		apitest.Guest.Must(t, http.MethodPut, b.api+"/api/queues/%2F/safe", `{"durable":true,"arguments":{"x-queue-type":"quorum"}}`)
+		apitest.Guest.Must(t, http.MethodPut, b.api+"/api/exchanges/%2F/sales", `{"type":"headers"}`) // the upstream of the one in shop
 		declareForCtl(t, b.url+"shop")
 		brokertest.Eventually(t, "the statistics", func() bool { // only rabbitmqadmin reads them
 			return answerTo(t, b.api, "GET queues/shop/orders?columns=messages") == `200 {"messages":3}` &&

@@ -4,12 +4,11 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
-	"io"
-	"net/http"
 	"strings"
 	"testing"
 
 	direct "github.com/millrace-mq/millrace/internal/client"
+	"github.com/millrace-mq/millrace/internal/dev/apitest"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
@@ -42,15 +41,9 @@ func TestMessagesAreShownAndPublishedAgainExactly(t *testing.T) {
 	c.Must(json.Unmarshal([]byte(shown), &first))
 	republish := func(status int, vhost string, record int, edit string) {
 		t.Helper()
-		body := strings.NewReader(fmt.Sprintf(`{"record":%d%s}`, record, edit))
-		r, err := http.NewRequestWithContext(t.Context(), "POST", api+"/api/exchanges/"+vhost+"/amq.default/republish", body)
-		c.Must(err)
-		r.SetBasicAuth("guest", "guest")
-		response, err := http.DefaultClient.Do(r)
-		c.Must(err)
-		defer response.Body.Close()
-		if text, _ := io.ReadAll(response.Body); response.StatusCode != status {
-			t.Fatalf("record %d%s: %s: %s", record, edit, response.Status, text)
+		body := fmt.Sprintf(`{"record":%d%s}`, record, edit)
+		if got := apitest.Guest.Do(t, "POST", api+"/api/exchanges/"+vhost+"/amq.default/republish", body); got.StatusCode != status {
+			t.Fatalf("record %d%s: %s", record, edit, got)
 		}
 	}
 	wantTwins := func() {

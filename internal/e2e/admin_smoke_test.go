@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/millrace-mq/millrace/internal/dev/apitest"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 )
 
@@ -17,11 +18,11 @@ func TestSmokeHTTPAPI(t *testing.T) {
 	address := fmt.Sprint("127.0.0.1:", brokertest.FreePort(t))
 	b := brokertest.Start(t, t.TempDir(), "--http", address)
 	api := "http://" + address + "/api"
-	ask(t, http.MethodPut, api+"/queues/%2F/q", `{"durable":true}`)
-	ask(t, http.MethodPost, api+"/exchanges/%2F/amq.default/publish",
+	apitest.Guest.Must(t, http.MethodPut, api+"/queues/%2F/q", `{"durable":true}`)
+	apitest.Guest.Must(t, http.MethodPost, api+"/exchanges/%2F/amq.default/publish",
 		`{"routing_key":"q","properties":{},"payload":"hello","payload_encoding":"string"}`)
 	b.Connect(t).WantReady("q", 1)
-	got := ask(t, http.MethodPost, api+"/queues/%2F/q/get", `{"count":1,"ackmode":"ack_requeue_false","encoding":"auto"}`)
+	got := apitest.Guest.Must(t, http.MethodPost, api+"/queues/%2F/q/get", `{"count":1,"ackmode":"ack_requeue_false","encoding":"auto"}`)
 	if !strings.Contains(got, `"payload":"hello"`) {
 		t.Errorf("got %s, want the message", got)
 	}

@@ -1,13 +1,12 @@
 package e2e_test
 
 import (
-	"io"
-	"net/http"
 	"strings"
 	"testing"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/millrace-mq/millrace/internal/dev/apitest"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/schema"
 )
@@ -33,25 +32,14 @@ func TestOnlyCommittedMessagesAreFoundAndReplayed(t *testing.T) {
 	c.SendMessage("", "orders", in("quick", "order quick")) // may share a batch with its commit
 	c.SendConfirmed("amq.transaction", "commit", in("quick", ""))
 
-	ask := func(method, path, body string) string {
-		t.Helper()
-		r, err := http.NewRequestWithContext(t.Context(), method, api+path, strings.NewReader(body))
-		c.Must(err)
-		r.SetBasicAuth("guest", "guest")
-		response, err := http.DefaultClient.Do(r)
-		c.Must(err)
-		defer response.Body.Close()
-		text, err := io.ReadAll(response.Body)
-		c.Must(err)
-		return string(text)
-	}
-	if found := ask("GET", "/api/search?text=order", ""); strings.Count(found, `"kind":"publish"`) != 2 {
+	admin := apitest.Guest.At(api)
+	if found := admin.Must(t, "GET", "/api/search?text=order", nil); strings.Count(found, `"kind":"publish"`) != 2 {
 		t.Errorf("the search found\n%s", found)
 	}
-	ask("POST", "/api/replay/%2F", `{"select":{"since":"1h"},"to_queue":"again"}`)
+	admin.Must(t, "POST", "/api/replay/%2F", `{"select":{"since":"1h"},"to_queue":"again"}`)
 	c.WantBodies("again", "order paid", "order quick")
 	for _, id := range []string{"paid", "quick"} {
-		if story := ask("GET", "/api/log/explain?message-id="+id, ""); !strings.Contains(story, `"step":"commit"`) || !strings.Contains(story, `"successor"`) {
+		if story := admin.Must(t, "GET", "/api/log/explain?message-id="+id, nil); !strings.Contains(story, `"step":"commit"`) || !strings.Contains(story, `"successor"`) {
 			t.Errorf("%s is explained as\n%s", id, story)
 		}
 	}

@@ -11,6 +11,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/millrace-mq/millrace/internal/dev/apitest"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 )
 
@@ -62,7 +63,7 @@ func samplesOf(t *testing.T, api string) []string {
 	} {
 		for _, group := range []string{"lengths", "msg_rates", "data_rates"} {
 			var answer any
-			text := ask(t, http.MethodGet, api+"/api"+path+"?"+url.Values{group + "_age": {"10"}, group + "_incr": {"5"}}.Encode(), "")
+			text := apitest.Guest.Must(t, http.MethodGet, api+"/api"+path+"?"+url.Values{group + "_age": {"10"}, group + "_incr": {"5"}}.Encode(), nil)
 			check(t, json.Unmarshal([]byte(text), &answer))
 			sampled(path+" "+group+": ", answer, found)
 		}

@@ -8,12 +8,13 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/dev/apitest"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 )
 
 func auditPage(t *testing.T, url string) (page api.Audit) {
 	t.Helper()
-	check(t, json.Unmarshal([]byte(answerOf(t, "GET", url, "")), &page))
+	check(t, json.Unmarshal([]byte(apitest.Must(t, "GET", url, nil)), &page))
 	return page
 }
 
@@ -34,27 +35,27 @@ func TestUsersFindAndUndoOnlyTheirOwnChanges(t *testing.T) {
 		return changes
 	}
 	b.Operate(t, "permission", "set", "clerk", "", ".*", "^billing")
-	answerOf(t, "POST", clerk+"queues/%2F/billing/messages/discard", "{}")
+	apitest.Must(t, "POST", clerk+"queues/%2F/billing/messages/discard", "{}")
 	c.SendConfirmed("", "billing", brokertest.Persistent("second"))
-	answerOf(t, "POST", clerk+"queues/%2F/billing/messages/retry", `{"to_queue":"payroll"}`)
+	apitest.Must(t, "POST", clerk+"queues/%2F/billing/messages/retry", `{"to_queue":"payroll"}`)
 	c.SendConfirmed("", "billing", brokertest.Persistent("third"))
-	answerOf(t, "DELETE", admin+"queues/%2F/billing/contents", "")
+	apitest.Must(t, "DELETE", admin+"queues/%2F/billing/contents", nil)
 
 	own := want(clerk+"audit", "clerk queue.retry, clerk queue.discard")
 	want(clerk+"audit?by=guest", "")
-	answerOf(t, "POST", clerk+"queues/%2F/billing/messages/undo", fmt.Sprintf(`{"record":%d}`, own[1].LSN))
+	apitest.Must(t, "POST", clerk+"queues/%2F/billing/messages/undo", fmt.Sprintf(`{"record":%d}`, own[1].LSN))
 	want(clerk+"audit", "clerk queue.restore, clerk queue.retry, clerk queue.discard undone")
 	purge := want(admin+"audit?by=guest", "guest queue.purge")[0]
 	for _, change := range []api.AuditChange{own[0], purge} {
-		answerOf(t, "POST", admin+"undo/%2F", fmt.Sprintf(`{"record":%d}`, change.LSN))
+		apitest.Must(t, "POST", admin+"undo/%2F", fmt.Sprintf(`{"record":%d}`, change.LSN))
 	}
 	c.WantReady("billing", 3)
 	want(fmt.Sprint(admin, "audit?name=billing&before=", purge.LSN+1), "guest queue.purge undone, clerk queue.retry undone, clerk queue.discard undone")
 
 	b.Operate(t, "permission", "set", "clerk", "", "", "^$")
 	want(clerk+"audit", "")
-	answerOf(t, "DELETE", admin+"users/clerk", "")
-	answerOf(t, "PUT", admin+"users/clerk", `{"password":"secret","tags":"management"}`)
+	apitest.Must(t, "DELETE", admin+"users/clerk", nil)
+	apitest.Must(t, "PUT", admin+"users/clerk", `{"password":"secret","tags":"management"}`)
 	b.Operate(t, "permission", "set", "clerk", ".*", ".*", ".*")
 	want(clerk+"audit", "")
 }
@@ -62,11 +63,9 @@ func TestUsersFindAndUndoOnlyTheirOwnChanges(t *testing.T) {
 func TestAuditTellsAnOrdinaryUserAboutABadTime(t *testing.T) {
 	t.Parallel()
 	_, _, address := startWithPayroll(t)
-	response, err := http.Get("http://clerk:secret@" + address + "/api/audit?since=soon")
-	check(t, err)
-	defer response.Body.Close()
+	response := apitest.Do(t, "GET", "http://clerk:secret@"+address+"/api/audit?since=soon", nil)
 	var answer struct{ Reason string }
-	check(t, json.NewDecoder(response.Body).Decode(&answer))
+	check(t, json.Unmarshal([]byte(response.Text), &answer))
 	if response.StatusCode != http.StatusBadRequest || !strings.HasPrefix(answer.Reason, `--since "soon" is not a time`) {
 		t.Errorf("got %s: %s", response.Status, answer.Reason)
 	}
@@ -77,7 +76,7 @@ func TestAuditTrailComesInPages(t *testing.T) {
 	_, _, address := startWithPayroll(t)
 	admin := "http://guest:guest@" + address + "/api/"
 	for n := range 105 {
-		answerOf(t, "PUT", fmt.Sprint(admin, "users/", n), `{"password":"secret","tags":""}`)
+		apitest.Must(t, "PUT", fmt.Sprint(admin, "users/", n), `{"password":"secret","tags":""}`)
 	}
 	first := auditPage(t, admin+"audit?by=guest")
 	if len(first.Changes) != 100 || !first.More || first.Changes[0].Object != "104" {

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/benchmarks/load"
+	"github.com/millrace-mq/millrace/internal/dev/apitest"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 )
 
@@ -31,7 +32,7 @@ func TestGuideLoadsAnExistingSystem(t *testing.T) {
 	m.run(next(), "")
 	definitions := func() string {
 		var d struct{ Exchanges, Queues, Bindings, Policies json.RawMessage }
-		check(t, json.Unmarshal([]byte(ask(t, http.MethodGet, api+"/api/definitions", "")), &d))
+		apitest.Guest.Call(t, http.MethodGet, api+"/api/definitions", nil, &d)
 		return string(d.Exchanges) + string(d.Queues) + string(d.Bindings) + string(d.Policies)
 	}
 	before := definitions()

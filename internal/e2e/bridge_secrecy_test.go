@@ -2,8 +2,6 @@ package e2e_test
 
 import (
 	"fmt"
-	"io"
-	"net/http"
 	"regexp"
 	"strings"
 	"testing"
@@ -34,16 +32,7 @@ func TestBridgePasswordsShowNowhere(t *testing.T) {
 		got := brokertest.Run(t, append(args, "--data", b.Dir)...)
 		check(strings.Join(args[:2], " "), got.Stdout+got.Stderr, has)
 	}
-	get := func(path string) string {
-		t.Helper()
-		response, err := http.Get("http://guest:guest@" + site.HTTP + path)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer response.Body.Close()
-		body, _ := io.ReadAll(response.Body) // the caller checks the text
-		return string(body)
-	}
+	get := func(path string) string { return site.API().Do(t, "GET", path, nil).Text }
 
 	site.Put(t, "/api/users/carrier", map[string]any{"password": password, "tags": ""})
 	site.Put(t, "/api/permissions/%2F/carrier", map[string]any{"configure": ".*", "write": ".*", "read": ".*"})

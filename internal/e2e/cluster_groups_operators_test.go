@@ -2,7 +2,6 @@ package e2e_test
 
 import (
 	"fmt"
-	"net/http"
 	"slices"
 	"testing"
 
@@ -38,8 +37,7 @@ func TestOperatorsSeeAllGroupsAndThoseThatAreMissing(t *testing.T) {
 	inGroup0 := func(name string) int { return min(slices.Index(voters[0], name), 0) }
 	slices.SortFunc(voters[1], func(a, b string) int { return inGroup0(a) - inGroup0(b) })
 	stays := func(n *brokertest.Node) bool { return !slices.Contains(voters[1][:2], n.Name) }
-	v := &clusterViewer{T: t, node: c.Nodes[slices.IndexFunc(c.Nodes, stays)], client: http.Client{Timeout: brokertest.Timeout}}
-	defer v.client.CloseIdleConnections()
+	v := &clusterViewer{T: t, node: c.Nodes[slices.IndexFunc(c.Nodes, stays)]}
 	for group := range voters {
 		v.await(fmt.Sprintf("vhost add h%d --group %d", group, group), "exit code 0")
 		v.await(fmt.Sprintf("permission set guest -p h%d", group), "exit code 0")

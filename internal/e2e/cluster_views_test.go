@@ -1,8 +1,8 @@
 package e2e_test
 
 import (
+	"context"
 	"fmt"
-	"io"
 	"net/http"
 	"net/http/cookiejar"
 	"net/url"
@@ -10,29 +10,33 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/millrace-mq/millrace/internal/dev/apitest"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 )
 
-// clusterViewer looks at a cluster through one node, with the console's session if its client has a cookie jar.
+// clusterViewer looks at a cluster through one node, with the console's session if it has a cookie jar.
 type clusterViewer struct {
 	*testing.T
-	node   *brokertest.Node
-	client http.Client
+	node *brokertest.Node
+	jar  http.CookieJar
+}
+
+// client logs in as guest, unless the viewer has a session.
+func (v *clusterViewer) client() apitest.Client {
+	client := apitest.Client{URL: v.node.API, HTTP: http.Client{Jar: v.jar, Timeout: brokertest.Timeout}}
+	if v.jar == nil {
+		return client.As("guest", "guest")
+	}
+	return client
 }
 
 // get returns the status and the body of an answer, or the error, as text.
 func (v *clusterViewer) get(path string) string {
-	address := v.node.API + path
-	if v.client.Jar == nil {
-		address = strings.Replace(address, "://", "://guest:guest@", 1)
-	}
-	response, err := v.client.Get(address)
-	if err != nil {
+	got, err := v.client().Try(context.Background(), http.MethodGet, path, nil)
+	if got.StatusCode == 0 {
 		return err.Error()
 	}
-	defer response.Body.Close()
-	body, _ := io.ReadAll(response.Body) // a change of leader may cut it off, and the caller then asks again
-	return fmt.Sprintf("status %d\n%s", response.StatusCode, body)
+	return fmt.Sprintf("status %d\n%s", got.StatusCode, got.Text) // a change of leader may cut it off, and the caller then asks again
 }
 
 // run returns the exit code and the output of a command as text.
@@ -68,14 +72,12 @@ func TestViewsOfAClusterThatLosesItsNodes(t *testing.T) {
 	first := c.AwaitReady(t)
 	second, third := c.Others(first)[0], c.Others(first)[1]
 	jar, _ := cookiejar.New(nil) // it never fails
-	v := &clusterViewer{T: t, node: third, client: http.Client{Jar: jar, Timeout: brokertest.Timeout}}
-	defer v.client.CloseIdleConnections()
+	v := &clusterViewer{T: t, node: third, jar: jar}
 	brokertest.EventuallyWithin(t, brokertest.ClusterTimeout, "a session and a queue", func() bool {
-		response, err := v.client.PostForm(third.API+"/api/session", url.Values{"username": {"guest"}, "password": {"guest"}})
+		response, err := v.client().Try(t.Context(), http.MethodPost, "/api/session", url.Values{"username": {"guest"}, "password": {"guest"}})
 		if err != nil {
 			return false
 		}
-		response.Body.Close()
 		queue := map[string]any{"durable": true, "arguments": map[string]string{"x-queue-type": "quorum"}}
 		return response.StatusCode == http.StatusNoContent && third.Request(http.MethodPut, "/api/queues/%2F/orders", queue, nil) == nil
 	})
@@ -94,7 +96,7 @@ func TestViewsOfAClusterThatLosesItsNodes(t *testing.T) {
 	brokertest.EventuallyWithin(t, brokertest.ClusterTimeout, "the dashboard's metrics, and one queue in the sum over all nodes", func() bool {
 		pages := ""
 		for _, n := range c.Nodes {
-			pages += (&clusterViewer{node: n, client: http.Client{Timeout: brokertest.Timeout}}).get("/metrics")
+			pages += (&clusterViewer{node: n}).get("/metrics")
 		}
 		for _, query := range panelQueries(t, "cluster.json") {
 			if !strings.Contains(pages, "# TYPE "+regexp.MustCompile(`(millrace|rabbitmq)_\w+`).FindString(query)+" ") {

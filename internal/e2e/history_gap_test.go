@@ -4,32 +4,16 @@ import (
 	"crypto/rand"
 	"encoding/json"
 	"fmt"
-	"io"
-	"net/http"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/dev/apitest"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/logquery"
 )
-
-// answerOf returns the body of a successful request.
-func answerOf(t *testing.T, method, url, body string) string {
-	t.Helper()
-	request, err := http.NewRequestWithContext(t.Context(), method, url, strings.NewReader(body))
-	check(t, err)
-	response, err := http.DefaultClient.Do(request)
-	check(t, err)
-	defer response.Body.Close()
-	text, err := io.ReadAll(response.Body)
-	if err != nil || response.StatusCode >= 300 {
-		t.Fatalf("%s %s: %s, %v: %s", method, url, response.Status, err, text)
-	}
-	return string(text)
-}
 
 // outliveHistory consumes other messages until one that was consumed just now has left the log.
 func outliveHistory(t *testing.T, b *brokertest.Broker, c *brokertest.Client) {
@@ -104,7 +88,7 @@ func TestRangeBeforeTheHistoryIsReported(t *testing.T) {
 	}
 
 	var newest logquery.Hit
-	check(t, json.Unmarshal([]byte(answerOf(t, "GET", url+"/api/log/tail?lines=1&queue=billing&kind=publish", "")), &newest))
+	check(t, json.Unmarshal([]byte(apitest.Must(t, "GET", url+"/api/log/tail?lines=1&queue=billing&kind=publish", nil)), &newest))
 	everywhere("--queue billing --from "+newest.Time, false)
 
 	for _, route := range [][3]string{
@@ -114,7 +98,7 @@ func TestRangeBeforeTheHistoryIsReported(t *testing.T) {
 		{"GET", "/api/log/stat?since=1h"},
 		{"GET", fmt.Sprint("/api/log/queue?name=billing&at=", newest.LSN)},
 	} {
-		if got := answerOf(t, route[0], url+route[1], route[2]); !strings.Contains(got, `"history_gap"`) {
+		if got := apitest.Must(t, route[0], url+route[1], route[2]); !strings.Contains(got, `"history_gap"`) {
 			t.Errorf("%s: no gap in %s", route, got)
 		}
 	}

@@ -1,7 +1,6 @@
 package e2e_test
 
 import (
-	"io"
 	"net/http"
 	"net/url"
 	"os"
@@ -12,6 +11,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/millrace-mq/millrace/internal/dev/apitest"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 )
 
@@ -27,7 +27,7 @@ func startWithBills(t *testing.T) (b *brokertest.Broker, c *brokertest.Client, s
 	b = brokertest.Start(t, t.TempDir(), "--http", "127.0.0.1:0", "--schema", filepath.Dir(schema))
 	c, address = b.Connect(t), b.Announced(t, "^management API")
 	c.Must(os.WriteFile(schema, []byte(billSchema), 0o600))
-	askAPI(t, http.MethodPut, "guest:guest@"+address+"/api/users/clerk", `{"password":"secret","tags":"management"}`)
+	apitest.Do(t, http.MethodPut, "http://guest:guest@"+address+"/api/users/clerk", `{"password":"secret","tags":"management"}`)
 	b.Operate(t, "permission", "set", "clerk", "", "", "^bills")
 	c.ConfirmMode()
 	for queue, all := range map[string][]string{"bills": {bigBill, "\x02", "\xff"}, "wages": {"\xff"}, "copies": nil} {
@@ -37,18 +37,6 @@ func startWithBills(t *testing.T) (b *brokertest.Broker, c *brokertest.Client, s
 		}
 	}
 	return b, c, schema, address
-}
-
-func askAPI(t *testing.T, method, address, body string) string {
-	t.Helper()
-	request, _ := http.NewRequest(method, "http://"+address, strings.NewReader(body))
-	response, err := http.DefaultClient.Do(request)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer response.Body.Close()
-	answer, _ := io.ReadAll(response.Body)
-	return string(answer)
 }
 
 func TestCommandsDecodeBodiesAndCountFailures(t *testing.T) {
@@ -88,7 +76,7 @@ func TestCommandsDecodeBodiesAndCountFailures(t *testing.T) {
 			t.Errorf("%v: %s", args, got)
 		}
 	}
-	if got := askAPI(t, http.MethodGet, "clerk:secret@"+address+"/api/search?decode-as=auto&selector=body.total=4711", ""); !strings.Contains(got, counted) {
+	if got := apitest.Do(t, http.MethodGet, "http://clerk:secret@"+address+"/api/search?decode-as=auto&selector=body.total=4711", nil).Text; !strings.Contains(got, counted) {
 		t.Errorf("a user must count only the bodies of readable queues: %s", got)
 	}
 }
@@ -103,7 +91,7 @@ func TestDecodingIsOptInAndChangesNoMessage(t *testing.T) {
 		}
 	}
 	for _, flag := range []string{"schema", "broker-schema", "schema-data", "decode-as"} {
-		got := askAPI(t, http.MethodGet, admin+"/api/log/cat?"+url.Values{flag: {schema}}.Encode(), "")
+		got := apitest.Do(t, http.MethodGet, "http://"+admin+"/api/log/cat?"+url.Values{flag: {schema}}.Encode(), nil).Text
 		if !strings.Contains(got, "bad_request") {
 			t.Errorf("the parameter %s took a path: %s", flag, got)
 		}
@@ -121,7 +109,7 @@ func TestDecodingIsOptInAndChangesNoMessage(t *testing.T) {
 		t.Errorf("stored lines were refused: %+v", got)
 	}
 	b.Operate(t, append([]string{"replay", "--queue", "bills", "--to-queue", "copies"}, big...)...)
-	askAPI(t, http.MethodPost, admin+"/api/replay/%2F", `{"to_queue":"copies","select":{"queue":"bills","body":"4711","decode-as":"auto"}}`)
+	apitest.Do(t, http.MethodPost, "http://"+admin+"/api/replay/%2F", `{"to_queue":"copies","select":{"queue":"bills","body":"4711","decode-as":"auto"}}`)
 	b.Operate(t, append([]string{"queue", "retry", "bills", "--to", "copies", "--yes"}, big...)...)
 	c.WantBodies("copies", bigBill, bigBill, bigBill, bigBill)
 }

@@ -16,6 +16,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/millrace-mq/millrace/internal/bundle"
+	"github.com/millrace-mq/millrace/internal/dev/apitest"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/dev/streamtest"
 	wire "github.com/millrace-mq/millrace/internal/wire/streamwire"
@@ -244,7 +245,7 @@ func TestLogToolsReadTheColdPartOfAStream(t *testing.T) {
 	}
 
 	l.start()
-	askAPI(t, "PUT", "guest:guest@"+l.api+"/api/users/ann", `{"password":"secret","tags":"management"}`)
+	apitest.Do(t, "PUT", "http://guest:guest@"+l.api+"/api/users/ann", `{"password":"secret","tags":"management"}`)
 	l.Operate(t, "permission", "set", "ann", "^$", "^$", "^copies$")
 	asGuest, asAnn := "http://guest:guest@"+l.api, "http://ann:secret@"+l.api
 	l.want("log cat --queue events --url "+asGuest, all)
@@ -258,7 +259,7 @@ func TestLogToolsReadTheColdPartOfAStream(t *testing.T) {
 	l.Operate(t, "queue", "declare", "again")
 	l.must("replay --queue events --held --to-queue again --flat-out")
 	l.wantQueue("again", 0, allEvents)
-	askAPI(t, "POST", "guest:guest@"+l.api+"/api/replay/%2f", `{"queue":"events","to_queue":"again"}`)
+	apitest.Do(t, "POST", "http://guest:guest@"+l.api+"/api/replay/%2f", `{"queue":"events","to_queue":"again"}`)
 	l.wantQueue("again", 0, allEvents)
 
 	l.Operate(t, "queue", "delete", "events", "--yes")

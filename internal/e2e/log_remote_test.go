@@ -20,6 +20,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/millrace-mq/millrace/internal/dev/apitest"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/dev/proc"
 )
@@ -94,9 +95,7 @@ func TestRemoteLogShowsOnlyWhatTheUserMayRead(t *testing.T) {
 		t.Errorf("the archive has the BCC header: %+v", got)
 	}
 	for _, query := range []string{"export?output=" + archive + "2", "cat?data=" + t.TempDir(), "cat?url=http://" + address, "cat?queue-ids=5", "verify", "import"} {
-		response, err := http.Get("http://guest:guest@" + address + "/api/log-commands/" + query)
-		c.Must(err)
-		response.Body.Close()
+		response := apitest.Guest.Do(t, "GET", "http://"+address+"/api/log-commands/"+query, nil)
 		if response.StatusCode != http.StatusBadRequest && response.StatusCode != http.StatusNotFound {
 			t.Errorf("%s: %s", query, response.Status)
 		}
@@ -247,12 +246,7 @@ func TestRemoteLogReachesEveryGroupThroughAnyNode(t *testing.T) {
 		t.Fatalf("search: %v", all)
 	}
 	wantNewestOrders(t, remote("log", "search", "order", "--queue", "q", "--json", "--limit", "3"), all, 3)
-	response, err := http.Get(strings.Replace(node.API, "//", "//guest:guest@", 1) + "/api/search?limit=3&selector=body.order%3E%3D0")
-	check(t, err)
-	defer response.Body.Close()
-	lines, err := io.ReadAll(response.Body)
-	check(t, err)
-	wantNewestOrders(t, string(lines), all, 3)
+	wantNewestOrders(t, apitest.Guest.Must(t, "GET", node.API+"/api/search?limit=3&selector=body.order%3E%3D0", nil), all, 3)
 	hint := strings.Fields(strings.Split(remote("log", "search", "order"), "'")[1])
 	if got := brokertest.Run(t, hint[1:]...); !strings.Contains(got.Stdout, hostOfGroup(all[0].number%count)) {
 		t.Errorf("%q: %+v", hint, got)

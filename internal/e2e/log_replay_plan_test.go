@@ -2,9 +2,7 @@ package e2e_test
 
 import (
 	"cmp"
-	"encoding/json"
 	"fmt"
-	"io"
 	"net/http"
 	"os"
 	"os/exec"
@@ -17,6 +15,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/dev/apitest"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 )
 
@@ -30,12 +29,7 @@ func (s *tenantSite) wantDrained(t *testing.T, queue string, want ...string) {
 }
 
 func (s *tenantSite) replayByAPI(vhost, body string) string {
-	response, err := http.Post(s.admin+"/api/replay/"+vhost, "application/json", strings.NewReader(body))
-	s.Must(err)
-	defer response.Body.Close()
-	answer, err := io.ReadAll(response.Body)
-	s.Must(err)
-	return string(answer)
+	return apitest.Do(s.T, http.MethodPost, s.admin+"/api/replay/"+vhost, body).Text
 }
 
 func TestReplaySkipsCopiesForEachDestination(t *testing.T) {
@@ -133,16 +127,7 @@ func TestReplayThroughTheAPILeavesOutADeletedHostOfTheSameName(t *testing.T) {
 // stageReplay sends a replay below a prefix such as [api.PlanPrefix], and returns its plan or its result.
 func (s *tenantSite) stageReplay(t *testing.T, prefix, vhost, body, token string) *api.Plan {
 	t.Helper()
-	r, err := http.NewRequest(http.MethodPost, s.admin+prefix+"/replay/"+vhost, strings.NewReader(body))
-	s.Must(err)
-	r.Header.Set(api.TokenHeader, token)
-	response, err := http.DefaultClient.Do(r)
-	s.Must(err)
-	defer response.Body.Close()
-	var line api.PlanLine
-	for lines := json.NewDecoder(response.Body); lines.More(); {
-		s.Must(lines.Decode(&line))
-	}
+	line, _ := apitest.At(s.admin+prefix).Stage(t, http.MethodPost, "/replay/"+vhost, body, token)
 	if line.Error != "" {
 		t.Fatalf("%s: %s", body, line.Reason)
 	}

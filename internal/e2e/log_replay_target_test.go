@@ -1,8 +1,6 @@
 package e2e_test
 
 import (
-	"io"
-	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -11,6 +9,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/millrace-mq/millrace/internal/dev/apitest"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 )
 
@@ -159,14 +158,7 @@ func TestReplayThroughTheAPIKeepsSchedulesAndReleases(t *testing.T) {
 	}
 	b.Operate(t, "queue", "release", "reminders", "--message-id", "released")
 	for ready, source := range []string{`"select":{"queue":"reminders"}`, `"queue":"reminders"`} {
-		r, err := http.NewRequestWithContext(t.Context(), "POST", api+"/api/replay/%2F", strings.NewReader(`{"to_queue":"copy",`+source+`}`))
-		c.Must(err)
-		r.SetBasicAuth("guest", "guest")
-		response, err := http.DefaultClient.Do(r)
-		c.Must(err)
-		_, err = io.Copy(io.Discard, response.Body)
-		c.Must(err)
-		c.Must(response.Body.Close())
+		apitest.Guest.Do(t, "POST", api+"/api/replay/%2F", `{"to_queue":"copy",`+source+`}`)
 		c.WantReady("copy", ready)
 	}
 	b.Operate(t, "queue", "release", "copy", "--all")

@@ -2,8 +2,6 @@ package e2e_test
 
 import (
 	"encoding/json"
-	"io"
-	"net/http"
 	"slices"
 	"strings"
 	"testing"
@@ -11,6 +9,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/millrace-mq/millrace/internal/dev/apitest"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 )
 
@@ -124,17 +123,13 @@ func TestSearchShowsRescuedMessagesToReadersOfTheirQueue(t *testing.T) {
 	s.store("amq.direct", "q", "invoice 3")
 	s.Operate(t, "permission", "set", "ann", ".*", ".*", "^q$")
 	for url, want := range map[string]string{s.admin: "invoice 3 in q, invoice 2 in secret, invoice 1 in q", s.tenant: "invoice 3 in q, invoice 1 in q"} {
-		response, err := http.Get(url + "/api/search?text=invoice")
-		s.Must(err)
-		answer, err := io.ReadAll(response.Body)
-		response.Body.Close()
-		s.Must(err)
+		answer := apitest.Must(t, "GET", url+"/api/search?text=invoice", nil)
 		type result struct {
 			Body   string
 			Queues []string
 		}
 		var found []string
-		for _, m := range logLines[result](t, string(answer), "publish") {
+		for _, m := range logLines[result](t, answer, "publish") {
 			found = append(found, m.Body+" in "+strings.Join(m.Queues, " "))
 		}
 		if got := strings.Join(found, ", "); got != want {

@@ -3,12 +3,12 @@ package e2e_test
 import (
 	"encoding/json"
 	"fmt"
-	"net/http"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/dev/apitest"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 )
 
@@ -29,10 +29,7 @@ func TestTimelineMergesTheGroupsThroughAnyNode(t *testing.T) {
 		brokertest.Eventually(t, "a later time", func() bool { return time.Since(confirmed) > 20*time.Millisecond })
 	}
 	var fromAPI, fromCommand api.Timeline
-	response, err := http.Get(strings.Replace(node.API, "//", "//guest:guest@", 1) + "/api/timeline?correlation_id=order")
-	check(t, err)
-	defer response.Body.Close()
-	check(t, json.NewDecoder(response.Body).Decode(&fromAPI))
+	apitest.Guest.Call(t, "GET", node.API+"/api/timeline?correlation_id=order", nil, &fromAPI)
 	for text := range strings.Lines(brokertest.Run(t, "log", "explain", "--correlation-id", "order", "--json", "--url", node.API).Stdout) {
 		var line struct {
 			api.TimelineEntry

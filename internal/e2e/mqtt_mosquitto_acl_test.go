@@ -3,7 +3,6 @@ package e2e_test
 import (
 	"flag"
 	"fmt"
-	"io"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -14,6 +13,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/millrace-mq/millrace/internal/dev/acltest"
+	"github.com/millrace-mq/millrace/internal/dev/apitest"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/dev/testsize"
 	"github.com/millrace-mq/millrace/internal/wire/mqtt"
@@ -268,16 +268,13 @@ func checkConvertedUsers(t *testing.T, b *brokertest.Broker, address, api string
 	ann.ConfirmMode()
 	ann.SendConfirmed("amq.topic", "users.ann.mail", amqp.Publishing{Body: []byte("AMQP")})
 
-	ask(t, http.MethodPut, "http://"+api+"/api/users/ann.smith", `{"tags":"management","password":"`+peerPassword+`"}`)
+	apitest.Guest.Must(t, http.MethodPut, "http://"+api+"/api/users/ann.smith", `{"tags":"management","password":"`+peerPassword+`"}`)
 	for path, body := range map[string]string{
 		"exchanges/%2F/amq.topic/publish":          `{"routing_key":"users.ann.smith.mail","properties":{},"payload":"","payload_encoding":"string"}`,
 		"queues/%2F/mqtt-subscription-svcqos0/get": `{"count":1,"ackmode":"ack_requeue_true","encoding":"auto"}`,
 	} {
-		response, err := http.Post("http://ann.smith:"+peerPassword+"@"+api+"/api/"+path, "application/json", strings.NewReader(body))
-		check(t, err)
-		text, _ := io.ReadAll(response.Body)
-		if _ = response.Body.Close(); !strings.Contains(string(text), "refused for user") {
-			t.Errorf("%s: %s %s", path, response.Status, text)
+		if got := apitest.Do(t, "POST", "http://ann.smith:"+peerPassword+"@"+api+"/api/"+path, body); !strings.Contains(got.Text, "refused for user") {
+			t.Errorf("%s: %s", path, got)
 		}
 	}
 

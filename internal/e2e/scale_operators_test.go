@@ -9,6 +9,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/millrace-mq/millrace/internal/dev/apitest"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 )
 
@@ -41,7 +42,7 @@ func TestOperatorsWhoLookCostLittle(t *testing.T) {
 			every := time.NewTicker(5 * time.Second)
 			defer every.Stop()
 			for looks {
-				ask(t, http.MethodGet, api+"/api/overview", "")
+				apitest.Guest.Must(t, http.MethodGet, api+"/api/overview", nil)
 				select {
 				case <-done:
 					return
@@ -64,7 +65,7 @@ func TestOperatorsWhoLookCostLittle(t *testing.T) {
 	}()
 	for !over {
 		start := time.Now()
-		ask(t, http.MethodGet, api+"/api/queues?page=1", "")
+		apitest.Guest.Must(t, http.MethodGet, api+"/api/queues?page=1", nil)
 		pages = append(pages, time.Since(start))
 		select {
 		case <-busy:

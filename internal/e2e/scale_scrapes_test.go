@@ -1,6 +1,7 @@
 package e2e_test
 
 import (
+	"context"
 	"flag"
 	"fmt"
 	"io"
@@ -13,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/dev/apitest"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 )
 
@@ -25,12 +27,7 @@ var (
 func scrape(t *testing.T, at string) time.Duration {
 	t.Helper()
 	start := time.Now()
-	r, err := http.NewRequest(http.MethodGet, at, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	r.Close = true
-	response, err := http.DefaultClient.Do(r)
+	response, err := apitest.At(at).Open(context.Background(), http.MethodGet, "", nil)
 	if err != nil {
 		t.Error(err)
 		return 0

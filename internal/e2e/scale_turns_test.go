@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/millrace-mq/millrace/internal/dev/apitest"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 )
 
@@ -52,5 +53,5 @@ func declareIdle(t *testing.T, api string, n int) {
 	for i := range n {
 		fmt.Fprintf(&queues, `,{"name":"idle%d","vhost":"/","durable":true,"auto_delete":false,"arguments":{}}`, i)
 	}
-	ask(t, http.MethodPost, api+"/api/definitions", `{"queues":[`+queues.String()[1:]+`]}`)
+	apitest.Guest.Must(t, http.MethodPost, api+"/api/definitions", `{"queues":[`+queues.String()[1:]+`]}`)
 }

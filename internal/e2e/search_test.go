@@ -3,13 +3,13 @@ package e2e_test
 import (
 	"encoding/json"
 	"fmt"
-	"io"
 	"net/http"
 	"strings"
 	"testing"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/millrace-mq/millrace/internal/dev/apitest"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 )
 
@@ -36,13 +36,8 @@ func TestSearchThroughAFollowerShowsOnlyWhatTheUserMayRead(t *testing.T) {
 	search := func(user, query string, status int) (answer string) {
 		t.Helper()
 		brokertest.Eventually(t, fmt.Sprintf("status %d for %s", status, query), func() bool {
-			response, err := http.Get(strings.Replace(node.API, "//", "//"+user+":"+user+"@", 1) + "/api/search?" + query)
-			if err != nil {
-				return false
-			}
-			defer response.Body.Close()
-			text, err := io.ReadAll(response.Body)
-			answer = string(text)
+			response, err := apitest.At(node.API).As(user, user).Try(t.Context(), "GET", "/api/search?"+query, nil)
+			answer = response.Text
 			return err == nil && response.StatusCode == status && (status != http.StatusOK || strings.Contains(answer, `"kind":"end"`))
 		})
 		return answer

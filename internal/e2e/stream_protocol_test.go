@@ -5,8 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
-	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -17,6 +15,7 @@ import (
 	"github.com/rabbitmq/rabbitmq-stream-go-client/pkg/message"
 	"github.com/rabbitmq/rabbitmq-stream-go-client/pkg/stream"
 
+	"github.com/millrace-mq/millrace/internal/dev/apitest"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/dev/streamtest"
 	"github.com/millrace-mq/millrace/internal/logquery"
@@ -200,11 +199,7 @@ func TestReplaysCarrySingleMessagesOfABundle(t *testing.T) {
 	c.WantBodies(q, "m97", "m98", "m99")
 
 	request := fmt.Sprintf(`{"select": {"queue": "events", "body": "m7"}, "to_queue": %q}`, q)
-	response, err := http.Post("http://guest:guest@"+address+"/api/replay/%2F", "application/json", strings.NewReader(request))
-	c.Must(err)
-	defer response.Body.Close()
-	_, err = io.ReadAll(response.Body)
-	c.Must(err)
+	apitest.Guest.Do(t, "POST", "http://"+address+"/api/replay/%2F", request)
 	c.WantBodies(q, append([]string{"m7"}, streamtest.Bodies(70, 80)...)...)
 }
 

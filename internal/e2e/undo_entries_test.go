@@ -3,8 +3,6 @@ package e2e_test
 import (
 	"encoding/json"
 	"fmt"
-	"io"
-	"net/http"
 	"slices"
 	"strings"
 	"testing"
@@ -12,6 +10,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/dev/apitest"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 )
 
@@ -56,22 +55,13 @@ func (s *undoSite) fill(queue string, n int) {
 
 func (p planner) do(method, path, body string) string {
 	p.Helper()
-	return answerOf(p.T, method, p.url+path, body)
+	return apitest.Must(p.T, method, p.url+path, body)
 }
 
 // stage returns the last line of the answer, whatever its status.
 func (p planner) stage(prefix, token string, a *api.Action) (line api.PlanLine) {
 	p.Helper()
-	request, err := http.NewRequestWithContext(p.Context(), a.Method, p.url+a.PathAt(prefix), strings.NewReader(string(a.Body)))
-	check(p.T, err)
-	request.Header.Set(api.TokenHeader, token)
-	response, err := http.DefaultClient.Do(request)
-	check(p.T, err)
-	defer response.Body.Close()
-	text, err := io.ReadAll(response.Body)
-	check(p.T, err)
-	lines := strings.Split(strings.TrimSpace(string(text)), "\n")
-	check(p.T, json.Unmarshal([]byte(lines[len(lines)-1]), &line))
+	line, _ = apitest.At(p.url).Stage(p.T, a.Method, a.PathAt(prefix), string(a.Body), token)
 	return line
 }
 

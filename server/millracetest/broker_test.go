@@ -18,6 +18,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/millrace-mq/millrace/internal/dev/apitest"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
 	"github.com/millrace-mq/millrace/internal/dev/smalldisk"
@@ -64,10 +65,7 @@ func carry(t testing.TB, ch *amqp.Channel, queue string, count, size int) {
 
 func wantOverview(t *testing.T, b *millracetest.Broker) {
 	t.Helper()
-	response, err := http.Get(b.HTTPURL + "/api/overview")
-	check(t, err)
-	response.Body.Close()
-	if response.StatusCode != http.StatusOK {
+	if response := apitest.Do(t, "GET", b.HTTPURL+"/api/overview", nil); response.StatusCode != http.StatusOK {
 		t.Errorf("the API answers %s", response.Status)
 	}
 }

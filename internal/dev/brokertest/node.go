@@ -2,7 +2,6 @@ package brokertest
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"os"
 	"os/exec"
@@ -131,20 +130,5 @@ func (n *Node) TryStatus() (api.ClusterStatus, error) { return n.Node.Status(con
 // Request calls the management API through the node's control socket, which needs no user. Body and reply are JSON, and may be nil.
 // Any status but a success is an error.
 func (n *Node) Request(method, path string, body, reply any) error {
-	return exchangeJSON(body, reply, func(text string) ([]byte, error) { return n.Node.Request(context.Background(), method, path, text) })
-}
-
-// exchangeJSON encodes body for send, and decodes its answer into reply.
-func exchangeJSON(body, reply any, send func(string) ([]byte, error)) error {
-	var text strings.Builder
-	if body != nil {
-		if err := json.NewEncoder(&text).Encode(body); err != nil {
-			return err
-		}
-	}
-	answer, err := send(text.String())
-	if err != nil || reply == nil {
-		return err
-	}
-	return json.Unmarshal(answer, reply)
+	return n.Socket().Request(method, path, body, reply)
 }

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/dev/apitest"
 	"github.com/millrace-mq/millrace/internal/dev/proc"
 )
 
@@ -110,11 +111,12 @@ func (s *Site) Connect(t testing.TB, vhost string) *Client {
 	return (&Broker{URL: s.URL(vhost), isSite: true}).Connect(t)
 }
 
+// API returns a client that logs in to the management API as guest.
+func (s *Site) API() apitest.Client { return apitest.Guest.At("http://" + s.HTTP) }
+
 // Request calls the management API as guest. Body and reply are JSON, and may be nil. Any status but a success is an error.
 func (s *Site) Request(method, path string, body, reply any) error {
-	return exchangeJSON(body, reply, func(text string) ([]byte, error) {
-		return proc.Request(context.Background(), method, "http://guest:guest@"+s.HTTP+path, text)
-	})
+	return s.API().Request(method, path, body, reply)
 }
 
 // Put sends a PUT request that must succeed.

@@ -1,21 +1,18 @@
 package proc
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
-	"io"
 	"net/http"
 	"os/exec"
 	"slices"
-	"strings"
 	"syscall"
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/api"
-	"github.com/millrace-mq/millrace/internal/control"
+	"github.com/millrace-mq/millrace/internal/dev/apitest"
 )
 
 // Node is one member of a cluster, across restarts. Changes to its fields apply at its next start.
@@ -101,46 +98,24 @@ func (n *Node) Status(ctx context.Context) (status api.ClusterStatus, err error)
 	return status, err
 }
 
+// requestTimeout limits the wait for a node that is paused or cut off.
+const requestTimeout = 20 * time.Second
+
 // Probe asks the probe "live", "ready", "leader" or "may-stop" on the HTTP port, and returns nil if it succeeds.
 func (n *Node) Probe(name string) error {
-	_, err := Request(context.Background(), http.MethodGet, "http://"+n.HTTP+"/health/"+name, "")
-	return err
+	port := apitest.Client{URL: "http://" + n.HTTP, HTTP: http.Client{Timeout: requestTimeout}}
+	return port.Request(http.MethodGet, "/health/"+name, nil, nil)
 }
 
-// Request is like the function [Request], but uses the node's control socket. That needs no user, and works across network namespaces.
+// Socket returns a client for the node's control socket.
+func (n *Node) Socket() apitest.Client {
+	socket := apitest.Socket(n.Dir)
+	socket.URL, socket.HTTP.Timeout = "http://"+n.Name, requestTimeout // the name shows in errors
+	return socket
+}
+
+// Request sends JSON to the node's control socket, and returns the answer. Any status but a success is an error.
 func (n *Node) Request(ctx context.Context, method, path, body string) ([]byte, error) {
-	client, err := control.Dial(n.Dir)
-	if err != nil {
-		return nil, err
-	}
-	return roundTrip(ctx, client.Transport(), method, "http://"+n.Name+path, body)
-}
-
-// Request sends JSON to a management API on a new connection, and returns the answer. Any status but a success is an error.
-func Request(ctx context.Context, method, url, body string) ([]byte, error) {
-	return roundTrip(ctx, &http.Transport{}, method, url, body)
-}
-
-// StatusError is the status of a request that has failed.
-type StatusError int
-
-func (e StatusError) Error() string { return fmt.Sprint(int(e), " ", http.StatusText(int(e))) }
-
-func roundTrip(ctx context.Context, transport http.RoundTripper, method, url, body string) ([]byte, error) {
-	request, err := http.NewRequestWithContext(ctx, method, url, strings.NewReader(body))
-	if err != nil {
-		return nil, err
-	}
-	request.Header.Set("Content-Type", "application/json")
-	request.Close = true
-	response, err := (&http.Client{Transport: transport, Timeout: 20 * time.Second}).Do(request)
-	if err != nil {
-		return nil, err
-	}
-	defer response.Body.Close()
-	answer, err := io.ReadAll(response.Body)
-	if err == nil && response.StatusCode >= http.StatusMultipleChoices {
-		err = fmt.Errorf("%s %s: %w: %s", method, url, StatusError(response.StatusCode), bytes.TrimSpace(answer))
-	}
-	return answer, err
+	answer, err := n.Socket().Fetch(ctx, method, path, body)
+	return []byte(answer), err
 }

@@ -1,13 +1,10 @@
 package contract
 
 import (
-	"context"
-	"encoding/json"
 	"maps"
 	"strings"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
-	"github.com/millrace-mq/millrace/internal/dev/proc"
 )
 
 // bridgePrefetch bounds the messages that a failure repeats.
@@ -20,14 +17,7 @@ func (c *crossing) peerURI() string {
 
 // setParameter makes the cell's user the owner of a bridge.
 func (c *crossing) setParameter(component string, value settings) {
-	body, err := json.Marshal(settings{"value": value})
-	if err == nil {
-		url := "http://" + c.vhost + ":" + c.vhost + "@" + c.home.HTTP + "/api/parameters/" + component + "/" + c.vhost + "/link"
-		_, err = proc.Request(context.Background(), "PUT", url, string(body))
-	}
-	if err != nil {
-		c.t.Fatal(err)
-	}
+	c.home.API().As(c.vhost, c.vhost).Must(c.t, "PUT", "/api/parameters/"+component+"/"+c.vhost+"/link", settings{"value": value})
 }
 
 func because(reason string, obstacles ...string) map[string]string {

@@ -3,7 +3,6 @@ package contract
 import (
 	"crypto/x509/pkix"
 	"fmt"
-	"io"
 	"net/http"
 	"net/url"
 	"os"
@@ -15,6 +14,7 @@ import (
 	"github.com/coder/websocket"
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/millrace-mq/millrace/internal/dev/apitest"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
 	"github.com/millrace-mq/millrace/internal/wire/mqtt"
@@ -174,30 +174,18 @@ func accessEvents(t *testing.T) {
 // accessRequest sends a request with a cookie. All nodes are asked under one name, as behind a load balancer.
 func accessRequest(t *testing.T, method, address, cookie string) (status int, body string) {
 	t.Helper()
-	request, err := http.NewRequestWithContext(t.Context(), method, address, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	request.Host = "localhost"
-	request.Header.Set("Cookie", cookie)
-	response, err := http.DefaultClient.Do(request)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer response.Body.Close()
-	text, _ := io.ReadAll(response.Body)
-	return response.StatusCode, string(text)
+	got := apitest.At(address).WithHeader("Cookie", cookie).With(func(r *http.Request) { r.Host = "localhost" }).Do(t, method, "", nil)
+	return got.StatusCode, got.Text
 }
 
 func accessLogout(t *testing.T) {
 	cluster := brokertest.StartCluster(t)
 	first := "http://" + cluster.Follower(t).HTTP
 	logIn := func() string {
-		response, err := http.PostForm(first+"/api/session", url.Values{"username": {"guest"}, "password": {"guest"}})
-		if err != nil || len(response.Cookies()) != 1 {
-			t.Fatalf("login: %v, %v", response, err)
+		response := apitest.Do(t, "POST", first+"/api/session", url.Values{"username": {"guest"}, "password": {"guest"}})
+		if len(response.Cookies()) != 1 {
+			t.Fatalf("login: %s, cookies %v", response, response.Cookies())
 		}
-		defer response.Body.Close()
 		return "millrace=" + response.Cookies()[0].Value
 	}
 	ended, other := logIn(), logIn()

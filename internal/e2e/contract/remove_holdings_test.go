@@ -1,16 +1,14 @@
 package contract
 
 import (
-	"bytes"
 	"encoding/json"
 	"fmt"
-	"io"
 	"maps"
-	"net/http"
 	"reflect"
 	"strings"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/dev/apitest"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 )
 
@@ -111,15 +109,5 @@ func (c *cell) stageAs(login, prefix, action, token string) (line api.PlanLine, 
 	method, rest, _ := strings.Cut(c.expand(action), " ")
 	path, body, _ := strings.Cut(rest, " ")
 	address := strings.Replace(c.site.api, "guest:guest", login, 1) + prefix + strings.TrimPrefix(path, "/api")
-	request, err := http.NewRequestWithContext(c.t.Context(), method, address, strings.NewReader(body))
-	c.Must(err)
-	request.Header.Set(api.TokenHeader, token)
-	response, err := http.DefaultClient.Do(request)
-	c.Must(err)
-	defer response.Body.Close()
-	answer, err := io.ReadAll(response.Body)
-	c.Must(err)
-	answer = bytes.TrimSpace(answer)
-	c.Must(json.Unmarshal(answer[bytes.LastIndexByte(answer, '\n')+1:], &line))
-	return line, response.StatusCode
+	return apitest.At(address).Stage(c.t, method, "", body, token)
 }

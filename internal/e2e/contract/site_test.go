@@ -3,10 +3,9 @@ package contract
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"fmt"
-	"io"
 	"net"
-	"net/http"
 	"os"
 	"slices"
 	"strings"
@@ -16,6 +15,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/millrace-mq/millrace/internal/dev/apitest"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 )
 
@@ -130,20 +130,14 @@ func (c *cell) withPlace(args []string) []string {
 func (c *cell) request(line string) (string, error) {
 	method, rest, _ := strings.Cut(line, " ")
 	path, body, _ := strings.Cut(rest, " ")
-	request, err := http.NewRequestWithContext(c.t.Context(), method, c.site.api+path, strings.NewReader(body))
+	answer, err := apitest.At(c.site.api).Fetch(c.t.Context(), method, path, body)
+	if err == nil && strings.Contains(answer, `"kind":"error"`) {
+		err = errors.New(answer)
+	}
 	if err != nil {
-		return "", err
+		return "", fmt.Errorf("%s: %w", line, err)
 	}
-	response, err := http.DefaultClient.Do(request)
-	if err != nil {
-		return "", err
-	}
-	defer response.Body.Close()
-	answer, err := io.ReadAll(response.Body)
-	if response.StatusCode >= http.StatusMultipleChoices || bytes.Contains(answer, []byte(`"kind":"error"`)) {
-		return "", fmt.Errorf("%s: %s: %s", line, response.Status, answer)
-	}
-	return string(answer), err
+	return answer, nil
 }
 
 // must is do for a line that must succeed.

@@ -2,7 +2,6 @@ package floods_test
 
 import (
 	"fmt"
-	"io"
 	"net/http"
 	"os"
 	"regexp"
@@ -13,6 +12,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/millrace-mq/millrace/internal/dev/apitest"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 )
 
@@ -79,22 +79,9 @@ func (s *site) asFlooder() *brokertest.Broker { return s.As(flooder, flooder, fl
 // ask sends a request to the HTTP API as a user whose password is its name. path follows /api.
 func (s *site) ask(user, method, path, body string) (status int, answer string) {
 	s.t.Helper()
-	request, err := http.NewRequest(method, "http://"+s.httpAddress+"/api"+path, strings.NewReader(body))
-	if err != nil {
-		s.t.Fatal(err)
-	}
-	request.SetBasicAuth(user, user)
-	request.Header.Set("Content-Type", "application/json")
-	response, err := (&http.Client{Timeout: brokertest.Timeout}).Do(request)
-	if err != nil {
-		s.t.Fatal(err)
-	}
-	defer response.Body.Close()
-	text, err := io.ReadAll(response.Body)
-	if err != nil {
-		s.t.Fatal(err)
-	}
-	return response.StatusCode, string(text)
+	client := apitest.Client{URL: "http://" + s.httpAddress + "/api", HTTP: http.Client{Timeout: brokertest.Timeout}}
+	got := client.As(user, user).Do(s.t, method, path, body)
+	return got.StatusCode, got.Text
 }
 
 // mustAsk sends a request as the administrator, and fails the test if it is refused.

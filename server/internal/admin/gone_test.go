@@ -2,7 +2,6 @@ package admin
 
 import (
 	"errors"
-	"io"
 	"log/slog"
 	"maps"
 	"net/http"
@@ -11,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/millrace-mq/millrace/internal/dev/apitest"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/admin/monitor"
 	"github.com/millrace-mq/millrace/server/internal/broker"
@@ -81,12 +81,7 @@ func TestListThatBreaksDoesNotLookWhole(t *testing.T) {
 		list.serve = serve
 		server := httptest.NewServer(a.Operator())
 		defer server.Close()
-		answer, err := http.Get(server.URL + list.path)
-		if err != nil {
-			return 0, err
-		}
-		defer answer.Body.Close()
-		_, err = io.ReadAll(answer.Body)
+		answer, err := apitest.At(server.URL).Try(t.Context(), "GET", list.path, nil)
 		return answer.StatusCode, err
 	}
 	if status, err := ask(func(*request) (any, error) { return brokenList{}, nil }); err == nil {

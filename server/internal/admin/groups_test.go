@@ -16,6 +16,7 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/dev/apitest"
 	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
@@ -196,7 +197,7 @@ func TestSeveralGroups(t *testing.T) {
 
 		server := httptest.NewServer(f.api)
 		defer server.Close()
-		answer, err := http.Get(strings.Replace(server.URL, "//", "//guest:guest@", 1) + "/api/live?get=/api/queues&get=/api/queues/c/q1")
+		answer, err := apitest.Guest.Open(t.Context(), "GET", server.URL+"/api/live?get=/api/queues&get=/api/queues/c/q1", nil)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -7,6 +7,8 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+
+	"github.com/millrace-mq/millrace/internal/dev/apitest"
 )
 
 // event is one of GET /api/live.
@@ -20,9 +22,7 @@ func TestEventsTellOnlyWhatChanges(t *testing.T) {
 	f.want(http.StatusCreated, "PUT", "/api/queues/%2F/orders", "")
 	server := httptest.NewServer(f.api)
 	defer server.Close()
-	r, _ := http.NewRequest("GET", server.URL+"/api/live?get=/api/whoami&get=/api/vhosts/%252F?x&get=/api/queues/%252F/nowhere", nil)
-	r.SetBasicAuth("guest", "guest")
-	response, err := server.Client().Do(r)
+	response, err := apitest.Guest.Open(t.Context(), "GET", server.URL+"/api/live?get=/api/whoami&get=/api/vhosts/%252F?x&get=/api/queues/%252F/nowhere", nil)
 	if err != nil {
 		t.Fatal(err)
 	}

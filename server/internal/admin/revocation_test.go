@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/dev/apitest"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 )
@@ -20,10 +21,9 @@ func (f *fixture) openStream(user, query string) (first string, rest io.Reader) 
 	f.Helper()
 	server := httptest.NewServer(f.api)
 	f.Cleanup(server.Close)
-	r, _ := http.NewRequest("GET", server.URL+"/api/live?"+query, nil)
-	r.SetBasicAuth(user, user)
-	server.Client().Timeout = 45 * time.Second // a stream that nothing ends lasts a minute
-	response, err := server.Client().Do(r)
+	client := apitest.At(server.URL).As(user, user)
+	client.HTTP.Timeout = 45 * time.Second // a stream that nothing ends lasts a minute
+	response, err := client.Open(f.Context(), "GET", "/api/live?"+query, nil)
 	if err != nil {
 		f.Fatal(err)
 	}

@@ -14,7 +14,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/millrace-mq/millrace/internal/dev/proc"
+	"github.com/millrace-mq/millrace/internal/dev/apitest"
 )
 
 const (
@@ -93,7 +93,7 @@ func (n *node) isReady(ctx context.Context) bool {
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	_, err := proc.Request(ctx, http.MethodGet, "http://"+n.HTTP+"/health/ready", "")
+	_, err := apitest.At("http://"+n.HTTP).Fetch(ctx, http.MethodGet, "/health/ready", nil)
 	return err == nil
 }
 

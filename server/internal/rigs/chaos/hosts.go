@@ -10,7 +10,7 @@ import (
 	"net/http"
 	"net/url"
 
-	"github.com/millrace-mq/millrace/internal/dev/proc"
+	"github.com/millrace-mq/millrace/internal/dev/apitest"
 )
 
 const (
@@ -85,7 +85,7 @@ func (r *run) recreateHost() {
 	former.deleted.Store(true)
 	r.await("virtual host "+roamingHost+" to be deleted", func(ctx context.Context) error {
 		_, err := via.Request(ctx, http.MethodDelete, "/api/vhosts/"+roamingHost, "")
-		if errors.Is(err, proc.StatusError(http.StatusNotFound)) { // an earlier attempt has succeeded without an answer
+		if errors.Is(err, apitest.StatusError(http.StatusNotFound)) { // an earlier attempt has succeeded without an answer
 			return nil
 		}
 		return err

@@ -3,8 +3,6 @@ package modeltest
 import (
 	"context"
 	"fmt"
-	"io"
-	"net/http"
 	"net/url"
 	"strings"
 
@@ -149,18 +147,6 @@ func uri(address, host string) string {
 
 // tryRequest asks the API, and does not end the run if that fails.
 func (r *run) tryRequest(method, path, body string) ([]byte, error) {
-	request, err := http.NewRequest(method, r.entry().api+"/api/"+path, strings.NewReader(body))
-	r.must(err)
-	request.SetBasicAuth(model.Admin, model.Admin)
-	request.Header.Set("Content-Type", "application/json")
-	response, err := r.client.Do(request)
-	if err != nil {
-		return nil, err
-	}
-	defer response.Body.Close()
-	answer, err := io.ReadAll(response.Body)
-	if response.StatusCode >= http.StatusBadRequest {
-		return nil, fmt.Errorf("%s %s: %s %s", method, path, response.Status, answer)
-	}
-	return answer, err
+	answer, err := r.client(model.Admin, model.Admin).Fetch(context.Background(), method, "/api/"+path, body)
+	return []byte(answer), err
 }

@@ -135,7 +135,7 @@ func (r *run) appendPoint(points []restorePoint) []restorePoint {
 // compareRestored starts a second broker on a restored folder, and compares everything.
 func (r *run) compareRestored(dir string, m *model.Broker, ofStart model.Effects, flags ...string) {
 	restored := newRun(config{binary: r.binary, timeout: r.timeout, flags: flags})
-	restored.client, restored.settings = r.client, r.settings
+	restored.settings = r.settings
 	restored.m, restored.pending, restored.unchecked = m, ofStart, true
 	defer restored.abandon()
 	restored.resume(dir)

@@ -90,7 +90,7 @@ func (o *outside) name(prefix string) string {
 
 func playOutside(r *run) {
 	far := newRun(config{binary: r.binary, timeout: r.timeout, flags: wholeHistory})
-	far.client, far.ledger = r.client, r.ledger
+	far.ledger = r.ledger
 	defer far.abandon()
 	far.start(r.newFolder())
 	far.call("PUT", path("vhosts", farHost), object{}, nil)
@@ -195,7 +195,6 @@ func (o *outside) backUpNear() backup {
 func (o *outside) rehearse(b backup) {
 	o.plan("rehearse: restore %v to another folder, and start a broker there", b.source[1:])
 	rehearsal := newRun(config{binary: o.binary, timeout: o.timeout})
-	rehearsal.client = o.client
 	defer rehearsal.abandon()
 	dir := o.newFolder()
 	o.command(slices.Concat([]string{"restore", "--data", dir}, b.source)...)

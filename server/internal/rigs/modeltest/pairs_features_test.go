@@ -76,7 +76,7 @@ type app struct {
 
 func newApp(r *run, number int, features []feature, proxy string) *app {
 	a := &app{run: newRun(r.config), features: features, id: fmt.Sprintf("app%02d", number), proxy: proxy}
-	a.rand, a.ledger, a.client, a.queue = rand.New(rand.NewPCG(r.seed, uint64(2+number))), r.ledger, r.client, a.id
+	a.rand, a.ledger, a.queue = rand.New(rand.NewPCG(r.seed, uint64(2+number))), r.ledger, a.id
 	if a.has(overMQTT) && !a.isStream() {
 		a.queue = "mqtt-subscription-" + a.id + "qos1" // guarantee 26
 	}

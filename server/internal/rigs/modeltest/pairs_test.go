@@ -6,7 +6,6 @@ import (
 	"flag"
 	"fmt"
 	"math/rand/v2"
-	"net/http"
 	"runtime/debug"
 	"slices"
 	"sync"
@@ -71,7 +70,6 @@ func combinations(seed uint64) (all [][]feature) {
 }
 
 func playPairs(r *run) {
-	r.client.Transport = &http.Transport{DisableCompression: true, MaxIdleConnsPerHost: 32}
 	for _, host := range []string{nearHost, farHost} {
 		r.call("PUT", path("vhosts", host), model.IgnoredHeaders{}, nil)
 	}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"io"
 	"maps"
 	"net/http"
 	"net/url"
@@ -16,6 +15,7 @@ import (
 	"strings"
 	"sync/atomic"
 
+	"github.com/millrace-mq/millrace/internal/dev/apitest"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/server/internal/rigs/modeltest/model"
 )
@@ -29,7 +29,6 @@ type process struct {
 	settings []string
 	entries  []entry
 	turn     int // counts the uses of entries
-	client   *http.Client
 }
 
 // entry has the addresses at which clients reach one node.
@@ -44,13 +43,18 @@ func (r *run) entry() entry {
 	return r.entries[r.turn%len(r.entries)]
 }
 
+// client returns a client for the next request. It asks for no compression, which would only cost CPU time.
+func (r *run) client(user, password string) apitest.Client {
+	client := apitest.Client{URL: r.entry().api, HTTP: http.Client{Timeout: brokertest.Timeout}}
+	return client.As(user, password).WithHeader("Accept-Encoding", "identity")
+}
+
 // fixedFlags turn off the login back-off, and the alarms, which depend on the machine.
 var fixedFlags = []string{"--login-wait", "0", "--memory-limit", "0", "--disk-free-limit", "0", "--cluster-handover-wait", "0"}
 
 var announcements = regexp.MustCompile(`(?s)listening on (127[\d.:]+).*management API on (http://[\d.:]+).*MQTT on ([\d.:]+)\n`)
 
 func (r *run) startFirst() {
-	r.client = &http.Client{Transport: &http.Transport{DisableCompression: true}, Timeout: brokertest.Timeout}
 	if r.clusterTest != nil {
 		r.startCluster()
 		return
@@ -110,7 +114,6 @@ func (r *run) stop() {
 
 // expectClosing lets the clients close their sockets as soon as the broker closes its own.
 func (r *run) expectClosing() {
-	r.client.CloseIdleConnections()
 	for name, d := range r.devices {
 		if r.ends(name.host) {
 			go d.closeWithBroker()
@@ -170,7 +173,6 @@ func (r *run) abandon() {
 
 // closeClients closes the connections to some virtual hosts.
 func (r *run) closeClients(of func(host string) bool) {
-	r.client.CloseIdleConnections()
 	for host, c := range r.connections {
 		if of(host) {
 			_ = c.socket.Close()
@@ -246,30 +248,17 @@ func (r *run) request(method, path string, body, reply any) (refusal string) {
 
 func (r *run) requestAs(user, method, path string, body, reply any) (refusal string) {
 	r.noteRequest(method, path, body)
-	var content io.Reader
-	if body != nil {
-		encoded, err := json.Marshal(body)
-		r.must(err)
-		content = bytes.NewReader(encoded)
-	}
-	request, err := http.NewRequest(method, r.entry().api+"/api/"+path, content)
-	r.must(err)
-	request.SetBasicAuth(user, r.m.Users[user].Password)
-	request.Header.Set("Content-Type", "application/json")
-	response, err := r.client.Do(request)
-	r.must(err)
-	defer response.Body.Close()
-	answer, err := io.ReadAll(response.Body)
+	response, err := r.client(user, r.m.Users[user].Password).Try(context.Background(), method, "/api/"+path, body)
 	r.must(err)
 	switch {
 	case response.StatusCode >= http.StatusInternalServerError:
-		r.failf("%s %s: %s %s", method, path, response.Status, answer)
+		r.failf("%s %s: %s %s", method, path, response.Status, response.Text)
 	case response.Header.Get(missingHeader) != "":
 		r.failf("%s %s: the answer lacks the groups %s", method, path, response.Header.Get(missingHeader))
 	case response.StatusCode >= http.StatusBadRequest:
-		return fmt.Sprintf("%s %s: %s %s", method, path, response.Status, answer)
+		return fmt.Sprintf("%s %s: %s %s", method, path, response.Status, response.Text)
 	case reply != nil:
-		decoder := json.NewDecoder(bytes.NewReader(answer))
+		decoder := json.NewDecoder(strings.NewReader(response.Text))
 		decoder.UseNumber()
 		r.must(decoder.Decode(reply))
 	}

@@ -3,9 +3,7 @@ package modeltest
 import (
 	"context"
 	"fmt"
-	"io"
 	"math/rand/v2"
-	"net/http"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -42,15 +40,9 @@ var logBytes = regexp.MustCompile(`(?m)^millrace_log_(?:appended|direct)_bytes_t
 
 // unflushed describes the bytes that are only in the log's write buffer, which kill -9 loses.
 func (r *run) unflushed() string {
-	request, err := http.NewRequest("GET", r.entry().api+"/metrics", nil)
+	text, err := r.client(model.Admin, model.Admin).Fetch(context.Background(), "GET", "/metrics", nil)
 	r.must(err)
-	request.SetBasicAuth(model.Admin, model.Admin)
-	response, err := r.client.Do(request)
-	r.must(err)
-	defer response.Body.Close()
-	text, err := io.ReadAll(response.Body)
-	r.must(err)
-	found := logBytes.FindAllStringSubmatch(string(text), -1)
+	found := logBytes.FindAllStringSubmatch(text, -1)
 	r.expect("metrics of the log's bytes", len(found), 2)
 	if appended, direct := found[0][1], found[1][1]; direct != "0" && direct != appended {
 		return fmt.Sprintf("the log has flushed %s of %s bytes", direct, appended)
