@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/millrace-mq/millrace/internal/dev/lane"
 )
 
 func TestFoldsFollowFromThePolynomial(t *testing.T) {
@@ -21,7 +23,7 @@ func TestFoldsFollowFromThePolynomial(t *testing.T) {
 // Machines with AVX-512 do not use fold256 otherwise.
 func TestFoldingInRegistersOf32Bytes(t *testing.T) {
 	if !canFold {
-		t.Skip("this machine does not fold")
+		lane.Unsupported(t, "this machine does not fold")
 	}
 	p := make([]byte, 1200)
 	for i := range p {

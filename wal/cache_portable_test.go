@@ -5,10 +5,12 @@ package wal
 import (
 	"os"
 	"testing"
+
+	"github.com/millrace-mq/millrace/internal/dev/lane"
 )
 
 func residency(t testing.TB, _ *segmentFile) []byte {
-	t.Skip("a portable build does not manage the page cache")
+	lane.Unsupported(t, "a portable build does not manage the page cache")
 	return nil
 }
 

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/millrace-mq/millrace/internal/dev/lane"
 	"github.com/millrace-mq/millrace/segment"
 )
 
@@ -26,7 +27,7 @@ func TestAViewTellsWhatComesFromDisk(t *testing.T) {
 	}
 	must(t, s.dropPages(s.size))
 	if cachedPages(t, s) > 0 {
-		t.Skip("the temporary folder is in memory, from which nothing can be dropped")
+		lane.Unsupported(t, "the temporary folder is in memory, from which nothing can be dropped")
 	}
 	l.releaseRead()
 	if !cold() {
@@ -53,7 +54,7 @@ func TestADrainFromDiskReadsAheadAndDropsWhatIsConsumed(t *testing.T) {
 	first, second := l.list()[0], l.list()[1]
 	must(t, errors.Join(first.dropPages(first.size), second.dropPages(second.size)))
 	if cachedPages(t, first) > 0 {
-		t.Skip("the temporary folder is in memory, from which nothing can be dropped")
+		lane.Unsupported(t, "the temporary folder is in memory, from which nothing can be dropped")
 	}
 	l.releaseRead()
 	v, farAhead := l.NewView(), false

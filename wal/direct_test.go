@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/millrace-mq/millrace/internal/dev/lane"
 	"github.com/millrace-mq/millrace/internal/dev/smalldisk"
 	"github.com/millrace-mq/millrace/internal/sys/platform"
 	"github.com/millrace-mq/millrace/segment"
@@ -35,7 +36,7 @@ func openDirect(t *testing.T, cfg Config) *Log {
 	}
 	l := openLog(t, cfg)
 	if !platform.OverwritesInPlace(l.dir) {
-		t.Skip("direct writes need Linux, and a temporary folder on ext4 or XFS")
+		lane.Unsupported(t, "direct writes need Linux, and a temporary folder on ext4 or XFS")
 	}
 	return l
 }

@@ -29,7 +29,7 @@
 // # Writing
 //
 // Appends use pwrite, not a writable mapping. A mapping saves a system call, but each sync write-protects its pages
-// again, which triples the cost of a synced write (go test ./wal -run '^$' -bench WriteWay). A mapping also reports a
+// again, which triples the cost of a synced write (make bench PKG=./wal BENCH=WriteWay). A mapping also reports a
 // full disk with a signal instead of an error.
 //
 // Unlike socket calls, pwrite and fdatasync go through Go's scheduler, although that wakes a thread. Otherwise a hung

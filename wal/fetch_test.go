@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/dev/lane"
 	"github.com/millrace-mq/millrace/internal/sys/platform"
 	"github.com/millrace-mq/millrace/segment"
 )
@@ -16,7 +17,7 @@ import (
 func coldLog(t *testing.T) (l *Log, wanted []segment.LSN) {
 	l = openLog(t, Config{Dir: t.TempDir(), Disk: realDisk(), SegmentSize: 8 << 20})
 	if !platform.OverwritesInPlace(l.dir) {
-		t.Skip("direct reads need ext4 or XFS")
+		lane.Unsupported(t, "direct reads need ext4 or XFS")
 	}
 	l.direct.sector.Store(minSector)
 	for random := rand.New(rand.NewPCG(1, 2)); len(l.list()) < 3; {

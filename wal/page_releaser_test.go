@@ -7,13 +7,14 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/millrace-mq/millrace/internal/dev/lane"
 	"github.com/millrace-mq/millrace/internal/sys/platform"
 	"github.com/millrace-mq/millrace/segment"
 )
 
 func TestWhatWasReadLeavesMemory(t *testing.T) {
 	if platform.Portable {
-		t.Skip("reads /proc")
+		lane.Unsupported(t, "reads /proc")
 	}
 	dir := t.TempDir()
 	l := openLog(t, Config{Dir: dir, SegmentSize: 1 << 20})

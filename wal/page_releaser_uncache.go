@@ -13,7 +13,7 @@ import (
 // The kernel keeps the pages of a file until memory is short, and takes unused ones for each new file and each read from the disk. But
 // consumed messages are history, which is hardly ever read. So the log drops their pages whenever it needs new ones. That also saves
 // time. Where a virtual machine gives free memory back to its host, a page that was not in use costs 6 µs, and one that was 1 µs:
-// go test ./wal -run '^$' -bench NewSegments.
+// make bench PKG=./wal BENCH=NewSegments.
 
 // uncacheStep is how much of a file is read from the disk between two calls of uncacheDrained.
 const uncacheStep = 8 << 20

@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/millrace-mq/millrace/internal/dev/lane"
 	"github.com/millrace-mq/millrace/internal/sys/platform"
 	"github.com/millrace-mq/millrace/segment"
 )
@@ -25,7 +26,7 @@ func openInterleaved(t *testing.T, queues int, grouped bool) *interleavedLog {
 	disk.ReadWaited = func() { l.waits.Add(1) }
 	l.Log = openLog(t, Config{Dir: t.TempDir(), Disk: disk, SegmentSize: 16 << 20, Direct: DirectNever})
 	if !platform.OverwritesInPlace(l.dir) {
-		t.Skip("evicting a file from memory needs ext4 or XFS")
+		lane.Unsupported(t, "evicting a file from memory needs ext4 or XFS")
 	}
 	random, body := rand.NewChaCha8([32]byte{}), make([]byte, 1000)
 	for len(l.list()) < 2 {

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/millrace-mq/millrace/internal/dev/lane"
 	"github.com/millrace-mq/millrace/segment"
 )
 
@@ -67,7 +68,7 @@ func tablesOf(t testing.TB, s *segmentFile) (from, to int64) {
 	t.Helper()
 	from = footerAt(s.mapping.Bytes()) + footerHead
 	if to = s.size - segment.TrailerSize; to-from < 3*pageSize {
-		t.Skip("pages are too large")
+		lane.Unsupported(t, "pages are too large")
 	}
 	return from, to
 }

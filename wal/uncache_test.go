@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/millrace-mq/millrace/internal/dev/lane"
 	"github.com/millrace-mq/millrace/segment"
 )
 
@@ -18,7 +19,7 @@ func TestNewFilesTakeTheMemoryOfConsumedOnes(t *testing.T) {
 	l := openLog(t, Config{Dir: t.TempDir(), Disk: realDisk(), NeededFrom: func() segment.LSN { return segment.LSN(needed.Load()) }})
 	var fs unix.Statfs_t
 	if err := unix.Statfs(l.cfg.Dir, &fs); err != nil || fs.Type == unix.TMPFS_MAGIC {
-		t.Skipf("the temporary folder is in memory, from which nothing can be dropped: %v", err)
+		lane.Unsupported(t, "the temporary folder is in memory, from which nothing can be dropped: %v", err)
 	}
 	want := rotated(t, l, 6)
 	must(t, l.SyncTo(t.Context(), l.Last()))
@@ -101,7 +102,7 @@ func TestAFileThatIsReplayedAgainStaysCached(t *testing.T) {
 	s := l.list()[0]
 	must(t, s.dropPages(s.size))
 	if cachedPages(t, s) > 0 {
-		t.Skip("the temporary folder is in memory, from which nothing can be dropped")
+		lane.Unsupported(t, "the temporary folder is in memory, from which nothing can be dropped")
 	}
 	pages := int(s.end.Load()) / unix.Getpagesize()
 	for replay, stays := range []bool{false, true} {

@@ -1,4 +1,4 @@
-# Runs each lane of .ci/run on its own machine, and 'make test' on macOS. So here the lane unit leaves out no test.
+# Runs .ci/run for each change, its lane nightly each night, and 'make test' on macOS.
 # 'make lint-workflow' checks this file, but it has never run on GitHub.
 name: CI
 
@@ -6,7 +6,14 @@ on:
   push:
     branches: [main]
   pull_request:
+  schedule:
+    - cron: "17 1 * * *"
   workflow_dispatch:
+    inputs:
+      lane:
+        type: choice
+        # A test in internal/dev/checks compares this list with .ci/run.
+        options: [submission, nightly, release]
 
 permissions:
   contents: read
@@ -16,15 +23,10 @@ concurrency:
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
-  lanes:
-    name: ${{ matrix.lane }}
-    strategy:
-      fail-fast: false
-      matrix:
-        # A test in internal/dev/checks compares this list with .ci/run.
-        lane: [rules, test, lint, unit, e2e, models, contract, race, race-rest, race-e2e, cluster, matrix, upgrade, storage, backups, clients, peers, portable, packaging]
+  linux:
     runs-on: ubuntu-24.04
-    timeout-minutes: 60 # a lane's 30 minutes, plus installing packages and compiling without a cache
+    env:
+      LANE: ${{ inputs.lane || (github.event_name == 'schedule' && 'nightly' || 'submission') }}
     # .ci/run installs Debian's packages. Tests need root and --privileged to mount disks and create namespaces.
     container:
       image: golang:1.27-bookworm
@@ -44,12 +46,12 @@ jobs:
           node-version: 26
       - run: npm install --global npm@11
       - name: Install micromamba, for SeaweedFS, DuckDB, RabbitMQ and Docker Compose
-        if: matrix.lane == 'backups' || matrix.lane == 'clients' || matrix.lane == 'peers' || matrix.lane == 'packaging'
+        if: env.LANE != 'submission'
         uses: mamba-org/setup-micromamba@v2
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
-      - run: .ci/run ${{ matrix.lane }}
+      - run: .ci/run "$LANE"
 
   macos:
     runs-on: macos-15

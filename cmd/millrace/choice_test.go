@@ -24,7 +24,6 @@ import (
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/control"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
-	"github.com/millrace-mq/millrace/internal/dev/testsize"
 	"github.com/millrace-mq/millrace/server/millracetest"
 	"github.com/millrace-mq/millrace/tools/command"
 )
@@ -111,16 +110,13 @@ func TestEveryCommandHasAUse(t *testing.T) {
 
 func TestEveryCommandUsesTheChosenBroker(t *testing.T) {
 	w := newWorld(t)
-	every := testsize.Pick(7, 1, 1) // a quick run gives each command a seventh of the settings
 	for s := range setting(1 << nowhere) {
 		t.Run(s.String(), func(t *testing.T) {
 			w.enter(t, s)
 			for u, lines := range commandUses {
 				if w.prepare(t, s, u) {
-					for i, line := range lines {
-						if (i+int(s))%every == 0 {
-							w.try(t, s, u, line)
-						}
+					for _, line := range lines {
+						w.try(t, s, u, line)
 					}
 				}
 			}

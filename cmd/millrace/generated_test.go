@@ -34,7 +34,7 @@ func wantPage(t *testing.T, name, want string) {
 	if *updateTranscripts {
 		check(t, os.WriteFile(filepath.Join(repositoryRoot, name), []byte(want), 0o644))
 	} else if readPage(t, name) != want {
-		t.Errorf("%s is out of date; run 'go test ./cmd/millrace -run Generated -update'", name)
+		t.Errorf("%s is out of date; run 'make test PKG=./cmd/millrace RUN=Generated ARGS=-update'", name)
 	}
 }
 

@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
-	"github.com/millrace-mq/millrace/internal/dev/testsize"
 )
 
 // testingExample returns the first block in a language from the guide to testing.
@@ -23,7 +22,6 @@ func testingExample(t *testing.T, language string) string {
 }
 
 func TestTestingGuideInAnotherGoModule(t *testing.T) {
-	testsize.NeedsCompiler(t)
 	t.Parallel()
 	checkout, err := filepath.Abs(repositoryRoot)
 	check(t, err)

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"flag"
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -22,10 +21,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/dev/apitest"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
-	"github.com/millrace-mq/millrace/internal/dev/proc"
 )
-
-var withRabbitMQ = flag.Bool("compat", false, "also run the transcripts that need RabbitMQ, which may take a minute to start")
 
 var updateTranscripts = flag.Bool("update", false, "write what commands print into the transcripts")
 
@@ -47,7 +43,7 @@ var updateTranscripts = flag.Bool("update", false, "write what commands print in
 //	prepare GLOBAL-ID FROM TO BODY   prepares an XA branch that acks a message of queue FROM, and publishes to queue TO
 //	rabbitmq                         runs a RabbitMQ; its URL is in $URL. The condition [rabbitmq] says that there is one
 //
-// 'go test ./cmd/millrace -run Transcripts -update' rewrites them; read the difference.
+// 'make test PKG=./cmd/millrace RUN=Transcripts ARGS=-update' rewrites them; read the difference.
 func TestTranscripts(t *testing.T) {
 	brokertest.NeedsProcess(t)
 	below := makeScenarios(t)
@@ -59,17 +55,13 @@ func TestTranscripts(t *testing.T) {
 			env.Setenv("TZ", "UTC")
 			env.Setenv("COPYFILE_DISABLE", "1") // the tar of macOS would add files of its own
 			env.Values[brokersKey{}] = map[string]*brokertest.Broker{}
+			env.Values[testKey{}] = env.T()
 			return nil
-		},
-		Condition: func(name string) (bool, error) {
-			if name != "rabbitmq" {
-				return false, fmt.Errorf("unknown condition %s", name)
-			}
-			return *withRabbitMQ && proc.RabbitMQHome() != "", nil
 		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
 			"rabbitmq": func(ts *testscript.TestScript, _ bool, _ []string) {
-				ts.Setenv("URL", brokertest.StartRabbitMQ(t, proc.RabbitMQHome()).URL)
+				t := ts.Value(testKey{}).(testing.TB)
+				ts.Setenv("URL", brokertest.StartRabbitMQ(t, brokertest.NeedsRabbitMQ(t)).URL)
 			},
 			"now":     writeNow,
 			"exits":   exits,
@@ -154,6 +146,9 @@ func damage(ts *testscript.TestScript, neg bool, args []string) {
 
 // brokersKey is that of a script's brokers, by data folder.
 type brokersKey struct{}
+
+// testKey is that of a script's own test.
+type testKey struct{}
 
 func brokerCommand(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) < 2 {

@@ -9,7 +9,6 @@ import (
 
 	main "github.com/millrace-mq/millrace/cmd/millrace"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
-	"github.com/millrace-mq/millrace/internal/dev/testsize"
 )
 
 func TestVersionIsThatOfTheBuild(t *testing.T) {
@@ -53,7 +52,6 @@ func TestPagesAndDeploymentsNameTheRelease(t *testing.T) {
 func TestVersionIsTheSameEverywhere(t *testing.T) {
 	t.Parallel()
 	brokertest.NeedsProcess(t)
-	testsize.NeedsCompiler(t)
 	linked := filepath.Join(t.TempDir(), "millrace")
 	if out, err := exec.Command("go", "build", "-ldflags", "-w -X main.version=7.8.9", "-o", linked, ".").CombinedOutput(); err != nil {
 		t.Fatalf("go build: %v\n%s", err, out)

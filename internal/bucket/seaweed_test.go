@@ -5,20 +5,16 @@ package bucket
 import (
 	"crypto/rand"
 	"errors"
-	"flag"
 	"fmt"
 	"slices"
 	"testing"
 
+	"github.com/millrace-mq/millrace/internal/dev/lane"
 	"github.com/millrace-mq/millrace/internal/dev/seaweed"
 )
 
-var withSeaweedFS = flag.Bool("seaweedfs", false, "also test against a real SeaweedFS")
-
 func TestSeaweedFSKeepsTheContract(t *testing.T) {
-	if !*withSeaweedFS {
-		t.Skip("run 'make backups'")
-	}
+	lane.Nightly(t, "needs SeaweedFS")
 	store, err := seaweed.Start(t.Context(), t.TempDir(), "127.0.0.1")
 	must(t, err)
 	defer store.Close()

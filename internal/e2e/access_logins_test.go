@@ -14,6 +14,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/dev/proc"
+	"github.com/millrace-mq/millrace/internal/dev/testsize"
 )
 
 // questions is a login service that allows everything and records the requests.
@@ -79,15 +80,15 @@ func useEverything(t *testing.T, b *brokertest.Broker) {
 	ch.Must(err)
 }
 
-// loginsCompared starts Millrace and, if installed, RabbitMQ with the same
+// loginsCompared starts Millrace and, at night, RabbitMQ with the same
 // users: internal users, token users and users of a login service. theirs is
 // nil without RabbitMQ.
 func loginsCompared(t *testing.T, i *issuer, ours, theirs *questions) (b, r *brokertest.Broker) {
 	t.Helper()
 	b = brokertest.Start(t, t.TempDir(), "--auth", "internal,oauth2,http", "--auth-http-user", ours.URL+"/auth/user", "--auth-http-method", "post",
 		"--auth-oauth2-resource", "mq", "--auth-oauth2-keys", i.file)
-	home := proc.RabbitMQHome()
-	if home == "" || testing.Short() {
+	home := proc.RabbitMQ4Home()
+	if home == "" || testsize.IsQuick() {
 		return b, nil
 	}
 	settings := []string{
@@ -111,7 +112,7 @@ func TestOthersLogInAsTheyDoToRabbitMQ(t *testing.T) {
 			t.Errorf("asked only\n%s", strings.Join(ours.all(), "\n"))
 		}
 		if r == nil {
-			t.Skip("not compared: rabbitmq-server is not installed")
+			brokertest.NeedsRabbitMQ(t) // skips the test, with the reason
 		}
 		useEverything(t, r.As("ann", "pä&ss word", "/"))
 		if got, want := ours.all(), theirs.all(); !slices.Equal(got, want) {

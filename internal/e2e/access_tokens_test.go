@@ -132,7 +132,7 @@ func tokensPermitTheSame(t *testing.T, i *issuer, b, r *brokertest.Broker) {
 		}
 	}
 	if r == nil {
-		t.Skip("not compared: rabbitmq-server is not installed")
+		brokertest.NeedsRabbitMQ(t) // skips the test, with the reason
 	}
 }
 

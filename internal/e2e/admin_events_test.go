@@ -17,7 +17,6 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/dev/apitest"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
-	"github.com/millrace-mq/millrace/internal/dev/proc"
 )
 
 // listenTo binds a queue to a built-in exchange and returns its deliveries.
@@ -234,10 +233,7 @@ func TestEventsAreThoseOfRabbitMQ(t *testing.T) {
 			t.Errorf("%q is listed as a difference, and is none", d.theirs)
 		}
 	}
-	home := proc.RabbitMQ4Home()
-	if home == "" || testing.Short() {
-		t.Skip("the record is not compared: RabbitMQ 4 is not installed")
-	}
+	home := brokertest.NeedsRabbitMQ(t)
 	r := brokertest.StartRabbitMQ(t, home)
 	if *update {
 		writeRecord(t, recordedEvents, sessionEvents(t, r.URL, r.API))

@@ -18,7 +18,6 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/dev/apitest"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
-	"github.com/millrace-mq/millrace/internal/dev/proc"
 )
 
 // managementStep is an API operation used by operator tools, with its visible
@@ -255,7 +254,7 @@ var managementDifferences = map[string]string{
 }
 
 // startManaged starts a broker with the management API, and returns its address.
-func startManaged(t *testing.T) (b *brokertest.Broker, api string) {
+func startManaged(t testing.TB) (b *brokertest.Broker, api string) {
 	t.Helper()
 	brokertest.NeedsProcess(t)
 	port := brokertest.FreePort(t)
@@ -290,10 +289,7 @@ func TestManagementAPIAnswersAsRabbitMQ(t *testing.T) {
 			t.Errorf("%s: %s", s.name, seen[s.name])
 		}
 	}
-	home := proc.RabbitMQ4Home()
-	if home == "" {
-		t.Skip("not compared: RabbitMQ 4 is not installed")
-	}
+	home := brokertest.NeedsRabbitMQ(t)
 	r := brokertest.StartRabbitMQ(t, home)
 	theirs := newHole(t, r.API)
 	awaitManagement(t, r.API)
@@ -377,10 +373,7 @@ func TestConsumersAreShownWithTheirStatus(t *testing.T) { // SAC-06
 // The test runs RabbitMQ's own script against Millrace's API.
 func TestRabbitMQAdminWorksUnchanged(t *testing.T) {
 	t.Parallel()
-	home := proc.RabbitMQ4Home()
-	if home == "" {
-		t.Skip("RabbitMQ 4 is not installed")
-	}
+	home := brokertest.NeedsRabbitMQ(t)
 	b, api := startManaged(t)
 	file := filepath.Join(t.TempDir(), "definitions.json")
 	b.Connect(t)

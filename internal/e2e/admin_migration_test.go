@@ -14,7 +14,6 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
-	"github.com/millrace-mq/millrace/internal/dev/proc"
 	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 )
 
@@ -156,10 +155,7 @@ func resumeDevice(t *testing.T, address string) (*mqttPeer, bool) {
 
 func TestMigrationFromARunningRabbitMQ(t *testing.T) {
 	brokertest.NeedsProcess(t)
-	home := proc.RabbitMQHome()
-	if home == "" || strings.HasPrefix(proc.RabbitMQVersion(home), "3.") {
-		t.Skip("RabbitMQ 4 is not installed")
-	}
+	home := brokertest.NeedsRabbitMQ(t)
 	address := loopbackAddress(t)
 	rabbit := brokertest.StartRabbitMQWith(t, home, "mqtt.listeners.tcp.1 = "+address+"\n", "rabbitmq_mqtt")
 	settings, err := os.ReadFile(filepath.Join(rabbit.Dir, "rabbitmq.conf"))

@@ -2,7 +2,6 @@ package e2e_test
 
 import (
 	"encoding/json"
-	"flag"
 	"maps"
 	"os"
 	"os/exec"
@@ -11,9 +10,8 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/lane"
 )
-
-var provisioning = flag.Bool("provisioning", false, "run Debian's Puppet and Ansible with their modules for RabbitMQ")
 
 // provisioningStages create objects, change them and remove them.
 var provisioningStages = []map[string]string{
@@ -32,9 +30,7 @@ var provisioned = map[string]string{
 
 // provision runs a tool twice in each stage. run reports whether the tool has changed anything. own has the objects that only this tool manages.
 func provision(t *testing.T, own map[string]string, run func(env []string, stage map[string]string) (changed bool, output []byte)) (api string) {
-	if !*provisioning {
-		t.Skip("run 'make provisioning'")
-	}
+	lane.Nightly(t, "needs Puppet and Ansible")
 	b, api := startManaged(t)
 	links := t.TempDir()
 	for _, tool := range ctlTools {

@@ -16,7 +16,6 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/dev/apitest"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
-	"github.com/millrace-mq/millrace/internal/dev/proc"
 )
 
 // These files hold what RabbitMQ 4.2 returns after useForQueries. The -update flag records them again.
@@ -416,10 +415,7 @@ func TestQueriesAndMetricsAreThoseOfRabbitMQ(t *testing.T) {
 }
 
 func checkRecordsOnRabbitMQ(t *testing.T) {
-	home := proc.RabbitMQ4Home()
-	if home == "" || testing.Short() {
-		t.Skip("the records are not checked: RabbitMQ 4 is not installed")
-	}
+	home := brokertest.NeedsRabbitMQ(t)
 	port := brokertest.FreePort(t)
 	metrics := fmt.Sprint("http://127.0.0.1:", port)
 	settings := fmt.Sprintf("prometheus.tcp.ip = 127.0.0.1\nprometheus.tcp.port = %d\ncollect_statistics_interval = 500\n", port)

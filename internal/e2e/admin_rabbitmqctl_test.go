@@ -328,10 +328,7 @@ func TestRabbitmqctlIsAsScriptsKnowIt(t *testing.T) {
 	t.Parallel()
 	calls := readCtlScript(t)
 	t.Run("RabbitMQ", func(t *testing.T) { // first, for -update
-		home := proc.RabbitMQ4Home()
-		if home == "" || testing.Short() {
-			t.Skip("the record is not checked: RabbitMQ 4 is not installed")
-		}
+		home := brokertest.NeedsRabbitMQ(t)
 		results := startRabbitMQForCtl(t, home).play(t, calls)
 		if *update {
 			writeCtlRecord(t, ctlRecord, calls, results)

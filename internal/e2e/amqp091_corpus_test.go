@@ -11,9 +11,10 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/testsize"
 )
 
-var corpusAll = flag.Bool("corpus.all", false, "send all of the Go source tree through the broker, not a part of it")
+var corpusAll = flag.Bool("corpus.all", testsize.Pick(false, false, true), "send all of the Go source tree through the broker, not a part of it")
 
 // The example in docs/examples/corpus sends source files line by line. Its output must equal its input byte for byte.
 func TestCorpusComesOutAsItWentIn(t *testing.T) {

@@ -25,10 +25,11 @@ import (
 	"github.com/millrace-mq/millrace/internal/dev/amqp091test"
 	"github.com/millrace-mq/millrace/internal/dev/amqp1test"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/testsize"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
-var tortureRounds = flag.Int("torture.rounds", 50, "how often each case of the torture test runs")
+var tortureRounds = flag.Int("torture.rounds", testsize.Pick(50, 50, 1000), "how often each case of the torture test runs")
 
 // A torture describes the actions of a hostile or broken client and the broker's response. The cases are in
 // amqp091_torture_cases_test.go.

@@ -3,23 +3,19 @@
 package e2e_test
 
 import (
-	"flag"
 	"fmt"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/lane"
 	"github.com/millrace-mq/millrace/internal/dev/seaweed"
 )
 
-var withSeaweedFS = flag.Bool("seaweedfs", false, "also test against a real SeaweedFS")
-
 // startSeaweedFS returns a store, and the settings of a backup in it. The test's processes inherit its address.
 func startSeaweedFS(t *testing.T) (*seaweed.Store, *backedUp) {
-	if !*withSeaweedFS {
-		t.Skip("run 'make backups'")
-	}
+	lane.Nightly(t, "needs SeaweedFS")
 	store, err := seaweed.Start(t.Context(), t.TempDir(), "127.0.0.1")
 	check(t, err)
 	t.Cleanup(store.Close)

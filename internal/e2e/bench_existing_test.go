@@ -19,8 +19,8 @@ func TestGuideLoadsAnExistingSystem(t *testing.T) {
 	needsPika(t)
 	m, next := newReaderMachine(t), guideExamples(t, "load-test.md")
 	var api string
-	if *rehearseWithRabbitMQ {
-		r := brokertest.StartRabbitMQ(t, needsRabbitMQ4(t))
+	if rehearseWithRabbitMQ {
+		r := brokertest.StartRabbitMQ(t, brokertest.NeedsRabbitMQ(t))
 		api = r.API
 		m.swap("localhost:5672", r.Nodes[0].AMQP, "http://localhost:15672", api)
 	} else {

@@ -2,7 +2,6 @@ package e2e_test
 
 import (
 	"encoding/json"
-	"flag"
 	"fmt"
 	"math"
 	"os"
@@ -12,9 +11,11 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/testsize"
 )
 
-var rehearseWithRabbitMQ = flag.Bool("rehearse.rabbitmq", false, "follow docs/rehearse.md with RabbitMQ 4 instead of a second Millrace")
+// rehearseWithRabbitMQ makes the guides use RabbitMQ, where the quick size has a second Millrace.
+var rehearseWithRabbitMQ = !testsize.IsQuick()
 
 func TestGuideRehearsesProduction(t *testing.T) {
 	t.Parallel()
@@ -22,8 +23,8 @@ func TestGuideRehearsesProduction(t *testing.T) {
 	address := m.reserve("mq-1:5672", "mq-2:5672")
 	m.serve("millrace serve --default-user ann --default-pass secret --listen " + address)
 	product, source, sourceAPI := "Millrace", "", ""
-	if *rehearseWithRabbitMQ {
-		r := brokertest.StartRabbitMQ(t, needsRabbitMQ4(t))
+	if rehearseWithRabbitMQ {
+		r := brokertest.StartRabbitMQ(t, brokertest.NeedsRabbitMQ(t))
 		m.swap("localhost:5672", r.Nodes[0].AMQP, "http://localhost:15672", r.API, "--duration 5s", "--duration 1s")
 		product, source, sourceAPI = "RabbitMQ 4", r.Nodes[0].AMQP, r.API
 	} else {

@@ -167,13 +167,7 @@ func TestBenchRecordingOnMillrace(t *testing.T) {
 }
 
 func TestBenchRecordingOnRabbitMQ(t *testing.T) {
-	if !*rehearseWithRabbitMQ {
-		t.Skip("needs -rehearse.rabbitmq")
-	}
-	home := proc.RabbitMQ4Home()
-	if home == "" {
-		t.Fatal("RabbitMQ 4 is not on the PATH; doc.go says how to install it")
-	}
+	home := brokertest.NeedsRabbitMQ(t)
 	recordShop(t).playOn(t, brokertest.StartRabbitMQSite(t, home, brokertest.NewAuthority(t)))
 }
 

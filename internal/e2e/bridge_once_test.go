@@ -22,7 +22,7 @@ const (
 	onceBodySize     = 64
 )
 
-func faultsPerBridge() int { return cmp.Or(*bridgeFaults, testsize.Pick(3, 4, 40)) }
+func faultsPerBridge() int { return cmp.Or(*bridgeFaults, testsize.Pick(3, 10, 200)) }
 
 // TestBridgeDoublesNothingWithinABroker kills a broker while a shovel moves messages between its queues.
 func TestBridgeDoublesNothingWithinABroker(t *testing.T) {

@@ -5,13 +5,9 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
-	"github.com/millrace-mq/millrace/internal/dev/proc"
 )
 
-var (
-	bridgesWithRabbitMQ = flag.Bool("bridges", false, "run shovels and federation between Millrace and RabbitMQ 4")
-	bridgeMessages      = flag.Int("bridges.messages", 100_000, "messages that each bridge carries through faults, or in the benchmark")
-)
+var bridgeMessages = flag.Int("bridges.messages", 100_000, "messages that each bridge carries through faults, or in the benchmark")
 
 // brokerPair is a Millrace and a RabbitMQ whose TLS certificates have one authority.
 type brokerPair struct {
@@ -19,22 +15,10 @@ type brokerPair struct {
 	caFile             string
 }
 
-func needsRabbitMQ4(t *testing.T) (home string) {
-	t.Helper()
-	if home = proc.RabbitMQ4Home(); home == "" {
-		t.Fatal("RabbitMQ 4 is not on the PATH; internal/e2e/doc.go says how to install it")
-	}
-	t.Log("RabbitMQ", proc.RabbitMQVersion(home))
-	return home
-}
-
-// TestBridgesWithRabbitMQ implements `make bridges`. Its parts share one RabbitMQ, which takes long to start.
+// The parts of this test share one RabbitMQ, which takes long to start.
 func TestBridgesWithRabbitMQ(t *testing.T) {
-	if !*bridgesWithRabbitMQ {
-		t.Skip("make bridges runs it")
-	}
 	a := brokertest.NewAuthority(t)
-	rabbitMQ := brokertest.StartRabbitMQSite(t, needsRabbitMQ4(t), a)
+	rabbitMQ := brokertest.StartRabbitMQSite(t, brokertest.NeedsRabbitMQ(t), a)
 	caFile := a.Write(t, "ca.pem", "CERTIFICATE", a.Certificate.Raw)
 	t.Run("export", func(t *testing.T) { testFreshExport(t, rabbitMQ) })
 	t.Run("manual", func(t *testing.T) { testBridgesPage(t, rabbitMQ) })

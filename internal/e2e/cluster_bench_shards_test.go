@@ -12,7 +12,6 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
-	"github.com/millrace-mq/millrace/internal/dev/proc"
 	"github.com/millrace-mq/millrace/internal/dev/streamtest"
 	wire "github.com/millrace-mq/millrace/internal/wire/streamwire"
 )
@@ -115,13 +114,7 @@ func TestBenchLoadsEachShardOnItsLeader(t *testing.T) {
 }
 
 func TestBenchSuperStreamOnRabbitMQ(t *testing.T) {
-	if !*rehearseWithRabbitMQ {
-		t.Skip("'make peers' runs this test")
-	}
-	home := proc.RabbitMQ4Home()
-	if home == "" {
-		t.Fatal("RabbitMQ 4 is not on the PATH; doc.go says how to install it")
-	}
+	home := brokertest.NeedsRabbitMQ(t)
 	site := brokertest.StartRabbitMQSite(t, home, brokertest.NewAuthority(t))
 	b := superStreamBench{site.URL("/"), site.StreamAddress(t)}
 	b.fill(t)

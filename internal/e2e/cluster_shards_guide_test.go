@@ -13,12 +13,11 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
-	"github.com/millrace-mq/millrace/internal/dev/testsize"
+	"github.com/millrace-mq/millrace/internal/dev/lane"
 )
 
-// `make clients` installs haproxy and the Node client, and runs this test with both.
+// `make clients` installs the Node client, and runs this test with it.
 func TestGuideSpreadsASuperStreamOverShards(t *testing.T) {
-	testsize.NeedsCompiler(t)
 	t.Parallel()
 	c := brokertest.StartGroups(t, 3, 5, shardFlags...)
 	m, next := newReaderMachine(t), guideExamples(t, "shards.md")
@@ -29,7 +28,7 @@ func TestGuideSpreadsASuperStreamOverShards(t *testing.T) {
 		for _, way := range []string{"directly", "behind haproxy"} {
 			t.Run(language+" "+way, func(t *testing.T) {
 				if language == "js" && exec.Command("node", "-e", `require("rabbitmq-stream-js-client")`).Run() != nil {
-					t.Skip("needs rabbitmq-stream-js-client in NODE_PATH")
+					lane.RunByClients(t)
 				}
 				address, swaps := c.Nodes[1].StreamAddress(t), []string{}
 				if way != "directly" {

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"compress/gzip"
 	"encoding/binary"
-	"flag"
 	"fmt"
 	"io/fs"
 	"maps"
@@ -27,14 +26,6 @@ import (
 	"github.com/millrace-mq/millrace/internal/dev/streamtest"
 	wire "github.com/millrace-mq/millrace/internal/wire/streamwire"
 )
-
-var coldSlow = flag.Bool("cold.slow", false, "also run the slow tests of cold streams")
-
-func skipUnlessColdSlow(t *testing.T) {
-	if !*coldSlow {
-		t.Skip("run '.ci/run cluster', or pass -cold.slow")
-	}
-}
 
 const (
 	coldBatch = 50  // messages that are published at once
@@ -358,7 +349,6 @@ func TestABadObjectPausesOnlyItsReader(t *testing.T) {
 }
 
 func TestAStreamCopyNamesTheColdOffsetThatItCannotGet(t *testing.T) {
-	skipUnlessColdSlow(t) // the command waits for 30 s
 	b, to := startTieredBroker(t), brokertest.Start(t, t.TempDir(), withStreams...)
 	b.setKey()
 	b.publishTo(600)
@@ -448,7 +438,6 @@ func startColdShards(t *testing.T, end int, flags ...string) shardedCluster {
 }
 
 func TestEachShardOfASuperStreamKeepsItsColdPartThroughAKill(t *testing.T) {
-	skipUnlessColdSlow(t)
 	const end = 600
 	c := startColdShards(t, end, withoutHistory...)
 	c.leaderOf(t, 0).Kill()
@@ -457,7 +446,6 @@ func TestEachShardOfASuperStreamKeepsItsColdPartThroughAKill(t *testing.T) {
 }
 
 func TestAShardedSuperStreamComesBackWithItsColdPartitions(t *testing.T) {
-	skipUnlessColdSlow(t)
 	const end = 600
 	c := startColdShards(t, end)
 	c.dial(t, 1).Must(wire.DeleteSuperStream, "orders")

@@ -12,7 +12,7 @@ import (
 )
 
 // difference describes scenarios in which Millrace deliberately differs from
-// RabbitMQ. `make compat` expects them to fail on RabbitMQ.
+// RabbitMQ. TestScenariosOnRabbitMQ expects them to fail on RabbitMQ.
 type difference struct {
 	when     occurrence
 	scenario string // path.Match pattern: package, test and subtests down to the failing one

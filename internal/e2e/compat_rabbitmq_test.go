@@ -15,11 +15,12 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/lane"
 	"github.com/millrace-mq/millrace/internal/dev/proc"
+	"github.com/millrace-mq/millrace/internal/dev/testsize"
 )
 
 var (
-	compat    = flag.Bool("compat", false, "run the scenarios on RabbitMQ too, and report the differences")
 	compatRun = flag.String("compat.run", "", "only those that match, as go test -run knows it")
 	compatWhy = flag.Bool("compat.why", false, "also print how each listed difference fails")
 )
@@ -28,20 +29,17 @@ var (
 // the stock client tests and the frame-level tests.
 var scenarioPackages = []string{".", "../../server/internal/frontend/amqp091"}
 
-// TestScenariosOnRabbitMQ implements `make compat`. A scenario that passes on
-// Millrace and fails on RabbitMQ must be listed in differences.
+// A scenario that passes on Millrace and fails on RabbitMQ must be listed in differences.
 func TestScenariosOnRabbitMQ(t *testing.T) {
-	if !*compat {
-		t.Skip("make compat runs it")
-	}
+	lane.Nightly(t, "needs RabbitMQ")
 	home := proc.RabbitMQHome()
 	if home == "" {
-		t.Fatal("rabbitmq-server is not installed; see internal/e2e/doc.go")
+		t.Skip("rabbitmq-server is not installed; see internal/e2e/doc.go")
 	}
 	r := brokertest.StartRabbitMQ(t, home)
 	args := append([]string{"test", "-json", "-count", "1", "-timeout", "15m", "-run", *compatRun}, scenarioPackages...)
 	cmd := exec.Command("go", args...)
-	cmd.Env = append(os.Environ(), "MILLRACE_TEST_URL="+r.URL, rabbitmqctl+"="+r.Ctl)
+	cmd.Env = append(os.Environ(), testsize.Variable+"=quick", "MILLRACE_TEST_URL="+r.URL, rabbitmqctl+"="+r.Ctl)
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
 	stdout, err := cmd.Output()

@@ -35,7 +35,7 @@ func branchFlags() []string {
 func TestBranchesAreWholeAfterKills(t *testing.T) {
 	brokertest.NeedsProcess(t)
 	t.Parallel()
-	playBranches(t, cmp.Or(*branchKills, testsize.Pick(len(branchWrites), 3*len(branchWrites), 1000)), func(t *testing.T) branchTarget {
+	playBranches(t, cmp.Or(*branchKills, testsize.Pick(len(branchWrites), 50, 1000)), func(t *testing.T) branchTarget {
 		n := &killedNode{t: t}
 		n.start(t.TempDir())
 		brokertest.UseHeader(t, n.Dir, "x-transaction-id")
@@ -48,7 +48,7 @@ func TestBranchesAreWholeAfterKills(t *testing.T) {
 func TestBranchesAreWholeAfterChangesOfLeader(t *testing.T) {
 	brokertest.NeedsProcess(t)
 	t.Parallel()
-	playBranches(t, cmp.Or(*branchChanges, testsize.Pick(2, 4, 200)), func(t *testing.T) branchTarget {
+	playBranches(t, cmp.Or(*branchChanges, testsize.Pick(2, 5, 200)), func(t *testing.T) branchTarget {
 		c := &changingCluster{Cluster: brokertest.NewCluster(t), t: t}
 		for _, n := range c.Nodes {
 			n.Flags = branchFlags()

@@ -12,10 +12,11 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/testsize"
 )
 
 var (
-	flipRounds = flag.Int("flip.rounds", 9, "rounds of the test of flipped bytes")
+	flipRounds = flag.Int("flip.rounds", testsize.Pick(9, 18, 200), "rounds of the test of flipped bytes")
 	flipSeed   = flag.Uint64("flip.seed", 1, "seed of the test of flipped bytes")
 )
 

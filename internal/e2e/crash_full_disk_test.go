@@ -14,6 +14,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/lane"
 	"github.com/millrace-mq/millrace/internal/dev/smalldisk"
 )
 
@@ -106,7 +107,7 @@ func startOnSmallDisk(t *testing.T, megabytes int, flags ...string) *brokertest.
 	t.Helper()
 	brokertest.NeedsProcess(t)
 	if out, err := exec.Command("unshare", "-rm", "sh", "-c", "mount -t tmpfs tmpfs /tmp").CombinedOutput(); err != nil {
-		t.Skipf("no file system of our own can be mounted here: %v %s", err, out)
+		lane.Unsupported(t, "no file system of our own can be mounted here: %v %s", err, out)
 	}
 	dir := t.TempDir()
 	script := filepath.Join(t.TempDir(), "millrace")

@@ -12,6 +12,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/lane"
 	"github.com/millrace-mq/millrace/internal/dev/proc"
 )
 
@@ -35,7 +36,7 @@ func failFrom(t *testing.T, b *brokertest.Broker, call string) {
 	// The first line covers all existing threads; new threads are attached as
 	// they start.
 	if line := brokertest.Await(t, "strace", attached).Value; !strings.Contains(line, "attached") {
-		t.Skipf("strace may not attach here: %s", line)
+		lane.Unsupported(t, "strace may not attach here: %s", line)
 	}
 }
 

@@ -12,10 +12,11 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/dev/smalldisk"
+	"github.com/millrace-mq/millrace/internal/dev/testsize"
 )
 
 var (
-	crashRounds = flag.Int("crash.rounds", 6, "rounds of the crash test")
+	crashRounds = flag.Int("crash.rounds", testsize.Pick(6, 10, 200), "rounds of the crash test")
 	crashSeed   = flag.Uint64("crash.seed", 0, "seed of the crash test; 0 takes the clock's")
 )
 

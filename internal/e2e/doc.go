@@ -19,16 +19,16 @@
 //
 // The tests of flags, configuration, printed output and released names are in cmd/millrace.
 //
-// Protocols, clusters, bridges and backups have tests named TestSmoke…. `make test` runs only those, so they must not
-// depend on the machine's speed.
+// Protocols, clusters, bridges and backups have tests named TestSmoke…, which `make portable` runs too. To run one test:
 //
-// Go's test cache cannot see the binary, so pass -count=1:
-//
-//	go test -count=1 ./internal/e2e -run TestDeliveryLimit
+//	make test PKG=./internal/e2e RUN=TestDeliveryLimit
 //
 // TestTorture plays broken and hostile clients beside one that must not be affected; -torture.rounds makes it longer.
 // TestConvertedACLNeverAllowsMoreThanMosquitto plays random ACL files on both brokers, from -acl.seed; -v prints how often Millrace allowed
-// less. A test that needs a missing program, such as Mosquitto, is skipped. For the crash tests, see internal/dev/crash.
+// less. A test that needs a missing program, such as Mosquitto, is skipped.
+//
+// The crash tests use strace to make system calls fail. As root they fill real disks and cut their power: see package smalldisk. Each logs
+// how many confirmed messages it has looked for. Flags such as -crash.rounds, -branch.kills and -bridge.faults set their sizes.
 //
 // TestTenTransfers checks that handovers repeat no job; -transfers.job 5s makes the jobs longer.
 //
@@ -36,39 +36,41 @@
 //
 // # Comparing with RabbitMQ
 //
-// Run `make compat` if you add a scenario or change what a client sees. It runs the scenarios of this package and of
-// server/internal/frontend/amqp091 on Millrace and on a private RabbitMQ, and prints each difference.
+// Run this if you add a scenario or change what a client sees. It plays the scenarios of this package and of
+// server/internal/frontend/amqp091 on a private RabbitMQ, and prints each difference:
 //
-// Tests and benchmarks use the rabbitmq-server on the PATH, and otherwise Debian's 3.10. To install 4.x:
+//	make test PKG=./internal/e2e RUN=ScenariosOnRabbitMQ SIZE=nightly ARGS=-v
+//
+// Tests and benchmarks use the rabbitmq-server on the PATH, and otherwise Debian's 3.10. Only the scenarios work with that. To install 4.x:
 //
 //	micromamba create -y -p ~/rabbitmq -c conda-forge rabbitmq-server
 //	export PATH=~/rabbitmq/bin:$PATH
 //
 // An intended difference needs a row in compat_differences_test.go and in docs/spec/conformance.md. Any other difference fails the run. So does
-// a listed one that no longer occurs, unless it is marked "sometimes". `make compat-rabbitmq ARGS=-compat.why` prints how each one fails.
+// a listed one that no longer occurs, unless it is marked "sometimes". The flag -compat.why prints how each one fails.
 //
-// `make compared` compares events, the management API, metrics and rabbitmqctl with RabbitMQ 4. Without it, `make e2e` uses the answers of 4.2.5 in
+// SIZE=nightly also compares events, the management API, metrics and rabbitmqctl with RabbitMQ 4. The quick size uses the answers of 4.2.5 in
 // testdata. Their intended differences are listed beside the tests, and in events.md, http-api.md, metrics.md and rabbitmqctl.md of docs/reference.
 // To record the answers again:
 //
-//	go test -count=1 -v ./internal/e2e -run 'AreThoseOfRabbitMQ|AnswersAsRabbitMQ|RabbitmqctlIsAs' -update
+//	make test PKG=./internal/e2e RUN='AreThoseOfRabbitMQ|AnswersAsRabbitMQ|RabbitmqctlIsAs' SIZE=nightly ARGS=-update
 //
-// `make provisioning` runs Debian's Puppet and Ansible modules on Millrace. `.ci/run peers` installs them.
+// At that size, Debian's Puppet and Ansible modules provision Millrace too. `.ci/run nightly` installs all these programs.
 //
 // Scenarios that need no process of their own also run on any other broker. Those with policies need MILLRACE_TEST_RABBITMQCTL, the
 // command that administers it.
 //
-//	MILLRACE_TEST_URL=amqp://guest:guest@host:port/ go test -count=1 ./internal/e2e ./server/internal/frontend/amqp091
+//	MILLRACE_TEST_URL=amqp://guest:guest@host:port/ make test PKG='./internal/e2e ./server/internal/frontend/amqp091'
 //
 // # Bridges with RabbitMQ
 //
-// Run `make bridges` if you change shovels or federation. It needs RabbitMQ 4, which `.ci/run peers` installs. PART picks one of these:
+// Run TestBridgesWithRabbitMQ with SIZE=nightly if you change shovels or federation. It has these subtests:
 //
 //	faults             through cuts and kills, no bridge loses a message or reorders first arrivals; -bridges.messages sets the size
 //	requeue            a shovel keeps order although RabbitMQ notices a cut connection late
 //	limit              a destination that is down, full or unroutable does not use up a quorum queue's delivery limit
 //	exchanges, queues  federation works with either broker upstream, plain and over TLS
 //	ring               three federated brokers each deliver every message once
-//	export             RabbitMQ's exported bridges work in Millrace; ARGS=-update saves them in testdata/bridges.json for `make e2e`
+//	export             RabbitMQ's exported bridges work in Millrace; ARGS=-update saves them in testdata/bridges.json for the quick size
 //	manual             the examples of docs/bridges.md work
 package e2e

@@ -1,7 +1,6 @@
 package e2e_test
 
 import (
-	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -15,9 +14,8 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/lane"
 )
-
-var withDuckDB = flag.Bool("duckdb", false, "run the examples of docs/reference/pipes.md, which need duckdb and jq on the PATH")
 
 // savedLines saves a queue's messages with each command whose output can be imported, and returns the files. edits are pairs of old and new text.
 func savedLines(t *testing.T, b *brokertest.Broker, queue string, edits ...string) (files []string) {
@@ -152,9 +150,7 @@ func TestRemoteStatCountsWhatTheUserMayRead(t *testing.T) {
 }
 
 func TestPipesOfTheManual(t *testing.T) {
-	if !*withDuckDB {
-		t.Skip("'make pipes' runs it")
-	}
+	lane.Nightly(t, "needs DuckDB")
 	b := brokertest.Start(t, t.TempDir())
 	c := b.Connect(t)
 	c.ConfirmMode()

@@ -10,7 +10,6 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
-	"github.com/millrace-mq/millrace/internal/dev/proc"
 )
 
 // liveReplay is a running 'millrace replay --follow'.
@@ -171,10 +170,7 @@ func TestTenantsFollowingReplayGetsOnlyReadableQueues(t *testing.T) {
 
 func TestReplayFeedsAQueueOfRabbitMQ(t *testing.T) {
 	t.Parallel()
-	home := proc.RabbitMQHome()
-	if home == "" {
-		t.Skip("rabbitmq-server is not installed; see internal/e2e/doc.go")
-	}
+	home := brokertest.NeedsRabbitMQ(t)
 	production, rabbit := brokertest.Start(t, t.TempDir()), &brokertest.Broker{URL: brokertest.StartRabbitMQ(t, home).URL}
 	storeIn(t, production, "orders", "past")
 	production.Operate(t, "replay", "--queue=orders", "--declare", "--to-url", rabbit.URL)

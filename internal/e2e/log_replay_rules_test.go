@@ -16,7 +16,6 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
-	"github.com/millrace-mq/millrace/internal/dev/proc"
 	"github.com/millrace-mq/millrace/internal/dev/streamtest"
 	wire "github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/tools/archive"
@@ -404,9 +403,6 @@ func TestAResumedReplayRepeatsNothingAfterAFullQueue(t *testing.T) {
 
 func TestAResumedReplayRepeatsNothingAfterAFullQueueOfRabbitMQ(t *testing.T) {
 	t.Parallel()
-	home := proc.RabbitMQHome()
-	if home == "" {
-		t.Skip("RabbitMQ 4 is not installed")
-	}
+	home := brokertest.NeedsRabbitMQ(t)
 	startReplaySite(t, "folder").resumeIntoFullQueue(&brokertest.Broker{URL: brokertest.StartRabbitMQ(t, home).URL})
 }

@@ -15,7 +15,6 @@ import (
 
 	direct "github.com/millrace-mq/millrace/internal/client"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
-	"github.com/millrace-mq/millrace/internal/dev/proc"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 )
 
@@ -232,10 +231,7 @@ func TestMessagesComeThroughAnArchiveAsTheyAre(t *testing.T) {
 		wantSame(t, other.URL, want)
 	})
 	t.Run("replayed to RabbitMQ", func(t *testing.T) {
-		home := proc.RabbitMQHome()
-		if home == "" {
-			t.Skip("rabbitmq-server is not installed; see internal/e2e/doc.go")
-		}
+		home := brokertest.NeedsRabbitMQ(t)
 		r := brokertest.StartRabbitMQ(t, home)
 		run(t, "replay", "--archive", file, "--to-url", r.URL, "--declare", "--flat-out", "--no-headers")
 		wantSame(t, r.URL, want)

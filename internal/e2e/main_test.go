@@ -15,7 +15,7 @@ var (
 
 func TestMain(m *testing.M) {
 	flag.Parse()
-	brokertest.ReleaseBuild = *releaseBuild || *scaleFull && *figuresFile == "" || *operators || *scrapes
+	brokertest.ReleaseBuild = *releaseBuild || *scaleFull && *figuresFile == ""
 	os.Exit(brokertest.Main(m))
 }
 

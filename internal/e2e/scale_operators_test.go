@@ -13,19 +13,13 @@ import (
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 )
 
-var (
-	operators       = flag.Bool("operators", false, "measure what operators who look at a busy broker cost it")
-	operatorsRounds = flag.Int("operators.rounds", 16, "pairs of rounds, of 5 s each")
-)
+var operatorsRounds = flag.Int("operators.rounds", 16, "pairs of rounds, of 5 s each")
 
-// TestOperatorsWhoLookCostLittle implements `make operators`. It runs W3 beside
+// BenchmarkOperatorsWhoLook runs W3 beside
 // 10,000 queues and 1,000 connections, with and without an operator who polls
 // the overview every 5 s. CPU time per message may rise by 3%, and the first
 // page of queues must load within 50 ms at p99.
-func TestOperatorsWhoLookCostLittle(t *testing.T) {
-	if !*operators {
-		t.Skip("make operators runs it")
-	}
+func BenchmarkOperatorsWhoLook(t *testing.B) {
 	b, api := startManaged(t)
 	declareIdle(t, api, 10_000)
 	for range 1000 {

@@ -18,13 +18,10 @@ import (
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 )
 
-var (
-	scrapes       = flag.Bool("scrapes", false, "measure what Prometheus costs a busy broker, and an idle one")
-	scrapesRounds = flag.Int("scrapes.rounds", 16, "pairs of rounds, of 5 s each")
-)
+var scrapesRounds = flag.Int("scrapes.rounds", 16, "pairs of rounds, of 5 s each")
 
 // scrape reads the metrics once, over a connection of its own, and returns how long that took.
-func scrape(t *testing.T, at string) time.Duration {
+func scrape(t testing.TB, at string) time.Duration {
 	t.Helper()
 	start := time.Now()
 	response, err := apitest.At(at).Open(context.Background(), http.MethodGet, "", nil)
@@ -39,14 +36,11 @@ func scrape(t *testing.T, at string) time.Duration {
 	return time.Since(start)
 }
 
-// TestScrapesCostLittle implements `make scrapes`. It runs W3 beside 10,000
+// BenchmarkScrapes runs W3 beside 10,000
 // queues, with and without one scrape per second. That magnifies by 15 the cost
 // of one scrape per 15 s, which may raise CPU time per message by 1%. A scrape
 // may take 100 ms at p99.
-func TestScrapesCostLittle(t *testing.T) {
-	if !*scrapes {
-		t.Skip("make scrapes runs it")
-	}
+func BenchmarkScrapes(t *testing.B) {
 	brokertest.NeedsProcess(t)
 	const often = 15
 	api, open := fmt.Sprint("http://127.0.0.1:", brokertest.FreePort(t)), fmt.Sprint("127.0.0.1:", brokertest.FreePort(t))
@@ -86,14 +80,11 @@ func TestScrapesCostLittle(t *testing.T) {
 	}
 }
 
-// TestMetricsWakeNobody is the other part of `make scrapes`: an idle broker
+// BenchmarkWakesAfterScrapes checks that an idle broker
 // that was just scraped sleeps like any other. A broker that was never scraped
 // is measured at the same time. The counts are so low that the Go runtime's
 // monitor thread dominates them, so their ratio is meaningless.
-func TestMetricsWakeNobody(t *testing.T) {
-	if !*scrapes {
-		t.Skip("make scrapes runs it")
-	}
+func BenchmarkWakesAfterScrapes(t *testing.B) {
 	brokertest.NeedsProcess(t)
 	open := fmt.Sprint("127.0.0.1:", brokertest.FreePort(t))
 	with, without := brokertest.Start(t, t.TempDir(), "--metrics", open), brokertest.Start(t, t.TempDir())
@@ -117,7 +108,7 @@ func TestMetricsWakeNobody(t *testing.T) {
 }
 
 // wakesOf returns how often the broker's threads have slept so far.
-func wakesOf(t *testing.T, b *brokertest.Broker) (n int) {
+func wakesOf(t testing.TB, b *brokertest.Broker) (n int) {
 	t.Helper()
 	threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/status", b.PID()))
 	if err != nil || len(threads) == 0 {

@@ -14,7 +14,7 @@ import (
 
 // cpuPerMessage returns the broker's CPU time per W3 message, measured over 5
 // s.
-func cpuPerMessage(t *testing.T, b *brokertest.Broker) float64 {
+func cpuPerMessage(t testing.TB, b *brokertest.Broker) float64 {
 	t.Helper()
 	out := brokertest.Run(t, "bench", "--workload", "W3", "--duration", "5s", "--url", b.URL, "--server-pid", fmt.Sprint(b.PID()), "--json")
 	var report struct {
@@ -47,7 +47,7 @@ func inTurns(pairs int, measure func(with bool) float64) (ratios []float64) {
 }
 
 // declareIdle declares n unused queues.
-func declareIdle(t *testing.T, api string, n int) {
+func declareIdle(t testing.TB, api string, n int) {
 	t.Helper()
 	var queues strings.Builder
 	for i := range n {

@@ -23,6 +23,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/lane"
 )
 
 // wire is a socket that counts its blocking writes, and can hold them back.
@@ -300,7 +301,7 @@ func TestCloseEndsABlockedFlush(t *testing.T) {
 // keyUpdate returns the peer's first record: a key update that asks for one in return (RFC 8446, 4.6.3). crypto/tls cannot send one.
 func (p *pair) keyUpdate() []byte {
 	if p.ConnectionState().CipherSuite != tls.TLS_AES_128_GCM_SHA256 {
-		p.t.Skip("the processor has no AES instructions")
+		lane.Unsupported(p.t, "the processor has no AES instructions")
 	}
 	secret := must(hex.DecodeString(regexp.MustCompile(`CLIENT_TRAFFIC_SECRET_0 \w+ (\w+)`).FindStringSubmatch(p.keys.String())[1]))
 	expand := func(label string, size byte) []byte {

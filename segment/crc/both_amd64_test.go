@@ -3,11 +3,13 @@ package crc
 import (
 	"fmt"
 	"testing"
+
+	"github.com/millrace-mq/millrace/internal/dev/lane"
 )
 
 func TestWideFoldAgreesWithTheNarrowOne(t *testing.T) {
 	if !HasWideMultiply {
-		t.Skip("the processor has no VPCLMULQDQ")
+		lane.Unsupported(t, "the processor has no VPCLMULQDQ")
 	}
 	data := randomBytes(100 * block)
 	for blocks := 2; blocks < 99; blocks++ {

@@ -21,6 +21,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/lane"
 )
 
 // settingsInImage returns the settings that millrace would serve with in the image. It fails the test if any is refused or ignored.
@@ -52,7 +53,7 @@ func settingsInImage(t *testing.T, env []string, args ...string) map[string]stri
 }
 
 func TestTheComposeClusterIsValid(t *testing.T) {
-	brokertest.SkipIfShort(t)
+	lane.Nightly(t, "needs Docker Compose")
 	compose, err := exec.LookPath("docker-compose")
 	if err != nil {
 		t.Skip("docker-compose is missing; conda-forge has it")
@@ -195,7 +196,7 @@ func TestTheLocalClusterSurvivesAKilledNode(t *testing.T) {
 func killNodeOfLocalCluster(t *testing.T, system, addressOfB string) {
 	brokertest.SkipIfShort(t)
 	if out, err := exec.Command("unshare", "--map-root-user", "--net", "ip", "link", "set", "lo", "up").CombinedOutput(); err != nil {
-		t.Skipf("cannot make a network namespace: %v: %s", err, out)
+		lane.Unsupported(t, "cannot make a network namespace: %v: %s", err, out)
 	}
 	folder := t.TempDir()
 	var printed brokertest.LockedBuffer

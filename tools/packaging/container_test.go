@@ -21,6 +21,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/lane"
 )
 
 // patience is how long a test waits for anything that has to happen.
@@ -56,9 +57,9 @@ exec systemd-nspawn --quiet --register=no --keep-unit --private-network --machin
 
 func startMachine(t testing.TB) *machine {
 	t.Helper()
-	brokertest.SkipIfShort(t)
+	lane.Nightly(t, "starts a container")
 	if os.Geteuid() != 0 {
-		t.Skip("only root can start a container")
+		lane.Unsupported(t, "only root can start a container")
 	}
 	for _, tool := range []string{"systemd-nspawn", "dpkg-deb", "nsenter", "unshare"} {
 		if _, err := exec.LookPath(tool); err != nil {

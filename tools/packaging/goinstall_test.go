@@ -12,13 +12,14 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/lane"
 )
 
 // What is installed is the last commit: files that are not committed yet are not in it. Git reads this repository where the module's
 // address is meant, and other modules come from Go's cache, so no network is needed. With make's GOFLAGS they are compiled only once.
 func TestGoInstallOfTheModulePathGivesABroker(t *testing.T) {
 	t.Parallel()
-	brokertest.SkipIfShort(t)
+	lane.Nightly(t, "installs the module")
 	bin, dir := t.TempDir(), t.TempDir()
 	commit := strings.TrimSpace(run(t, "git", "rev-parse", "HEAD"))
 	repository := strings.TrimSpace(run(t, "git", "rev-parse", "--path-format=absolute", "--git-common-dir"))
@@ -79,7 +80,7 @@ func wantRelaxedTimers(t *testing.T, pid int) {
 	for _, thread := range threads {
 		slack, err := os.ReadFile("/proc/" + thread.Name() + "/timerslack_ns")
 		if errors.Is(err, os.ErrPermission) {
-			t.Skip("only root may look")
+			lane.Unsupported(t, "only root may look")
 		}
 		if err != nil || string(slack) == "50000\n" {
 			t.Errorf("thread %s: %q ns, %v", thread.Name(), slack, err)

@@ -15,7 +15,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/lane"
 )
 
 // image is what a Dockerfile makes, played without a Docker engine: its RUN and COPY steps are done in a copy of this machine,
@@ -179,7 +179,7 @@ func TestTheImageServesAndStopsCleanly(t *testing.T) {
 }
 
 func TestTheDockerfileIsValid(t *testing.T) {
-	brokertest.SkipIfShort(t)
+	lane.Nightly(t, "needs a linter of Dockerfiles")
 	linter, err := exec.LookPath("dockerfile-utils")
 	if err != nil {
 		t.Skip("dockerfile-utils is missing; npm has it")
@@ -191,7 +191,7 @@ func TestTheDockerfileIsValid(t *testing.T) {
 
 // Compose reads the file, and what it mounts must be there.
 func TestTheComposeFileIsValid(t *testing.T) {
-	brokertest.SkipIfShort(t)
+	lane.Nightly(t, "needs Docker Compose")
 	compose, err := exec.LookPath("docker-compose")
 	if err != nil {
 		t.Skip("docker-compose is missing; conda-forge has it")

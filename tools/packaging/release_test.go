@@ -18,6 +18,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/lane"
 )
 
 // version is that of the release that is tested.
@@ -68,6 +69,7 @@ func needsDpkg(t testing.TB) {
 
 func release(t testing.TB) files {
 	t.Helper()
+	lane.Nightly(t, "builds the packages")
 	needsDpkg(t)
 	f, err := buildOnce()
 	if err != nil {
@@ -126,6 +128,7 @@ func wantStripped(t testing.TB, binary string) elf.Machine {
 
 // What is built here for arm64 has that machine's program, which runs there: an emulator stands for the machine.
 func TestTheArm64PackagesHaveABrokerThatServes(t *testing.T) {
+	lane.Nightly(t, "builds the packages")
 	t.Parallel()
 	needsDpkg(t)
 	f, err := build(t.TempDir(), "arm64")
@@ -162,6 +165,7 @@ func TestTheArm64PackagesHaveABrokerThatServes(t *testing.T) {
 }
 
 func TestTheArm64TarballForMacOSHasItsBroker(t *testing.T) {
+	lane.Nightly(t, "builds the packages")
 	t.Parallel()
 	brokertest.SkipIfShort(t)
 	dir, name := t.TempDir(), "millrace-"+version+"-darwin-arm64"

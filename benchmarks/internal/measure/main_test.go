@@ -11,6 +11,7 @@ import (
 	"github.com/millrace-mq/millrace/benchmarks/internal/lab"
 	"github.com/millrace-mq/millrace/benchmarks/internal/slowdisk"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/lane"
 )
 
 func TestMain(m *testing.M) {
@@ -32,7 +33,7 @@ func TestSelectorRunsAtASmallSize(t *testing.T) {
 func TestBacklogsOnTheThrottledDiskAreReadCold(t *testing.T) {
 	brokertest.NeedsProcess(t)
 	if fuse, err := os.OpenFile("/dev/fuse", os.O_RDWR, 0); err != nil || fuse.Close() != nil || os.Geteuid() != 0 {
-		t.Skip("the throttled disk needs root and FUSE")
+		lane.Unsupported(t, "the throttled disk needs root and FUSE")
 	}
 	var out, errOut strings.Builder
 	args := strings.Fields("-only volume -volume-brokers millrace -volume-rows drain-all,replay-fresh,scattered -volume-backlog 20 -volume-idle 1ms -volume-time 1ms")

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/cmd/millrace/output"
+	"github.com/millrace-mq/millrace/internal/dev/lane"
 	"github.com/millrace-mq/millrace/internal/sys/platform"
 )
 
@@ -70,7 +71,7 @@ func TestAPanicEndsTheProcessWhoeverReadsIt(t *testing.T) {
 	for name, pair := range map[string]func(*testing.T) [2]int{"pipe": pipe, "socket": socket} {
 		t.Run(name, func(t *testing.T) {
 			if name == "pipe" && platform.Portable {
-				t.Skip("a pipe can be reopened only through /proc")
+				lane.Unsupported(t, "a pipe can be reopened only through /proc")
 			}
 			_, stderr := full(t, pair(t))
 			cmd := exec.Command(os.Args[0])

@@ -31,13 +31,13 @@ func environment() []string {
 
 // Run runs the binary and waits for it to exit. If a command that should fail starts serving instead, Run kills it and
 // fails the test.
-func Run(t *testing.T, args ...string) Result {
+func Run(t testing.TB, args ...string) Result {
 	t.Helper()
 	return RunBinary(t, Binary(t), args...)
 }
 
 // RunBinary is like Run but runs any build of millrace, such as an older release.
-func RunBinary(t *testing.T, path string, args ...string) Result {
+func RunBinary(t testing.TB, path string, args ...string) Result {
 	t.Helper()
 	cmd := exec.Command(path, args...)
 	cmd.Env = environment()
@@ -55,7 +55,7 @@ func RunBinary(t *testing.T, path string, args ...string) Result {
 
 // WantRefusal checks that the command failed with the given exit code and printed the reason as one line on stderr. A command that
 // has failed midway may first name the brokers that it has changed.
-func (o Result) WantRefusal(t *testing.T, code int, words ...string) {
+func (o Result) WantRefusal(t testing.TB, code int, words ...string) {
 	t.Helper()
 	if o.Code != code {
 		t.Errorf("exit code %d, want %d", o.Code, code)
@@ -93,7 +93,7 @@ func StoreOneMessage(t *testing.T) (dir string) {
 }
 
 // Operate runs an operator command on the broker's data folder, as its owner, and returns stdout.
-func (b *Broker) Operate(t *testing.T, args ...string) string {
+func (b *Broker) Operate(t testing.TB, args ...string) string {
 	t.Helper()
 	out := Run(t, append(args, "--data", b.Dir)...)
 	if out.Code != 0 {
@@ -103,7 +103,7 @@ func (b *Broker) Operate(t *testing.T, args ...string) string {
 }
 
 // LogCommand runs a command that must succeed, and returns the lines of its stdout. It may warn only that the history is shorter than its range.
-func LogCommand(t *testing.T, dir string, args ...string) []string {
+func LogCommand(t testing.TB, dir string, args ...string) []string {
 	t.Helper()
 	got := Run(t, append(append([]string{"log"}, args...), "--data", dir)...)
 	onlyGap := strings.Count(got.Stderr, "\n") == 1 && strings.Contains(got.Stderr, api.HistoryGapWarning)
@@ -114,7 +114,7 @@ func LogCommand(t *testing.T, dir string, args ...string) []string {
 }
 
 // UseHeader turns on x-transaction-id or x-sequence in the virtual host / of the broker with a data folder.
-func UseHeader(t *testing.T, dir, header string) {
+func UseHeader(t testing.TB, dir, header string) {
 	t.Helper()
 	(&Broker{Dir: dir}).Operate(t, "vhost", "use-header", "/", header)
 }

@@ -1,8 +1,8 @@
 // Package brokertest starts millrace processes for black-box tests and talks to them as a user would: over TCP with a
 // stock client, and through flags, signals, exit codes and the data folder.
 //
-// It builds the binary once for each test process, with the race detector if the tests have it. Go's test cache cannot
-// see that binary, so run these tests with -count=1. A package that starts brokers calls [Main] from its TestMain.
+// It builds the binary once for each test process, with the race detector if the tests have it. `make test` passes
+// it bin/millrace instead. A package that starts brokers calls [Main] from its TestMain.
 //
 //	b := brokertest.Start(t, t.TempDir())
 //	c := b.Connect(t)

@@ -9,6 +9,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/millrace-mq/millrace/internal/dev/lane"
 	"github.com/millrace-mq/millrace/internal/dev/proc"
 )
 
@@ -39,6 +40,17 @@ func (b *Broker) IsRabbitMQ4(t testing.TB) bool {
 	defer conn.Close()
 	version, _ := conn.Properties["version"].(string)
 	return conn.Properties["product"] == "RabbitMQ" && !strings.HasPrefix(version, "3.")
+}
+
+// NeedsRabbitMQ returns the folder of RabbitMQ 4. A test that calls it waits for the night.
+func NeedsRabbitMQ(t testing.TB) (home string) {
+	t.Helper()
+	NeedsProcess(t)
+	lane.Nightly(t, "needs RabbitMQ")
+	if home = proc.RabbitMQ4Home(); home == "" {
+		t.Skip("RabbitMQ 4 is not on the PATH; internal/e2e/doc.go says how to install it")
+	}
+	return home
 }
 
 // StartRabbitMQ starts a node in an empty folder and returns once it responds. The node is killed when the test ends.

@@ -5,9 +5,11 @@ package brokertest
 import (
 	"os"
 	"testing"
+
+	"github.com/millrace-mq/millrace/internal/dev/lane"
 )
 
 func openTerminal(t testing.TB) (master, screen *os.File) {
-	t.Skip("needs Linux's pseudo-terminals")
+	lane.Unsupported(t, "needs Linux's pseudo-terminals")
 	return nil, nil
 }

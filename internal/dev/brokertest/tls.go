@@ -39,7 +39,7 @@ func (a *Authority) issue(t *testing.T, template *x509.Certificate) (*x509.Certi
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	check(t, err)
 	template.SerialNumber = big.NewInt(time.Now().UnixNano())
-	template.NotBefore, template.NotAfter = time.Now().Add(-time.Hour), time.Now().Add(12*time.Hour) // outlasts `make soak`
+	template.NotBefore, template.NotAfter = time.Now().Add(-time.Hour), time.Now().Add(12*time.Hour) // outlasts the lane release
 	parent, by := a.Certificate, a.key
 	if parent == nil {
 		parent, by = template, key

@@ -1,16 +1,15 @@
-// Command changed implements `make changed`. It tests the packages that have changed, and names the lanes of .ci/run that their folders need.
+// Command changed prints the packages that `make changed` tests: those that have changed, and those that depend on them or whose tests do.
 //
-//	go run ./internal/dev/changed -base main -flags '-p 4' PACKAGE…
+//	go run ./internal/dev/changed main
 //
-// A file has changed if it differs from the last commit that the work tree shares with -base, or is new. Its package is tested at the normal size.
-// The packages that depend on it, or whose tests do, are tested with -short. Only the packages in the arguments are tested, in their order.
+// A file has changed if it is new, or differs from the last commit that the work tree shares with the argument.
 package main
 
 import (
 	"encoding/json"
 	"errors"
-	"flag"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"path"
@@ -21,16 +20,17 @@ import (
 const module = "github.com/millrace-mq/millrace"
 
 func main() {
-	base := flag.String("base", "main", "the branch or commit to compare with")
-	flags := flag.String("flags", "", "more flags of go test")
-	flag.Parse()
-	if err := run(*base, strings.Fields(*flags), flag.Args()); err != nil {
+	if len(os.Args) != 2 {
+		fmt.Fprintln(os.Stderr, "usage: changed BRANCH-OR-COMMIT")
+		os.Exit(2)
+	}
+	if err := run(os.Args[1]); err != nil {
 		fmt.Fprintln(os.Stderr, "changed:", err)
 		os.Exit(1)
 	}
 }
 
-func run(base string, flags, testable []string) error {
+func run(base string) error {
 	files, err := changedFiles(base)
 	if err != nil {
 		return err
@@ -43,21 +43,10 @@ func run(base string, flags, testable []string) error {
 		return err
 	}
 	changed, dependants := packages.affectedBy(files)
-	test := func(what string, chosen map[string]bool, more []string, env ...string) error {
-		names := slices.DeleteFunc(slices.Clone(testable), func(name string) bool { return !chosen[name] })
-		fmt.Printf("== %s: %d\n", what, len(names))
-		if len(names) == 0 {
-			return nil
-		}
-		cmd := exec.Command("go", slices.Concat([]string{"test"}, flags, more, names)...)
-		cmd.Stdout, cmd.Stderr, cmd.Env = os.Stdout, os.Stderr, append(os.Environ(), env...)
-		return cmd.Run()
+	if len(changed)+len(dependants) == 0 {
+		return errors.New("no package has changed")
 	}
-	err = errors.Join(
-		test("changed packages", changed, nil),
-		test("their dependants, with -short", dependants, []string{"-short"}, "RAPID_CHECKS=20"),
-	)
-	fmt.Println("== these changes also need: .ci/run", strings.Join(lanesFor(files), " "))
+	_, err = fmt.Println(strings.Join(slices.Concat(slices.Sorted(maps.Keys(changed)), slices.Sorted(maps.Keys(dependants))), " "))
 	return err
 }
 

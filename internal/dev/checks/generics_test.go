@@ -6,14 +6,11 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-
-	"github.com/millrace-mq/millrace/internal/dev/testsize"
 )
 
 // Go compiles the methods of a generic type again in every package that can reach it through fields and method signatures. Some 40
 // packages and their tests can reach the broker's types, so one field of a large generic type can double the time of a build.
 func TestImportersOfBrokerDoNotCompileLargeGenericTypes(t *testing.T) {
-	testsize.NeedsCompiler(t)
 	const importer = "server/internal/frontend/amqpmux"
 	compiled := readArchive(t, archives(t, importer)[importer])
 	for _, receiver := range []string{"router.(*topicMatcher[", "btreemap.(*node[", "pebble/v2/internal/manifest.(*node["} {
@@ -25,7 +22,6 @@ func TestImportersOfBrokerDoNotCompileLargeGenericTypes(t *testing.T) {
 
 // The log tools are exempt, because history.Topology returns its router.
 func TestOnlyThreePackagesOfTheServerCompileTheRouter(t *testing.T) {
-	testsize.NeedsCompiler(t)
 	owners := map[string]bool{"server/internal/state": true, "server/internal/broker/intake": true, "server/internal/broker/past": true}
 	method := regexp.MustCompile(`/router\.\(\*(\w+)\[go\.shape`)
 	for dir, archive := range archives(t, "server") {

@@ -1,18 +1,15 @@
-// Command gotest runs `go test -json` for the Makefile. It prints what `go test` would print, and fails if no test has run.
+// Command gotest runs `go test -json` for the Makefile. It prints what `go test` would print, with each package's CPU time, and fails
+// if no test has run.
 //
-//	go run ./internal/dev/gotest [-no-skips | -note-passed | -omit-passed] ARGUMENTS OF GO TEST
+//	go run ./internal/dev/gotest ARGUMENTS OF GO TEST
 //
-//	-no-skips     a skipped test is a failure; for targets that exist to run these very tests
-//	-note-passed  note the tests that pass without a skip; `make test` does
-//	-omit-passed  leave out the noted tests that do the same work at every size; `make unit` does
+// .ci/run names a folder in MILLRACE_RESULTS. A skipped test is then a failure, unless package lane accepts its reason. Each call
+// appends to these files in that folder:
 //
-// Notes go into the folder that MILLRACE_RESULTS names. .ci/run makes a new one for each run, so no result outlives the code that it
-// describes. Without that variable nothing is noted, and nothing is left out. Each call appends to these files:
-//
-//	times    the seconds that each test took, with those of its parallel subtests
-//	skipped  the tests that were skipped although -short was not set, and why
-//	repeat   a command for each failed test
-//	passed   for -omit-passed
+//	packages  the seconds and the CPU seconds of each package, including the processes that its tests started
+//	tests     the seconds that each test took, with those of its parallel subtests
+//	skipped   the tests that were skipped, and why
+//	repeat    for each failed test, the variables with which make runs it alone
 package main
 
 import (
@@ -24,6 +21,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"github.com/millrace-mq/millrace/internal/dev/lane"
 )
 
 const module = "github.com/millrace-mq/millrace"
@@ -36,93 +35,34 @@ func main() {
 }
 
 func run(args []string, notes string, out io.Writer) error {
-	var mode string
-	if len(args) > 0 && slices.Contains([]string{"-no-skips", "-note-passed", "-omit-passed"}, args[0]) {
-		mode, args = args[0], args[1:]
-	}
-	whole := parseCommand(args)
-	commands := []command{whole}
-	if mode == "-omit-passed" && notes != "" {
-		var err error
-		if commands, err = omitPassed(whole, filepath.Join(notes, "passed"), out); err != nil {
-			return err
-		}
-	}
-	var errs []error
-	for _, c := range commands {
-		r := newResults(out, whole.has("-v"))
-		errs = append(errs, c.run(r))
-		if mode == "-no-skips" && len(r.skipped) > 0 {
-			errs = append(errs, fmt.Errorf("these tests must not be skipped:\n%s", strings.Join(r.skipped, "\n")))
-		}
-		if notes == "" {
-			continue
-		}
-		var repeats []string
-		for _, test := range r.failed {
-			repeats = append(repeats, whole.repeat(test))
-		}
-		errs = append(errs, appendLines(notes, "times", r.times), appendLines(notes, "repeat", repeats))
-		if !whole.has("-short") {
-			errs = append(errs, appendLines(notes, "skipped", r.skipped))
-		}
-		if mode == "-note-passed" {
-			errs = append(errs, appendLines(notes, "passed", r.passed))
-		}
-	}
-	return errors.Join(errs...)
-}
-
-func appendLines(dir, name string, lines []string) error {
-	if len(lines) == 0 {
-		return nil
-	}
-	file, err := os.OpenFile(filepath.Join(dir, name), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o644)
-	if err != nil {
+	r := newResults(out, slices.Contains(args, "-v"))
+	err := goTest(args, r)
+	fmt.Fprintf(out, "%d passed, %d failed, %d skipped\n", r.passed, len(r.failed), len(r.skipped))
+	if notes == "" {
 		return err
 	}
-	_, err = file.WriteString(strings.Join(lines, "\n") + "\n")
-	return errors.Join(err, file.Close())
-}
-
-// command is the arguments of `go test`.
-type command struct {
-	flags    []string
-	packages []string // each begins with "./"
-	tail     []string // from -args on
-}
-
-func parseCommand(args []string) (c command) {
-	for i, arg := range args {
-		if arg == "-args" {
-			c.tail = args[i:]
-			break
-		}
-		if dir := folderOf(arg); strings.HasPrefix(dir, "./") {
-			c.packages = append(c.packages, dir)
-		} else {
-			c.flags = append(c.flags, arg)
-		}
+	if stray := slices.DeleteFunc(slices.Clone(r.skipped), lane.Accepts); len(stray) > 0 {
+		err = errors.Join(err, fmt.Errorf("these skipped tests belong to no lane; see internal/dev/lane:\n%s", strings.Join(stray, "\n")))
 	}
-	return c
-}
-
-// folderOf turns an import path of the module into a relative path. It returns any other text unchanged.
-func folderOf(pkg string) string {
-	if rest, ok := strings.CutPrefix(pkg, module+"/"); ok {
-		return "./" + rest
+	var repeats []string
+	for _, test := range r.failed {
+		repeats = append(repeats, test.makeVariables())
 	}
-	return pkg
+	for name, lines := range map[string][]string{"packages": r.packageTimes, "tests": r.testTimes, "skipped": r.skipped, "repeat": repeats} {
+		err = errors.Join(err, appendLines(filepath.Join(notes, name), lines))
+	}
+	return err
 }
 
-func (c command) has(flag string) bool { return slices.Contains(c.flags, flag) }
+// timed runs a test binary, and then prints a line that begins with cpuPrefix.
+const timed = `bash -c 'TIMEFORMAT="` + cpuPrefix + `%1U %1S"; time "$@"' gotest`
 
-// args has the flags after the packages, because `go test` passes on all that follows a flag which it does not know.
-func (c command) args() []string { return slices.Concat(c.packages, c.flags, c.tail) }
-
-func (c command) run(r *results) error {
-	cmd := exec.Command("go", append([]string{"test", "-json"}, c.args()...)...)
+func goTest(args []string, r *results) error {
+	cmd := exec.Command("go", append([]string{"test", "-json", "-exec", timed}, args...)...)
 	cmd.Stderr = os.Stderr
+	if slices.Contains(args, "-race") { // set only here, so that this command is not compiled with cgo too
+		cmd.Env = append(os.Environ(), "CGO_ENABLED=1")
+	}
 	events, err := cmd.StdoutPipe()
 	if err != nil {
 		return err
@@ -134,42 +74,28 @@ func (c command) run(r *results) error {
 		fmt.Fprintln(r.out, "FAIL")
 		return fmt.Errorf("go test: %w", err)
 	}
-	if !r.ran {
-		return errors.New("no test has run")
+	if r.passed == 0 {
+		return fmt.Errorf("no test has run\n%s", strings.Join(r.skipped, "\n"))
 	}
 	return nil
 }
 
-// repeat returns a shell command that runs one test as c does. Without a name it runs the test's package.
-func (c command) repeat(test testID) string {
-	var words []string
-	for _, name := range []string{"MILLRACE_QUICK", "MILLRACE_LAG", "RAPID_CHECKS"} {
-		if value := os.Getenv(name); value != "" {
-			words = append(words, name+"="+quote(value))
-		}
+func appendLines(path string, lines []string) error {
+	if len(lines) == 0 {
+		return nil
 	}
-	for flag := range strings.FieldsSeq(os.Getenv("GOFLAGS")) {
-		if strings.HasPrefix(flag, "-tags=") {
-			words = append(words, "GOFLAGS="+quote(flag))
-		}
+	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o644)
+	if err != nil {
+		return err
 	}
-	c.packages, c.flags = []string{test.pkg}, slices.Clone(c.flags)
-	if !c.has("-count=1") {
-		c.flags = append(c.flags, "-count=1")
-	}
-	if test.name != "" {
-		c.flags = append(c.flags, "-run", "^"+test.name+"$") // overrides an earlier -run
-	}
-	words = append(words, "go", "test")
-	for _, arg := range c.args() {
-		words = append(words, quote(arg))
-	}
-	return strings.Join(words, " ")
+	_, err = file.WriteString(strings.Join(lines, "\n") + "\n")
+	return errors.Join(err, file.Close())
 }
 
-func quote(word string) string {
-	if word != "" && !strings.ContainsAny(word, " \t\n\\\"'`$^*?|&;<>()[]{}!#~") {
-		return word
+// folderOf turns an import path of the module into a relative path. It returns any other text unchanged.
+func folderOf(pkg string) string {
+	if rest, ok := strings.CutPrefix(pkg, module+"/"); ok {
+		return "./" + rest
 	}
-	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+	return pkg
 }

@@ -1,13 +1,12 @@
 package main
 
 import (
+	"fmt"
+	"io"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
-
-	"github.com/millrace-mq/millrace/internal/dev/testsize"
 )
 
 // inModule makes the working directory a module with a test file in each of the given folders.
@@ -27,64 +26,6 @@ func inModule(t *testing.T, sources map[string]string) {
 	}
 }
 
-func TestSizedTestsAreFoundThroughTheirHelpers(t *testing.T) {
-	inModule(t, map[string]string{"a": `
-import size "example.com/testsize"
-import "pgregory.net/rapid"
-
-type fixture struct{}
-type source struct{}
-type plain struct{}
-func (*Log) size() bool { return testing.Short() }
-func (fixture) rounds() int { return size.Pick(1, 2, 3) }
-func (*source) Read() bool { return testing.Short() }
-func play(f fixture) { f.rounds() }
-var table = []func(fixture){play}
-
-func TestPlain(t *testing.T) { _ = plain{} }
-func TestForeign(t *testing.T) { open().size() }
-func TestDirect(t *testing.T) { _ = testing.Short() }
-func TestTable(t *testing.T) { _ = table }
-func TestInterface(t *testing.T) { use(&source{}) }
-func TestRapid(t *testing.T) { rapid.Check(t, nil) }
-func FuzzPlain(f *testing.F) {}
-func Example() {}
-`, "b": `
-func TestMain(m *testing.M) { rounds = testing.Short() }
-func TestAny(t *testing.T) {}
-`})
-	for dir, want := range map[string]map[string]bool{
-		"a": {
-			"TestDirect": true, "TestTable": true, "TestInterface": true, "TestForeign": true, "TestRapid": true,
-			"TestPlain": false, "FuzzPlain": false, "Example": false,
-		},
-		"b": {"TestAny": true},
-	} {
-		got, err := findTests(dir)
-		if err != nil || len(got) != len(want) {
-			t.Fatalf("%s: %v, %v", dir, got, err)
-		}
-		for name, sized := range want {
-			if got[name] != sized {
-				t.Errorf("%s: sized is %v", name, got[name])
-			}
-		}
-	}
-}
-
-func TestLongPatternsAreSplit(t *testing.T) {
-	needed := map[string][]string{"./a": {strings.Repeat("a", maxPattern/2)}, "./b": {strings.Repeat("b", maxPattern/2)}}
-	got := selecting(command{}, []string{"./a", "./b"}, needed)
-	if len(got) != 2 {
-		t.Fatalf("%d commands", len(got))
-	}
-	for i, pkg := range []string{"./a", "./b"} {
-		if !slices.Equal(got[i].args(), []string{pkg, "-run", "^(" + needed[pkg][0] + ")$"}) {
-			t.Errorf("command %d does not run the test of %s", i, pkg)
-		}
-	}
-}
-
 func noted(t *testing.T, notes, name string) string {
 	text, err := os.ReadFile(filepath.Join(notes, name))
 	if err != nil {
@@ -93,42 +34,7 @@ func noted(t *testing.T, notes, name string) string {
 	return string(text)
 }
 
-func TestOnlyPassedTestsOfOneSizeAreOmitted(t *testing.T) {
-	testsize.NeedsCompiler(t)
-	inModule(t, map[string]string{"a": `
-func TestOneSize(t *testing.T) {}
-func TestSized(t *testing.T) { _ = testing.Short() }
-func TestSkipped(t *testing.T) { t.Skip() }
-func TestPartlySkipped(t *testing.T) { t.Run("a/b", func(t *testing.T) { t.Skip() }) }
-func TestNotRun(t *testing.T) {}
-`})
-	notes := t.TempDir()
-	var out strings.Builder
-	if err := run([]string{"-note-passed", "-short", "-skip", "NotRun", module + "/a"}, notes, &out); err != nil {
-		t.Fatal(err, &out)
-	}
-	for notes, want := range map[string][]string{
-		notes: {"TestSized", "TestSkipped", "TestPartlySkipped", "TestNotRun"},
-		"":    {"TestOneSize", "TestSized", "TestSkipped", "TestPartlySkipped", "TestNotRun"},
-	} {
-		out.Reset()
-		if err := run([]string{"-omit-passed", "-v", "./a"}, notes, &out); err != nil {
-			t.Fatal(err, &out)
-		}
-		var got []string
-		for line := range strings.Lines(out.String()) {
-			if name, ok := strings.CutPrefix(line, "=== RUN"); ok && !strings.Contains(name, "/") {
-				got = append(got, strings.TrimSpace(name))
-			}
-		}
-		if !slices.Equal(got, want) {
-			t.Errorf("ran %v, want %v", got, want)
-		}
-	}
-}
-
 func TestFailuresAreShownAndCanBeRepeated(t *testing.T) {
-	testsize.NeedsCompiler(t)
 	inModule(t, map[string]string{
 		"good": `func TestGood(t *testing.T) { t.Log("chatter") }
 func TestSkips(t *testing.T) { t.Skip("no emulator") }`,
@@ -146,9 +52,10 @@ func TestBad(t *testing.T) { t.Run("part", func(t *testing.T) { t.Error("wrong a
 		out.String(): {
 			"ok  \t" + module + "/good", "--- FAIL: TestBad/part", "wrong answer", "FAIL\t" + module + "/bad", "panic: boom", "undefined: missing",
 		},
-		noted(t, notes, "repeat"):  {"go test ./bad -count=1 -run '^TestBad$'\n", "go test ./crash -count=1", "go test ./broken -count=1\n"},
-		noted(t, notes, "skipped"): {"./good TestSkips: ", "no emulator"},
-		noted(t, notes, "times"):   {" s  ./good TestGood\n"},
+		noted(t, notes, "repeat"):   {"PKG=./bad RUN='^TestBad$'\n", "PKG=./crash", "PKG=./broken\n"},
+		noted(t, notes, "skipped"):  {"./good TestSkips: ", "no emulator"},
+		noted(t, notes, "tests"):    {" s  ./good TestGood\n"},
+		noted(t, notes, "packages"): {" s of CPU  ./good\n", " s of CPU  ./bad\n"},
 	} {
 		for _, part := range parts {
 			if !strings.Contains(text, part) || strings.Contains(text, "chatter") {
@@ -157,12 +64,36 @@ func TestBad(t *testing.T) { t.Run("part", func(t *testing.T) { t.Error("wrong a
 		}
 	}
 	for args, want := range map[string]string{
-		"-no-skips ./good":      "no emulator",
 		"./good -run TestGone":  "no test has run",
 		"./good -run TestSkips": "no test has run",
 	} {
 		if err := run(strings.Fields(args), "", &out); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", args, err, want)
 		}
+	}
+}
+
+func TestATestThatBelongsToNoLaneFailsCI(t *testing.T) {
+	inModule(t, map[string]string{"a": `func TestGood(t *testing.T) {}
+func TestAtNight(t *testing.T) { t.Skip("waits for the night: needs RabbitMQ") }
+func TestNever(t *testing.T) { t.Run("cell", func(t *testing.T) { t.Skip("later") }) }`})
+	if err := run([]string{"./a"}, t.TempDir(), io.Discard); err == nil || !strings.Contains(err.Error(), "TestNever/cell") || strings.Contains(err.Error(), "Night") {
+		t.Errorf("in CI: %v", err)
+	}
+	if err := run([]string{"./a"}, "", io.Discard); err != nil {
+		t.Errorf("outside CI: %v", err)
+	}
+}
+
+func TestCPUTimeIncludesChildProcesses(t *testing.T) {
+	inModule(t, map[string]string{"a": `import "os/exec"
+func TestBusy(t *testing.T) { _ = exec.Command("bash", "-c", "ulimit -t 1; while :; do :; done").Run() }`})
+	notes := t.TempDir()
+	if err := run([]string{"./a"}, notes, io.Discard); err != nil {
+		t.Fatal(err)
+	}
+	var wall, cpu float64
+	if _, err := fmt.Sscanf(noted(t, notes, "packages"), "%f s %f s", &wall, &cpu); err != nil || cpu < 0.5 {
+		t.Errorf("%v; the note is %q", err, noted(t, notes, "packages"))
 	}
 }

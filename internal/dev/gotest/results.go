@@ -7,6 +7,7 @@ import (
 	"io"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 )
 
@@ -20,28 +21,39 @@ type testID struct{ pkg, name string }
 
 func (id testID) String() string { return id.pkg + " " + id.name }
 
+// makeVariables selects the test for a target of the Makefile. Without a name it selects the package.
+func (id testID) makeVariables() string {
+	if id.name == "" {
+		return "PKG=" + id.pkg
+	}
+	return fmt.Sprintf("PKG=%s RUN='^%s$'", id.pkg, id.name)
+}
+
+// cpuPrefix begins the line with the user and system seconds of a test binary.
+const cpuPrefix = "gotest: CPU seconds "
+
 // results turns events into the usual output of `go test`, and collects the outcomes.
 type results struct {
 	out      io.Writer
 	verbose  bool
 	packages map[string]*packageRun // that are running
 
-	ran                    bool     // a test has passed, in a package that had tests to run
-	failed                 []testID // top-level tests; a package that failed for another reason has no name
-	passed, skipped, times []string // the lines of the files with these names
+	passed                           int      // top-level tests
+	failed                           []testID // top-level tests; a package that failed for another reason has no name
+	skipped, testTimes, packageTimes []string // lines for the folder of results
 }
 
 type packageRun struct {
-	tests          map[string]*testRun // that are running
-	report         []string            // what the package prints if it fails
-	last           string              // its closing line
-	passed, failed bool                // one of its tests has
+	tests      map[string]*testRun // that are running
+	report     []string            // what the package prints if it fails
+	last       string              // its closing line
+	cpuSeconds float64
+	failed     bool // one of its tests has
 }
 
 type testRun struct {
 	output   []string
 	subtests float64 // their seconds
-	partial  bool    // a subtest was skipped
 }
 
 func newResults(out io.Writer, verbose bool) *results {
@@ -60,7 +72,7 @@ func (r *results) read(events io.Reader) error {
 			continue
 		}
 		for _, pkg := range slices.Sorted(maps.Keys(r.packages)) { // `go test` was killed
-			r.endPackage(pkg, "fail")
+			r.endPackage(pkg, event{Action: "fail"})
 		}
 		if err == io.EOF {
 			return nil
@@ -83,12 +95,17 @@ func (r *results) add(e event) {
 	p, ends := r.packages[pkg], e.Action == "pass" || e.Action == "fail" || e.Action == "skip"
 	switch {
 	case ends && e.Test == "":
-		r.endPackage(pkg, e.Action)
+		r.endPackage(pkg, e)
 	case ends:
 		r.endTest(testID{pkg, e.Test}, e)
 	case e.Action == "run":
 		p.test(e.Test)
 	case e.Action != "output", strings.HasPrefix(e.Output, "=== "):
+	case strings.HasPrefix(e.Output, cpuPrefix):
+		for field := range strings.FieldsSeq(strings.TrimPrefix(e.Output, cpuPrefix)) {
+			seconds, _ := strconv.ParseFloat(strings.Replace(field, ",", ".", 1), 64) // bash follows the locale
+			p.cpuSeconds += seconds
+		}
 	case e.Test == "":
 		p.report, p.last = append(p.report, e.Output), e.Output
 	default:
@@ -120,30 +137,25 @@ func (r *results) endTest(id testID, e event) {
 	delete(p.tests, id.name)
 	verdict, log := splitVerdict(t.output)
 	switch e.Action {
-	case "pass":
-		p.passed = true
 	case "fail":
 		p.report = slices.Concat(p.report, verdict, log)
 	case "skip":
 		reason := strings.Join(log[max(len(log)-1, 0):], "")
 		r.skipped = append(r.skipped, fmt.Sprintf("%v: %s", id, strings.TrimSpace(reason)))
-		t.partial = true
 	}
 	seconds := max(e.Elapsed, t.subtests) // a test's own time omits its parallel subtests
-	if top, _, isSubtest := strings.Cut(id.name, "/"); isSubtest {
+	if strings.Contains(id.name, "/") {
 		if parent := p.parent(id.name); parent != nil {
 			parent.subtests += seconds
 		}
-		if t.partial {
-			p.test(top).partial = true
-		}
 		return
 	}
-	r.times = append(r.times, fmt.Sprintf("%7.1f s  %v", seconds, id))
-	if e.Action == "fail" {
+	r.testTimes = append(r.testTimes, fmt.Sprintf("%7.1f s  %v", seconds, id))
+	switch e.Action {
+	case "fail":
 		r.failed, p.failed = append(r.failed, id), true
-	} else if !t.partial {
-		r.passed = append(r.passed, id.String())
+	case "pass":
+		r.passed++
 	}
 }
 
@@ -159,11 +171,15 @@ func splitVerdict(output []string) (verdict, log []string) {
 	return verdict, log
 }
 
-func (r *results) endPackage(pkg, action string) {
+func (r *results) endPackage(pkg string, e event) {
 	p := r.packages[pkg]
 	delete(r.packages, pkg)
-	text := []string{p.last}
-	if action == "fail" {
+	if e.Action == "skip" { // it has no test files
+		return
+	}
+	r.packageTimes = append(r.packageTimes, fmt.Sprintf("%7.1f s %7.1f s of CPU  %s", e.Elapsed, p.cpuSeconds, pkg))
+	text := []string{fmt.Sprintf("%s\t%.1fs of CPU\n", strings.TrimSuffix(p.last, "\n"), p.cpuSeconds)}
+	if e.Action == "fail" {
 		text = nil
 		for _, name := range slices.Sorted(maps.Keys(p.tests)) { // a timeout or a crash is in the output of a test that never ends
 			text = append(text, p.tests[name].output...)
@@ -173,7 +189,6 @@ func (r *results) endPackage(pkg, action string) {
 			r.failed = append(r.failed, testID{pkg: pkg})
 		}
 	}
-	r.ran = r.ran || p.passed && !strings.Contains(p.last, "[no tests to run]")
 	if !r.verbose {
 		fmt.Fprint(r.out, strings.Join(text, ""))
 	}

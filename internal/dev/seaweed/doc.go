@@ -1,6 +1,6 @@
 //go:build linux
 
-// Package seaweed starts SeaweedFS, a real S3 store, for `make backups`. The program weed must be on the PATH:
+// Package seaweed starts SeaweedFS, a real S3 store, for the nightly tests and `make backups`. The program weed must be on the PATH:
 //
 //	micromamba create -y -p ~/seaweedfs -c conda-forge seaweedfs
 //	export PATH=$PATH:~/seaweedfs/bin

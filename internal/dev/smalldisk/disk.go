@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/millrace-mq/millrace/internal/dev/testsize"
+	"github.com/millrace-mq/millrace/internal/dev/lane"
 )
 
 // Disk is a file system mounted for one test. Its methods wrap those of [Volume], and fail the test on an error.
@@ -26,9 +26,9 @@ func Each(t *testing.T, test func(t *testing.T, disk *Disk)) {
 	EachOf(t, []Kind{Ext4, XFS, Btrfs}, test)
 }
 
-// EachOf is Each with kinds of the caller's choice. The smallest test size uses only the first kind.
+// EachOf is Each with kinds of the caller's choice.
 func EachOf(t *testing.T, kinds []Kind, test func(t *testing.T, disk *Disk)) {
-	for _, kind := range testsize.Pick(kinds[:1], kinds, kinds) {
+	for _, kind := range kinds {
 		t.Run(kind.Name, func(t *testing.T) { test(t, New(t, kind)) })
 	}
 }
@@ -91,7 +91,7 @@ func (d *Disk) FreeWhenSynced() int64 {
 func (d *Disk) check(err error) {
 	d.t.Helper()
 	if errors.Is(err, ErrUnavailable) {
-		d.t.Skip(err)
+		lane.Unsupported(d.t, "%v", err)
 	} else if err != nil {
 		d.t.Fatal(err)
 	}

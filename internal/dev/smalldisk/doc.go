@@ -3,7 +3,6 @@
 // which returns errors and can also hang.
 //
 // It needs root and the file system's mkfs. If either is missing or the mount fails, the test is skipped with the reason.
-// Put FullDisk in the test's name: that places it in a part of `make crash` that also has tests which always run.
 //
 // The package starts no goroutines. Each disk has a shell process that unmounts it when the test ends, panics or is
 // killed.

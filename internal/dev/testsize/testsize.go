@@ -1,26 +1,23 @@
 package testsize
 
-import (
-	"os"
-	"testing"
-)
+import "os"
 
-// Pick returns quick under -short or if MILLRACE_QUICK is 1, otherwise soak if MILLRACE_SOAK is 1, and otherwise normal.
-// Pick reads a test flag, so it must not be called while package variables are initialized.
-func Pick[T any](quick, normal, soak T) T {
-	switch {
-	case testing.Short(), os.Getenv("MILLRACE_QUICK") == "1":
+// Variable is the environment variable that holds the size. If it is empty, the size is quick.
+const Variable = "MILLRACE_TEST_SIZE"
+
+// Pick returns the value for the size of this run.
+func Pick[T any](quick, nightly, release T) T {
+	switch size := os.Getenv(Variable); size {
+	case "", "quick":
 		return quick
-	case os.Getenv("MILLRACE_SOAK") == "1":
-		return soak
+	case "nightly":
+		return nightly
+	case "release":
+		return release
+	default:
+		panic("unknown test size " + size + "; the sizes are quick, nightly and release")
 	}
-	return normal
 }
 
-// NeedsCompiler skips a test in quick runs because it compiles or links much of the program again. CI runs it at the default size.
-func NeedsCompiler(t testing.TB) {
-	t.Helper()
-	if Pick(true, false, false) {
-		t.Skip("compiles the program again; skipped in quick runs")
-	}
-}
+// IsQuick reports whether this run has the smallest size.
+func IsQuick() bool { return Pick(true, false, false) }

@@ -92,7 +92,7 @@ func (s shovelWay) open(c *crossing) carrier {
 		value["reconnect-delay"] = 2
 		k.start()
 	}
-	if *stockPeers || s.protocol == "amqp10" || sourceType == "stream" {
+	if stockPeers || s.protocol == "amqp10" || sourceType == "stream" {
 		k.repeats = bridgePrefetch
 	}
 	if s.source == "stream" && s.direction == "push" { // neither end is a queue of this broker
@@ -131,7 +131,7 @@ func (c *crossing) federate(kind string) carrier {
 		value["reconnect-delay"] = 2
 		k.start()
 	}
-	if *stockPeers {
+	if stockPeers {
 		k.repeats = bridgePrefetch
 	}
 	return k

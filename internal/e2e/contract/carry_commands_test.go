@@ -21,14 +21,14 @@ func commandWays() (ways []wayAcross) {
 	for _, direction := range []string{"push", "pull"} {
 		unrouted := because("messages go straight to their queue", "forbidden topic", "no route")
 		streams := maps.Clone(unrouted)
-		if streams["full"] = "a stream is never full"; *stockPeers && direction == "push" {
+		if streams["full"] = "a stream is never full"; stockPeers && direction == "push" {
 			streams["large body"] = "RabbitMQ's size limit does not apply to the stream protocol"
 		}
 		ways = append(ways,
 			wayAcross{name: "move " + direction, command: "move", pulls: direction == "pull", open: openMove, notFor: unrouted},
 			wayAcross{name: "stream copy " + direction, command: "move", pulls: direction == "pull", open: openStreamCopy, notFor: streams})
 	}
-	if *stockPeers { // files need Millrace
+	if stockPeers { // files need Millrace
 		return ways
 	}
 	send := because("a file has no properties and no route", "large header", "foreign user", "no route")

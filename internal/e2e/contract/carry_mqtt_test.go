@@ -39,10 +39,10 @@ func mqttWays() (ways []wayAcross) {
 		legacy := m.version != "5"
 		switch {
 		case w.pulls:
-		case *stockPeers && legacy:
+		case stockPeers && legacy:
 			w.notFor["forbidden topic"] = "Mosquitto acks the message and drops it"
 			fallthrough
-		case *stockPeers:
+		case stockPeers:
 			w.notFor["full"] = "Mosquitto acks the message and drops it"
 		case legacy:
 			w.notFor["full"] = "the peer hangs up as for a forbidden topic, so the messages are set aside"
@@ -62,7 +62,7 @@ type mqttEnd struct {
 
 func (m mqttWay) open(c *crossing) carrier {
 	home, peer := c.millraceEnd(c.home), mqttEnd{}
-	if *stockPeers {
+	if stockPeers {
 		peer = c.mosquittoEnd()
 	} else {
 		peer = c.millraceEnd(c.peer)
@@ -77,7 +77,7 @@ func (m mqttWay) open(c *crossing) carrier {
 	}
 	k := carrier{forbid: to.forbid, trouble: c.bridgeTrouble, setAside: c.setAsideAtHome, retry: c.retryAtHome}
 	k.put = c.mqttPublisher(from.address, m.qos)
-	if *stockPeers && m.direction == "out" {
+	if stockPeers && m.direction == "out" {
 		k.arrived = c.mqttSubscriber(to.address)
 	} else {
 		k.arrived, k.fill = c.topicQueue()

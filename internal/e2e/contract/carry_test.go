@@ -13,13 +13,13 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
-	"github.com/millrace-mq/millrace/internal/dev/proc"
+	"github.com/millrace-mq/millrace/internal/dev/testsize"
 )
 
-var (
-	stockPeers   = flag.Bool("peers", false, "carry messages to and from RabbitMQ 4 and Mosquitto, instead of another Millrace")
-	carryTimeout = flag.Duration("carry.timeout", time.Minute, "how long a cell of the table waits for a carrier")
-)
+// stockPeers makes RabbitMQ and Mosquitto the peers. At the quick size, the peer is another Millrace.
+var stockPeers = !testsize.IsQuick()
+
+var carryTimeout = flag.Duration("carry.timeout", time.Minute, "how long a cell of the table waits for a carrier")
 
 // The largest messages that the brokers take. Each destination takes less than its source.
 const (
@@ -101,13 +101,10 @@ func TestCarry(t *testing.T) {
 	}
 	pusher, puller := start(16*peerLimit), start(pullerLimit)
 	var peer *brokertest.Site
-	switch home := proc.RabbitMQ4Home(); {
-	case !*stockPeers:
+	if stockPeers {
+		peer = brokertest.StartRabbitMQSite(t, brokertest.NeedsRabbitMQ(t), brokertest.NewAuthority(t), fmt.Sprint("max_message_size = ", peerLimit))
+	} else {
 		peer = start(peerLimit)
-	case home == "":
-		t.Fatal("RabbitMQ 4 is not on the PATH; internal/e2e/doc.go says how to install it")
-	default:
-		peer = brokertest.StartRabbitMQSite(t, home, brokertest.NewAuthority(t), fmt.Sprint("max_message_size = ", peerLimit))
 	}
 	t.Run("stream migration", func(t *testing.T) { migrateStream(t, peer, pusher) })
 	var cells atomic.Int32

@@ -10,6 +10,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/lane"
 )
 
 var resultCases = []defaultsCase{
@@ -80,7 +81,7 @@ func resultNamesLeftovers(t *testing.T) {
 func resultNeedsItsOutput(t *testing.T) {
 	full, err := os.OpenFile("/dev/full", os.O_WRONLY, 0)
 	if err != nil {
-		t.Skip("this system has no /dev/full")
+		lane.Unsupported(t, "this system has no /dev/full")
 	}
 	defer full.Close()
 	b, c := protocolStart(t, nil)

@@ -3,7 +3,7 @@
 // A table has a row for each way, a column for each case, and one function that states the promise. Each cell plays a way and a case in its
 // own virtual host of the built program: on a node, and in a sharded host of a cluster. A cell passes, or the table says why it does not apply.
 //
-//	make contract ARGS='-v -run TestBringBack/node/seek/retry_loop'
+//	make test PKG=./internal/e2e/contract RUN=TestBringBack/node/seek/retry_loop ARGS=-v
 //
 // The table "bring back" is in the back_*_test.go files. Its ways are undo, seek, backfill, rescue, move, retry, replay and import, and its
 // cases are the histories that messages can have. Each message must come back once and in order, and the dry run, the report and the queue
@@ -15,7 +15,7 @@
 //
 // The table "carry" is in the carry_*_test.go files. Its ways are shovels, federation, MQTT bridges, move, stream copies and files, and its
 // cases are the obstacles between two brokers. Messages must arrive in order, with no gap and few repeats, or be set aside for a retry. The
-// peer is a second Millrace. `make peers` uses RabbitMQ 4 and Mosquitto instead, and fails without them.
+// peer is a second Millrace. SIZE=nightly uses RabbitMQ 4 and Mosquitto instead.
 //
 // The table "keep" is in the keep_*_test.go files. Its rows are the promises to keep something after it has left its queue, and its columns
 // are the threats to them on a small disk. Each threat has brokers of its own, and needs root to mount their disks.

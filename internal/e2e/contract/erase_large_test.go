@@ -16,7 +16,7 @@ import (
 // BenchmarkEraseByID erases one message from the middle of a log of 20 GB, while a client waits for one confirm after another. It first
 // waits for the look-up filters, which files get when they are a few minutes old. It needs 25 GB of disk space:
 //
-//	go test ./internal/e2e/contract -run '^$' -bench EraseByID -benchtime 1x -timeout 30m
+//	make bench PKG=./internal/e2e/contract BENCH=EraseByID ARGS="-benchtime 1x -timeout 30m"
 func BenchmarkEraseByID(b *testing.B) {
 	broker := brokertest.Start(b, b.TempDir(), "--retain-bytes=22GiB")
 	run := func(args ...string) string {

@@ -3,5 +3,5 @@
 //
 // The tests are apart from package e2e because the race detector, which that package runs with, multiplies the memory in use.
 //
-// `make floods` runs them. Only root can create the control group; for other users the broker gets the equivalent --memory-limit.
+// Only root can create the control group; for other users the broker gets the equivalent --memory-limit.
 package floods

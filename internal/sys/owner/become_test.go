@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/millrace-mq/millrace/internal/dev/lane"
 )
 
 const dataVariable, testUser = "MILLRACE_TEST_BECOME", 10001
@@ -16,7 +18,7 @@ const dataVariable, testUser = "MILLRACE_TEST_BECOME", 10001
 // Become cannot be undone, so the test calls it in a child process. It must pass with and without cgo.
 func TestRootKeepsWhatABrokerNeeds(t *testing.T) {
 	if _, err := exec.LookPath("setpriv"); err != nil || os.Geteuid() != 0 {
-		t.Skip("needs root and setpriv")
+		lane.Unsupported(t, "needs root and setpriv")
 	}
 	for name, c := range map[string]struct {
 		flags  []string

@@ -7,6 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/millrace-mq/millrace/internal/dev/lane"
 	"github.com/millrace-mq/millrace/internal/sys/pace"
 )
 
@@ -18,7 +19,7 @@ func TestWritesLeaveAtMostAStepForTheSync(t *testing.T) {
 		_, err := file.Write(piece)
 		var pages unix.Cachestat_t
 		if err := unix.Cachestat(uint(file.Fd()), &unix.CachestatRange{}, &pages, 0); err != nil {
-			t.Skipf("the kernel does not count a file's dirty pages: %v", err)
+			lane.Unsupported(t, "the kernel does not count a file's dirty pages: %v", err)
 		}
 		if pending := int(pages.Dirty+pages.Writeback) * unix.Getpagesize(); pending > step {
 			t.Fatalf("%d bytes wait for the disk", pending)

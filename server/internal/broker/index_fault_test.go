@@ -11,7 +11,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
-	"github.com/millrace-mq/millrace/internal/dev/testsize"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/server/internal/alarm"
 	"github.com/millrace-mq/millrace/server/internal/broker"
@@ -44,7 +43,7 @@ func (f *indexFault) fs() vfs.FS {
 func TestCheckpointsResumeAfterAFullDisk(t *testing.T) {
 	t.Parallel()
 	errnos := []syscall.Errno{syscall.ENOSPC, syscall.EIO, syscall.EDQUOT, syscall.EMFILE, syscall.EROFS}
-	for _, errno := range testsize.Pick(errnos[:2], errnos, errnos) {
+	for _, errno := range errnos {
 		t.Run(errno.Error(), func(t *testing.T) {
 			t.Parallel()
 			fault := &indexFault{}

@@ -37,7 +37,7 @@ var (
 func TestNothingPromisedIsLostInPowerCuts(t *testing.T) {
 	t.Parallel()
 	const each = 40 // cut points of one broker
-	cuts := cmp.Or(*powerCuts, testsize.Pick(4, 24, 400))
+	cuts := cmp.Or(*powerCuts, testsize.Pick(4, 100, 2000))
 	var sum powerSum
 	for seed := *powerSeed; sum.cuts < cuts && !t.Failed(); seed++ {
 		run := &powerRun{t: t, chance: rand.New(rand.NewPCG(seed, 3)), sum: &sum}

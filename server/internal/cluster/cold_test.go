@@ -91,7 +91,7 @@ func TestAColdStreamSurvivesALeaderChangeBetweenAnyTwoSteps(t *testing.T) {
 	for i, fault := range []string{"kill", "depose", "depose and stall"} {
 		t.Run(fault, func(t *testing.T) {
 			t.Parallel()
-			stride := testsize.Pick(9, 3, 1) // by default, the faults take turns
+			stride := testsize.Pick(3, 1, 1) // at the quick size, the faults take turns
 			for stop, reached := 1+i%stride, true; reached && !t.Failed(); stop += stride {
 				simtest.Run(t, func(s *simtest.Sim) { reached = changeLeaderAt(startColdStream(s), int64(stop), fault) })
 				if !reached && stop < 10 {

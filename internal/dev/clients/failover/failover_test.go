@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/lane"
 	"github.com/millrace-mq/millrace/internal/sys/platform"
 )
 
@@ -138,7 +139,7 @@ func awaitProgress(t *testing.T, when string) {
 
 func TestClientsGoThroughChangesOfLeader(t *testing.T) {
 	if len(clients) == 0 {
-		t.Skip("internal/dev/clients/run names the client programs")
+		lane.RunByClients(t)
 	}
 	cluster := brokertest.StartCluster(t)
 	for _, c := range clients {

@@ -3,7 +3,7 @@
 //
 // Each file in testdata is the transcript of one method of Scenarios.java. To record them again, unpack a release of Qpid JMS and run
 //
-//	go test ./internal/dev/clients/jms -jms.classpath '/path/to/apache-qpid-jms/lib/*'
+//	make test PKG=./internal/dev/clients/jms ARGS="-jms.classpath '/path/to/apache-qpid-jms/lib/*'"
 //
 // A proxy then writes down the frames between Java and a new broker, and a transcript is saved if its scenario succeeds.
 //

@@ -3,11 +3,11 @@
 //
 // Each file in testdata is the transcript of one scenario. To record those of scenarios.py again, check out apache/qpid-python and run
 //
-//	PYTHONPATH=/path/to/qpid-python go test ./internal/dev/clients/qpid -qpid.run 'python2.7 scenarios.py' -qpid.record api_acquire,api_tx
+//	PYTHONPATH=/path/to/qpid-python make test PKG=./internal/dev/clients/qpid ARGS="-qpid.run 'python2.7 scenarios.py' -qpid.record api_acquire,api_tx"
 //
 // For those of Scenarios.java, use the jars of apache/qpid-jms-amqp-0-x:
 //
-//	go test ./internal/dev/clients/qpid -qpid.run 'java -cp /path/to/lib/* Scenarios.java' -qpid.record java_xa,java_selectors
+//	make test PKG=./internal/dev/clients/qpid ARGS="-qpid.run 'java -cp /path/to/lib/* Scenarios.java' -qpid.record java_xa,java_selectors"
 //
 // For each name, the test runs the command with two more arguments: that name, and the host:port of a proxy in front of a new broker. It
 // saves the transcript if the command succeeds. Any client can be recorded in this way.

@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/millrace-mq/millrace/internal/dev/lane"
 )
 
 // dropInput makes a socket lose every packet that it is sent, as in a partition.
@@ -19,7 +21,7 @@ func dropInput(t *testing.T, c *conn) {
 		err = unix.SetsockoptSockFprog(int(fd), unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &program)
 	}))
 	if err != nil {
-		t.Skipf("cannot filter a socket: %v", err)
+		lane.Unsupported(t, "cannot filter a socket: %v", err)
 	}
 }
 

@@ -15,7 +15,7 @@ import (
 )
 
 // These frame-level tests also apply to other brokers. If MILLRACE_TEST_URL is
-// set, as by `make compat`, the peers connect to that broker. It is shared, so
+// set, as by TestScenariosOnRabbitMQ, the peers connect to that broker. It is shared, so
 // tests run one at a time and their declarations are deleted afterwards.
 
 // externalAddress returns the host and port of the external broker, or "".

@@ -17,7 +17,6 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
-	"github.com/millrace-mq/millrace/internal/dev/testsize"
 	"github.com/millrace-mq/millrace/server"
 )
 
@@ -55,11 +54,10 @@ func TestEveryProtocol(t *testing.T) {
 		{"shutdown while blocked", server.Config{DiskFreeLimit: hugeDisk}, shutdownWhileBlocked},
 	}
 	transports := []transport{overTCP, overProxy, overTLS, overProxyTLS, overWebSocket}
-	for i, scenario := range scenarios {
-		for j, name := range slices.Sorted(maps.Keys(protocols)) {
-			// A quick run rotates the transports, so each protocol still meets all of them.
-			p, one := protocols[name], []transport{transports[(i+j)%len(transports)]}
-			for _, tr := range testsize.Pick(one, transports, transports) {
+	for _, scenario := range scenarios {
+		for _, name := range slices.Sorted(maps.Keys(protocols)) {
+			p := protocols[name]
+			for _, tr := range transports {
 				t.Run(fmt.Sprintf("%s/%s/%s", scenario.name, name, tr), func(t *testing.T) {
 					t.Parallel()
 					scenario.run(t, start(t, scenario.cfg, p, tr))

@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/millrace-mq/millrace/internal/dev/testsize"
 	"github.com/millrace-mq/millrace/internal/groupdir"
 )
 
@@ -86,10 +85,7 @@ var mishaps = map[string]mishap{
 	"part truncated":        ofObject("0/files/*", 1, truncate),
 }
 
-func mishapNames() []string {
-	all := slices.Sorted(maps.Keys(mishaps))
-	return testsize.Pick([]string{"group deleted", "rolled back", "inner chunk deleted", "part truncated"}, all, all)
-}
+func mishapNames() []string { return slices.Sorted(maps.Keys(mishaps)) }
 
 func TestLostObjectsAreNoticedAndReplaced(t *testing.T) {
 	for _, name := range mishapNames() {

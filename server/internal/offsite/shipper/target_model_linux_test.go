@@ -3,7 +3,6 @@ package shipper_test
 import (
 	"context"
 	"crypto/rand"
-	"flag"
 	"fmt"
 	"iter"
 	"strings"
@@ -12,17 +11,14 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/bucket"
+	"github.com/millrace-mq/millrace/internal/dev/lane"
 	"github.com/millrace-mq/millrace/internal/dev/seaweed"
 	"github.com/millrace-mq/millrace/server/internal/offsite/shipper"
 )
 
-var withSeaweedFS = flag.Bool("seaweedfs", false, "run the model of targets on SeaweedFS; 'make backups' does")
-
 // startSeaweedFS returns a store, and a function that opens a new location in it.
 func startSeaweedFS(t *testing.T) (*seaweed.Store, func(*testing.T) bucket.Bucket) {
-	if !*withSeaweedFS {
-		t.Skip("needs -seaweedfs")
-	}
+	lane.Nightly(t, "needs SeaweedFS")
 	store, err := seaweed.Start(t.Context(), t.TempDir(), "127.0.0.1")
 	must(t, err)
 	t.Cleanup(store.Close)

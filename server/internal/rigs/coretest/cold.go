@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/dev/lane"
 	"github.com/millrace-mq/millrace/internal/sys/platform"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/server/internal/broker"
@@ -37,7 +38,7 @@ func OpenCold(t *testing.T) (*Fixture, *ColdDisk) {
 	}
 	defer folder.Close()
 	if !platform.OverwritesInPlace(folder) {
-		t.Skip("evicting a file from memory needs ext4 or XFS")
+		lane.Unsupported(t, "evicting a file from memory needs ext4 or XFS")
 	}
 	d, cfg := new(ColdDisk), broker.Config{SegmentSize: 8 << 20, RetainBytes: 1 << 30, KeepUnroutable: true}
 	cfg.Alarms.Every = 10 * time.Millisecond // which is when the broker looks at the clocks

@@ -4,7 +4,7 @@
 // predicts the result of each, and the test compares the broker's answer and state with it. Restarts are operations too, from a clean stop
 // to kill -9, a restore or a start on a follower's folder. Every run ends with the check of package conservation.
 //
-//	go test -count=1 -timeout 2h ./server/internal/rigs/modeltest -run 'TestModel$' -parallel 4 -model.seeds 1000
+//	make test PKG=./server/internal/rigs/modeltest RUN='TestModel$' SIZE=release
 //
 // `-args -help` lists the -model flags, and -v counts the operations and the skipped steps. A failure prints the steps, the difference and a
 // command that repeats the seed. The steps stay the same until the operations or the model change, but timing varies, so try -count=20.

@@ -81,7 +81,7 @@ func playSeeds(t *testing.T, seeds uint64, c config) {
 			r, err := playSeed(t, c, seed)
 			if err != nil {
 				t.Errorf("%s\nThe broker's last output:\n%s\nSeed %d, step %s\n%v\n\nRepeat it with\n"+
-					"go test -count=1 ./server/internal/rigs/modeltest -run '%s$' -model.first %d -model.seeds 1 -model.steps %d",
+					"make test PKG=./server/internal/rigs/modeltest RUN='%s$' ARGS='-model.first %d -model.seeds 1 -model.steps %d'",
 					strings.Join(r.log, "\n"), r.output(), seed, r.log[len(r.log)-1], err, test, seed, *stepCount)
 				keepFolder(t, r)
 			}

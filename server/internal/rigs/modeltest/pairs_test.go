@@ -28,7 +28,7 @@ const nearHost, farHost = "/", "far"
 var onlyApp = flag.String("model.app", "", "the only application that TestFeaturePairs plays, such as app07")
 
 func TestFeaturePairs(t *testing.T) {
-	playSeeds(t, testsize.Pick[uint64](1, seedsForAllPairs, 400), config{script: playPairs, flags: wholeHistory})
+	playSeeds(t, testsize.Pick[uint64](seedsForAllPairs, 2*seedsForAllPairs, 400), config{script: playPairs, flags: wholeHistory})
 }
 
 func TestFeaturePairsOnACluster(t *testing.T) {

@@ -4,7 +4,7 @@
 // A column is a kind of user. Each cell plays the row as that user against a tenant with planted secrets, on a server in the
 // test's own process.
 //
-//	go test ./server/internal/rigs/permtest -run 'TestMatrix/narrow_patterns/basic.get'
+//	make test PKG=./server/internal/rigs/permtest RUN=TestMatrix/narrow_patterns/basic.get
 //
 // A row lists the rights that it needs, and a kind of user the rights that it has. If they suffice, the row must have its effect.
 // Otherwise the tenant must stay unchanged. In both cases no answer may contain a secret that the user may not see.
@@ -22,7 +22,7 @@
 // shards_test.go and cold_test.go play further rows with some of the columns, because they need a server of another kind.
 //
 // Run with -matrix.relay if you change the relay, and with -matrix.groups if you change how requests find their group or how answers are
-// merged. Only `.ci/run cluster` does, because a change of leader on a busy machine would fail a cell. Quick runs play six of the columns.
+// merged. `make matrix-cluster` does both.
 //
 // Each column has its own server and goroutine, and plays its rows in order. Rows that wait for real time run last, at the same time.
 package permtest

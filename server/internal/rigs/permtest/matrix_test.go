@@ -11,7 +11,6 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
-	"github.com/millrace-mq/millrace/internal/dev/testsize"
 )
 
 // row is one way to read, write or change something.
@@ -65,9 +64,6 @@ func TestMatrix(t *testing.T) {
 	}
 	var columns sync.WaitGroup
 	for i := range kinds {
-		if testsize.Pick(true, false, false) && !slices.Contains(quickKinds, kinds[i].name) {
-			continue
-		}
 		// Columns wait for real time, so more of them run at once than t.Parallel would allow.
 		columns.Go(func() {
 			t.Run(kinds[i].name, func(t *testing.T) {

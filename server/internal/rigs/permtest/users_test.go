@@ -116,9 +116,6 @@ type kind struct {
 	disconnected bool // revoke must end the user's connections
 }
 
-// quickKinds are the columns of the quick size. The race detector runs them, so most take rights away while connections are open.
-var quickKinds = []string{"administrator", "narrow patterns", "patterns withdrawn", "topics withdrawn", "deleted", "token expired"}
-
 var kinds = []kind{
 	// The positive controls: every row works for at least one of these.
 	{name: "owner", rights: permitted | policymaker | isOwner, ownersName: true},

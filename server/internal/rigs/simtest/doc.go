@@ -18,15 +18,15 @@
 //
 // TestRandomFaults turns a seed into a list of faults, and plays them while clients publish, consume and change the topology. One seed in
 // five has several groups. In the end, each confirmed message must be consumed, the conservation check must pass, all members must have
-// the same state, and no node may have taken a fault for damage. `make unit` plays 30 seeds. A seed takes about two CPU seconds.
+// the same state, and no node may have taken a fault for damage. The quick size plays 5 seeds, and the nightly one 300. A seed takes about two CPU seconds.
 //
-//	make simulation SEEDS=300-1999
+//	make test PKG=./server/internal/rigs/simtest RUN=RandomFaults ARGS=-sim.seeds=300-999
 //	make simulation-controls   # breaks the cluster in three ways, and the seeds must notice each
 //
 // A seed repeats its faults, but not the order in which goroutines run. A failed run prints its list, with the node and the fake time
 // of each fault. Save that in testdata, where each test run replays it, and repeat it until it fails again:
 //
-//	go test ./server/internal/rigs/simtest -run Lists -sim.lists testdata/NAME.faults -sim.replays 200 -failfast
+//	make test PKG=./server/internal/rigs/simtest RUN=Lists ARGS="-sim.lists testdata/NAME.faults -sim.replays 200 -failfast"
 //
 // # Limits
 //

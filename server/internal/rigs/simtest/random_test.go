@@ -23,7 +23,7 @@ var (
 )
 
 func TestRandomFaults(t *testing.T) {
-	first, last := uint64(0), testsize.Pick[uint64](1, 30, 2000)-1
+	first, last := uint64(0), testsize.Pick[uint64](5, 300, 2000)-1
 	if *seeds != "" {
 		if _, err := fmt.Sscanf(*seeds, "%d-%d", &first, &last); err != nil {
 			t.Fatalf("-sim.seeds needs a range such as 30-299: %v", err)

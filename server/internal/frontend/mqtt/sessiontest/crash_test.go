@@ -14,11 +14,12 @@ import (
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
 	"github.com/millrace-mq/millrace/internal/dev/proc"
+	"github.com/millrace-mq/millrace/internal/dev/testsize"
 	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 	"github.com/millrace-mq/millrace/server"
 )
 
-var killRounds = flag.Int("crash.rounds", 6, "rounds of the test that kills the server")
+var killRounds = flag.Int("crash.rounds", testsize.Pick(6, 10, 200), "rounds of the test that kills the server")
 
 // serveEnv names the variable that makes the test binary run a server. Its value is the data folder.
 const serveEnv = "MILLRACE_TEST_MQTT_SERVE"
