@@ -41,6 +41,9 @@ type TriageLine struct {
 	Undo       uint64   `json:"undo,omitzero"`    // the record that an undo must name
 	Edited     string   `json:"edited,omitzero"`  // the parts of the message that an edit changes
 	Effects    []Effect `json:"effects,omitzero"` // of a dry run
+
+	Near        int      `json:"near,omitzero"`         // stay, because they have the text only inside a longer word or number
+	NearMatches []string `json:"near_matches,omitzero"` // the first of them, each as its record and the text around the match
 }
 
 // Effect is what an operation would do to one queue. The counts are of messages.

@@ -1,6 +1,8 @@
 package e2e_test
 
 import (
+	"fmt"
+	"slices"
 	"testing"
 
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -102,7 +104,9 @@ func TestIgnoredOrMisreadInputIsNamed(t *testing.T) {
 		"log search --selector tenant-id=1":           hyphen,
 		"queue discard dead --selector Odd":           "has a value for Odd",
 		"queue groups dead --header eror":             `has the header "eror"`,
-		"queue discard dead --text 4711":              `in 1 message, .*such as "14711"`,
+		"queue discard dead --text 4711":              `Near matches that stay: 1\..*Stays: record \d+  order 14711`,
+		"queue discard dead --text 4711 --partial":    `in 1 message, .*such as in record \d+  order 14711`,
+		"queue groups dead --text 4711":               `in 1 message, .*such as in record \d+  order 14711`,
 		"queue discard dead --text rejected":          "in 8 messages, .*x-death",
 		"queue move dead a --key k --dry-run":         "routing key is ignored",
 		one + ` --edit {"headers":{"a":1}} --yes`:     `unknown field "headers"`,
@@ -114,4 +118,36 @@ func TestIgnoredOrMisreadInputIsNamed(t *testing.T) {
 		in.run(line+as, want)
 	}
 	in.c.WantReady("dead", 10)
+}
+
+func TestARetryAndADiscardTakeWholeWords(t *testing.T) {
+	in := newIncident(t)
+	type sent struct {
+		key string
+		amqp.Publishing
+	}
+	inEachField := func(text string) []sent {
+		return []sent{
+			{"k", amqp.Publishing{Body: []byte(`{"total":"` + text + `"}`)}},
+			{"k", amqp.Publishing{CorrelationId: text}},
+			{"k", amqp.Publishing{Headers: amqp.Table{"order": amqp.Table{"ids": []any{text}}}}},
+			{"order." + text, amqp.Publishing{}},
+		}
+	}
+	whole := append(inEachField("4711"), sent{"k", amqp.Publishing{Body: []byte("?id=4711%20")}}, sent{"k", amqp.Publishing{Body: []byte("[4711,50]")}})
+	near := slices.Concat(inEachField("14711"), inEachField("4711,50 EUR"), inEachField("4711\u00ad0"))
+	for i, command := range []string{"discard work", "retry work --to a"} {
+		in.declare("work", nil)
+		in.c.Must(in.c.QueueBind("work", "", "amq.fanout", false, nil))
+		for _, m := range slices.Concat(whole, near) {
+			in.c.SendConfirmed("amq.fanout", m.key, m.Publishing)
+		}
+		in.run("queue groups work --text 4711 --json", fmt.Sprintf(`"matched":%d,`, len(whole)+len(near)))
+		in.run("queue "+command+" --text 4711 --yes", fmt.Sprintf(`Near matches that stay: %d\..*Stays: record \d+  \{"total":"4711,50 EUR"\}`, len(near)))
+		in.c.WantReady("work", len(near))
+		in.c.WantReady("a", i*len(whole))
+		in.run("queue "+command+" --text 4711 --partial", `--partial.*--yes|--yes.*--partial`)
+		in.run("queue "+command+" --text 4711 --partial --yes", "")
+		in.c.WantReady("work", 0)
+	}
 }

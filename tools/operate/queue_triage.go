@@ -317,8 +317,13 @@ func queueDiscard() *cobra.Command {
 // triaging makes c act on the chosen messages. complete adds the command's own flags to the request.
 func triaging(c *cobra.Command, complete func(ask object) error) *cobra.Command {
 	f, asJSON, yes := filterFlags(c), jsonFlag(c), applyFlag(c)
+	c.Flag("text").Usage = "only messages whose key, properties or body have this `text` as whole words"
+	partial := c.Flags().Bool("partial", false, "also match --text inside longer words, numbers and addresses")
 	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
 		ask := f.request()
+		if *partial {
+			ask["partial"] = true
+		}
 		if ask["header"] != nil && ask["value"] == nil {
 			return command.Usagef("--header needs --value")
 		}

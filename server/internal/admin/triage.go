@@ -169,11 +169,17 @@ func scanAction(read scanner) action {
 		} else if err != nil {
 			s.fail(err)
 		}
-		p.Filters = b.filters("cause", "source", "header", "value", "text", "selector", "since", "until", "records", "up_to")
+		p.Filters = b.filters("cause", "source", "header", "value", "text", "partial", "selector", "since", "until", "records", "up_to")
 		r.undoOfMessages(p, true)
 		p.Incomplete = err != nil
 		describe(p, err != nil)
 		r.skip(p, s.line.Gone, "skipped", "already consumed, unacked or waiting")
+		if s.line.Near > 0 {
+			p.Notef("Near matches that stay: %d. They have the text only inside a longer word or number; --partial takes them too.", s.line.Near)
+		}
+		for _, match := range s.line.NearMatches {
+			p.Notef("Stays: %s", match)
+		}
 		for _, warning := range s.line.Warnings {
 			p.Notef("Warning: %s.", warning)
 		}
@@ -199,7 +205,7 @@ func (s *queueScan) noteFirst(lsn segment.LSN) {
 const maxGrouped = 10_000
 
 func newDiscard(r *request) (*queueScan, *body, describer, error) {
-	s, b, err := r.newScan("dry_run")
+	s, b, err := r.newScan("dry_run", "partial")
 	if err != nil {
 		return nil, nil, nil, err
 	}

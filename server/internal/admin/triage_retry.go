@@ -42,7 +42,7 @@ type retry struct {
 }
 
 func newRetry(r *request) (*queueScan, *body, describer, error) {
-	s, b, err := r.newScan("dry_run", "to_queue", "edit", "limit", "rate")
+	s, b, err := r.newScan("dry_run", "partial", "to_queue", "edit", "limit", "rate")
 	if err != nil {
 		return nil, nil, nil, err
 	}

@@ -93,6 +93,7 @@ func (r *request) newScan(more ...string) (*queueScan, *body, error) {
 	if slices.Contains(more, "dry_run") && s.filter.Header != "" && s.filter.Value == nil {
 		s.warn("without a value, the header only groups the messages, and leaves none out")
 	}
+	s.filter.Whole = slices.Contains(more, "partial") && !b.flag("partial", false) // for the routes that remove messages
 	s.within = segment.Range{From: 1, To: min(b.record("up_to", math.MaxInt64), r.api.Broker.Log().Barrier())}
 	if n := len(s.records); n > 0 {
 		s.within = segment.Range{From: s.records[0], To: min(s.within.To, s.records[n-1])}
@@ -208,6 +209,7 @@ func (s *queueScan) run(ctx context.Context) error {
 		return s.work()
 	})
 	s.line.Warnings = append(s.line.Warnings, s.filter.Doubts()...)
+	s.line.Near, s.line.NearMatches = s.filter.Near()
 	if s.line.Undecoded.Bodies > 0 {
 		s.line.Warnings = append(s.line.Warnings, s.line.Undecoded.Warning())
 	}

@@ -46,16 +46,14 @@ func (t *namedText) in(m *storedMessage) bool {
 func (t *namedText) inBody(m *storedMessage, partial bool, found func(reading []byte, start int)) bool {
 	t.matcher.Begin(m.parts.Header, m.parts.Body)
 	return t.matcher.Finds(t.body, func(reading []byte) bool {
-		for start := 0; ; start++ {
-			at := bytes.Index(reading[start:], t.body)
-			if at < 0 {
-				return false
-			}
-			if start += at; partial || bodies.IsWhole(reading, start, start+len(t.body), bodies.Joiners) {
-				found(reading, start)
-				return true
-			}
+		start := bytes.Index(reading, t.body)
+		if !partial {
+			start = bodies.IndexWhole(reading, t.body, bodies.Joiners)
 		}
+		if start >= 0 {
+			found(reading, start)
+		}
+		return start >= 0
 	})
 }
 

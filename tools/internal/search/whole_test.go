@@ -34,6 +34,32 @@ var namedCases = []struct {
 	{"sk_live_51Hx", []string{"KEY=sk_live_51Hx;", "Bearer sk_live_51Hx"}, []string{"sk_live_51Hxy", "sk_live_51Hx_2", "old_sk_live_51Hx", "sk_live_51Hx-b"}},
 	{"c-981", []string{`"c-981"`, "c-981 - paid", "c-981--paid"}, []string{"c-9810", "abc-981", "c-981-2", "x-c-981"}},
 	{"4711", []string{`{"n":4711}`, "1,4711,2", "#4711."}, []string{"14711", "04711", "4711.50", "0.4711", "order-4711", "a4711", `{"n":-4711}`, "order–4711", "&#4711;"}},
+	{
+		"4711",
+		[]string{
+			"[4711,50]", "[ -1,4711 ]", `{"a":["x",4711,50]}`, `[4711,50,{"a":1}]`, `{"a":4711,"b":5}`, "4711,50,Ann", "Ann,12,4711", `"Ann",4711,50`, `4711,50,"Ann"`,
+			"4711,19.99", "4711,2027-01-09", "id,count\n12,3\n4711,50\n", "12;4711;3", "4711;12,50", "4711, 50", "ids=4711,4712,4713", "4711%2C+50", "4711번",
+			`{"csv":"a,b\n4711,50,c\n"}`, "4711\u202f€", "\u20664711\u2069",
+		},
+		[]string{
+			"4711,50", `{"total":"4711,50 EUR","n":1}`, "12,4711", "0,4711 m", "4711,000.50", "4711,000,000", "4711'000", "4711\u202f000", "4711٫5", "4711٬000", "1⁄4711",
+			"Ann;4711,50;EUR", `Ann,"4711,50",EUR`, "Hallo,es kostet 4711,50 EUR", "4711,50, 12,00", "4711,50-4712,00", "[4711,50 EUR]", "?total=4711%2C50",
+			`{"a":"say \"4711,50\""}`, `{"a":"Hallo,\n4711,50\n"}`, "Order{id=12,total=4711,50}", "４７１１，５０", "1\u00ad4711", "id;total\n4711,50",
+		},
+	},
+	{"471", []string{"[1,471,200]"}, []string{"1,471,200", "1.471,50", "12,34,471", "12\u202f471"}},
+	{"4711,50", []string{"4711,50 EUR"}, []string{"4711,500", "-4711,50"}},
+	{
+		"Ann",
+		[]string{"user:ann", "\ufeffAnn", "Ann\u200e wrote", "Ann\u200bLee", "'Ann'", "ANN'S", "Ann · Lee", "Ann님"},
+		[]string{
+			"Ann\u00adabelle", "Ann\xadabelle", "Ann&shy;abelle", "Jo\u00adann", "Ann\u2060ie", `"Ann\u200dabelle"`, "Ann\u00ad-Marie", "Ann\u200e@example.org", "Ann·la",
+			"Ann'ette", "Ann‿a", "'O'Ann'", `{"a":"Ann'\u00e9e"}`,
+		},
+	},
+	{"علی", []string{"علی رضا", "علی\u200c."}, []string{"علی\u200cرضا", "محمد\u200cعلی"}},
+	{"רי", []string{"'רי'", `["רי","צה"]`}, []string{"רי\u05f3צרד", "רי'צרד", "רי\u05f4ף", `רי"ף`}},
+	{"👩", []string{"👩 Ann"}, []string{"👩\u200d💻", "👩🏽"}},
 	{"Sean O'Brien", []string{"Sean O’Brien", "Sean O&#39;Brien", "Sean O&amp;#39;Brien"}, []string{"Sean\nO'Brien"}},
 	{"Strauß", []string{"STRAUẞ", "Strau&szlig;"}, []string{"STRAUSS"}},
 	{"Işık", []string{"işık"}, []string{"IŞIK", "Isik"}},

@@ -22,6 +22,7 @@ const maxPart = 255
 type Filter struct {
 	Selector *selector.Selector
 	Text     []byte // must occur in the keys, the properties or the body
+	Whole    bool   // Text must be there as whole words, as for an erasure
 	Header   string // gives [Key.Value]
 
 	Cause, Source, Value *string // nil is any
@@ -67,8 +68,7 @@ func (f *Filter) Match(record segment.Record, now int64, body *bodies.Matcher) (
 	if !has(m.Keys) && !inHeader(&header, body, has) && !body.Contains(f.Text) || !holds(f.Selector) {
 		return key, false
 	}
-	f.evidence.noteText(f.Text, body, &m, &header)
-	return key, true
+	return key, f.judgeText(record.LSN(), body, &m, &header)
 }
 
 // inHeader tests the encoded properties, and the readings of each header's value.

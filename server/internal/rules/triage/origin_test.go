@@ -45,7 +45,7 @@ func FuzzOriginOf(f *testing.F) {
 			return
 		}
 		m := &message.Message{Keys: amqp.MakeKeys("", "k"), Header: header, Body: [][]byte{raw}}
-		new(evidence).noteText([]byte("q"), new(bodies.Matcher), m, &header)
+		(&Filter{Text: []byte("q")}).judgeText(1, new(bodies.Matcher), m, &header)
 		if o := OriginOf(m, "q_error"); o.Witness == Broker || max(len(o.Queue), len(o.Exchange), len(o.Key)) > 255 {
 			t.Errorf("a publisher's headers gave %+v", o)
 		}

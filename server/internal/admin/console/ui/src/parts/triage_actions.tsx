@@ -1,7 +1,7 @@
 import { decodeAs } from '../decoding';
 import type { Choice, Queued } from '../triage';
 import { numberOf } from './destination';
-import { Field } from './dialog';
+import { Checkbox, Field } from './dialog';
 import { counting, PlanDialog } from './plan';
 import { EditFields, editOf } from './republish';
 
@@ -20,13 +20,14 @@ interface Props extends Intent {
 /** TriageDialog retries or discards the chosen messages. */
 export function TriageDialog({ address, verb, choice, edits, onDone, onClose }: Props) {
   const retries = verb === 'Retry';
-  const action = ({ to_queue, limit, rate, ...fields }: Record<string, string>) => ({
+  const action = ({ to_queue, limit, rate, partial, ...fields }: Record<string, string>) => ({
     method: 'POST',
     path: `${address}/${verb.toLowerCase()}`,
     body: {
       ...choice,
       // The plan would list an empty field as a filter.
       text: choice.text || undefined,
+      partial: partial ? true : undefined,
       selector: choice.selector || undefined,
       header: choice.header || undefined,
       value: choice.header ? choice.value : undefined,
@@ -47,6 +48,12 @@ export function TriageDialog({ address, verb, choice, edits, onDone, onClose }: 
       onDone={onDone}
       onClose={onClose}
     >
+      {choice.text && (
+        <>
+          <p class="hint">This takes only messages that have the text as whole words. The list may have more.</p>
+          <Checkbox name="partial">Also match inside longer words</Checkbox>
+        </>
+      )}
       {edits && <EditFields of={edits} />}
       {retries && <Field label="To another queue instead" name="to_queue" hint="Optional." mono />}
       {retries && choice.records?.length !== 1 && (
