@@ -25,15 +25,43 @@ func (l *Loss) Lineage() []segment.QueueID {
 // gaps. Errors are *refusal.Error unless the log fails.
 func (h History) StreamState(l *Loss, messages *state.Messages) (queue.StreamState, error) {
 	s := l.Stream
-	removal, err := queue.DecodeRemoval(l.removal)
-	if err != nil {
-		return s, err
-	}
 	isThis := func(kept pins.Loss) bool { return kept.Record == l.Records.To }
 	if !slices.ContainsFunc(h.Host.History().Pins.Losses, isThis) { // its fragments may be deleted, and erasures have passed them over
 		s.Cold, s.ColdDoubts = nil, 0
 	}
-	missing := removal.Messages
+	return h.withMarks(s, l, messages)
+}
+
+// ShedUploaded returns a state and its messages as if all uploaded messages had left the disks before the deletion. gained counts those of
+// them that the log has lost since. If that is 0, the other results mean nothing.
+//
+// A stream reads the target only before its first local message, so it cannot fill a single hole from there.
+func (h History) ShedUploaded(l *Loss, whole *queue.StreamState, found *Lost) (s queue.StreamState, rest state.Messages, gained int, err error) {
+	run := whole.Cold.Last()
+	if run == nil || run.End.Record <= whole.After || found.Missing == 0 {
+		return s, rest, 0, nil
+	}
+	rest = found.Messages
+	rest.Edit(func(m *segment.Restored) bool { return m.LSN > run.End.Record })
+	uploaded := int(run.End.Messages - whole.Cold.Local.Messages)
+	if gained = min(uploaded-(found.Count-rest.Count), found.Missing); gained <= 0 {
+		return s, rest, 0, nil
+	}
+	part := *whole.Cold
+	part.Local = run.End
+	s = *l.Stream.With(&queue.StreamState{After: run.End.Record, First: run.End.Offset, Cold: &part})
+	s.Sequences = whole.Sequences // also of the bundles that stay in the target
+	s, err = h.withMarks(s, l, &rest)
+	return s, rest, gained, err
+}
+
+// withMarks returns s with the offsets of its messages.
+func (h History) withMarks(s queue.StreamState, l *Loss, messages *state.Messages) (queue.StreamState, error) {
+	removal, err := queue.DecodeRemoval(l.removal)
+	if err != nil {
+		return s, err
+	}
+	missing, end := removal.Messages, l.Stream.First+uint64(removal.Messages)
 	for m := range messages.All {
 		if m.LSN <= removal.AsOf {
 			missing -= 1 + int(m.More)
@@ -56,7 +84,7 @@ func (h History) StreamState(l *Loss, messages *state.Messages) (queue.StreamSta
 			}
 			offset, known := max(next, l.Stream.MarkBefore(m.LSN).First), missing == 0 || m.LSN > l.Records.To // a stranded message had none
 			if m.LSN > l.Records.To {
-				offset = max(offset, s.End.First, s.First+uint64(removal.Messages))
+				offset = max(offset, s.End.First, end)
 			}
 			if known = known && !m.Bundle; !known { // only the record can tell
 				if err := view.Read(m.LSN, func(r segment.Record) error {
@@ -86,7 +114,7 @@ func (h History) StreamState(l *Loss, messages *state.Messages) (queue.StreamSta
 			next, last = offset+1+uint64(m.More), max(last, m.LSN)
 		}
 	}
-	next = max(next, s.End.First, s.First+uint64(removal.Messages), l.Stream.MarkBefore(l.Records.To).First)
+	next = max(next, s.End.First, end, l.Stream.MarkBefore(l.Records.To).First)
 	s.End = queue.Mark{After: last, First: next}
 	s.Marks = append(s.Marks, s.End)
 	return s, nil

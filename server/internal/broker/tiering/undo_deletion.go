@@ -23,6 +23,9 @@ func (t *Tier) Check(stream *queue.Declaration, logged *queue.StreamState, linea
 	return r
 }
 
+// HasTarget reports whether the broker has a target from which to read cold messages.
+func (t *Tier) HasTarget() bool { return t.cfg.Pool != nil }
+
 // check counts the messages of the stream's cold part. It also returns the pieces whose fragments the target lacks.
 func (s *logSource) check() (r Returned, lacking []piece) {
 	part, finder := s.logged.Cold, cold.Finder{Store: s.tier.cfg.Pool, Names: 1000}

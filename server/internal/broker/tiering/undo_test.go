@@ -445,6 +445,39 @@ func TestAnUndoCountsLaterMessagesThatHaveLeftTheLog(t *testing.T) {
 	})
 }
 
+func TestAnUndoTakesFromTheTargetWhatTheLogLacks(t *testing.T) {
+	for _, name := range []string{"deletion", "virtual host"} {
+		for _, down := range []bool{false, true} {
+			t.Run(fmt.Sprint(name, ", outage: ", down), func(t *testing.T) {
+				inFakeTime(t, withUndo, func(s *site) {
+					s.keepLocal(8 * localBytes)
+					s.send(300)
+					before, id := s.state(), s.Host().QueueNamed("s").ID
+					uploaded := before.Cold.Last().End
+					coretest.Want(s, "some are cold, and others in both places", 0 < before.First && before.First+16 < uploaded.Offset, true)
+					undo := coldLosses[name](s)
+					pass(time.Minute)
+					store := s.Broker.Internals().Store
+					cut := pins.Change{Set: store.History().Pins, Cuts: []pins.Cut{{Queue: id, Record: uploaded.Record - 8}}} // as on a full disk
+					cut.Losses = nil
+					s.Succeeds(store.CommitFloor(store.Term(), state.Floor{Record: store.Log.Last() + 1, Pins: &cut}))
+					s.Succeeds(s.Compact())
+					s.bucket.Down.Store(down)
+					coretest.Want(s, "missing", undo(), 0)
+					s.bucket.Down.Store(false)
+					coretest.Want(s, "the first local offset", s.state().First, uploaded.Offset)
+					coretest.Want(s, "messages", s.Client().Ready("s"), s.sent)
+					s.wantAll("after the undo", 0)
+					s.send(200)
+					s.Crash(coretest.LoseIndex)
+					s.wantAll("after later uploads", 0)
+					s.wantNoProblem()
+				})
+			})
+		}
+	}
+}
+
 func TestAnUndoCountsAForgottenColdPart(t *testing.T) {
 	inFakeTime(t, withUndo, func(s *site) {
 		s.keepLocal(localBytes)

@@ -140,7 +140,11 @@ func (c *Caller) reverse(u *Undone, dryRun, force bool) (err error) {
 		return err
 	}
 	if q == nil && u.Queue.Stream {
-		returned, err := h.streamAgain(u.Loss, &u.Messages, nil)
+		local := u.Count
+		returned, err := h.streamAgain(u.Loss, u.Lost, nil)
+		if err == nil && u.Count != local {
+			err = h.fitUndo(u)
+		}
 		if err != nil {
 			return err
 		}

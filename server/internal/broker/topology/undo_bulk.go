@@ -178,12 +178,13 @@ func (u *bulkUndo) addBacklog(found *past.Lost) (err error) {
 		return nil
 	case l.Queue.Stream:
 		var cold tiering.Returned
-		cold, err = h.streamAgain(l, &found.Messages, u.unchecked)
+		u.Missing -= found.Missing // the target may have some
+		cold, err = h.streamAgain(l, found, u.unchecked)
 		if _, refused := errors.AsType[*refusal.Error](err); refused { // the other queues must not depend on it
-			u.Missing, found.Messages = u.Missing+found.Count, state.Messages{}
-			cold, err = h.streamAgain(l, &found.Messages, u.unchecked)
+			found.Missing, found.Messages = found.Missing+found.Count, state.Messages{}
+			cold, err = h.streamAgain(l, found, u.unchecked)
 		}
-		u.Messages, u.Bytes, u.Missing = u.Messages+cold.Messages, u.Bytes+cold.Bytes, u.Missing+cold.Missing
+		u.Messages, u.Bytes, u.Missing = u.Messages+cold.Messages, u.Bytes+cold.Bytes, u.Missing+found.Missing+cold.Missing
 		u.ColdLosses.Add(ColdLosses(cold))
 		u.unchecked, u.cold[l.Queue.Name] = cmp.Or(u.unchecked, cold.Unchecked), cold
 	}

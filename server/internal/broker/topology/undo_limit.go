@@ -98,12 +98,26 @@ func (h *Host) refill(u *Undone) {
 
 // streamAgain sets the state with which a deleted stream comes back, and counts its cold messages. Missing fragments stay in the cold part,
 // because they may only be misplaced. failed is as for [tiering.Tier.Check].
-func (h *Host) streamAgain(l *past.Loss, messages *state.Messages, failed error) (r tiering.Returned, err error) {
-	s, err := h.history().StreamState(l, messages)
+//
+// If the target has messages that the log has lost, those no longer count as missing in found, which keeps only the later local ones.
+func (h *Host) streamAgain(l *past.Loss, found *past.Lost, failed error) (r tiering.Returned, err error) {
+	s, err := h.history().StreamState(l, &found.Messages)
 	if err != nil {
 		return r, err
 	}
-	if r = h.of.cfg.Tier().Check(&l.Queue, &s, l.Lineage(), failed); s.Cold == nil {
+	tier := h.of.cfg.Tier()
+	r = tier.Check(&l.Queue, &s, l.Lineage(), failed)
+	shed, rest, gained, err := h.history().ShedUploaded(l, &s, found)
+	if err != nil {
+		return r, err
+	}
+	if gained > 0 && tier.HasTarget() {
+		if more := tier.Check(&l.Queue, &shed, l.Lineage(), cmp.Or(failed, r.Unchecked)); more.Missing-r.Missing < gained { // or the target lacks them too
+			s, r, found.Messages, found.Missing = shed, more, rest, found.Missing-gained
+			found.Partial = found.Missing > 0
+		}
+	}
+	if s.Cold == nil {
 		forgotten, _ := l.Stream.Cold.Size()
 		r.Missing = int(forgotten)
 	} else if r.Missing > 0 {
