@@ -386,3 +386,21 @@ func TestAnUndoReturnsWhatAPolicyTookFromAColdStreamExceptErasedMessages(t *test
 	c.Prefetch(allEvents)
 	c.NewConsumer("events", brokertest.ConsumerSpec{Args: amqp.Table{"x-stream-offset": "first"}}).WantBodies(bodies...)
 }
+
+func TestExplainSaysThatAColdMessageIsBack(t *testing.T) {
+	t.Parallel()
+	l := newColdLog(t)
+	wantEnd := func(when, pattern string) {
+		t.Helper()
+		if got := l.must("log explain --message-id e1").Stdout; !regexp.MustCompile("(?s)" + pattern).MatchString(got) {
+			t.Errorf("%s: want %s, got\n%s", when, pattern, got)
+		}
+	}
+	const back = `deleted with the queue.*restored to the queue by the undo.*still in the queue[^\n]*\n$`
+	for _, loss := range [][2]string{{"queue delete events --yes", "undo --queue events --yes"}, {"vhost delete / --yes", "undo --vhost / --yes"}} {
+		l.must(loss[0])
+		wantEnd("after "+loss[0], `deleted with the queue[^\n]*\n$`)
+		l.must(loss[1])
+		wantEnd("after "+loss[1], back)
+	}
+}

@@ -93,6 +93,26 @@ func (s *Story) EndInCold(streams []*Queue, by Moment) {
 	}
 }
 
+// ReturnToCold is called before EndInCold, for each of its streams that exists. An undo lists only the messages that return to the disks,
+// so this adds the return of a message that the story has seen leave the stream or its predecessor.
+// by stands in for the undo if t has not read that.
+func (s *Story) ReturnToCold(q *Queue, t *Topology, by Moment) {
+	wasIn := func(e Event) bool { return e.Queue == q.ID || slices.Contains(q.Predecessors, e.Queue) }
+	hasIt := func(r cold.Run) bool { return r.From.Record < s.lsn && s.lsn <= r.End.Record }
+	if s.holds(q.ID) || !slices.ContainsFunc(s.events, wasIn) || !slices.ContainsFunc(q.Cold.Runs, hasIt) {
+		return
+	}
+	t.AddStream(q) // for its name
+	e := Event{LSN: by.LSN, Time: by.Time}
+	if r := t.queues[q.ID].restore; r != nil && r.LSN > s.events[len(s.events)-1].LSN {
+		e = Event{LSN: r.LSN, Time: r.time, Restore: r}
+	}
+	s.holding = append(s.holding, q.ID)
+	s.addEvent(e, Restored, q.ID)
+	e.Restore = nil
+	s.addEvent(e, ToCold, q.ID)
+}
+
 func (s *Story) wentCold(id segment.QueueID) bool {
 	return slices.ContainsFunc(s.events, func(e Event) bool { return e.What == ToCold && e.Queue == id })
 }

@@ -2,9 +2,11 @@ package history
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/cold"
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
@@ -46,6 +48,11 @@ type Queue struct {
 	ExpiryPolicy string
 	// Bound are the bindings that led to the queue when it was deleted.
 	Bound []router.Binding
+
+	// Restored says that an undo, a backfill, a rescue or a seek has added messages to the queue.
+	Restored bool
+	// Predecessors are the deleted queues that an undo has made this one continue.
+	Predecessors []segment.QueueID
 
 	restore *Restore // the last one
 }
@@ -98,4 +105,16 @@ type Consumer struct {
 	NoAck      bool
 	Exclusive  bool
 	Fields     amqp.Table // all fields of the record
+}
+
+// noteRestore applies the record of a restore. lsn is 0 in a snapshot, which has no details.
+func (q *Queue) noteRestore(f *schema.Fields, lsn segment.LSN, when time.Time) {
+	if q.Restored = true; lsn != 0 {
+		q.restore = &Restore{LSN: lsn, Cause: schema.Optional[string](f, "cause"), By: schema.Optional[string](f, "by"), time: when}
+	}
+	for _, value := range schema.Optional[[]any](f, "continues") {
+		if id, ok := amqp.Int(value); ok && !slices.Contains(q.Predecessors, segment.QueueID(id)) {
+			q.Predecessors = append(q.Predecessors, segment.QueueID(id))
+		}
+	}
 }

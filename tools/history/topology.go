@@ -167,8 +167,9 @@ func (t *Topology) change(f *schema.Fields, lsn segment.LSN) error {
 		t.restored, t.seek = max(t.restored, lsn), readSeek(f, lsn)
 		if lsn == 0 {
 			t.restored = max(t.restored, segment.LSN(f.Int("record")))
-		} else if q := t.queues[segment.QueueID(f.OptionalInt("id"))]; q != nil {
-			q.restore = &Restore{LSN: lsn, Cause: schema.Optional[string](f, "cause"), By: schema.Optional[string](f, "by"), time: t.at.Time}
+		}
+		if q := t.queues[segment.QueueID(f.OptionalInt("id"))]; q != nil {
+			q.noteRestore(f, lsn, t.at.Time)
 		}
 	case schema.NoteUsed, schema.FinishErasure, schema.NotePlan:
 	case schema.KeepErased:

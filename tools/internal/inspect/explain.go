@@ -279,9 +279,7 @@ func (x *explainer) explainOne(ref messageRef) (*explanation, error) {
 	}
 	e.findLateReturns()
 	end := history.Moment{LSN: e.last, Time: e.end}
-	if slices.ContainsFunc(e.story.Holding(), func(id segment.QueueID) bool { q := reader.Topology.Queue(id); return q != nil && q.Stream }) {
-		e.story.EndInCold(reader.ColdStreamsAround(lsn), end)
-	}
+	e.endInCold(reader, end)
 	e.story.End(reader.Topology, former, reader.CompleteFrom(), end)
 	e.names = reader.Topology
 	p, in, edit := x.filters.PublisherOf(lsn)
@@ -297,6 +295,21 @@ func (x *explainer) explainOne(ref messageRef) (*explanation, error) {
 		e.findTransaction(reader)
 	}
 	return e, reader.Interrupted()
+}
+
+// endInCold completes the story of a stream's message with what the cold parts say.
+func (e *explanation) endInCold(reader *logscan.Reader, end history.Moment) {
+	mayBeOfStream := func(event history.Event) bool { q := reader.Topology.Queue(event.Queue); return q == nil || q.Stream }
+	if !slices.ContainsFunc(e.story.Events(), mayBeOfStream) {
+		return
+	}
+	streams := reader.ColdStreamsAround(e.record.LSN())
+	for _, q := range streams {
+		if q.Exists() {
+			e.story.ReturnToCold(q, reader.Topology, end)
+		}
+	}
+	e.story.EndInCold(streams, end)
 }
 
 // errRemoved is a part of the errors for a record that is not, or no longer, in the log.
