@@ -222,8 +222,10 @@ func TestOnlyARangeAcrossAGapOfTheBackupWarns(t *testing.T) {
 	after := time.Now().Add(-time.Millisecond).Format(time.RFC3339Nano)
 	sendOrders(t, b.Broker, "billing", 80, 90)
 	b.awaitUploads()
-	if got := b.wantOrders("log cat", 0, 20, 80, 90); !strings.Contains(got.Stderr, "may be incomplete") {
-		t.Errorf("no gap is named: %s", got.Stderr)
+	for line, want := range map[string]string{"log cat": "reaches back only", "log cat --from 1": "may be incomplete"} {
+		if got := b.wantOrders(line, 0, 20, 80, 90); !strings.Contains(got.Stderr, want) {
+			t.Errorf("%s names no gap: %s", line, got.Stderr)
+		}
 	}
 	if warned := b.wantOrders("log cat --to "+before, 0, 20).Stderr + b.wantOrders("log cat --from "+after, 80, 90).Stderr; warned != "" {
 		t.Error(warned)

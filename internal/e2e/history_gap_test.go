@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/dev/apitest"
@@ -42,6 +43,7 @@ func TestRangeBeforeTheHistoryIsReported(t *testing.T) {
 	}
 	everywhere := func(selection string, wantGap bool) {
 		t.Helper()
+		incomplete := wantGap && (strings.Contains(selection, "--since") || strings.Contains(selection, "--to"))
 		for _, line := range []string{
 			"log cat", "log tail --lines 1000", "log search order", "log stat", "log export -f -o " + filepath.Join(t.TempDir(), "archive"),
 			"replay --dry-run", "replay --flat-out --to-queue copies",
@@ -52,10 +54,11 @@ func TestRangeBeforeTheHistoryIsReported(t *testing.T) {
 				}
 				args := append(strings.Fields(line+" "+selection), source)
 				code := 0
-				if wantGap && (args[1] == "export" || args[1] == "--flat-out") { // these leave something incomplete behind
+				if incomplete && (args[1] == "export" || args[1] == "--flat-out") { // these leave something incomplete behind
 					code = 1
 				}
-				if got := brokertest.Run(t, args...); got.Code != code || (strings.Count(got.Stderr, api.HistoryGapWarning) == 1) != wantGap {
+				if got := brokertest.Run(t, args...); got.Code != code || (strings.Count(got.Stderr, api.HistoryGapWarning) == 1) != wantGap ||
+					strings.Contains(got.Stderr, "may be incomplete") != incomplete {
 					t.Errorf("%q: want a warning: %t, got %+v", args, wantGap, got)
 				}
 				got := brokertest.Run(t, append(args, "--json")...)
@@ -71,13 +74,43 @@ func TestRangeBeforeTheHistoryIsReported(t *testing.T) {
 	b.Operate(t, "policy", "set", "week", "^kept$", "history-time=7d")
 	c.SendConfirmed("", "kept", brokertest.Persistent("kept order"))
 	c.Must(c.Fetch("kept").Ack(false))
+	c.Declare("again", brokertest.QueueSpec{Durable: true})
 	consume("old order")
 	everywhere("--queue billing --since 1h", false)
 	outliveHistory(t, b, c)
 	consume("new order")
 	everywhere("--queue billing --since 1h", true)
 	everywhere("--queue kept --since 1h", false)
-	everywhere("--queue kept --queue billing", true)
+	everywhere("--queue kept --queue billing --since 1h", true)
+	everywhere("--queue billing", true)
+
+	b.Operate(t, "queue", "delete", "again")
+	c.Must(c.ExchangeDeclare("shop", "fanout", true, false, false, false, nil))
+	for _, name := range []string{"young", "again"} {
+		c.Declare(name, brokertest.QueueSpec{Durable: true})
+		c.Must(c.QueueBind(name, "", "shop", false, nil))
+	}
+	c.SendConfirmed("shop", "", brokertest.Persistent("young order"))
+	everywhere("--queue young --queue kept --since 1h", false)
+	everywhere("--exchange shop --since 1h", false)
+	everywhere("--queue again --since 1h", true)
+	b.Operate(t, "vhost", "add", "young")
+	now := time.Now().Format(time.RFC3339Nano)
+	for line, code := range map[string]int{
+		"--vhost young --since 1h": 0, "--queue young --at " + now: 0, "--queue billing --at " + now: 1, "--queue billing --to 20": 1,
+	} {
+		if got := brokertest.Run(t, strings.Fields("log export -o - --data "+b.Dir+" "+line)...); got.Code != code {
+			t.Errorf("export %s: got exit code %d, want %d: %s", line, got.Code, code, got.Stderr)
+		}
+	}
+	for selection, complete := range map[string]bool{
+		`"queue":"billing"`: true, `"queue":"young","since":"1h"`: true, `"queue":"billing","since":"1h"`: false,
+	} {
+		got := apitest.Must(t, "POST", url+"/api/replay/%2F", `{"select":{`+selection+`},"to_queue":"copies"}`)
+		if strings.Contains(got, `"complete":true`) != complete {
+			t.Errorf("replay of %s: want complete: %t, got %s", selection, complete, got)
+		}
+	}
 	if got := brokertest.Run(t, "audit", "--url", url); got.Stderr != "" || !strings.Contains(got.Stdout, "policy.put") {
 		t.Errorf("the audit trail is complete, but got %+v", got)
 	}
@@ -122,5 +155,26 @@ func TestARecordingBeginsWithTheCompleteHistory(t *testing.T) {
 		if got.Code != 0 || !strings.Contains(got.Stderr, want) || !strings.Contains(got.Stdout, "left out, since") && !strings.Contains(got.Stdout, "rate is too low") {
 			t.Errorf("%s: want a recording %s and a note in the report; got %+v", from, want, got)
 		}
+	}
+}
+
+func TestAResumedReplayFailsIfTheHistoryHasPassedItsPlace(t *testing.T) {
+	t.Parallel()
+	b := brokertest.Start(t, t.TempDir(), "--segment-size=256KiB", "--retain-bytes=1MiB", "--checkpoint-every=250ms")
+	c := b.Connect(t)
+	c.ConfirmMode()
+	c.Declare("billing", brokertest.QueueSpec{Durable: true})
+	_, err := c.QueueDeclare("small", true, false, false, false, map[string]any{"x-max-length": 1, "x-overflow": "reject-publish"})
+	check(t, err)
+	for range 3 {
+		c.SendConfirmed("", "billing", brokertest.Persistent("order"))
+		c.Must(c.Fetch("billing").Ack(false))
+	}
+	args := []string{"replay", "--data", b.Dir, "--queue=billing", "--to-queue=small", "--flat-out", "--progress-file", filepath.Join(t.TempDir(), "progress")}
+	brokertest.Run(t, args...) // the queue is full after one message
+	c.Must(c.Fetch("small").Ack(false))
+	outliveHistory(t, b, c)
+	if got := brokertest.Run(t, args...); got.Code != 1 || !strings.Contains(got.Stderr, "the history lacks a part") {
+		t.Errorf("two messages were never sent, but got %+v", got)
 	}
 }

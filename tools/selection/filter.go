@@ -142,6 +142,9 @@ func (f *Filter) Start(find func(time.Time) segment.LSN) segment.LSN {
 	return max(f.from, 1)
 }
 
+// HasStart reports whether the selection has a start by number or time.
+func (f *Filter) HasStart() bool { return f.from != 0 || !f.fromTime.IsZero() }
+
 // Before reports whether a record, and so all before it, is before the start.
 func (f *Filter) Before(lsn segment.LSN, when time.Time) bool {
 	return lsn < f.from || when.Before(f.fromTime)

@@ -64,7 +64,9 @@ type replayFound struct {
 }
 
 // isComplete reports whether the search could judge every message in its range.
-func (f *replayFound) isComplete() bool { return f.Gap == nil && f.Undecoded.Bodies+f.Untold == 0 }
+func (f *replayFound) isComplete() bool {
+	return !f.Gap.Incomplete() && f.Undecoded.Bodies+f.Untold == 0
+}
 
 // messageSet has messages of the log. The zero value is empty.
 type messageSet struct {

@@ -44,7 +44,10 @@ func rescue(r *request, p *plan.Plan) error {
 	p.Title = "Rescue unroutable messages"
 	answer.Queues, answer.Left, answer.Forbidden, answer.Withheld = map[string]int{}, found.Left, found.Forbidden, found.Withheld
 	answer.DryRun, answer.NoDryRun, answer.BeforeSubscription = p.DryRun, found.NoDryRun, found.BeforeSubscription
-	answer.Gap = r.gapAfter(c, asked.From)
+	if answer.Gap = r.gapAfter(c, asked.From); answer.Gap != nil {
+		selected := b.selection("select")
+		answer.Gap.NoStart = !b.has("from") && !selected.Has("since") && !selected.Has("from")
+	}
 	for _, q := range slices.SortedFunc(maps.Keys(found.Forecasts), func(a, b *queue.Queue) int { return cmp.Compare(a.Name, b.Name) }) {
 		f := found.Forecasts[q]
 		addSideEffects(&answer.Restore, f)

@@ -15,22 +15,36 @@ import (
 )
 
 // Gap says where the history begins if a filter's range begins earlier, and otherwise returns nil. A nil filter stands for the whole
-// log. The selected queues may have a longer history than others. The reader stays where it is.
+// log. The selected queues may have a longer history than others, or be younger than it. The reader stays where it is.
 func (r *Reader) Gap(filter *selection.Filter, selected *logquery.Selection) *api.HistoryGap {
 	complete := r.completeEdge()
 	if gapBefore(filter, complete) == nil {
 		return nil
 	}
 	t := r.newestTopology()
+	news := r.newsSince(complete.Record, t, selected.VHosts)
+	if news.hasHosts() || news.hasExchanges(selected.Exchange) {
+		return nil
+	}
 	if r.cold != nil && r.cold.names != nil {
 		t = r.cold.names
 	}
 	leftOut := slices.ContainsFunc(r.coldStreamsOf(t, selected), func(q *history.Queue) bool {
 		return hasColdIn(q, filter, complete.Record-1) && !r.readsCold(q)
 	})
-	gap := r.gapOfQueues(t, filter, selected, complete)
+	gap := r.gapOfQueues(t, filter, selected, complete, news)
 	if gap != nil {
 		gap.ColdLeftOut = leftOut
+	}
+	return gap
+}
+
+// PastGap is Gap for the past contents of some queues. Those need the complete history, unless the queues are younger than that.
+func (r *Reader) PastGap(filter *selection.Filter, hosts, queues []string) *api.HistoryGap {
+	complete := r.completeEdge()
+	gap := gapBefore(filter, complete)
+	if gap == nil || allOf(queues, r.newsSince(complete.Record, r.newestTopology(), hosts).hasQueue) {
+		return nil
 	}
 	return gap
 }
@@ -62,11 +76,14 @@ func (r *Reader) readsCold(q *history.Queue) bool {
 }
 
 // gapOfQueues is Gap for a range that begins before the complete history.
-func (r *Reader) gapOfQueues(t *history.Topology, filter *selection.Filter, selected *logquery.Selection, complete pins.Edge) (gap *api.HistoryGap) {
+func (r *Reader) gapOfQueues(t *history.Topology, filter *selection.Filter, selected *logquery.Selection, complete pins.Edge, news *news) (gap *api.HistoryGap) {
 	if len(selected.Queues) == 0 {
 		return gapBefore(filter, complete)
 	}
 	for _, name := range selected.Queues {
+		if news.hasQueue(name) {
+			continue
+		}
 		known := false
 		for _, host := range t.VHosts() {
 			named := slices.DeleteFunc(t.Find(host, name), func(q *history.Queue) bool { return !r.MayRead(q.ID) })
@@ -171,5 +188,7 @@ func gapBefore(filter *selection.Filter, edge pins.Edge) *api.HistoryGap {
 	if from <= 1 || filter != nil && filter.Start(find) >= from {
 		return nil
 	}
-	return api.NewHistoryGap(from, since)
+	gap := api.NewHistoryGap(from, since)
+	gap.NoStart = filter != nil && !filter.HasStart() && !filter.Past(from, since) // a range that ends before the history asks for more
+	return gap
 }

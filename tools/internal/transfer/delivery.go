@@ -197,7 +197,7 @@ func (d *delivery) run(ctx context.Context, what string) error {
 func (d *delivery) isComplete(r *republish.Result) bool {
 	unrouted := r.Lost() > 0 || d.only != nil && r.Nowhere > 0
 	vanished := d.config.Replay != "" && r.Messages < uint64(d.total) // since the rehearsal, as by an erasure
-	return gapOf(d.source) == nil && !vanished && r.Duplicates == 0 && (!unrouted || d.config.AllowUnrouted)
+	return !gapOf(d.source).Incomplete() && !vanished && r.Duplicates == 0 && (!unrouted || d.config.AllowUnrouted)
 }
 
 // explainRefusal says how a replay can get past a full queue.

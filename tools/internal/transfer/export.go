@@ -37,7 +37,8 @@ contents of queues. Properties, headers and bodies are copied byte for byte. 'mi
 Without --held, the archive contains every matching message that is still in the log, including acked ones. Without
 --vhost, all virtual hosts are exported. The broker can be running.
 
-If the selection begins before the history does, the archive has what is left, and the exit code is 1.`,
+Without --since or --from, the selection begins with the history, and the command says when that is. If a given start
+is before the history, the archive has what is left, and the exit code is 1.`,
 		Example: `
   millrace log export --since 1h --exchange orders -o orders.archive --url http://ann:secret@broker:15672
   millrace log export --queue shipping --held -o shipping.archive --force

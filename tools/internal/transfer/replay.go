@@ -60,6 +60,7 @@ Messages stay in their virtual host unless --to-url names another; %2F names /. 
 sent. At a terminal, the command then shows how many each queue will receive, and asks, unless you add --yes.
 Without a terminal, it needs a filter or --yes.
 
+Without --since or --from, the selection begins with the history, and the command says when that is.
 The exit code is 1 if the history lacks a part of the selection, or if a message does not arrive: it is unroutable, a
 queue drops it as a duplicate, or a queue is full. Messages that go directly to a queue are not deduplicated.
 

@@ -11,19 +11,13 @@ import (
 // noteGap warns, once, if the selection begins before the history. The history may move on between two passes.
 func (s *logSource) noteGap() {
 	var gap *api.HistoryGap
-	selected := s.selected
-	if s.held {
+	switch {
+	case !s.held:
+		gap = s.reader.Gap(s.filter, &s.selected)
+	case s.job.At == "": // the log has all that queues hold now
 		gap = s.reader.HeldGap(s.found.streams)
-	}
-	if s.held && len(s.found.streams) < len(s.found.queues) { // past contents need the complete history, but a stream needs only its messages
-		selected.Queues = nil
-	}
-	if !s.held || s.job.At != "" { // the log has all that queues hold now
-		past := s.reader.Gap(s.filter, &selected)
-		if past != nil && s.held {
-			past.ColdLeftOut = false // of other streams
-		}
-		gap = gap.Later(past)
+	default:
+		gap = s.reader.HeldGap(s.found.streams).Later(s.pastGap())
 	}
 	if s.gap == nil {
 		s.job.WarnGap(gap)
@@ -31,14 +25,37 @@ func (s *logSource) noteGap() {
 	s.gap = s.gap.Later(gap)
 }
 
+// pastGap is the gap of the queues' contents at an earlier time. Those are asked for whole, with or without a start.
+func (s *logSource) pastGap() (gap *api.HistoryGap) {
+	if len(s.found.streams) < len(s.found.queues) {
+		gap = s.reader.PastGap(s.filter, s.selected.VHosts, s.selected.Queues)
+	} else { // a stream needs only its messages
+		gap = s.reader.Gap(s.filter, &s.selected)
+	}
+	if gap != nil {
+		gap.NoStart, gap.ColdLeftOut = false, false // the cold parts are those of other streams
+	}
+	return gap
+}
+
+// sinceResumed returns the gap of a replay that goes on after an earlier run. Its start is the place where that run has stopped.
+func (s *logSource) sinceResumed(gap *api.HistoryGap) *api.HistoryGap {
+	if gap == nil || s.resumed == 0 || gap.From <= uint64(s.resumed)+1 {
+		return gap
+	}
+	missed := *gap
+	missed.NoStart = false
+	return &missed
+}
+
 // failForGap returns the error of a command whose result lacks what its source's history lacks, or nil. The source has warned of it.
 func failForGap(c *cobra.Command, s source) error {
 	gap := gapOf(s)
-	if gap == nil {
+	if !gap.Incomplete() {
 		return nil
 	}
 	if !gap.ColdLeftOut {
-		display.Warn(c, "to select only what the history has, use --from %d", gap.From)
+		display.Warn(c, "the history lacks a part of the selection; to select only what the history has, use --from %d", gap.From)
 	}
 	return command.ErrFaults
 }
@@ -62,9 +79,9 @@ func undecodedOf(s source) api.Undecoded {
 func gapOf(s source) *api.HistoryGap {
 	switch s := s.(type) {
 	case *logSource:
-		return s.gap
+		return s.sinceResumed(s.gap)
 	case *remoteSource:
-		return s.gap
+		return s.flags.sinceResumed(s.gap)
 	case *spooledSource:
 		return gapOf(s.source)
 	}

@@ -47,6 +47,7 @@ type logSource struct {
 	current *history.Topology // at the end of the log, once it has been opened
 	former  logscan.FormerHosts
 	gap     *api.HistoryGap // nil if the history covers the selection
+	resumed segment.LSN     // the last record that an earlier run of the replay has sent
 
 	reader        *logscan.Reader
 	unread        bool // the reader was opened for the next call of each
@@ -105,7 +106,7 @@ func (s *logSource) resume(p *republish.Progress) error {
 	case p.LSN != 0 && s.selected.To == "": // an older version has written the file
 		s.selected.To = p.Begun.Format(time.RFC3339Nano)
 	}
-	if p.HeldAt != 0 {
+	if s.resumed = p.LSN; p.HeldAt != 0 {
 		s.at = fmt.Sprint(p.HeldAt)
 	}
 	return s.asOf(p.Begun)

@@ -132,7 +132,7 @@ try {
 
   await step('pages say how far back the history reaches', async () => {
     await open('search?q=order');
-    await seen('The result may be incomplete: the history reaches back only to');
+    await seen('The history reaches back only to');
     await accessible('an incomplete search');
     await open('queues/%2F/work');
     await seen('History reaches back');

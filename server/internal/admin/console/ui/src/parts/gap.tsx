@@ -6,12 +6,17 @@ import { visible } from './text';
 /** Gap is the field history_gap of an answer whose range begins before the history does. */
 export interface Gap {
   complete_since: string;
+  no_start?: boolean; // the selection asks only for what the history has
+  cold_left_out?: boolean;
 }
 
-export const gapText = (gap: Gap) =>
-  `The result may be incomplete: the history reaches back only to ${timeOf(gap.complete_since)}.`;
+const isIncomplete = (gap: Gap) => !gap.no_start || gap.cold_left_out;
 
-export const GapWarning = ({ of }: { of: Gap | undefined }) => (of ? <p class="warning">{gapText(of)}</p> : null);
+export const gapText = (gap: Gap) =>
+  `${isIncomplete(gap) ? 'The result may be incomplete: the' : 'The'} history reaches back only to ${timeOf(gap.complete_since)}.`;
+
+export const GapWarning = ({ of }: { of: Gap | undefined }) =>
+  of ? <p class={isIncomplete(of) ? 'warning' : 'hint'}>{gapText(of)}</p> : null;
 
 export const UndecodedWarning = ({ of }: { of: Undecoded | undefined }) =>
   of ? (
