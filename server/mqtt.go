@@ -12,7 +12,7 @@ import (
 // MQTTConfig holds the MQTT ports and settings.
 type MQTTConfig struct {
 	// Listen is a comma-separated list of host:port addresses for MQTT; empty means none. With Optional, the server starts even if such a
-	// port is taken. The other three are the addresses for TLS, WebSocket, and WebSocket with TLS.
+	// port is taken, but is then not ready. The other three are the addresses for TLS, WebSocket, and WebSocket with TLS.
 	Listen, TLSListen, WebSocketListen, WebSocketTLSListen string
 	Optional                                               bool
 	// ProxyProtocol requires a PROXY protocol header, version 1 or 2, on all MQTT ports.
@@ -31,6 +31,12 @@ type MQTTConfig struct {
 	OpenSubscriptions bool
 	// SkipOfflineQoS0 keeps QoS 0 messages from a client that was offline when they were published.
 	SkipOfflineQoS0 bool
+	// SkipFullSessions applies a session's limit with reject-publish only while its client is offline, and refuses no publisher for it.
+	SkipFullSessions bool
+	// UpgradeQoS sends each message with the QoS of its subscription, even if it was published with a lower one.
+	UpgradeQoS bool
+	// OverlapCopies selects the clients that get a copy of a message for each matching subscription: none (the default), 5.0 or all.
+	OverlapCopies string
 	// SN configures MQTT-SN.
 	SN MQTTSNConfig
 	// PlainUserNames treats a colon as part of the user name, not as the separator in vhost:user.
@@ -74,7 +80,7 @@ func (c *Config) mqtt() mqtt.Config {
 		MaxKeepAlive: c.MQTT.MaxKeepAlive, LoginTimeout: c.MQTT.LoginTimeout, SysInterval: c.MQTT.SysInterval,
 		Clustered: c.Cluster.Peers != "", WillGrace: c.MQTT.WillGrace, MaxConnections: c.MQTT.MaxConnections,
 		AdmitUnknownUsers: c.MQTT.AdmitUnknownUsers, OpenSubscriptions: c.MQTT.OpenSubscriptions, SkipOfflineQoS0: c.MQTT.SkipOfflineQoS0,
-		MosquittoLogins: c.MQTT.MosquittoLogins, GatewayUser: c.MQTT.SN.User,
+		MosquittoLogins: c.MQTT.MosquittoLogins, GatewayUser: c.MQTT.SN.User, UpgradeQoS: c.MQTT.UpgradeQoS, OverlapCopies: mqtt.Overlap(c.MQTT.OverlapCopies),
 	}
 	if c.MaxMessageSize > 0 {
 		m.MaxPacket = int(c.MaxMessageSize)

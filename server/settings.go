@@ -43,6 +43,7 @@ func (c *Config) broker() broker.Config {
 		EveryReturnFails: c.NackCounts, Alarms: alarm.Config{Memory: c.MemoryLimit, DiskFree: uint64(c.DiskFreeLimit)},
 		HostDefaults: c.VHostDefaults, FirstStart: c.First.access(), NewClusterName: c.First.clusterName(), LoopbackUsers: c.loopbackUsers(), Limits: access.NodeLimits(c.Limits),
 		LoginWait: c.LoginWait, Version: c.Version, DefaultQueueType: queueType, TopicQueues: c.mqtt().TopicQueues(),
+		SkipFullSessions:         c.MQTT.SkipFullSessions,
 		IgnoreTransactionHeaders: t.IgnoreHeaders, CheckAfter: t.CheckAfter, Checks: t.Checks, OutcomeTime: t.OutcomeTime,
 		MaxBranches: t.MaxOpen, MaxBranchMessages: t.MaxMessages, MaxBranchBytes: t.MaxSize, Temporary: c.Temporary,
 		Identity: sync.OnceValue(func() string { return folderIdentity(c.Data) }),

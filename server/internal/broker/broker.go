@@ -102,6 +102,8 @@ type Config struct {
 	Logins []access.Step
 	// TopicQueues are MQTT's queues. The broker's own workers check permissions for them as soon as it opens.
 	TopicQueues access.TopicQueues
+	// SkipFullSessions sets [state.Batch.SkipsFullSessions] for all clients.
+	SkipFullSessions bool
 	// Version is recorded in the log at each start.
 	Version string
 	// Limits apply to the whole broker (LIM-03).

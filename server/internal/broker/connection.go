@@ -153,6 +153,7 @@ func (c *Connection) Wake() {
 	c.routeCounts.conn, c.settlements.conn = c, c
 	c.routes.init(c.vhost)
 	c.batch.Begin(c.host)
+	c.batch.SkipsFullSessions = c.vhost.broker.cfg.SkipFullSessions
 	if c.publishing.Load() == &nothingPublished {
 		c.publishing.Store(&publishCounts{})
 	}

@@ -183,15 +183,15 @@ func (s *Session) admit(p *message.Message, route *state.Route, fate intake.Fate
 	if c.noLocal != nil {
 		route = c.withoutLocal(route)
 	}
-	if s.SkipsOffline {
-		route = route.Without(c.host, c.vhost.isOffline)
+	if s.Skips != nil {
+		route = route.Without(c.host, s.Skips)
 	}
 	if c.settlements.hasStaged() && s.tx == nil {
 		c.settlements.freeKeys()
 	}
 	// A transaction is checked at its commit. Asking MayRefuse here saves most messages the cost of an Admission.
 	if s.tx == nil && c.batch.MayRefuse(route) {
-		route = s.withoutFull(p, route, fate)
+		route = s.withoutFull(p, c.batch.WithoutFullSessions(c.host, route), fate)
 	}
 	if p.StateKey != "" {
 		if route = route.WithState(c.host); !routed {
@@ -255,8 +255,8 @@ func (c *Connection) withoutLocal(r *state.Route) *state.Route {
 	})
 }
 
-// isOffline reports whether a queue belongs to an MQTT session or group that has no connection.
-func (vh *VHost) isOffline(q *queue.Queue) bool {
+// IsOffline reports whether a queue belongs to an MQTT session or group that has no connection.
+func (vh *VHost) IsOffline(q *queue.Queue) bool {
 	if !q.Durable || !vh.broker.state.Control.IsTopicQueue(q.Name) {
 		return false
 	}

@@ -36,8 +36,8 @@ type Session struct {
 	settling           sessionSettlements
 	droppedAnnotations bool // Annotate has logged a warning
 
-	// SkipsOffline keeps the next publishes out of the queues of MQTT clients that are away. The reader owns it.
-	SkipsOffline bool
+	// Skips, unless nil, keeps a publish out of the queues for which it returns true. The reader owns it, and calls it without a lock.
+	Skips func(*queue.Queue) bool
 	// AllOrNone keeps the next publishes out of all their queues if a full one refuses them. The reader owns it.
 	AllOrNone bool
 }

@@ -2,8 +2,10 @@ package state
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/millrace-mq/millrace/internal/message"
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/router/selector"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
@@ -27,7 +29,34 @@ func (b *Batch) MayRefuse(r *Route) bool {
 }
 
 // refuses reports whether a queue refuses the batch's messages when it is full.
-func (b *Batch) refuses(q *queue.Queue) bool { return q.Rejects() || b.Spares && q.Bounded() }
+func (b *Batch) refuses(q *queue.Queue) bool {
+	return q.Rejects() && !b.skipsIfFull(q) || b.Spares && q.Bounded()
+}
+
+func (b *Batch) skipsIfFull(q *queue.Queue) bool {
+	return b.SkipsFullSessions && !b.Spares && q.Rejects() && strings.HasPrefix(q.Name, schema.MQTTQueuePrefix)
+}
+
+// WithoutFullSessions takes the full queues of offline MQTT clients out of a route, if the batch skips those. As in Mosquitto, the
+// message that crosses a limit of bytes still fits. A connected client misses nothing: Mosquitto would write a burst to its socket, whereas
+// here all of it passes through the queue.
+func (b *Batch) WithoutFullSessions(h *Host, r *Route) *Route {
+	if !b.SkipsFullSessions {
+		return r
+	}
+	return r.Without(h, func(q *queue.Queue) bool {
+		if !b.skipsIfFull(q) {
+			return false
+		}
+		h.LockQueues()
+		full := q.Consumers() == 0 && !q.Limits().Holds(b.loadOf(q).total().Plus(queue.One(1)))
+		h.UnlockQuiet()
+		if full {
+			h.Evictions.Note(EvictedFromSession, q.Name)
+		}
+		return full
+	})
+}
 
 // Full returns the queues on a route that refuse a message, behind those that the batch has for them. It returns nil if there are none.
 func (b *Batch) Full(h *Host, r *Route, p *message.Message) (full []*queue.Queue) {

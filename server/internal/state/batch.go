@@ -22,6 +22,8 @@ type Log interface {
 type Batch struct {
 	// Spares makes a full queue refuse messages that it would take by dropping its oldest. An operator's move or import must lose nothing.
 	Spares bool
+	// SkipsFullSessions makes the queue of an MQTT session refuse nothing, unless Spares is set: see [Batch.WithoutFullSessions].
+	SkipsFullSessions bool
 
 	segment.Batch
 	publishes []publish // one for each of the first records

@@ -17,6 +17,10 @@ var (
 		"the stream has offsets for too many random consumer tags, and has deleted the inactive ones that were furthest behind",
 		"give consumers tags that last, or an x-stream-offset",
 	}
+	EvictedFromSession = &Eviction{
+		"the session of an offline MQTT client is full, and misses new messages",
+		"raise the limit in its policy, or delete the session",
+	}
 	EvictedOutcomes = &Eviction{
 		"outcomes of transactions are forgotten before --transaction-outcome-time is over; a repeated decision then gets 'not found'",
 		"lower --transaction-outcome-time, or spread the transactions over more virtual hosts",

@@ -69,6 +69,13 @@ func (h *Host) BindingsOf(kind router.Kind, name string) []router.Binding {
 	return h.Topology.Router.SomeBindings(kind, name, RouterOf(h).Len())
 }
 
+// SomeBindingsTo returns at most that many bindings to a queue, unsorted.
+func (h *Host) SomeBindingsTo(name string, most int) []router.Binding {
+	h.Topology.RLock()
+	defer h.Topology.RUnlock()
+	return h.Topology.Router.SomeBindings(router.ToQueue, name, most)
+}
+
 // WatchBindings is [router.Router.Watch]. The watcher is called with the topology lock held.
 func (h *Host) WatchBindings(exchange string, w router.Watcher) (present []router.Binding, stop func(), err error) {
 	h.Topology.Lock()

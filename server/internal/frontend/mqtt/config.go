@@ -34,6 +34,9 @@ type Config struct {
 	OpenSubscriptions bool
 	// SkipOfflineQoS0 keeps QoS 0 messages from a client that was offline when they were published.
 	SkipOfflineQoS0 bool
+	// UpgradeQoS sends each message with the QoS of its subscription, even if it was published with a lower one.
+	UpgradeQoS    bool
+	OverlapCopies Overlap
 	// PlainUserNames disables the vhost:user syntax in user names.
 	PlainUserNames bool
 	Unauthorized   Unauthorized
@@ -96,6 +99,7 @@ func (c Config) Validate() error {
 	check(c.MaxKeepAlive == 0 || time.Second <= c.MaxKeepAlive && c.MaxKeepAlive <= math.MaxUint16*time.Second, "the maximum MQTT keep-alive must be 0 or between 1 and 65535 seconds, not %v", c.MaxKeepAlive)
 	check(c.ResponsePrefix == "" || len(c.ResponsePrefix) < maxTopic && message.ValidTopic([]byte(c.ResponsePrefix)), "the MQTT response prefix %q is not a valid start of a topic", c.ResponsePrefix)
 	check(slices.Contains([]Unauthorized{codeOrClose, alwaysClose, neverClose}, c.Unauthorized), "the action on unauthorized MQTT requests must be auto, close or drop, not %q", c.Unauthorized)
+	check(slices.Contains([]Overlap{copiesForNone, copiesForV5, copiesForAll}, c.OverlapCopies), "the MQTT clients that get a copy for each subscription must be none, 5.0 or all, not %q", c.OverlapCopies)
 	check(slices.Contains([]access.CertificateSource{"", access.FromDistinguishedName, access.FromCommonName, access.FromSubjectAlternativeName}, c.ClientIDFrom),
 		"the certificate field for MQTT client IDs must be distinguished_name, common_name or subject_alternative_name, not %q", c.ClientIDFrom)
 	return errors.Join(faults...)
@@ -109,6 +113,7 @@ func (c Config) WithDefaults() Config {
 	c.VHost = cmp.Or(c.VHost, "/")
 	c.Exchange = cmp.Or(c.Exchange, "amq.topic")
 	c.Unauthorized = cmp.Or(c.Unauthorized, codeOrClose)
+	c.OverlapCopies = cmp.Or(c.OverlapCopies, copiesForNone)
 	c.SysInterval = cmp.Or(c.SysInterval, 10*time.Second)
 	c.MaxSubscriptions = cmp.Or(c.MaxSubscriptions, 100_000)
 	c.Prefetch = cmp.Or(c.Prefetch, 100)

@@ -11,7 +11,7 @@
 // A new connection with the same client identifier closes the old one, waits for it, and takes over the session. One
 // server timer publishes the delayed wills of offline sessions and expires them. lifecycle.go says how a session follows
 // the imports, deletions and undos of its queue. late_will.go says when a will is too old to be retained.
-// sensor.go has what the session of an MQTT-SN client adds.
+// sensor.go has what the session of an MQTT-SN client adds. overlap.go says how a message is sent once for each matching subscription.
 //
 // # Clusters
 //

@@ -23,7 +23,8 @@ type outbox struct {
 
 		sent        map[uint16]sent // QoS 1 and 2 messages in flight, by packet identifier
 		unfinished  int             // messages in flight, including those that wait for a sync after PUBCOMP
-		pendingAcks int             // the client's publishes that still need their final ack
+		pendingAcks int32           // the client's publishes that still need their final ack
+		copiesSent  int32           // of the first of the deliveries; see overlap.go
 
 		quota   int  // limit for unfinished
 		stuck   bool // the next message must wait until one in flight completes
@@ -42,6 +43,8 @@ type sent struct {
 	released bool     // PUBREL has been sent, or will be after a sync
 	stale    bool     // not a message: the identifier stands for its block, see rewind.go
 	pinged   bool     // a PINGREQ has arrived since the block was released
+	isTwin   bool     // its PUBREL waits for the PUBREC of its message's last copy; see overlap.go
+	twins    uint8    // how many copies wait for this one
 	retained retained // identifies the message if it is a retained one
 }
 

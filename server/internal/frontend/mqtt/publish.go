@@ -41,8 +41,8 @@ func (c *conn) publish(p mqtt.Packet) error {
 func (c *conn) addPendingAcks(n int) int {
 	c.out.mu.Lock()
 	defer c.out.mu.Unlock()
-	c.out.mu.pendingAcks += n
-	return c.out.mu.pendingAcks
+	c.out.mu.pendingAcks += int32(n)
+	return int(c.out.mu.pendingAcks)
 }
 
 // resendAck resends an ack, unless the same ack is still waiting for a sync. What the ack promises is safe: the first one was sent
@@ -208,7 +208,9 @@ func (c *conn) stage(m *mqtt.Publish) (routed bool, err error) {
 	if err := terms.Message(p, c.server.cfg.Exchange, m.Payload, now, kept); err != nil {
 		return false, err
 	}
-	c.channel.SkipsOffline = m.QoS == 0 && c.server.cfg.SkipOfflineQoS0
+	if c.server.cfg.SkipOfflineQoS0 && c.channel.Skips == nil {
+		c.channel.Skips = c.skipsOffline
+	}
 	c.channel.AllOrNone = m.QoS == 2 && m.ID != 0 && c.hearsOfFullQueues() // a will has no id, and is never sent again
 	if routed, err = c.channel.Publish(p); err == nil && m.Retain && len(m.Payload) == 0 {
 		c.channel.Forget(kept) // after the message, which subscribers still receive
@@ -366,6 +368,9 @@ func (c *conn) release(id uint16) {
 // handlePubrec handles a PUBREC: the client has the message.
 func (c *conn) handlePubrec(a mqtt.Ack) {
 	o, release := &c.out, mqtt.Ack{Type: mqtt.PUBREL, ID: a.ID}
+	if c.getsCopies() {
+		c.releaseTwins(a.ID)
+	}
 	if a.Code.Failed() {
 		if one, ok := c.finished(a.ID, 2); ok {
 			c.forgetClaim(a.ID, one)
@@ -375,6 +380,10 @@ func (c *conn) handlePubrec(a mqtt.Ack) {
 	}
 	o.mu.Lock()
 	one, ok := o.mu.sent[a.ID]
+	if one.isTwin {
+		o.mu.Unlock()
+		return
+	}
 	first := ok && one.qos == 2 && !one.released
 	if first {
 		o.mu.sent[a.ID] = sent{qos: 2, released: true}

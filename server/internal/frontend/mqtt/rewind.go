@@ -70,27 +70,27 @@ func (s *staleIDs) has(id uint16) bool {
 }
 func (s *staleIDs) remove(id uint16) { s[id/staleBlock/8] &^= 1 << (id / staleBlock % 8) }
 
-// releaseStaleLocked sends the PUBRELs that must precede a message, and reports whether the message must wait. Its own identifier comes
+// releaseStaleLocked sends the PUBRELs that must precede a QoS 2 message, and reports whether the message must wait. Its own identifier comes
 // last, so that one PUBCOMP answers for all.
-func (w *writer) releaseStaleLocked(m *mqtt.Publish) bool {
+func (w *writer) releaseStaleLocked(own uint16) bool {
 	c, o := w.conn, &w.conn.out
-	if m.QoS != 2 || c.session.staleIDs == nil {
+	if c.session.staleIDs == nil {
 		return false
 	}
 	for i := range uint16(staleBlock) {
-		if o.mu.sent[m.ID^i].stale { // the release is under way
+		if o.mu.sent[own^i].stale { // the release is under way
 			return true
 		}
 	}
-	if !c.session.staleIDs.has(m.ID) {
+	if !c.session.staleIDs.has(own) {
 		return false
 	}
 	for i := staleBlock - 1; i >= 0; i-- {
-		if id := m.ID ^ uint16(i); id != 0 && o.mu.sent[id].qos != 2 {
+		if id := own ^ uint16(i); id != 0 && o.mu.sent[id].qos != 2 {
 			o.noteAckLocked(c, mqtt.Ack{Type: mqtt.PUBREL, ID: id})
 		}
 	}
-	o.beginLocked(m.ID, sent{qos: 2, released: true, stale: true})
+	o.beginLocked(own, sent{qos: 2, released: true, stale: true})
 	return true
 }
 

@@ -108,19 +108,30 @@ func (s *Server) updateSys() {
 // sendSys sends the values that a subscription matches and the client may read, with QoS 0. No lock may be held.
 func (c *conn) sendSys(values map[string]string, retained bool, matching func(topic []byte) []*subscription) {
 	for _, name := range slices.Sorted(maps.Keys(values)) {
-		m, wanted := mqtt.Publish{Topic: []byte(sysPrefix + name), Payload: []byte(values[name]), Retain: retained}, false
-		for _, sub := range matching(m.Topic) {
-			if wanted = true; sub.id != 0 {
-				m.Properties = m.Properties.AppendNumber(mqtt.SubscriptionID, sub.id)
-			}
-		}
-		if !wanted || !c.fits(&m, len(m.Payload)) {
+		topic := []byte(sysPrefix + name)
+		subs := matching(topic)
+		if len(subs) == 0 {
 			continue
 		}
-		if allowed, err := c.mayReceive(nil, m.Topic); err != nil {
+		if allowed, err := c.mayReceive(nil, topic); err != nil {
 			return
-		} else if allowed {
-			c.out.add(c, func(dst []byte) []byte { return mqtt.AppendPublish(dst, c.version, &m) })
+		} else if !allowed {
+			continue
+		}
+		perPacket := len(subs)
+		if c.getsCopies() {
+			perPacket = 1
+		}
+		for some := range slices.Chunk(subs, perPacket) {
+			m := mqtt.Publish{Topic: topic, Payload: []byte(values[name]), Retain: retained}
+			for _, sub := range some {
+				if sub.id != 0 {
+					m.Properties = m.Properties.AppendNumber(mqtt.SubscriptionID, sub.id)
+				}
+			}
+			if c.fits(&m, len(m.Payload)) {
+				c.out.add(c, func(dst []byte) []byte { return mqtt.AppendPublish(dst, c.version, &m) })
+			}
 		}
 	}
 }

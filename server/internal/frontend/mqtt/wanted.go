@@ -1,6 +1,8 @@
 package mqtt
 
 import (
+	"slices"
+
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/segment"
@@ -9,10 +11,10 @@ import (
 )
 
 // subscribed matches the message in w.terms against the client's subscriptions. It returns the QoS and retain flag to
-// send, and leaves the subscription identifiers in w.ids.
+// send, and leaves the subscription identifiers in w.ids. Subscriptions that get copies of their own are left in w.copies instead.
 func (w *writer) subscribed(d *queue.Delivery, of *subscription) (qos uint8, retain, wanted bool) {
 	c, m := w.conn, &w.terms
-	w.ids = w.ids[:0]
+	w.ids, w.copies = w.ids[:0], nil
 	add := func(s *subscription) {
 		qos, wanted = max(qos, s.QoS), true
 		retain = retain || s.RetainAsPublished && m.Retain
@@ -27,7 +29,7 @@ func (w *writer) subscribed(d *queue.Delivery, of *subscription) (qos uint8, ret
 	if m.Verbatim != nil && w.filtersMatch(d.Consumer.Tag, m.Verbatim) {
 		m.Topic, m.Exact = m.Verbatim, true
 	}
-	own, member := false, d.Consumer.Tag != ""
+	member := d.Consumer.Tag != ""
 	if member {
 		// The exchange also routes topics that the filter does not match, such as a.b for a/b.
 		if group, _, _ := topicfilter.ParseShared(d.Consumer.Tag); !topicfilter.Matches(group.Filter, m.Topic) {
@@ -35,10 +37,14 @@ func (w *writer) subscribed(d *queue.Delivery, of *subscription) (qos uint8, ret
 		}
 	}
 	w.matched = c.appendSubscribed(w.matched[:0], d.Consumer.Tag, m.Topic)
-	for _, s := range w.matched {
-		if s.NoLocal && m.Origin != 0 && m.Origin == originOf(c.session.key.name) {
-			own = true
-		} else {
+	own := m.Origin != 0 && len(w.matched) > 0 && m.Origin == originOf(c.session.key.name)
+	if own {
+		w.matched = slices.DeleteFunc(w.matched, func(s *subscription) bool { return s.NoLocal })
+	}
+	if len(w.matched) > 1 && c.getsCopies() {
+		add(w.splitMatches())
+	} else {
+		for _, s := range w.matched {
 			add(s)
 		}
 	}
@@ -46,6 +52,14 @@ func (w *writer) subscribed(d *queue.Delivery, of *subscription) (qos uint8, ret
 		return qos, retain, wanted
 	}
 	return 1, false, member || onlyByBinding(m) // a member that has just unsubscribed must not drop the group's message
+}
+
+// qosFor returns the QoS with which the message in w.terms is sent to a subscription that has the given one.
+func (w *writer) qosFor(subscribed uint8) uint8 {
+	if w.conn.server.cfg.UpgradeQoS {
+		return subscribed
+	}
+	return min(w.terms.QoS, subscribed)
 }
 
 // filtersMatch reports whether a topic matches the named shared subscription or, if shared is empty, one of the client's own.

@@ -1,6 +1,7 @@
 package mqtt
 
 import (
+	"math"
 	"slices"
 
 	"github.com/millrace-mq/millrace/internal/message"
@@ -21,7 +22,10 @@ type writer struct {
 	publish    mqtt.Publish
 	properties mqtt.Properties
 	matched    []*subscription
+	copies     []*subscription // a part of matched; see overlap.go
 	ids        []uint32
+
+	copiesSent int32 // of the first delivery that is still to be sent; see overlap.go
 
 	settled  []queue.Tag // deliveries to ack: sent with QoS 0
 	filtered []queue.Tag // deliveries that the client does not want or may not read
@@ -52,6 +56,7 @@ func (w *writer) returnToPool() {
 	}
 	clear(w.deliveries)
 	clear(w.matched)
+	w.copies = nil
 	w.Idle()
 	w.Bind(nil)
 	s.writers.Put(w)
@@ -90,6 +95,7 @@ func (w *writer) encode(atOnce int) {
 			w.putBack(w.deliveries[i:])
 			break
 		}
+		w.copiesSent = 0
 		if w.gathered() >= atOnce {
 			w.flush(w.FlushFull)
 		}
@@ -151,6 +157,7 @@ func (w *writer) takeLocked() bool {
 	w.deliveries = w.deliveries[:0]
 	if messages {
 		w.deliveries, o.mu.deliveries = o.mu.deliveries, w.deliveries
+		w.copiesSent, o.mu.copiesSent = o.mu.copiesSent, 0
 	}
 	return true
 }
@@ -160,7 +167,7 @@ func (w *writer) putBack(rest []queue.Delivery) {
 	o := &w.conn.out
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.mu.deliveries = slices.Insert(o.mu.deliveries, 0, rest...)
+	o.mu.deliveries, o.mu.copiesSent = slices.Insert(o.mu.deliveries, 0, rest...), w.copiesSent
 }
 
 // delivery appends a message from a queue. It returns false if an in-flight message must complete first.
@@ -198,7 +205,7 @@ func (w *writer) message(p *segment.Publish, r segment.Record, d *queue.Delivery
 		return true
 	}
 	qos, retain, wanted := w.subscribed(d, kept.of)
-	if missed := d != nil && d.LSN <= c.session.missedTo && d.Consumer.Tag == ""; !wanted || missed && min(w.terms.QoS, qos) == 0 {
+	if qos = w.qosFor(qos); !wanted || qos == 0 && w.missed(d) {
 		w.filtered = appendUnsettled(w.filtered, d)
 		return true
 	}
@@ -209,7 +216,7 @@ func (w *writer) message(p *segment.Publish, r segment.Record, d *queue.Delivery
 		w.withhold(d)
 		return true
 	}
-	*m = mqtt.Publish{QoS: min(w.terms.QoS, qos), Retain: retain, Dup: kept.again, Topic: w.terms.Topic, Properties: w.terms.Properties}
+	*m = mqtt.Publish{QoS: qos, Retain: retain, Dup: kept.again, Topic: w.terms.Topic, Properties: w.terms.Properties}
 	if c.version == mqtt.V5 && len(w.ids) > 0 {
 		w.properties = append(w.properties[:0], w.terms.Properties...)
 		for _, id := range w.ids {
@@ -221,11 +228,18 @@ func (w *writer) message(p *segment.Publish, r segment.Record, d *queue.Delivery
 		w.cannotSend(d, "the message exceeds the client's maximum packet size")
 		return true
 	}
+	// The identifier is derived from the LSN, so the client recognizes a resent message even after a crash.
+	m.ID = uint16(1 + r.LSN()%math.MaxUint16)
+	if len(w.copies) > 0 {
+		if !w.sendCopies(m, d) {
+			return false
+		}
+	} else if m.QoS > 0 && !w.number(m, d, kept, 0) {
+		return false
+	}
 	if m.QoS == 0 {
 		m.Dup = false
 		w.settled = appendUnsettled(w.settled, d)
-	} else if !w.number(m, r.LSN(), d, kept) {
-		return false
 	}
 	// If a power cut or a change of leader lost the record, the publisher's resend of a QoS 2 message would become a second message, and
 	// the client would know a retained message that the next leader does not have.
@@ -245,6 +259,13 @@ func (w *writer) message(p *segment.Publish, r segment.Record, d *queue.Delivery
 	if d != nil {
 		w.Trace(d, r)
 	}
+	w.appendPacket(m, d)
+	return true
+}
+
+// appendPacket appends a PUBLISH with the payload in w.terms.
+func (w *writer) appendPacket(m *mqtt.Publish, d *queue.Delivery) {
+	c := w.conn
 	c.server.sent.packets.Add(1)
 	c.server.sent.message(len(w.terms.Payload))
 	if c.named != nil && c.fits(m, len(w.terms.Payload)+aliasSize) {
@@ -253,7 +274,6 @@ func (w *writer) message(p *segment.Publish, r segment.Record, d *queue.Delivery
 	}
 	w.Buf = mqtt.AppendPublishHead(w.Buf, c.version, m, len(w.terms.Payload))
 	w.gather(w.terms.Payload, d)
-	return true
 }
 
 // cannotSend disposes of a message that the client cannot be sent. A group's message stays for other consumers. MQTT requires a session
@@ -277,18 +297,27 @@ func (c *conn) fits(m *mqtt.Publish, size int) bool {
 	return c.maxPacketSize == 0 || mqtt.PublishSize(c.version, m, size) <= int(c.maxPacketSize)
 }
 
-// number assigns a message its packet identifier. The identifier is derived from the LSN, so the client recognizes a
-// resent message even after a crash.
-func (w *writer) number(m *mqtt.Publish, lsn segment.LSN, d *queue.Delivery, kept retained) bool {
+// number records a message and its twins as in flight. It returns false if there is no room for all, or one of their packet identifiers
+// is in use.
+func (w *writer) number(m *mqtt.Publish, d *queue.Delivery, kept retained, twins int) bool {
 	o := &w.conn.out
-	m.ID = uint16(1 + lsn%(1<<16-1))
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if _, used := o.mu.sent[m.ID]; used || o.mu.unfinished >= w.windowLocked(m.QoS) || w.releaseStaleLocked(m) {
+	// The window may have shrunk since the twins were counted.
+	blocked := o.mu.unfinished > 0 && o.mu.unfinished+twins >= w.windowLocked(m.QoS)
+	for n := 0; n <= twins && !blocked; n++ {
+		id := copyID(m.ID, n)
+		_, used := o.mu.sent[id]
+		blocked = used || m.QoS == 2 && w.releaseStaleLocked(id)
+	}
+	if blocked {
 		o.mu.stuck = true
 		return false
 	}
-	one := sent{qos: m.QoS, retained: kept}
+	for n := twins; n > 0; n-- {
+		o.beginLocked(copyID(m.ID, n), sent{qos: 2, isTwin: true})
+	}
+	one := sent{qos: m.QoS, retained: kept, twins: uint8(twins)}
 	if d != nil && !d.Consumer.NoAck {
 		one.tag, m.Dup = d.Tag, d.Redelivered && d.Consumer.Tag == "" // in a group, the earlier delivery may have gone to another member
 	}
