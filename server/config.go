@@ -8,6 +8,7 @@ import (
 	"math"
 	"net"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/logquery"
@@ -32,6 +33,8 @@ type Config struct {
 	// Listen is a comma-separated list of host:port addresses for AMQP. Port 0 picks a free port. It may be empty if there is another
 	// port for AMQP, or a required one for another protocol.
 	Listen string
+	// SingleStackPorts are the TCP ports on which the host 0.0.0.0 means only IPv4, and :: only IPv6. On other ports, either means both.
+	SingleStackPorts []string
 	// TLSListen is the same for AMQP over TLS; empty means none. TLS names the certificates for all TLS ports.
 	TLSListen string
 	TLS       TLSConfig
@@ -44,7 +47,7 @@ type Config struct {
 	// TrustedProxies are the IP addresses and networks (CIDR) that may connect to a port with the PROXY protocol; empty allows all.
 	TrustedProxies []string
 	// HTTPListen is the host:port of the management API, and HTTPSListen the same over TLS; empty means none. With HTTPOptional, the
-	// server starts even if the port of HTTPListen is taken.
+	// server starts even if the port of HTTPListen is taken, but is then not ready.
 	HTTPListen, HTTPSListen string
 	HTTPOptional            bool
 	// HTTPS is the TLS configuration of HTTPSListen. Files that it does not name are those of TLS. Clients are asked for certificates
@@ -221,6 +224,11 @@ func (c Config) validateAddresses() error {
 	_, err := proxy.ParseTrusted(c.TrustedProxies)
 	_, hostsErr := c.bridgeHosts()
 	faults := []error{err, hostsErr, c.Stream.validate()}
+	for _, port := range c.SingleStackPorts {
+		if _, err := strconv.ParseUint(port, 10, 16); err != nil {
+			faults = append(faults, fmt.Errorf("single-stack port %q is not a port number", port))
+		}
+	}
 	all := c.listeners()
 	if !slices.ContainsFunc(all, func(l listener) bool { return !l.answersProbes() && !l.optional }) {
 		all = slices.Insert(all, 0, listener{service: serviceAMQP}) // reported as an empty address

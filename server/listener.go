@@ -38,7 +38,7 @@ type listener struct {
 	address  string // in the table of Config.listeners, a comma-separated list
 	protocol string // the name that the management API shows
 	service  service
-	optional bool // the server starts without this port if it is taken
+	optional bool // if this port is taken, the server starts without it, but is not ready
 
 	proxy, secure, webSocket bool
 
@@ -102,7 +102,8 @@ func (s *Server) listen(cfg *Config) error {
 			switch err, of := s.bind(l), names[l.service]; {
 			case err == nil:
 			case l.optional:
-				s.logger.Warn(of.name+" disabled: its port is in use; choose another with "+of.flag, "error", err)
+				s.portFault = fmt.Sprintf("%s disabled: its port is in use; free it and restart, choose another with %s, or set %[2]s none", of.name, of.flag)
+				s.logger.Warn(s.portFault, "error", err)
 			case l.service == serviceAMQP:
 				return err
 			default:
@@ -123,7 +124,7 @@ func (s *Server) bind(l listener) (err error) {
 	if l.protocol == protocolMQTTSN {
 		l.Listener, err = s.config.MQTT.SN.listen(l.address)
 	} else {
-		l.Listener, err = listenOn(socket, l.address, s.logger)
+		l.Listener, err = listenOn(socket, s.config.network(l.address), l.address, s.logger)
 	}
 	if err != nil {
 		return err
@@ -158,6 +159,18 @@ func (s *Server) bind(l listener) (err error) {
 	}
 	s.listeners = append(s.listeners, &l)
 	return nil
+}
+
+// network returns the network in which to listen on an address.
+func (c *Config) network(address string) string {
+	host, port, _ := net.SplitHostPort(address) // already validated
+	switch ip, err := netip.ParseAddr(host); {
+	case err != nil || !ip.IsUnspecified() || !slices.Contains(c.SingleStackPorts, port):
+		return "tcp"
+	case ip.Is4():
+		return "tcp4"
+	}
+	return "tcp6"
 }
 
 // tlsPort is a messaging port directly over TLS.

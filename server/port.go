@@ -27,8 +27,8 @@ const (
 	portWarnEvery = time.Minute           // between warnings
 )
 
-func listenOn(cfg net.ListenConfig, address string, logger *slog.Logger) (net.Listener, error) {
-	l, err := cfg.Listen(context.Background(), "tcp", address)
+func listenOn(cfg net.ListenConfig, network, address string, logger *slog.Logger) (net.Listener, error) {
+	l, err := cfg.Listen(context.Background(), network, address)
 	if err != nil {
 		return nil, err
 	}

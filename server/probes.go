@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"io"
 	"net/http"
 
@@ -8,7 +9,7 @@ import (
 )
 
 // probes maps the path of each probe to the check that it makes. A check returns why it fails, or "". Probes need no login, so they
-// tell nothing but the server's phase.
+// tell nothing but the server's phase, and that it lacks a port.
 var probes = map[string]func(*Server) string{
 	"/health/live":  func(*Server) string { return "" },
 	"/health/ready": (*Server).whyNotReady,
@@ -26,7 +27,7 @@ func (s *Server) whyNotReady() string {
 	if why := s.whyNotServing(); why != "" {
 		return why
 	}
-	return s.node.WhyNotReady()
+	return cmp.Or(s.portFault, s.node.WhyNotReady())
 }
 
 func (s *Server) whyNotServing() string {

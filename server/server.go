@@ -17,6 +17,7 @@ type Server struct {
 	node        *role.Node
 	config      *Config // as passed to Open
 	listeners   []*listener
+	portFault   string // says which optional port was taken, if any
 	logger      *slog.Logger
 	definitions *role.DefinitionsFile
 	control     *control.Server // nil if the socket could not be created
@@ -60,7 +61,7 @@ func Open(cfg Config) (*Server, error) {
 	s.openHTTP()
 	if err == nil {
 		err = s.node.Open(role.Ports{
-			Listeners: s.openPorts, Certificates: s.shownCertificates, ProxiesListed: s.proxiesListed(),
+			Listeners: s.openPorts, Certificates: s.shownCertificates, ProxiesListed: s.proxiesListed(), Fault: s.portFault,
 			AdmitRequest: httpconn.AdmitRequest, NewHTTPServer: s.httpServer, ReserveUsed: reserveUsed,
 		})
 	}

@@ -72,12 +72,13 @@ func configure(commandLine *pflag.FlagSet, path string) (configuration, error) {
 		notes, environ = slices.Concat(notes, erlangNotes, imageNotes), image.Environ()
 	}
 	given, temporaryErr := withTemporary(given)
-	given, portNotes, portErr := withPluginPorts(given, files)
+	given, portNotes, portErr := withPluginPorts(given, files, path != "")
 	given, tlsNotes := withoutUnusedTLS(given)
 	c, faults, wrong := newConfiguration(given)
 	variableNotes, variableErr := settings.CheckVariables(known, environ)
-	c.files, c.notes = files, slices.Concat(notes, fileNotes, portNotes, tlsNotes, variableNotes, c.doubts())
-	return c, errors.Join(fileErr, portErr, checkErlangFiles(files), variableErr, secretErr, settings.CheckSecrets(c.flags, given, os.LookupEnv), temporaryErr, wrong, blame(given, faults))
+	doubts, unitErr := c.doubts()
+	c.files, c.notes = files, slices.Concat(notes, fileNotes, portNotes, tlsNotes, variableNotes, doubts)
+	return c, errors.Join(fileErr, portErr, checkErlangFiles(files), variableErr, secretErr, settings.CheckSecrets(c.flags, given, os.LookupEnv), temporaryErr, wrong, unitErr, blame(given, faults))
 }
 
 // withoutUnusedTLS drops RabbitMQ's TLS options if no port uses TLS. RabbitMQ accepts that; with Millrace's own names it is an error.

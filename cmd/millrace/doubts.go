@@ -2,8 +2,10 @@ package main
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/pflag"
@@ -90,8 +92,10 @@ var plausibleValues = map[string]plausible{
 // leastMemoryShare is the lower bound of a memory limit that is a fraction.
 const leastMemoryShare = 0.01
 
-// doubts returns a warning for each setting that is valid but surely not meant. It says how the value was read.
-func (c configuration) doubts() (notes []string) {
+// doubts returns a warning for each setting that is valid but surely not meant. It says how the value was read. A size that lacks its
+// unit is an error instead, because the broker would give up its history or block all publishers. RabbitMQ's keys count bytes, so there
+// it is only a warning.
+func (c configuration) doubts() (notes []string, err error) {
 	c.flags.VisitAll(func(f *pflag.Flag) {
 		place := c.places[f.Name]
 		if !f.Changed || place.Flag == temporaryFlag {
@@ -101,13 +105,26 @@ func (c configuration) doubts() (notes []string) {
 		if place.Flag != "" {
 			subject = place.String()
 		}
-		if how := command.Misreading(f); how != "" {
+		bounds := plausibleValues[f.Name]
+		if n, lacks := bounds.lacksUnit(f); lacks && !place.IsRabbitMQKey() {
+			err = errors.Join(err, fmt.Errorf("%s %d needs a unit, such as %[2]dMiB or %[2]dGiB; write %[2]dB if you mean bytes", subject, n))
+		} else if how := command.Misreading(f); how != "" {
 			notes = append(notes, fmt.Sprintf("%s %s %s", subject, command.Typed(f), how))
-		} else if how := plausibleValues[f.Name].doubt(f); how != "" {
+		} else if how := bounds.doubt(f); how != "" {
 			notes = append(notes, subject+" "+how)
 		}
 	})
-	return append(notes, overruled(c.flags)...)
+	return append(notes, overruled(c.flags)...), err
+}
+
+// lacksUnit reports whether a size was written as a bare number that is too small to mean bytes.
+func (p plausible) lacksUnit(f *pflag.Flag) (n int64, lacks bool) {
+	n, err := strconv.ParseInt(strings.TrimSpace(command.Typed(f)), 10, 64)
+	if err != nil || !command.IsSize(f) || n == 1 && f.Value.Type() == "limit" { // that 1 is a fraction
+		return 0, false
+	}
+	least, _, _ := measure(f, p.least)
+	return n, 0 < n && n < least
 }
 
 // overruled returns a warning for each setting that asks for more history than --max-history-time allows.
@@ -164,7 +181,7 @@ func measure(f *pflag.Flag, text string) (n int64, words, advice string) {
 	case "size", "limit":
 		n, _ = units.ParseSize(text)
 		if words = text; n < 1<<20 {
-			words, advice = units.Count(n, "byte"), "add a unit such as MiB; "+advice
+			words, advice = units.Count(n, "byte"), "use a larger unit such as MiB; "+advice
 		}
 	default:
 		n, _ = strconv.ParseInt(text, 10, 64)

@@ -16,10 +16,11 @@ import (
 func TestSettingThatIsSurelyNotMeantDrawsAWarning(t *testing.T) {
 	for line, want := range map[string]string{
 		"backup-keep = 6m":                       ":1: backup-keep is read as 6 minutes",
-		"retain-bytes = 100":                     "retain-bytes is read as 100 bytes",
-		"memory-limit = 60":                      "memory-limit is read as 60 bytes",
+		"retain-bytes = 100B":                    "retain-bytes is read as 100 bytes",
+		"memory-limit = 60B":                     "memory-limit is read as 60 bytes",
 		"memory-limit = 0.006":                   "is read as 0.6% of the memory",
 		"max-queues = 0100":                      "max-queues 0100 is read as 64",
+		"max_message_size = 512":                 "max_message_size is read as 512 bytes",
 		"max-exchanges = 5":                      "max-exchanges is read as 5",
 		"max-message-size = 0":                   "is read as the default, 16MiB",
 		"mqtt-prefetch = 0":                      "is read as the default",
@@ -30,6 +31,7 @@ func TestSettingThatIsSurelyNotMeantDrawsAWarning(t *testing.T) {
 		"disk_free_limit.relative = 20":          "is read as 20 times the memory",
 		"vm_memory_high_watermark.relative = 60": "60 is read as a fraction",
 
+		"max-message-size = 4096": "", "retain-bytes = 1073741824": "", "memory-limit = 1": "",
 		"backup-keep = 90d": "", "retain-time = 10m": "", "retain-time = 1H30M": "", "retain-time = 5MIN": "", "retain-bytes = 0": "",
 		"memory-limit = 512M": "", "memory-limit = 0": "", "memory-limit = 0.4": "", "max-queues = 0": "", "max-queues = 07": "",
 		"mqtt-session-expiry = -1s": "", "consumer_timeout = 1800000": "", "disk_free_limit.relative = 1.5": "",
@@ -39,6 +41,32 @@ func TestSettingThatIsSurelyNotMeantDrawsAWarning(t *testing.T) {
 		if err != nil || want == "" && len(notes) > 0 || want != "" && (len(notes) != 1 || !strings.Contains(notes[0], want)) {
 			t.Errorf("%s: got %q and %v, want %q", line, notes, err, want)
 		}
+	}
+}
+
+func TestSmallSizeWithoutAUnitStopsTheStart(t *testing.T) {
+	refuses := func(t *testing.T, args ...string) {
+		t.Helper()
+		var out bytes.Buffer
+		streams := command.Streams{Out: &out, Err: &out}
+		if code := command.Run(t.Context(), main.RootCommand(), streams, append([]string{"serve", "--print-config"}, args...)); code != 2 {
+			t.Errorf("%q: exit code %d: %.300s", args, code, &out)
+		}
+	}
+	main.NewSettings().VisitAll(func(f *pflag.Flag) {
+		if !command.IsSize(f) {
+			return
+		}
+		t.Run(f.Name, func(t *testing.T) {
+			refuses(t, "--"+f.Name, "20")
+			refuses(t, "--config", writeConfig(t, f.Name+" = 512\n"))
+			t.Setenv("MILLRACE_"+strings.ToUpper(strings.ReplaceAll(f.Name, "-", "_")), "20")
+			refuses(t)
+		})
+	})
+	const want = ":1: retain_bytes 20 needs a unit, such as 20MiB or 20GiB; write 20B if you mean bytes"
+	if _, _, err := main.Configure(writeConfig(t, "retain_bytes = 20\n")); err == nil || !strings.HasSuffix(err.Error(), want) {
+		t.Errorf("error %v, want %s", err, want)
 	}
 }
 

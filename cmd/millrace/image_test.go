@@ -32,7 +32,7 @@ func TestTheImageTakesTheSettingsOfRabbitMQsImage(t *testing.T) {
 		"definitions":            {definitions, ann, "definitions=/d.json", ""},
 		"other Erlang arguments": {definitions + " -rabbit heartbeat 5 +S 1:1", ann, "definitions=/d.json heartbeat=5s", "ERL_ARGS"},
 		"plugins":                {"RABBITMQ_ENABLED_PLUGINS_FILE=plugins", ann, "mqtt=0.0.0.0:1883 mqtt-ws=0.0.0.0:15675", "rabbitmq_top is not supported"},
-		"MILLRACE_CONFIG":        {"MILLRACE_CONFIG=rabbitmq.conf", "default_user = guest\nlisten = :1\nmqtt = none", closed + "listen=0.0.0.0:5672 mqtt=none", only},
+		"MILLRACE_CONFIG":        {"MILLRACE_CONFIG=rabbitmq.conf", "default_user = guest\nlisten = :1\nmqtt = none", closed + "listen=:1 mqtt=none", only},
 		"a cleared listener":     {"MILLRACE_CONFIG=rabbitmq.conf;MILLRACE_LISTEN=", ann + "listen = :1", "listen=:1", ""},
 		"outside the image":      {guest + "MILLRACE_IMAGE=;RABBITMQ_NODE_PORT=5673", ann, closed + "default-user=guest listen=127.0.0.1:5673", ""},
 	} {
@@ -55,6 +55,49 @@ func TestTheImageTakesTheSettingsOfRabbitMQsImage(t *testing.T) {
 				if strings.Contains(warnings, text) != (text == test.warning) {
 					t.Errorf("want the warning %q, got:\n%s", test.warning, warnings)
 				}
+			}
+		})
+	}
+}
+
+func TestNoPortOpensThatTheFilesKeepClosed(t *testing.T) {
+	const (
+		both = "[rabbitmq_management,rabbitmq_prometheus]."
+		cert = "management.ssl.certfile = c\nmanagement.ssl.keyfile = k\n"
+		own  = "MILLRACE_CONFIG"
+	)
+	for name, test := range map[string]struct{ variable, file, plugins, inImage, outside string }{
+		"HTTPS only":             {"", cert + "management.ssl.port = 443", both, "http=none https=:443 metrics=0.0.0.0:15692", "http=none https=:443"},
+		"HTTPS by the old keys":  {"", "management.listener.ssl = true\nmanagement.listener.ssl_opts.certfile = c\nmanagement.listener.ssl_opts.keyfile = k", "", "http=none", "http=none"},
+		"HTTPS without a port":   {"", cert, "", "http=none https=0.0.0.0:15671", "http=none https=127.0.0.1:15671"},
+		"HTTP and HTTPS":         {own, cert + "management.ssl.port = 443\nmanagement.tcp.port = 80", both, "http=:80 https=:443", "http=:80 https=:443"},
+		"no plugin with a port":  {"", "heartbeat = 30", "[rabbitmq_shovel].", "http=none metrics=none mqtt=none", "http=none metrics= mqtt=none"},
+		"a dependent plugin":     {"", "heartbeat = 30", "[rabbitmq_shovel_management].", "http=0.0.0.0:15672 metrics=none", "http=127.0.0.1:15672"},
+		"keys without a plugin":  {own, "management.tcp.port = 80\nprometheus.tcp.port = 90\nstomp.listeners.tcp.1 = 1", "[].", "http=none metrics=none stomp=", "http=none metrics= stomp="},
+		"Millrace's own setting": {own, "http = :80", "[].", "http=:80", "http=:80"},
+		"closed by the file":     {own, "listen = none\nhttp = none\nmetrics = none\nmqtt = :1", "", "listen=none http=none metrics=none", "listen=none http=none"},
+		"only localhost":         {own, "listeners.tcp.1 = 127.0.0.1:5672", "", "listen=127.0.0.1:5672", "listen=127.0.0.1:5672"},
+		"only IPv4":              {"", "listeners.tcp.1 = 0.0.0.0:1\nmanagement.tcp.ip = 0.0.0.0", both, "single-stack-ports=[1,15672]", "single-stack-ports=[1,15672]"},
+		"IPv4 and IPv6":          {"", "listeners.tcp.1 = 0.0.0.0:1\nlisteners.tcp.2 = :::1", both, "single-stack-ports=[]", "single-stack-ports=[]"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			files := map[string]string{"rabbitmq.conf": test.file, "other.conf": test.file, "millrace.conf": "include rabbitmq.conf"}
+			if test.plugins != "" {
+				files["enabled_plugins"] = test.plugins
+			}
+			folder := writeFiles(t, files)
+			t.Setenv("RABBITMQ_CONFIG_FILES", filepath.Join(folder, "none"))
+			t.Setenv("RABBITMQ_ENABLED_PLUGINS_FILE", filepath.Join(folder, "enabled_plugins"))
+			variable, second := own, "millrace.conf"
+			if test.variable == "" {
+				variable, second = "RABBITMQ_CONFIG_FILE", "other.conf"
+			}
+			for _, file := range []string{"rabbitmq.conf", second} {
+				t.Setenv(variable, filepath.Join(folder, file))
+				t.Setenv("MILLRACE_IMAGE", "true")
+				wantSettings(t, "", test.inImage)
+				t.Setenv("MILLRACE_IMAGE", "")
+				wantSettings(t, "", test.outside)
 			}
 		})
 	}

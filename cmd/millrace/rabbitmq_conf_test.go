@@ -69,7 +69,7 @@ func TestValuesThatRabbitMQAcceptsAreAccepted(t *testing.T) {
 		{"listeners.tcp.1 = 0.0.0.0:5672\nlisteners.tcp.2 = :::5672\nlisteners.tcp.default = 5672", "listen=0.0.0.0:5672"},
 		{"listeners.tcp.default = 5672\nlisteners.tcp = none\nmqtt.listeners.tcp.1 = 1883", "listen=none mqtt=:1883"},
 		{"management.listener.port = 8080\nmanagement.listener.ssl = false", "http=:8080 https="},
-		{tlsLines + "management.listener.port = 8443\nmanagement.listener.ssl = true", "http=127.0.0.1:15672 https=:8443"},
+		{tlsLines + "management.listener.port = 8443\nmanagement.listener.ssl = true", "http=none https=:8443"},
 		{"management.listener.ssl = true\nmanagement.listener.ssl_opts.certfile = c\nmanagement.listener.ssl_opts.keyfile = k", "https=:15671 tls-cert=c"},
 		{tlsLines + "management.ssl.port = 1\nmanagement.ssl.certfile = c2\nmanagement.ssl.keyfile = k2", "tls-cert=c https-cert=c2 https-key=k2"},
 		{tlsLines + "management.ssl.verify = verify_peer\nmanagement.ssl.fail_if_no_peer_cert = TRUE", "tls-verify=none https-verify=require"},

@@ -66,6 +66,7 @@ func (f *serveFlags) complete(c *cobra.Command) {
 	completeLogins(c)
 	command.Choices(c, "sync", "disk\twhen fdatasync has returned", "os\twhen the kernel has it")
 	command.Choices(c, "log-level", "debug", "info", "warn", "error")
+	command.Choices(c, "mqtt-overlap-copies", "none", "5.0", "all")
 	command.Choices(c, "log-format", "text", "json")
 	command.Choices(c, "tls-verify", "none", "peer\tif the client sends one", "require")
 	command.Choices(c, "https-verify", "none", "peer\tif the client sends one", "require")
@@ -82,6 +83,7 @@ const defaultHTTP = "127.0.0.1:15672"
 func (f *serveFlags) listeners(flags *pflag.FlagSet) {
 	flags.StringVar(&f.cfg.Listen, "listen", "127.0.0.1:5672", "`addresses` for AMQP, comma-separated, or none; port 0 picks a free port")
 	flags.StringVar(&f.cfg.TLSListen, "tls-listen", "", "`address` for AMQP over TLS, usually port 5671")
+	flags.StringSliceVar(&f.cfg.SingleStackPorts, "single-stack-ports", nil, "TCP `ports` on which 0.0.0.0 means only IPv4, and [::] only IPv6; on other ports, either means both")
 	flags.StringVar(&f.cfg.WebSocketListen, "amqp-ws", "", "`address` for AMQP over WebSocket, at any path")
 	flags.StringVar(&f.cfg.WebSocketTLSListen, "amqp-wss", "", "`address` for AMQP over WebSocket with TLS")
 	flags.StringSliceVar(&f.cfg.WebSocketOrigins, "amqp-ws-origins", nil, "web page `origins` allowed to use AMQP over WebSocket, such as https://shop.example; empty allows all")

@@ -12,7 +12,7 @@ var commonFlags = command.FlagGroup{
 // subjects cover all flags of serve. They are also the tables of docs/reference/configuration.md.
 var subjects = []command.Subject{
 	{Name: "startup", Title: "Startup", Flags: "config temporary print-config json help"},
-	{Name: "connections", Title: "Connections", Flags: "listen tls-listen amqp-ws* heartbeat"},
+	{Name: "connections", Title: "Connections", Flags: "listen tls-listen amqp-ws* single-stack-ports heartbeat"},
 	{Name: "management", Title: "Management API and metrics", Flags: "http https http-* https-max-connections metrics* schema"},
 	{Name: "tls", Title: "Certificates", Flags: "tls-* https-*"},
 	{Name: "proxies", Title: "Proxies", Flags: "*-proxy-protocol trusted-proxies"},

@@ -258,7 +258,7 @@ func startManaged(t testing.TB) (b *brokertest.Broker, api string) {
 	t.Helper()
 	brokertest.NeedsProcess(t)
 	port := brokertest.FreePort(t)
-	b = brokertest.Start(t, t.TempDir(), "--http", fmt.Sprint("127.0.0.1:", port))
+	b = brokertest.Start(t, t.TempDir(), "--http", fmt.Sprint("127.0.0.1:", port), "--mqtt", "none")
 	return b, fmt.Sprint("http://127.0.0.1:", port)
 }
 

@@ -78,7 +78,7 @@ func (m *readerMachine) command(script string) *exec.Cmd {
 	c.Dir, c.Stdin = m.dir, strings.NewReader("secret\n")
 	c.Env = slices.Concat([]string{
 		"PATH=" + filepath.Dir(brokertest.Binary(m.t)) + ":" + os.Getenv("PATH"), "HOME=" + m.dir,
-		"MILLRACE_DATA=millrace-data", "MILLRACE_LISTEN=127.0.0.1:0", "MILLRACE_HTTP=none", "MILLRACE_SEGMENT_SIZE=256KiB",
+		"MILLRACE_DATA=millrace-data", "MILLRACE_LISTEN=127.0.0.1:0", "MILLRACE_HTTP=none", "MILLRACE_MQTT=none", "MILLRACE_SEGMENT_SIZE=256KiB",
 	}, m.env)
 	return c
 }

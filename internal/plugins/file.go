@@ -20,13 +20,16 @@ func Parse(text string) []string {
 	return pluginName.FindAllString(erlangComment.ReplaceAllString(text, ""), -1)
 }
 
-// Enable adds names to [File], and reports whether any was new. It writes in place, because the file may be a mount point.
+// Enable adds names to [File], and reports whether any was new. It writes in place, because the file may be a mount point. A new file
+// begins with the plugins that the image runs without one.
 func Enable(names []string) (changed bool, err error) {
 	text, err := os.ReadFile(File())
-	if err != nil && !os.IsNotExist(err) {
+	all := Parse(string(text))
+	if os.IsNotExist(err) {
+		all = []string{"rabbitmq_management", "rabbitmq_prometheus"}
+	} else if err != nil {
 		return false, err
 	}
-	all := Parse(string(text))
 	for _, name := range names {
 		if !slices.Contains(all, name) {
 			all, changed = append(all, name), true

@@ -26,7 +26,7 @@ func UseUnits(flags *pflag.FlagSet) {
 		case f.Value.Type() == "int" && name == "bytes":
 			f.Value = bytesValue{f.Value}
 		}
-		if isDuration(f) || isInteger(f) {
+		if isDuration(f) || isInteger(f) || IsSize(f) {
 			f.Value = &typedValue{Value: f.Value}
 		}
 	})
@@ -35,6 +35,9 @@ func UseUnits(flags *pflag.FlagSet) {
 func isDuration(f *pflag.Flag) bool {
 	return f.Value.Type() == "duration" || f.Value.Type() == "period"
 }
+
+// IsSize reports whether a flag takes a size, perhaps among other forms.
+func IsSize(f *pflag.Flag) bool { return f.Value.Type() == "size" || f.Value.Type() == "limit" }
 
 func isInteger(f *pflag.Flag) bool {
 	return slices.Contains([]string{"int", "int32", "int64", "uint", "uint16", "uint32", "uint64"}, f.Value.Type())

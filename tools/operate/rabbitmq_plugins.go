@@ -81,7 +81,8 @@ func arePluginsEnabled(c *ctl) error {
 func enablePlugins(c *ctl) error {
 	c.announce(strings.Join(c.args, "\n"))
 	listeners := plugins.Listeners(c.args)
-	if err := checkPlugins(c); err != nil || len(listeners) == 0 {
+	hasPort := len(listeners) > 0 || plugins.Serves(c.args, "management") || plugins.Serves(c.args, "prometheus")
+	if err := checkPlugins(c); err != nil || !hasPort {
 		return err
 	}
 	if inImage, _ := strconv.ParseBool(os.Getenv("MILLRACE_IMAGE")); inImage && (c.client == nil || !c.chosen.Remote) {

@@ -41,7 +41,7 @@ func interpret(d *loader, flags *pflag.FlagSet) (given []Setting, notes []string
 			r.faults = append(r.faults, at(l.place(), l.key, err))
 		}
 	}
-	return r.given, append(r.notes, r.ignoredNotes()...), joinFaults(r.faults)
+	return append(r.singleStackPorts(), r.given...), append(r.notes, r.ignoredNotes()...), joinFaults(r.faults)
 }
 
 // reading is the result of the lines so far.

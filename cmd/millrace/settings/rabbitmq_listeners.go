@@ -109,3 +109,26 @@ func advertised(l line, f file) (string, error) {
 	prefix := strings.ToLower(l.key[:len(l.key)-len("host")])
 	return strings.TrimSuffix(net.JoinHostPort(strings.Trim(f.last(prefix+"host"), "[]"), f.last(prefix+"port")), ":"), nil
 }
+
+// singleStackPorts returns the setting that keeps IPv6 closed on the ports for which RabbitMQ's keys name only 0.0.0.0.
+func (r *reading) singleStackPorts() []Setting {
+	hasIPv6 := func(port string) bool {
+		return slices.ContainsFunc(r.file.lines, func(l line) bool {
+			host, itsPort, _ := splitAddress(l.value)
+			return strings.Contains(strings.ToLower(l.key), "listeners.") && itsPort == port && (host == "" || host == "::")
+		})
+	}
+	var ports []string
+	var from Place
+	for _, s := range r.given {
+		for address := range strings.SplitSeq(s.Value, ",") {
+			if port, ok := strings.CutPrefix(address, "0.0.0.0:"); ok && s.From.IsRabbitMQKey() && !hasIPv6(port) && !slices.Contains(ports, port) {
+				ports, from = append(ports, port), s.From
+			}
+		}
+	}
+	if ports == nil {
+		return nil
+	}
+	return []Setting{{"single-stack-ports", strings.Join(ports, ","), from}}
+}

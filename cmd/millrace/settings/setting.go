@@ -44,6 +44,11 @@ func (p Place) String() string {
 	return "default"
 }
 
+// IsRabbitMQKey reports whether the setting was given by one of RabbitMQ's keys, and not by a spelling of its own name.
+func (p Place) IsRabbitMQKey() bool {
+	return p.Key != "" && slices.ContainsFunc(translations, func(t translation) bool { return matches(t.key, strings.ToLower(p.Key)) })
+}
+
 // FromCommandLine returns the flags that were set on the command line.
 func FromCommandLine(parsed *pflag.FlagSet) (given []Setting) {
 	parsed.Visit(func(f *pflag.Flag) {

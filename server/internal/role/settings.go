@@ -59,6 +59,8 @@ type Ports struct {
 	// Listeners and Certificates are shown by the management API.
 	Listeners    func() []admin.Listener
 	Certificates func() []monitor.Certificate
+	// Fault says which port the server runs without, if any.
+	Fault string
 	// ProxiesListed is set if only trusted proxies can send a PROXY header.
 	ProxiesListed bool
 	// AdmitRequest keeps new connections from displacing a request's connection, until ended is called.

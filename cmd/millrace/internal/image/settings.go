@@ -14,21 +14,18 @@ import (
 var Default = settings.Place{Variable: marker}
 
 // Settings adds the image's defaults to the given settings, and returns warnings. ownConfig says that --config or MILLRACE_CONFIG
-// named the files. As in released images, such files neither replace the first three listeners nor open the broker to guest by naming it.
+// named the files. Such files do not open the broker to guest by naming it.
 func (f Files) Settings(given []settings.Setting, ownConfig bool) (all []settings.Setting, notes []string) {
-	given = slices.Clone(given)
-	listen := func(flag, port string, overridesFiles bool) {
-		if _, set := os.LookupEnv(settings.Variable(flag)); set { // an empty variable removes the default
-			return
+	listen := func(flag, port string) {
+		if _, set := os.LookupEnv(settings.Variable(flag)); !set { // an empty variable removes the default
+			all = append(all, settings.Setting{Flag: flag, Value: "0.0.0.0:" + port, From: Default})
 		}
-		all = append(all, settings.Setting{Flag: flag, Value: "0.0.0.0:" + port, From: Default})
-		given = slices.DeleteFunc(given, func(s settings.Setting) bool { return overridesFiles && s.Flag == flag && s.From.File != "" })
 	}
-	listen("listen", "5672", ownConfig)
-	listen("http", "15672", ownConfig)
-	listen("metrics", "15692", ownConfig)
+	listen("listen", "5672")
+	listen("http", "15672")
+	listen("metrics", "15692")
 	for _, l := range plugins.Listeners(f.plugins()) {
-		listen(l.Flag, l.Port, false)
+		listen(l.Flag, l.Port)
 	}
 	for _, s := range given {
 		switch name := s.From.Variable; {
