@@ -48,7 +48,7 @@ func importRefusesRestrictions(t *testing.T) {
 	const bridge = "connection up\naddress 127.0.0.1\ntopic # out\n"
 	for line, converts := range map[string]bool{
 		"use_username_as_clientid true": false, "clientid_prefixes secure-": false, "crlfile revoked.pem": false, "max_qos 1": false,
-		"retain_available false": false, "allow_zero_length_clientid false": false, "check_retain_source true": false, "socket_domain ipv6": false,
+		"retain_available false": false, "allow_zero_length_clientid false": false, "check_retain_source true": false, "protocol mqttsn": false,
 		"psk_file keys": false, "acl_fle acl": false, bridge + "bridge_require_ocsp true": false, bridge + "bridge_capath /own": false,
 		bridge + "bridge_tls_version tlsv1.3": false, bridge + "topic a/#/b in": false,
 		"use_username_as_clientid false": true, "max_connections 10": true, "max_queued_messages 100": true, "websockets_headers_size 2048": true,

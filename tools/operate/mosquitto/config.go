@@ -131,9 +131,10 @@ func (c *Config) set(key string, o option) {
 	}
 }
 
-// active returns the listeners that Mosquitto opens. Without a listener line, that is one on localhost.
+// active returns the listeners that Mosquitto opens for MQTT. Without a listener line, that is one on localhost.
 func (c *Config) active() []*listener {
 	first := *c.listeners[0]
+	all := append([]*listener{&first}, c.listeners[1:]...)
 	switch {
 	case c.isLocalOnly():
 		first.port, first.host = "1883", "127.0.0.1"
@@ -141,10 +142,13 @@ func (c *Config) active() []*listener {
 	case slices.ContainsFunc(listenerKeys, first.opensPort):
 		first.port = "1883"
 	default:
-		return c.listeners[1:]
+		all = all[1:]
 	}
-	return append([]*listener{&first}, c.listeners[1:]...)
+	return slices.DeleteFunc(all, (*listener).servesAPI)
 }
+
+// servesAPI reports whether the listener is for the HTTP API and the dashboard of Mosquitto 2.1.
+func (l *listener) servesAPI() bool { return l.options["protocol"].word() == "http_api" }
 
 // opensPort reports whether an option before the first listener line makes Mosquitto 2.0 open a listener of its own. One that repeats
 // its default does not.

@@ -92,6 +92,8 @@ type conversion struct {
 	anonymous string // the user of anonymous clients; empty if they are refused
 	notes     []string
 	faults    []error
+
+	sessionLimits map[string]any // by policy key
 }
 
 func (c *conversion) notef(format string, args ...any) {
@@ -118,6 +120,7 @@ func Migrate(s Source) (result Result, err error) {
 		return result, err
 	}
 	if s.Config != nil {
+		c.readSessionLimits()
 		result.Settings = c.settingsFile()
 	}
 	c.addUsersOfACL()

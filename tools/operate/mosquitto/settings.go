@@ -24,21 +24,20 @@ type settings struct {
 
 // defaults are the settings for Mosquitto's defaults. Rare checkpoints spare an SD card; Mosquitto saves every 30 minutes.
 var defaults = map[string]string{
-	"listen": "none", "http": "none", // the commands use the data folder's control socket
+	"listen": "none", "http": "none", "metrics": "none", // the commands use the data folder's control socket
 	"mqtt": "none", "mqtt-unauthorized": "drop", "mqtt-open-subscriptions": "true", "mqtt-skip-offline-qos0": "true",
-	"mqtt-plain-user-names": "true", "mqtt-prefetch": "20", "checkpoint-every": "1m",
+	"mqtt-plain-user-names": "true", "mqtt-prefetch": "20", "mqtt-overlap-copies": "5.0", "checkpoint-every": "1m",
 }
 
 // alike has the options that restrict clients, each with the value that restricts nothing. Any other value stops the conversion.
 var alike = map[string]string{
 	"allow_zero_length_clientid": "true", "retain_available": "true", "max_qos": "2", "use_username_as_clientid": "false",
-	"check_retain_source": "false", "socket_domain": "ipv4",
+	"check_retain_source": "false",
 }
 
 // harmless has the options that neither restrict, protect nor join, each with its default. Another value gets a note.
 var harmless = map[string]string{
-	"auto_id_prefix": "auto-", "allow_duplicate_messages": "false", "upgrade_outgoing_qos": "false",
-	"max_inflight_bytes": "0", "dhparamfile": "", "http_dir": "", "websockets_headers_size": "", "retry_interval": "", "store_clean_interval": "",
+	"auto_id_prefix": "auto-", "max_inflight_bytes": "0", "dhparamfile": "", "http_dir": "", "websockets_headers_size": "", "retry_interval": "", "store_clean_interval": "",
 }
 
 // limits are the numeric options that have a setting. A value is clamped to the range of the setting.
@@ -62,22 +61,19 @@ var convertedKeys = strings.Fields(`listener protocol certfile keyfile cafile ca
 	use_subject_as_username psk_hint bind_interface allow_anonymous password_file acl_file per_listener_settings persistent_client_expiration
 	persistence persistence_file persistence_location autosave_interval autosave_on_changes pid_file user set_tcp_nodelay
 	connection_messages log_dest log_type log_facility log_timestamp log_timestamp_format websockets_log_level queue_qos0_messages tls_version
-	ciphers max_queued_messages max_queued_bytes`)
+	ciphers max_queued_messages max_queued_bytes allow_duplicate_messages upgrade_outgoing_qos socket_domain`)
 
 // advice explains options that have no setting.
 var advice = map[string]string{
 	"crlfile":                  "delete the users of revoked certificates instead",
 	"use_username_as_clientid": "write %u for %c in the ACL instead",
-	"socket_domain":            "give the listener an IPv6 address, such as ::",
 	"psk_file":                 "TLS with pre-shared keys is not supported",
 }
 
 // settingsFile returns a configuration file that makes the broker behave like Mosquitto.
 func (c *conversion) settingsFile() []byte {
 	s := &settings{conversion: c, values: maps.Clone(defaults)}
-	if c.Config.global.isTrue("queue_qos0_messages") {
-		delete(s.values, "mqtt-skip-offline-qos0")
-	}
+	s.addDelivery()
 	s.addListeners()
 	s.addLogins()
 	s.addLimits()
@@ -102,21 +98,63 @@ var (
 	hostName   = regexp.MustCompile(`^\w[-\w.]*$`)
 )
 
+// portSettings has, by protocol, the settings for its ports without and with TLS.
+var portSettings = map[string][2]string{"mqtt": {"mqtt", "mqtt-tls"}, "websockets": {"mqtt-ws", "mqtt-wss"}}
+
+// addDelivery converts the options that decide which messages a subscriber gets.
+func (s *settings) addDelivery() {
+	global := s.Config.global
+	if global.isTrue("queue_qos0_messages") {
+		delete(s.values, "mqtt-skip-offline-qos0")
+	}
+	if global.isTrue("allow_duplicate_messages") {
+		s.values["mqtt-overlap-copies"] = "all"
+	}
+	if global.isTrue("upgrade_outgoing_qos") {
+		s.values["mqtt-upgrade-qos"] = "true"
+	}
+	if len(s.sessionLimits) > 0 {
+		s.values["mqtt-skip-full-sessions"] = "true"
+	}
+}
+
+// host returns the address that a listener binds, and whether Mosquitto opens it for only one version of IP.
+func (s *settings) host(l *listener) (host string, singleStack bool) {
+	domain := l.options["socket_domain"]
+	all, known := map[string]string{"": "0.0.0.0", "ipv4": "0.0.0.0", "ipv6": "::"}[domain.word()]
+	if !known {
+		s.faultf(domain, "socket_domain must be ipv4 or ipv6")
+	}
+	if o, ok := l.options["bind_interface"]; ok {
+		s.notef("%s: bind_interface is not converted, so the port is open on localhost only; enter the interface's address", o.where)
+		return "127.0.0.1", false
+	}
+	if l.host == "" {
+		return all, domain.value != ""
+	}
+	return l.host, net.ParseIP(l.host).IsUnspecified()
+}
+
 func (s *settings) addListeners() {
+	for _, l := range s.Config.listeners {
+		if l.servesAPI() {
+			s.notef("%s: the listener for Mosquitto's HTTP API is not converted; for Millrace's console, set http", l.options["protocol"].where)
+		}
+	}
 	addresses, seen := make(map[string][]string), make(map[string]bool)
 	for _, l := range s.Config.active() {
 		line, secure := l.options["listener"], l.options["certfile"].value != ""
-		host := cmp.Or(l.host, "0.0.0.0")
-		if o, ok := l.options["bind_interface"]; ok {
-			host = "127.0.0.1"
-			s.notef("%s: bind_interface is not converted, so the port is open on localhost only; enter the interface's address", o.where)
-		}
+		host, singleStack := s.host(l)
+		protocol := l.options["protocol"]
+		names, known := portSettings[cmp.Or(protocol.word(), "mqtt")]
 		port, err := strconv.ParseUint(l.port, 10, 16)
 		address := net.JoinHostPort(host, fmt.Sprint(port))
 		_, notIP := netip.ParseAddr(host)
 		switch {
 		case err != nil:
 			s.faultf(line, "%.50q is not a port", l.port)
+		case !known:
+			s.faultf(protocol, "the protocol %.50q is unknown; remove this listener from a copy of the file", protocol.word())
 		case port == 0:
 			s.notef("%s: the listener is not converted: Unix sockets are not supported", line.where)
 		case l.options["psk_hint"].value != "" && !secure:
@@ -126,9 +164,8 @@ func (s *settings) addListeners() {
 		case seen[address]:
 			s.faultf(line, "another listener already uses %s", address)
 		default:
-			names := [2]string{"mqtt", "mqtt-tls"}
-			if l.options["protocol"].word() == "websockets" {
-				names = [2]string{"mqtt-ws", "mqtt-wss"}
+			if ports := addresses["single-stack-ports"]; singleStack && !slices.Contains(ports, fmt.Sprint(port)) {
+				addresses["single-stack-ports"] = append(ports, fmt.Sprint(port))
 			}
 			name := names[0]
 			if secure {
@@ -299,6 +336,5 @@ func (s *settings) checkTheRest() {
 		s.notef("the lowest max_connections now limits all MQTT ports together")
 	}
 	s.notef("unlike Mosquitto by default, Millrace keeps any number of QoS 1 and 2 messages for an offline client unless the file limits them, " +
-		"keeps sessions and retained messages through a restart, sends a retained message whose publisher has lost access, needs TLS 1.2, " +
-		"and refuses a login with code 4, not 5")
+		"keeps sessions and retained messages through a restart, sends a retained message whose publisher has lost access, and needs TLS 1.2")
 }
