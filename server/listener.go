@@ -124,7 +124,7 @@ func (s *Server) bind(l listener) (err error) {
 	if l.protocol == protocolMQTTSN {
 		l.Listener, err = s.config.MQTT.SN.listen(l.address)
 	} else {
-		l.Listener, err = listenOn(socket, s.config.network(l.address), l.address, s.logger)
+		l.Listener, err = listenOn(socket, s.config.Network(l.address), l.address, s.logger)
 	}
 	if err != nil {
 		return err
@@ -161,8 +161,8 @@ func (s *Server) bind(l listener) (err error) {
 	return nil
 }
 
-// network returns the network in which to listen on an address.
-func (c *Config) network(address string) string {
+// Network returns the network in which the server listens on an address: tcp, tcp4 or tcp6.
+func (c *Config) Network(address string) string {
 	host, port, _ := net.SplitHostPort(address) // already validated
 	switch ip, err := netip.ParseAddr(host); {
 	case err != nil || !ip.IsUnspecified() || !slices.Contains(c.SingleStackPorts, port):
