@@ -44,6 +44,8 @@ type Config struct {
 	Group  int
 	// RestartBridge restarts one of the links that Monitor shows, and reports whether it still exists.
 	RestartBridge func(bridge.Key) bool
+	// AwaitBridges calls [bridge.Supervisor.AwaitSources] in this group, or in all. It is nil if no bridges run.
+	AwaitBridges func(ctx context.Context, inAllGroups bool)
 	// Backlogs is [bridge.Supervisor.Backlogs]. It is nil if no bridges run.
 	Backlogs func(context.Context, *broker.VHost, *bridge.Future) ([]bridge.Backlog, error)
 	// ResumeBridges ends the pause that follows a restore, and returns the number of virtual hosts that were paused.
@@ -395,6 +397,7 @@ func (a *API) serve(out http.ResponseWriter, r *request) {
 		}
 		answer, err := r.run(e)
 		if err == nil {
+			r.awaitBridges()
 			r.warnOfReverts(w.Header())
 			r.warnOfSkipped(w.Header())
 			warnOfInput(w.Header(), r)

@@ -110,3 +110,21 @@ func resumeInGroups(r *request) (any, error) {
 	}
 	return answer, err
 }
+
+// bridgeRoutes are the routes that may start bridges. The value says whether those may be in other groups.
+var bridgeRoutes = map[string]bool{
+	"PUT /api/parameters/{component}/{vhost}/{parameter}": false,
+	"PUT /api/policies/{vhost}/{policy}":                  false,
+	"POST /api/bridges/resume":                            false, // each group answers it
+	"POST /api/definitions":                               true,
+	"POST /api/all-configuration":                         true,
+	"POST /api/definitions/{vhost}":                       true,
+	"POST /api/vhosts/{name}/undo":                        true,
+}
+
+// awaitBridges delays the answer to a request that may have started bridges, so that they miss no message that the client publishes next.
+func (r *request) awaitBridges() {
+	if inAllGroups, starts := bridgeRoutes[r.Method+" "+r.path]; starts && r.api.AwaitBridges != nil {
+		r.api.AwaitBridges(r.Context(), inAllGroups && !isPart(r.Request))
+	}
+}

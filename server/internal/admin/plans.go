@@ -95,7 +95,9 @@ func (run *planRun) write(w http.ResponseWriter, r *request) error {
 	if r.stage == planning {
 		line, err = run.plan()
 	} else {
-		line, err = run.apply(stop)
+		if line, err = run.apply(stop); line.Result != nil {
+			r.awaitBridges()
+		}
 	}
 	if errors.Is(context.Cause(ctx), errStopped) && err != nil {
 		err = errStopped

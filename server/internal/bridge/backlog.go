@@ -3,11 +3,14 @@ package bridge
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"slices"
 	"sync"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/chans"
 	"github.com/millrace-mq/millrace/internal/client"
+	"github.com/millrace-mq/millrace/internal/forward"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/bridge/spec"
 	"github.com/millrace-mq/millrace/server/internal/broker"
@@ -18,6 +21,8 @@ const (
 	// countTimeout limits the wait for other brokers to count backlogs, and countsAtOnce the links that ask at the same time.
 	countTimeout = 3 * time.Second
 	countsAtOnce = 16
+	// idleTime is longer than most round trips, so a link that works off a backlog forwards something in that time.
+	idleTime = 300 * time.Millisecond
 )
 
 // Future holds the settings of a virtual host after a change.
@@ -38,7 +43,8 @@ type Backlog struct {
 	Messages int64 // or Unknown
 	// InUse says that the link consumes from the queue. Another broker does not count the messages that the link has received.
 	InUse bool
-	// Count asks the broker at At for the number of ready messages. It is nil if that cannot tell.
+	// Count asks the broker at At for the number of ready messages. It is nil if that cannot tell. The queue then counts as empty
+	// while its link is idle.
 	Count func(context.Context, *Attempt) (int64, error)
 }
 
@@ -76,11 +82,15 @@ func (s *Supervisor) Backlogs(ctx context.Context, vh *broker.VHost, next *Futur
 			if q := vh.QueueNamed(b.Queue); q != nil {
 				b.Messages = int64(vh.MessagesIn(q))
 			}
-		} else if j := jobs[b.Link]; j != nil && b.Count != nil {
+		} else if j := jobs[b.Link]; j != nil {
 			turns <- struct{}{}
 			counting.Go(func() {
 				defer func() { <-turns }()
-				s.count(ctx, b, plans[b.Link], j)
+				if b.Count != nil {
+					s.count(ctx, b, plans[b.Link], j)
+				} else if j.isIdle(ctx) {
+					b.Messages = 0
+				}
 			})
 		}
 	}
@@ -116,6 +126,12 @@ func (s *Supervisor) count(ctx context.Context, b *Backlog, plan *Plan, running 
 	if b.Messages = ready; b.InUse {
 		b.Messages += int64(running.meter.Status().Pending)
 	}
+}
+
+// isIdle reports whether a link runs, and gets no message for idleTime.
+func (j *job) isIdle(ctx context.Context) bool {
+	before := j.meter.Status()
+	return before.State == forward.Running && chans.Sleep(ctx, idleTime) && j.meter.Status() == before
 }
 
 // BacklogAt returns the backlog of a queue at the first of some alternatives that answers.
@@ -178,7 +194,7 @@ func (s *shovel) Abandons(vh *broker.VHost, key Key, future *Future) (all []Back
 }
 
 // Abandons implements [Collector].
-func (b *mqttBridge) Abandons(_ *broker.VHost, key Key, future *Future) (all []Backlog, _ error) {
+func (b *mqttBridge) Abandons(vh *broker.VHost, key Key, future *Future) (all []Backlog, _ error) {
 	next, err := future.shovelIn(key)
 	if err != nil {
 		return nil, err
@@ -189,7 +205,13 @@ func (b *mqttBridge) Abandons(_ *broker.VHost, key Key, future *Future) (all []B
 			all = append(all, Backlog{Link: key, Queue: name, Deleted: name == b.queues.session})
 		}
 	}
-	collects := slices.ContainsFunc(b.MQTT.In, func(r spec.TopicRule) bool { return r.QoS > 0 })
+	stored, err := vh.LoadState(filtersKey(key, Destination))
+	if err != nil {
+		return nil, err
+	}
+	var remote sessionFilters
+	_ = json.Unmarshal(stored, &remote) // a bridge that has never connected has none, and so no session
+	collects := remote.Session != "" && slices.ContainsFunc(b.MQTT.In, func(r spec.TopicRule) bool { return r.QoS > 0 })
 	if collects && (ends || len(b.Leaves(&mqttBridge{Shovel: *next})) > 0) {
 		all = append(all, Backlog{Link: key, At: b.Destination.URIs[0].String(), Deleted: ends})
 	}

@@ -11,6 +11,8 @@
 // A message that a destination will never take is the exception. The broker itself stores it, and only then does the bridge
 // ack it: see aside.go.
 //
+// A link prepares its source before it reaches for its destination, and [Supervisor.AwaitSources] lets a change of settings wait for that.
+//
 // Between Millrace ends a link forwards each message once: see [Attempt.ExactlyOnce] and package numbering.
 //
 // The [Supervisor] has one goroutine, which sleeps until parameters change, or the topology of a virtual host that federates. It then asks

@@ -19,6 +19,10 @@ type job struct {
 	resumed bool          // made from a cleanupRecord
 	removed time.Time     // zero while the link is wanted; owned by the runner
 
+	// sourceTried is closed by noteSourceTried: when the link has first prepared its source or failed to, or is no longer wanted.
+	sourceTried     chan struct{}
+	noteSourceTried func()
+
 	mu struct { // a leaf lock
 		sync.Mutex
 		source, destination End
@@ -31,9 +35,15 @@ type job struct {
 }
 
 func (r *runner) newJob(plan *Plan) *job {
-	j := &job{Plan: plan, created: time.Now(), queues: &r.queues}
+	j := &job{Plan: plan, created: time.Now(), queues: &r.queues, sourceTried: make(chan struct{})}
+	j.noteSourceTried = sync.OnceFunc(func() { close(j.sourceTried) })
 	j.log.logger = r.supervisor.cfg.Logger.With("vhost", plan.VHost, "bridge", plan.Key.String())
-	j.meter.Reported = j.log.report
+	j.meter.Reported = func(state forward.State, cause string) {
+		j.log.report(state, cause)
+		if state != forward.Starting {
+			j.noteSourceTried()
+		}
+	}
 	j.mu.source, j.mu.destination, j.mu.backlog = plan.Source, plan.Destination, Unknown
 	return j
 }

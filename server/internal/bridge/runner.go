@@ -41,7 +41,8 @@ func newRunner(s *Supervisor, key Key) *runner {
 func (r *runner) want(plan *Plan) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	switch old := r.mu.job; {
+	old := r.mu.job
+	switch {
 	case plan == nil && old == nil:
 		return
 	case plan == nil:
@@ -50,6 +51,9 @@ func (r *runner) want(plan *Plan) {
 		return
 	default:
 		r.mu.job = r.newJob(plan)
+	}
+	if old != nil {
+		old.noteSourceTried()
 	}
 	r.mu.interrupt()
 }

@@ -50,6 +50,8 @@ type shovel struct {
 	host      *broker.VHost
 	parameter access.VHostParameter
 
+	prepared atomic.Bool // see [earlySource]
+
 	// Set whenever the source is opened.
 	fromExchange atomic.Bool
 	volatile     atomic.Bool  // see [forward.Options]
@@ -121,7 +123,9 @@ func (s *shovel) forward(ctx context.Context, a *Attempt, progress *progress) er
 	if s.replays() {
 		source = progress.trackReplay(source)
 	}
-	return forward.Run(ctx, progress.track(source), destination, options)
+	early := &earlySource{shovel: s, attempt: a, open: progress.track(source)}
+	defer early.close()
+	return forward.Run(ctx, early.take, early.before(destination), options)
 }
 
 func (s *shovel) deleteItself() error {

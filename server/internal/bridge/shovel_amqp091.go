@@ -44,12 +44,7 @@ func (s *shovel) consume(ctx context.Context, a *Attempt, progress *progress, co
 	if err != nil {
 		return nil, err
 	}
-	var queue *amqp.QueueDeclareOk
-	if from.Queue == "" {
-		queue, err = s.bindSourceQueue(a, conn, uri, from.Exchange, from.Key)
-	} else {
-		queue, err = declare(conn, &from.End, from.DeleteAfter.QueueLength)
-	}
+	queue, err := s.declareSource(a, conn, uri)
 	s.fromExchange.Store(from.Queue == "")
 	// Millrace itself stores the offset of a consumer that names none.
 	peeker, isStream := streamPeeker{a, uri, from.Queue}, s.namesOffset() && !config.NoAck
@@ -75,6 +70,15 @@ func (s *shovel) consume(ctx context.Context, a *Attempt, progress *progress, co
 		return nil, err
 	}
 	return consumer, nil
+}
+
+// declareSource makes sure that the queue from which the shovel consumes exists.
+func (s *shovel) declareSource(a *Attempt, conn *client.Conn, uri spec.URI) (*amqp.QueueDeclareOk, error) {
+	from := &s.Source
+	if from.Queue == "" {
+		return s.bindSourceQueue(a, conn, uri, from.Exchange, from.Key)
+	}
+	return declare(conn, &from.End, from.DeleteAfter.QueueLength)
 }
 
 // consumeStream takes over the connection, also if it fails.
@@ -120,19 +124,12 @@ func (s *shovel) destination091(a *Attempt) forward.OpenDestination {
 	}
 }
 
-// declare makes sure that the queue of an end exists. For an exchange, it binds a queue that lasts as long as the connection. It asks
-// about a predeclared queue only if count is true, because RabbitMQ wants a permission for that.
+// declare makes sure that the queue of an end exists. It asks about a predeclared queue only if count is true, because
+// RabbitMQ wants a permission for that.
 func declare(conn *client.Conn, end *spec.End, count bool) (*amqp.QueueDeclareOk, error) {
 	conn.SetTimeout(client.CallTimeout)
 	defer conn.SetTimeout(0)
-	switch {
-	case end.Queue == "":
-		queue, err := askQueue(conn, &amqp.QueueDeclare{Exclusive: true, Arguments: amqp.Table{"x-queue-type": "classic"}})
-		if err == nil {
-			_, err = conn.Ask(&amqp.QueueBind{Queue: queue.Queue, Exchange: end.Exchange, RoutingKey: end.Key}, amqp.QueueBindOkID)
-		}
-		return queue, err
-	case end.Predeclared && !count:
+	if end.Predeclared && !count {
 		return &amqp.QueueDeclareOk{Queue: end.Queue}, nil
 	}
 	queue, err := askQueue(conn, &amqp.QueueDeclare{Queue: end.Queue, Passive: true}) // an existing queue may have other arguments

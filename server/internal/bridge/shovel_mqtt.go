@@ -42,6 +42,7 @@ func (b *mqttBridge) Run(ctx context.Context, a *Attempt) error {
 	if err := b.keepMessages(ctx, a); err != nil {
 		return err
 	}
+	a.job.noteSourceTried()
 	err := b.connectAndRun(ctx, a, false)
 	for errors.Is(err, mqttlink.ErrStrike) && chans.Sleep(ctx, strikePause) {
 		err = b.connectAndRun(ctx, a, true)

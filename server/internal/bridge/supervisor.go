@@ -127,6 +127,26 @@ func (s *Supervisor) Restart(key Key) bool {
 	return r != nil && r.restart()
 }
 
+// sourceTimeout is how long after a link's creation AwaitSources waits for it. Its source may be in a group without a leader.
+const sourceTimeout = 10 * time.Second
+
+// AwaitSources waits until the new links whose sources are in this broker have their queues and bindings there, or have failed. Whatever
+// the caller publishes next then waits for those links. It does not wait for other brokers.
+func (s *Supervisor) AwaitSources(ctx context.Context) {
+	for _, r := range s.currentRunners() {
+		j := r.wantedJob()
+		if j == nil || j.Source.VHost == "" || chans.Closed(j.sourceTried) {
+			continue
+		}
+		select {
+		case <-j.sourceTried:
+		case <-time.After(time.Until(j.created.Add(sourceTimeout))):
+		case <-s.serving.Done():
+		case <-ctx.Done():
+		}
+	}
+}
+
 // SetHosts changes the hosts that links may dial, and ends the connections to others.
 func (s *Supervisor) SetHosts(h Hosts) {
 	if old := s.hosts.Swap(&h); old.restricted != h.restricted || !slices.Equal(old.rules, h.rules) {

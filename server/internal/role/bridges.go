@@ -1,7 +1,10 @@
 package role
 
 import (
+	"context"
 	"net"
+	"sync"
+	"time"
 
 	"github.com/millrace-mq/millrace/server/internal/bridge"
 	"github.com/millrace-mq/millrace/server/internal/bridge/federation"
@@ -16,6 +19,25 @@ func (t *term) newBridges(cfg *Settings) *bridge.Supervisor {
 		Planners: []bridge.Planner{bridge.PlanShovels, federation.Plan},
 		Resumers: map[bridge.Kind]bridge.Resumer{bridge.Shovel: bridge.ResumeShovel, bridge.FederatedExchange: federation.Resume},
 	})
+}
+
+// awaitBridges waits until the new bridges of this group, or of all groups, have prepared their local sources.
+func (t *term) awaitBridges(ctx context.Context, inAllGroups bool) {
+	t.bridges.AwaitSources(ctx)
+	if inAllGroups && t.cluster != nil {
+		t.cluster.awaitBridgesBesides(ctx, t.group)
+	}
+}
+
+// awaitBridgesBesides implements clusterHooks.
+func (m *member) awaitBridgesBesides(ctx context.Context, own int) {
+	var calls sync.WaitGroup
+	for group := range m.groups.Count() {
+		if group != own {
+			calls.Go(func() { _, _ = m.call(ctx, group, &call{AwaitBridges: true}, time.Second) }) // a group without a leader takes no messages
+		}
+	}
+	calls.Wait()
 }
 
 // serveBridge serves a bridge's connection to this broker in a new goroutine, or closes it if the term is closing.

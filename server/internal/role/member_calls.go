@@ -109,6 +109,8 @@ type call struct {
 	Count    *queueName        `json:"count,omitempty"`
 	Author   access.Author     `json:"author"`
 	Changes  [][]byte          `json:"changes,omitempty"`
+	// An older node takes AwaitBridges for an empty list of changes.
+	AwaitBridges bool `json:"await_bridges,omitempty"`
 }
 
 // callReply is what a call returns: counts, the outcome of a part, whether events have subscribers, or a revision that has the reclaimed hosts.
@@ -215,6 +217,9 @@ func callTimeout(c *call) time.Duration {
 	if c.Count != nil {
 		return countWait
 	}
+	if c.AwaitBridges {
+		return clientWait
+	}
 	return 10 * time.Minute
 }
 
@@ -228,6 +233,8 @@ func (m *member) answerCall(t *term, c *call) (reply callReply, err error) {
 		reply.Heard, err = t.broker.ImportEvents(c.Events)
 	case c.Count != nil:
 		reply.Counts, err = c.Count.count(t)
+	case c.AwaitBridges:
+		t.bridges.AwaitSources(t.aborted)
 	case c.Revision:
 		reply.Revision, err = m.offerDirectory(t)
 	case c.Reclaim != nil:

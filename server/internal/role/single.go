@@ -56,6 +56,9 @@ func (s *single) open(cfg *Settings) (err error) {
 	if err == nil {
 		s.term.broker.StartUploads()
 		s.term.bridges.Start()
+		if file.atStart { // the first clients must find the queues of the file's bridges
+			s.term.bridges.AwaitSources(s.term.aborted)
+		}
 	}
 	return err
 }

@@ -66,6 +66,7 @@ type clusterHooks interface {
 	nodeNames() []string
 	uploading(group int) shipper.Cluster
 	passBridge(*frontend.Inside)
+	awaitBridgesBesides(ctx context.Context, group int)
 	streamNodes(group int, secure bool) (leader string, others []string, ok bool)
 }
 
@@ -126,7 +127,7 @@ func (t *term) openAPI(cfg *Settings) {
 		Broker: t.broker, Monitor: m, MQTT: t.mqtt, Listeners: n.ports.Listeners, Certificates: n.ports.Certificates, LogTool: cfg.LogTool, Schemas: cfg.Schemas,
 		Version: n.version, Logger: n.logger, Admitted: n.ports.AdmitRequest, Definitions: t.configuredDefinitions,
 		PathPrefix: cfg.PathPrefix, RestartBridge: t.bridges.Restart, ResumeBridges: t.bridges.EndPause, CheckBridgeHosts: t.bridges.CheckHosts,
-		MaxHistoryTime: cfg.Broker.MaxHistoryTime, Backlogs: t.bridges.Backlogs,
+		MaxHistoryTime: cfg.Broker.MaxHistoryTime, Backlogs: t.bridges.Backlogs, AwaitBridges: t.awaitBridges,
 		MaxMessageSize: func() uint64 { return n.settings.Load().AMQP.AMQP091.MaxMessageSize },
 	}
 	if t.shipper != nil {
