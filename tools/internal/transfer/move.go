@@ -40,6 +40,7 @@ type move struct {
 
 	// These have the delayed exchanges of a definitions file, and its queues that cannot move, by virtual host.
 	delayed, leftOut map[string][]string
+	reserved         map[string][]string // those of leftOut whose names begin with "amq."
 }
 
 // MoveCommand is 'millrace move'.
@@ -191,7 +192,7 @@ func (m *move) queuesOf(path, vhost string) (map[string]map[string]bool, error) 
 		return nil, fmt.Errorf("definitions file %s: %w", path, err)
 	}
 	found, only := map[string]map[string]bool{}, vhost
-	m.delayed, m.leftOut = map[string][]string{}, map[string][]string{}
+	m.delayed, m.leftOut, m.reserved = map[string][]string{}, map[string][]string{}, map[string][]string{}
 	for _, x := range file.Exchanges {
 		if host := *cmp.Or(x.VHost, &vhost); x.Type == "x-delayed-message" {
 			m.delayed[host] = append(m.delayed[host], x.Name)
@@ -208,7 +209,7 @@ func (m *move) queuesOf(path, vhost string) (map[string]map[string]bool, error) 
 			command.Undone(m.command, "queue %s in vhost %s is not moved: it is a stream; copy it with --streams", q.Name, vhost)
 		case strings.HasPrefix(q.Name, "amq."):
 			m.leftOut[vhost] = append(m.leftOut[vhost], q.Name)
-			command.Undone(m.command, "queue %s in vhost %s is not moved: its name is reserved by the source broker, so it cannot be declared", q.Name, vhost)
+			m.reserved[vhost] = append(m.reserved[vhost], q.Name)
 		default:
 			if found[vhost] == nil {
 				found[vhost] = map[string]bool{}
@@ -305,6 +306,9 @@ func (m *move) run(ctx context.Context, all []vhostMove) error {
 	}
 	for _, b := range all {
 		errs = append(errs, m.reportLeftovers(ctx, b))
+	}
+	for _, vhost := range slices.Sorted(maps.Keys(m.reserved)) {
+		errs = append(errs, m.reportReserved(ctx, vhost))
 	}
 	return inOneLine(errs...)
 }

@@ -65,6 +65,30 @@ func (m *move) reportLeftovers(ctx context.Context, b vhostMove) error {
 	return err
 }
 
+// reportReserved names the queues that cannot be moved because of their names, unless they are empty or gone.
+func (m *move) reportReserved(ctx context.Context, vhost string) error {
+	from, _ := client.ParseURL(m.fromURL, m.trust) // the move has checked it
+	from.VHost = vhost
+	conn, err := client.Dial(ctx, from, client.Config{Product: product, Name: product + " move"})
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	var arguments amqp.Table
+	if conn.Transfers() {
+		arguments = amqp.Table{amqp.TransferUnackedArgument: true}
+	}
+	for _, queue := range m.reserved[vhost] {
+		conn.SetTimeout(client.CallTimeout)
+		q, left, err := ask(conn, queue, arguments)
+		empty := err == nil && left == "" && q.MessageCount == 0 && (q.ConsumerCount == 0 || conn.Transfers()) // a consumer may hold unacked messages
+		if !empty && !client.ClosedWith(err, amqp.NotFound) {
+			command.Undone(m.command, "queue %s in vhost %s is not moved: its name is reserved by the source broker, so it cannot be declared", queue, vhost)
+		}
+	}
+	return nil
+}
+
 // countAtTarget returns the lengths of the target's queues that have no consumer, unless the target is Millrace, which refuses a message
 // that would overflow a queue.
 func (m *mover) countAtTarget(ctx context.Context) (lengths map[string]int64, err error) {
