@@ -27,9 +27,9 @@ func LogCommand(offline Offline) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "log",
 		Short: "search and inspect the log",
-		Long: `Search and inspect the log in a data folder. With --url, search, explain, cat, tail, stat, outcomes and export read the
-log of a remote broker instead. These commands are read-only and work while the broker is running, except for compact,
-rebuild-index and verify --repair, which need a stopped broker.`,
+		Long: `Search and inspect the log in a data folder. With --url, all except verify, compact and rebuild-index use a remote
+broker instead. These commands are read-only and work while the broker is running, except for compact, rebuild-index
+and verify --repair, which need a stopped broker.`,
 		GroupID: command.GroupHistory,
 	}
 	c.AddCommand(inspect.SearchCommand(), inspect.LsCommand(), inspect.StatCommand(), inspect.CatCommand(),

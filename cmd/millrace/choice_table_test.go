@@ -95,10 +95,11 @@ var commandUses = map[use][]string{
 	},
 	readsLog: {
 		"audit", "log cat: --queue q", "log explain: --selector JMSPriority>=0", "log export: --queue q -o -", "log outcomes: --queue q", "log search: body --queue q", "log stat: --queue q", "log tail",
+		"log bindings", "log ls: --quick", "log queue: q",
 	},
 	replays:       {"replay: --queue q --to-queue sink --flat-out"},
 	backsUp:       {"backup: -"},
-	readsFolder:   {"log bindings", "log ls: --quick", "log queue: q", "log verify"},
+	readsFolder:   {"log verify"},
 	changesFolder: {"cluster recover", "log compact", "log rebuild-index", "log verify: --repair", "restore: -"},
 	noBroker: {
 		"bench list", "bench merge: x", "cluster secret", "completion: bash", "context add: x nonsense", "context delete: x", "context ls", "context use: x",

@@ -101,6 +101,8 @@ type Step struct {
 	Bytes      int64  `json:"bytes,omitzero"`
 	Consumers  int    `json:"consumers,omitzero"`
 	SideEffect bool   `json:"side_effect,omitzero"` // the action does not name it
+	// Harmless means that a loss needs no consent: it takes no message, or only those that would end with their client anyway.
+	Harmless bool `json:"harmless,omitzero"`
 }
 
 // Totals counts the messages of all steps, by their kind.

@@ -39,6 +39,9 @@ func (v View) TakesScope() bool {
 	return v == Search || v == Cat || v == Tail || v == Stat || v == Outcomes || v == Explain || v == Export
 }
 
+// ShowsState reports whether a view shows the files, a queue or the bindings, instead of a selection of records.
+func (v View) ShowsState() bool { return v == Files || v == Queue || v == Bindings }
+
 // Query is a question to the log of one raft group. [Query.Flags] describes the fields that a user can set, and their views.
 type Query struct {
 	View  View

@@ -33,6 +33,7 @@ type client struct {
 	changed  atomic.Bool
 	dryRun   bool // requests that would change the broker are not sent
 	consents bool // as with --yes
+	cautious bool // at a terminal, the command also asks about messages that an undo can restore
 	live     bool // the command refreshes its output, so one incomplete answer is no failure
 }
 

@@ -63,7 +63,7 @@ const rateSample = 500 * time.Millisecond
 func connectionClose() *cobra.Command {
 	c := &cobra.Command{
 		Use: "close [NAME…]", Short: "close connections by name, or all connections of a user", Args: command.Args("[NAME…]"),
-		Long:    "Close connections by the NAME or the CLIENT that 'millrace connection ls' shows, or all connections of a user.\nUnacked messages are requeued.",
+		Long:    "Close connections by the NAME or the CLIENT that 'millrace connection ls' shows, or all connections of a user.\nUnacked messages are requeued. Exclusive and auto-delete queues end with their clients, as after any disconnect.",
 		Example: "\n  millrace connection close '10.0.0.7:52114 -> 10.0.0.1:5672'\n  millrace connection close --user billing",
 	}
 	user := c.Flags().String("user", "", "close all connections of this `user`")
@@ -93,6 +93,8 @@ func connectionClose() *cobra.Command {
 			closed += outcome.Totals.ByVerb["closed"]
 			if a.dryRun && !*asJSON {
 				printPlan(c.OutOrStdout(), outcome, true)
+			} else if !a.dryRun {
+				warnOfSideEffects(c.ErrOrStderr(), outcome)
 			}
 		}
 		return printAnswer(c.OutOrStdout(), *asJSON, object{"closed": closed, "dry_run": a.dryRun}, onlyIf(!a.dryRun, units.Count(closed, "connection")+" closed\n"))

@@ -78,6 +78,15 @@ func (a *client) perform(ctx context.Context, c *cobra.Command, action *api.Acti
 	header := http.Header{}
 	if yes, _ := c.Flags().GetBool("yes"); yes || a.consents {
 		header.Set(api.TokenHeader, api.AnyPlan)
+	} else if a.cautious && command.Interactive(c) {
+		line, err := a.sendStage(ctx, c.ErrOrStderr(), api.PlanPrefix, action, header)
+		if err == nil && (line.Plan.Totals.Lost > 0 || line.Plan.NeedsConsent) {
+			err = askConsent(ctx, c, &line)
+		}
+		if err != nil {
+			return nil, err
+		}
+		header.Set(api.TokenHeader, line.Plan.Token)
 	}
 	for {
 		line, err := a.sendStage(ctx, c.ErrOrStderr(), api.ApplyPrefix, action, header)
@@ -101,17 +110,21 @@ func (a *client) setQuietly(ctx context.Context, c *cobra.Command, action *api.A
 	return err
 }
 
-// applyAtOnce performs an action whatever its plan is, as RabbitMQ's tools do. It prints the losses that would have needed consent.
+// applyAtOnce performs an action whatever its plan is, as RabbitMQ's tools do. It prints its side effects and the parts that it skips.
 func (a *client) applyAtOnce(ctx context.Context, stderr io.Writer, action *api.Action) (*api.Plan, error) {
 	line, err := a.sendStage(ctx, stderr, api.ApplyPrefix, action, http.Header{api.TokenHeader: {api.AnyPlan}})
 	if line.Result != nil {
-		for _, s := range line.Result.Steps {
-			if s.Kind == api.Skips || s.Kind == api.Loses && s.SideEffect {
-				fmt.Fprintln(stderr, "warning:", terminal.Safe(s.Text))
-			}
-		}
+		warnOfSideEffects(stderr, line.Result)
 	}
 	return line.Result, err
+}
+
+func warnOfSideEffects(stderr io.Writer, result *api.Plan) {
+	for _, s := range result.Steps {
+		if s.Kind == api.Skips || s.Kind == api.Loses && s.SideEffect {
+			fmt.Fprintln(stderr, "warning:", terminal.Safe(s.Text))
+		}
+	}
 }
 
 // sendStage returns a line with a plan or a result, or an error, or a result and an error.

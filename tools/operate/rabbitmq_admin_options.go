@@ -3,9 +3,7 @@ package operate
 import (
 	"cmp"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"io/fs"
 	"net"
 	"net/url"
 	"os"
@@ -218,9 +216,13 @@ func (a *admin) readEnvironment() (err error) {
 
 // readConfig reads a section of the configuration file, in INI or TOML. Only the default section of the default file may be missing.
 func (a *admin) readConfig() error {
-	text, err := os.ReadFile(cmp.Or(a.option("config"), filepath.Join(os.Getenv("HOME"), ".rabbitmqadmin.conf")))
+	file := cmp.Or(a.option("config"), filepath.Join(os.Getenv("HOME"), ".rabbitmqadmin.conf"))
 	optional := a.option("config") == "" && a.option("node") == ""
-	if err != nil && !(optional && errors.Is(err, fs.ErrNotExist)) {
+	if _, err := os.Stat(file); optional && err != nil {
+		return nil // there is none, or sudo -u has kept another user's HOME
+	}
+	text, err := os.ReadFile(file)
+	if err != nil {
 		return err
 	}
 	wanted, section, found := cmp.Or(a.option("node"), "default"), "", false

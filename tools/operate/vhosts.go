@@ -130,9 +130,13 @@ func vhostIgnoreHeader() *cobra.Command {
 }
 
 func vhostDelete() *cobra.Command {
-	c := &cobra.Command{Use: "delete NAME", Short: "delete a virtual host and everything in it", Args: command.Args("NAME")}
+	c := &cobra.Command{
+		Use: "delete NAME", Short: "delete a virtual host and everything in it", Args: command.Args("NAME"),
+		Long: "Delete a virtual host and everything in it. At a terminal, the command asks first if the virtual host has messages.",
+	}
 	yesFlag(c)
 	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
+		a.cautious = true // the command names none of the queues that it deletes
 		return a.act(ctx, c, newAction(http.MethodDelete, path("vhosts", args[0]), nil))
 	})
 }

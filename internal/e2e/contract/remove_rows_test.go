@@ -124,15 +124,15 @@ func messageRemovals() []removal {
 		{name: "transactional messages", action: "POST /api/transactions/$vhost/unchecked/release", given: []string{useIDs}, feed: (*cell).holdOrders, final: true},
 		{
 			name: "connection", action: "DELETE /api/connections/$target", command: "connection close $vhost", given: []string{addUser, grantUser},
-			feed: (*cell).feedExclusive, asks: true, final: true, ofConnection: true,
-		},
-		{
-			name: "connections of a user", action: "DELETE /api/connections/username/$vhost", given: []string{addUser, grantUser},
 			feed: (*cell).feedExclusive, final: true, ofConnection: true,
 		},
 		{
+			name: "connections of a user", action: "DELETE /api/connections/username/$vhost", command: "connection close --user $vhost",
+			given: []string{addUser, grantUser}, feed: (*cell).feedExclusive, final: true, ofConnection: true,
+		},
+		{
 			name: "user with an exclusive queue", action: "DELETE /api/users/$vhost", command: "user delete $vhost", given: []string{addUser, grantUser},
-			feed: (*cell).feedExclusive, asks: true, final: true, ofConnection: true,
+			feed: (*cell).feedExclusive, final: true, ofConnection: true,
 		},
 		{name: "MQTT sessions", action: "DELETE /api/mqtt-sessions/$vhost?prefix=", command: "mqtt delete-session --all", feed: (*cell).feedSession},
 		{name: "retained messages", action: "DELETE /api/mqtt-retained/$vhost?prefix=", command: "mqtt delete-retained --all", feed: (*cell).retainOrders},

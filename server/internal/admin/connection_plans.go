@@ -45,7 +45,8 @@ func (r *request) addClosings(p *plan.Plan, connections ...monitor.Connection) {
 	r.addLossesOfClosing(p, connections)
 }
 
-// addLossesOfClosing adds the exclusive and auto-delete queues whose messages would go with some connections.
+// addLossesOfClosing adds the exclusive and auto-delete queues whose messages would go with some connections. That needs no consent:
+// their clients have declared them to end with any disconnect.
 func (r *request) addLossesOfClosing(p *plan.Plan, connections []monitor.Connection) {
 	type queueName struct{ vhost, name string }
 	closed, vhosts := make(map[*broker.Connection]bool), make(map[string]bool)
@@ -63,7 +64,7 @@ func (r *request) addLossesOfClosing(p *plan.Plan, connections []monitor.Connect
 		owner, owned := q.OwnedBy()
 		step := api.Step{
 			Kind: api.Loses, Subject: fmt.Sprintf("queue %q", q.Name), Verb: "deleted", Detail: "with its " + units.Count(n, "message"),
-			VHost: q.VHost, Object: q.Name, ID: fmt.Sprint(q.ID), Messages: n, Bytes: q.Bytes, SideEffect: true,
+			VHost: q.VHost, Object: q.Name, ID: fmt.Sprint(q.ID), Messages: n, Bytes: q.Bytes, SideEffect: true, Harmless: true,
 		}
 		switch {
 		case n == 0:

@@ -67,7 +67,7 @@ func endpoints() []endpoint {
 		{get, "/api/audit", management, ofLog, "List the newest 100 changes of the audit trail; only the user's own, except for an administrator: by, vhost, name, since, before, group", showAudit},
 		{get, "/api/log/{command}", administrator, ofLog, "Run 'millrace log' with --json: cat, tail, stat, outcomes, explain, queue or ls; its flags and group are the parameters", readLog},
 		{get, "/api/log-commands", management, ofAny, "List the raft groups whose logs the user can read", showLogGroups},
-		{get, "/api/log-commands/{command}", management, ofLog, "Run a command for 'millrace log --url', on the queues that the user may read: search, explain, cat, tail, stat, outcomes, export or audit", callLogCommand},
+		{get, "/api/log-commands/{command}", management, ofLog, "Run a command for 'millrace log --url', on the queues that the user may read: search, explain, cat, tail, stat, outcomes or export; for administrators also audit, ls, queue or bindings", callLogCommand},
 		{get, "/api/amqp", management, ofNode, "List the node's AMQP ports; as a WebSocket, carry AMQP for 'millrace replay --url'", showAMQPPorts},
 		{get, "/api/disk", administrator, ofLog, "Show what takes the log's disk space, and why each file stays: group", showDisk},
 		{get, "/api/digest", administrator, ofLog, "Show a digest of the durable state and its record number: group; 503 while the log keeps growing", digest},

@@ -61,10 +61,11 @@ type logCommand struct{ query *logquery.Query }
 
 func callLogCommand(r *request) (any, error) {
 	view, admin := logquery.View(r.names["command"]), r.user.MayAdminister()
-	if !view.TakesScope() && view != logquery.Audit || r.api.LogTool == nil {
+	wholeLog := view == logquery.Audit || view.ShowsState()
+	if !view.TakesScope() && !wholeLog || r.api.LogTool == nil {
 		return nil, notFound
 	}
-	if view == logquery.Audit && !admin {
+	if wholeLog && !admin {
 		return nil, r.check(administrator)
 	}
 	parameters, err := r.groupOfLog()

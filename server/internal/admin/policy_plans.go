@@ -130,6 +130,10 @@ func describeShift(p *plan.Plan, vhost string, s *topology.PolicyShift, named ma
 	}
 	if step.SideEffect {
 		step.Detail += ", because only one policy applies"
+		step.Harmless = s.Endangered == ""
+	}
+	if step.SideEffect && !step.Harmless {
+		step.Detail += fmt.Sprintf("; queue %q could then drop the messages that it has", s.Endangered)
 	}
 	p.Add(step)
 }

@@ -372,3 +372,33 @@ func TestUpstreamTakesOnlyItsOwnPoliciesAlong(t *testing.T) {
 		}
 	}
 }
+
+func TestDisplacingAPolicyNeedsConsentOnlyIfMessagesMayThenBeDropped(t *testing.T) {
+	const letters, rejects = `"dead-letter-exchange":"amq.fanout"`, `"max-length":9,"overflow":"reject-publish"`
+	for _, c := range []struct {
+		old, next string
+		messages  int
+		asks      bool
+	}{
+		{letters, `"max-length":9`, 0, false},
+		{letters, `"max-length":9`, 1, true},
+		{letters, `"dead-letter-exchange":"amq.topic"`, 1, false},
+		{rejects, `"max-length":9`, 0, false},
+		{rejects, `"max-length":9`, 1, true},
+		{rejects, `"message-ttl":90000`, 1, false},
+		{`"max-length":5`, `"max-length":9`, 1, false},
+	} {
+		f := newFixture(t)
+		f.fillQueueIn("%2F", "q", c.messages)
+		f.want(http.StatusCreated, "PUT", "/api/policies/%2F/old", `{"pattern":"","definition":{`+c.old+`}}`)
+		next := `"pattern":"","priority":1,"definition":{` + c.next + `}`
+		for _, request := range [][3]string{
+			{"PUT", "/api/policies/%2F/next", `{` + next + `}`},
+			{"POST", "/api/definitions", `{"policies":[{"vhost":"/","name":"next",` + next + `}]}`},
+		} {
+			if p := f.stageOf(http.StatusOK, api.PlanPrefix, request[0], request[1], request[2]).Plan; p.NeedsConsent != c.asks {
+				t.Errorf("%+v by %s: %+v", c, request[1], p.Steps)
+			}
+		}
+	}
+}

@@ -72,6 +72,15 @@ func Folder(flags *pflag.FlagSet) (Choice, error) {
 	return chosen, err
 }
 
+// Local returns the data folder that the rule would select without MILLRACE_URL and the context. It reports false if a flag has chosen c.
+func (c Choice) Local() (Choice, bool) {
+	local := Choice{Address: command.RunningDataFolder()}
+	if folder := os.Getenv(dataVariable); folder != "" {
+		local = Choice{Address: folder, Origin: dataVariable}
+	}
+	return local, c.Remote && c.Origin != urlFlag
+}
+
 // WarnIfContextOverridden tells a user who has just switched to a context that a variable comes before it.
 func WarnIfContextOverridden(stderr io.Writer) {
 	saved, _ := contexts.Read() // the caller has just written them

@@ -29,6 +29,9 @@ func Read() (c Saved, err error) {
 	if err != nil {
 		return Saved{URLs: map[string]string{}}, nil // no home directory, so no contexts
 	}
+	if _, err := os.Stat(file); errors.Is(err, fs.ErrPermission) { // sudo -u may keep HOME, whose contexts are another user's
+		return Saved{URLs: map[string]string{}}, nil
+	}
 	data, err := os.ReadFile(file)
 	if err == nil {
 		err = json.Unmarshal(data, &c)

@@ -45,7 +45,7 @@ bindings. --retain-bytes and --retain-time of millrace serve decide how far back
   millrace log bindings --data /var/lib/millrace --at 4711 --queue billing
   millrace log bindings --data /var/lib/millrace --at 'yesterday 15:04' --exchange orders --key order.created.eu`,
 	}
-	logscan.DataFlag(c)
+	logscan.SourceFlags(c)
 	asks(c, logquery.Bindings)
 	return c
 }

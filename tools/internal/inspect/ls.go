@@ -91,7 +91,7 @@ once; --quick skips it. If the broker is running, the list also has the other cl
   millrace log ls --data /var/lib/millrace --quick
   millrace log ls --data /var/lib/millrace --json | jq 'select(.live_bytes > 0) | .pins[0].queue'`,
 	}
-	logscan.DataFlag(c)
+	logscan.SourceFlags(c)
 	asks(c, logquery.Files)
 	return c
 }

@@ -46,7 +46,7 @@ and --retain-time of millrace serve decide how far back --at can go.`,
 		}
 		return logscan.QueueNames(c, c.Flag("vhost").Value.String()), cobra.ShellCompDirectiveNoFileComp
 	}
-	logscan.DataFlag(c)
+	logscan.SourceFlags(c)
 	asks(c, logquery.Queue)
 	return c
 }

@@ -40,7 +40,13 @@ func Broker(c *cobra.Command) (*remote.Broker, error) {
 		return nil, err
 	case c.Flag("url") == nil:
 	case chosen.Remote:
-		return chosen.Connect()
+		broker, err := chosen.Connect()
+		if _, ok := folderInstead(chosen); err == nil && ok && logquery.View(c.Name()).ShowsState() {
+			if _, err := broker.Groups(c.Context()); errors.Is(err, remote.ErrUnavailable) {
+				return nil, nil
+			}
+		}
+		return broker, err
 	case readsShards(c, chosen.Address):
 		if broker, err := chosen.Connect(); err == nil { // otherwise the command reads the shards that the folder has
 			return broker, nil
@@ -76,7 +82,7 @@ func Locate(c *cobra.Command, q *logquery.Query, broker *remote.Broker) (_ *Logs
 		l.Place = URLOption(broker.String()) + command.Given(c, "tls-ca", "tls-insecure")
 	}
 	if broker == nil && l.Backup == nil {
-		folder, err := FindFolder(c)
+		folder, err := folderOf(c)
 		if err != nil {
 			return nil, err
 		}

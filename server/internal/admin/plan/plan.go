@@ -96,10 +96,10 @@ func (p *Plan) Merge(part *api.Plan) {
 	}
 }
 
-// needsConsent reports whether a loss is only a side effect, or messages may be lost for good.
+// needsConsent reports whether a harmful loss is only a side effect, or messages may be lost for good.
 func (p *Plan) needsConsent() bool {
 	return slices.ContainsFunc(p.Steps, func(s api.Step) bool {
-		return s.Kind == api.Loses && (s.SideEffect || s.Messages > 0 && p.Undo.Reach != api.FullUndo)
+		return s.Kind == api.Loses && !s.Harmless && (s.SideEffect || s.Messages > 0 && p.Undo.Reach != api.FullUndo)
 	})
 }
 

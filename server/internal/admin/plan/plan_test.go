@@ -79,6 +79,8 @@ func TestTermsOfAnySizeAreSmallAndNoticeGrowth(t *testing.T) {
 func TestConsentIsForSideEffectsAndFinalLosses(t *testing.T) {
 	side := loss(1, 0)
 	side.SideEffect = true
+	harmless := loss(1, 5)
+	harmless.SideEffect, harmless.Harmless = true, true
 	for name, c := range map[string]struct {
 		plan *plan.Plan
 		asks bool
@@ -86,6 +88,7 @@ func TestConsentIsForSideEffectsAndFinalLosses(t *testing.T) {
 		"messages with an undo":        {planOf(api.FullUndo, loss(1, 5)), false},
 		"a named setting":              {planOf(api.NoUndo, loss(1, 0)), false},
 		"a side effect":                {planOf(api.FullUndo, side), true},
+		"a harmless side effect":       {planOf(api.NoUndo, harmless), false},
 		"messages with half an undo":   {planOf(api.PartialUndo, loss(1, 5)), true},
 		"messages with no stated undo": {planOf("", loss(1, 5)), true},
 	} {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/policy"
 	"github.com/millrace-mq/millrace/internal/schema"
+	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
@@ -48,11 +49,13 @@ type PolicyShift struct {
 
 	Count int
 	First string // the least name
+	// Endangered is the least name of a queue that has messages, and may drop those that it would have kept or dead-lettered. It may be empty.
+	Endangered string
 	// Digest changes with the names, except those of queues that end with their clients.
 	Digest uint64
 }
 
-// PredictShifts returns which policies would apply to the objects that some changes concern. It holds no lock.
+// PredictShifts returns which policies would apply to the objects that some changes concern. The caller holds no lock.
 func (h *Host) PredictShifts(changes ...*state.Change) []*PolicyShift {
 	all := h.Inventory()
 	before, after, added := all.Policies, policiesAfter(all.Policies, changes), policiesAfter(policy.Set{}, changes)
@@ -63,7 +66,7 @@ func (h *Host) PredictShifts(changes ...*state.Change) []*PolicyShift {
 		}
 	}
 	shifts, hash := make(map[PolicyShift]*PolicyShift), fnv.New64a()
-	visit := func(noun, name string, lasts bool, in func(*policy.Set) policy.Winners) {
+	visit := func(noun, name string, lasts bool, in func(*policy.Set) policy.Winners, endangered func() bool) {
 		matching, old := in(&added), in(&removed)
 		if matching == (policy.Winners{}) && old == (policy.Winners{}) {
 			return
@@ -79,6 +82,9 @@ func (h *Host) PredictShifts(changes ...*state.Change) []*PolicyShift {
 				s = new(key)
 				shifts[key], s.First = s, name
 			}
+			if s.From != nil && (s.Endangered == "" || name < s.Endangered) && endangered() {
+				s.Endangered = name
+			}
 			if s.Count, s.First = s.Count+1, min(s.First, name); lasts {
 				hash.Reset()
 				_, _ = io.WriteString(hash, name) // a hash never fails
@@ -87,16 +93,27 @@ func (h *Host) PredictShifts(changes ...*state.Change) []*PolicyShift {
 		}
 	}
 	var reader policy.Reader
+	next := all
+	next.Policies = after
+	rulesOf := next.RulesReader(h.Host)
 	for name, q := range all.Queues() {
 		arguments := reader.Read(state.Facts(h.Name, &q.Declaration), q.Arguments)
-		visit("queue", name, !q.Exclusive && !q.AutoDelete, func(s *policy.Set) policy.Winners { return s.ForQueue(name, arguments) })
+		visit("queue", name, !q.Exclusive && !q.AutoDelete, func(s *policy.Set) policy.Winners { return s.ForQueue(name, arguments) },
+			func() bool { return h.endangers(q, rulesOf(&q.Declaration)) })
 	}
 	if shard, _ := h.Shard(); shard == 0 { // the other shards have copies
 		for x := range all.Exchanges() {
-			visit("exchange", x.Name, true, func(s *policy.Set) policy.Winners { return s.ForExchange(x.Name) })
+			visit("exchange", x.Name, true, func(s *policy.Set) policy.Winners { return s.ForExchange(x.Name) }, func() bool { return false })
 		}
 	}
 	return slices.SortedFunc(maps.Values(shifts), func(a, b *PolicyShift) int {
 		return cmp.Or(cmp.Compare(b.Noun, a.Noun), cmp.Compare(a.First, b.First))
 	})
+}
+
+// endangers reports whether a queue has messages, and would stop dead-lettering them or start to drop them at its length limit.
+func (h *Host) endangers(q *queue.Queue, next *queue.Rules) bool {
+	now := h.QueueRules(q)
+	drops := now.Rejects && !next.Rejects && (next.MaxLength >= 0 || next.MaxBytes >= 0)
+	return (now.DeadLetters && !next.DeadLetters || drops) && h.MessagesIn(q) > 0
 }
