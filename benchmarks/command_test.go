@@ -12,7 +12,7 @@ import (
 
 	"github.com/millrace-mq/millrace/benchmarks/load"
 	"github.com/millrace-mq/millrace/benchmarks/suite"
-	"github.com/millrace-mq/millrace/server"
+	"github.com/millrace-mq/millrace/server/rig"
 	"github.com/millrace-mq/millrace/tools/command"
 )
 
@@ -21,30 +21,10 @@ func bench(ctx context.Context, args []string, out, errOut io.Writer) int {
 	return command.Run(ctx, command.Root("test", Command()), command.Streams{Out: out, Err: errOut}, append([]string{"bench"}, args...))
 }
 
-// startServer runs a server in this process until the test ends.
-func startServer(t *testing.T) (host string) {
-	t.Helper()
-	s, err := server.Open(server.Config{Data: t.TempDir(), Listen: "127.0.0.1:0", SegmentSize: 1 << 20})
-	if err != nil {
-		t.Fatal(err)
-	}
-	served := make(chan error, 1)
-	go func() { served <- s.Serve() }()
-	t.Cleanup(func() {
-		if err := s.Shutdown(); err != nil {
-			t.Errorf("shutdown: %v", err)
-		}
-		if err := <-served; err != nil {
-			t.Errorf("serve: %v", err)
-		}
-	})
-	return s.Addr().String()
-}
-
 func TestBenchReportsJSON(t *testing.T) {
 	t.Parallel()
 	var out, errOut bytes.Buffer
-	args := []string{"--url", "amqp://" + startServer(t), "--workload", "confirm-1k", "--messages", "300", "--json"}
+	args := []string{"--url", "amqp://" + rig.Start(t, rig.Options{}).AMQP, "--workload", "confirm-1k", "--messages", "300", "--json"}
 	if code := bench(t.Context(), args, &out, &errOut); code != command.ExitOK {
 		t.Fatalf("exit code %d: %s", code, &errOut)
 	}
@@ -61,7 +41,7 @@ func TestBenchExitCodes(t *testing.T) {
 	t.Parallel()
 	cancelled, cancel := context.WithCancel(t.Context())
 	cancel()
-	host := startServer(t)
+	host := rig.Start(t, rig.Options{}).AMQP
 	tests := []struct {
 		name string
 		ctx  context.Context
@@ -103,7 +83,7 @@ func TestSuiteIsRunOnBrokersInTurns(t *testing.T) {
 	dir := t.TempDir()
 	var out, errOut bytes.Buffer
 	args := []string{
-		"run", "compare", "--against", "a=amqp://" + startServer(t), "--against", "b=amqp://" + startServer(t),
+		"run", "compare", "--against", "a=amqp://" + rig.Start(t, rig.Options{}).AMQP, "--against", "b=amqp://" + rig.Start(t, rig.Options{}).AMQP,
 		"--only", "W1,w4,W6", "--scale", "0.0001", "--rounds", "2", "--out", dir, "--note", "a note",
 	}
 	if code := bench(t.Context(), args, &out, &errOut); code != command.ExitOK {
@@ -138,7 +118,7 @@ func TestNeighboursAreLoads(t *testing.T) {
 func TestAPlainRunSaysItsRateAndLatencyInWords(t *testing.T) {
 	t.Parallel()
 	var out bytes.Buffer
-	code := bench(t.Context(), []string{"--url", "amqp://" + startServer(t), "--messages", "300"}, &out, io.Discard)
+	code := bench(t.Context(), []string{"--url", "amqp://" + rig.Start(t, rig.Options{}).AMQP, "--messages", "300"}, &out, io.Discard)
 	if text := out.String(); code != command.ExitOK || !strings.Contains(text, "messages per second.") || !strings.Contains(text, "half of the messages arrived within") || strings.Contains(text, "kernel") {
 		t.Errorf("exit code %d: %s", code, text)
 	}

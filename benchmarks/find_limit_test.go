@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/benchmarks/internal/ramp"
+	"github.com/millrace-mq/millrace/server/rig"
 	"github.com/millrace-mq/millrace/tools/command"
 )
 
@@ -14,7 +15,7 @@ import (
 func TestSearchFindsTheLimitOfASlowConsumer(t *testing.T) {
 	t.Parallel()
 	var out, errOut bytes.Buffer
-	url := "amqp://" + startServer(t)
+	url := "amqp://" + rig.Start(t, rig.Options{}).AMQP
 	args := strings.Fields("--find-limit 50ms --consumer-time 10ms --rate 200 --duration 200ms --json --run-id search --url " + url)
 	if code := bench(t.Context(), args, &out, &errOut); code != command.ExitOK {
 		t.Fatalf("exit code %d: %s", code, &errOut)

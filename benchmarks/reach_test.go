@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/server/rig"
 	"github.com/millrace-mq/millrace/tools/command"
 )
 
@@ -29,7 +30,7 @@ func greeting(text string) func(net.Conn) {
 // Nobody waits for a broker that is not there, however many workloads there are, and it is said once.
 func TestUnreachableBrokerEndsARunAtOnce(t *testing.T) {
 	t.Parallel()
-	host := startServer(t)
+	host := rig.Start(t, rig.Options{}).AMQP
 	for name, test := range map[string]struct{ url, says string }{
 		"refused": {"amqp://127.0.0.1:1", "connection refused"},
 		// A name with too long a part has no address, and no server is asked for it.
@@ -76,7 +77,7 @@ func TestSuiteLeavesOutABrokerThatDoesNotStart(t *testing.T) {
 	}
 	var out, errOut bytes.Buffer
 	args := []string{
-		"run", "compare", "--against", "a=amqp://" + startServer(t), "--against", "b=" + broken,
+		"run", "compare", "--against", "a=amqp://" + rig.Start(t, rig.Options{}).AMQP, "--against", "b=" + broken,
 		"--only", "W1,W2", "--scale", "0.0001", "--rounds", "2",
 	}
 	if code := bench(t.Context(), args, &out, &errOut); code != command.ExitFailed {
@@ -138,7 +139,7 @@ func TestBrokerThatDiesDuringARunEndsIt(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			host := dying(t, startServer(t), 3<<20, test.hangsUp)
+			host := dying(t, rig.Start(t, rig.Options{}).AMQP, 3<<20, test.hangsUp)
 			var out, errOut bytes.Buffer
 			start := time.Now()
 			args := []string{"--url", "amqp://" + host, "--workload", "all", "--messages", "10000", "--size", "1024", "--patience", "1s"}

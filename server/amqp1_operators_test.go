@@ -11,8 +11,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/dev/amqp1test"
 	"github.com/millrace-mq/millrace/internal/wire/amqp1"
-	"github.com/millrace-mq/millrace/server"
-	"github.com/millrace-mq/millrace/server/internal/rigs/nodetest"
+	"github.com/millrace-mq/millrace/server/rig"
 )
 
 // sessionsOfBilling has the fields and types that RabbitMQ 4.2.5 returns for these links, and consumer_timeout of later versions.
@@ -34,7 +33,7 @@ const sessionsOfBilling = `[{
 			"delivery_count": 0, "credit": 0, "consumer_timeout": false}]}]`
 
 // connectBilling opens the connection of sessionsOfBilling.
-func connectBilling(t *testing.T, s *nodetest.Running) *amqp1test.Conn {
+func connectBilling(t *testing.T, s *rig.Server) *amqp1test.Conn {
 	t.Helper()
 	setup := transport{}.connect(t, s, amqp1test.Options{})
 	queue, stream := setup.DeclareQueue("q", nil), setup.DeclareQueue("s", amqp1test.Strings("x-queue-type", "stream"))
@@ -63,13 +62,13 @@ func connectBilling(t *testing.T, s *nodetest.Running) *amqp1test.Conn {
 
 func TestOperatorsSeeSessionsAndLinks(t *testing.T) { // A1-SET-20, A1-SET-21, A1-SET-22
 	t.Parallel()
-	s := nodetest.Start(t, server.Config{HTTPListen: nodetest.FreePort})
+	s := rig.Start(t, rig.Options{})
 	c, guest := connectBilling(t, s), basic("guest", "guest")
 	wantJSON := func(path, wanted string) {
 		t.Helper()
 		var expected any
-		nodetest.Must(t, json.Unmarshal([]byte(wanted), &expected))
-		nodetest.Eventually(t, func() error {
+		rig.Must(t, json.Unmarshal([]byte(wanted), &expected))
+		rig.Eventually(t, func() error {
 			var got any
 			if _, body := requestAPI(s, "GET", path, guest); json.Unmarshal([]byte(body), &got) != nil || !reflect.DeepEqual(got, expected) {
 				return fmt.Errorf("%s:\ngot  %s\nwant %s", path, body, wanted)
@@ -79,7 +78,7 @@ func TestOperatorsSeeSessionsAndLinks(t *testing.T) { // A1-SET-20, A1-SET-21, A
 	}
 	wantMetrics := func(lines ...string) {
 		t.Helper()
-		nodetest.Eventually(t, func() error {
+		rig.Eventually(t, func() error {
 			_, page := requestAPI(s, "GET", "/metrics", guest)
 			for _, line := range lines {
 				if !strings.Contains(page, "\n"+line+"\n") {
@@ -132,7 +131,7 @@ func TestOperatorsSeeSessionsAndLinks(t *testing.T) { // A1-SET-20, A1-SET-21, A
 
 func TestEventsReportAMQP1Clients(t *testing.T) {
 	t.Parallel()
-	s := nodetest.Start(t, server.Config{})
+	s := rig.Start(t, rig.Options{})
 	_, ch := s.Connect()
 	queue, err := ch.QueueDeclare("", false, false, true, false, nil)
 	for _, key := range []string{"user.authentication.*", "connection.*", "consumer.*"} {
@@ -140,9 +139,9 @@ func TestEventsReportAMQP1Clients(t *testing.T) {
 			err = ch.QueueBind(queue.Name, key, "amq.rabbitmq.event", false, nil)
 		}
 	}
-	nodetest.Must(t, err)
+	rig.Must(t, err)
 	events, err := ch.Consume(queue.Name, "", true, false, false, false, nil)
-	nodetest.Must(t, err)
+	rig.Must(t, err)
 	c := transport{}.connect(t, s, amqp1test.Options{Open: amqp1.Open{ContainerID: "billing"}})
 	c.Begin().Receiver("q")
 	c.Close()

@@ -11,19 +11,19 @@ import (
 	"github.com/millrace-mq/millrace/internal/dev/amqp1test"
 	"github.com/millrace-mq/millrace/internal/wire/amqp1"
 	"github.com/millrace-mq/millrace/server"
-	"github.com/millrace-mq/millrace/server/internal/rigs/nodetest"
+	"github.com/millrace-mq/millrace/server/rig"
 )
 
 // greet returns an AMQP 1.0 client that has sent nothing yet.
-func (via transport) greet(t *testing.T, s *nodetest.Running) *amqp1test.Conn {
+func (via transport) greet(t *testing.T, s *rig.Server) *amqp1test.Conn {
 	t.Helper()
 	conn, err := via.dial(t, s)
-	nodetest.Must(t, err)
+	rig.Must(t, err)
 	return amqp1test.New(t, conn)
 }
 
 // connect opens an AMQP 1.0 connection.
-func (via transport) connect(t *testing.T, s *nodetest.Running, o amqp1test.Options) *amqp1test.Conn {
+func (via transport) connect(t *testing.T, s *rig.Server, o amqp1test.Options) *amqp1test.Conn {
 	t.Helper()
 	c := via.greet(t, s)
 	c.Handshake(o)
@@ -33,7 +33,7 @@ func (via transport) connect(t *testing.T, s *nodetest.Running, o amqp1test.Opti
 // openWith logs in with a mechanism that needs no response, and opens the connection.
 func openWith(c *amqp1test.Conn, mechanism amqp1.Symbol) (err error) {
 	failure := c.Try(func() {
-		if err = nodetest.Want("the outcome of "+string(mechanism), c.SASL(mechanism, ""), amqp1.SASLOK); err == nil {
+		if err = rig.Want("the outcome of "+string(mechanism), c.SASL(mechanism, ""), amqp1.SASLOK); err == nil {
 			c.Greet(amqp1.HeaderAMQP)
 			c.Open(amqp1.Open{ContainerID: "test"})
 		}
@@ -53,7 +53,7 @@ func echoAMQP1(c *amqp1test.Conn) error {
 		s.Sender(r.Attached.Source.Address).Publish(amqp1test.Data(body))
 		got = r.Take().Body()
 	})
-	return errors.Join(err, nodetest.Want("the message came back unchanged", got == body, true))
+	return errors.Join(err, rig.Want("the message came back unchanged", got == body, true))
 }
 
 func TestAMQP1WorksOverEveryTransport(t *testing.T) {
@@ -79,11 +79,11 @@ func TestAMQP1WorksOverEveryTransport(t *testing.T) {
 				} else if wanted.Mechanism, offered = "EXTERNAL", "[EXTERNAL PLAIN ANONYMOUS]"; openWith(c, "EXTERNAL") != nil {
 					t.Fatalf("the certificate is refused:\n%s", c.History())
 				}
-				nodetest.Must(t, echoAMQP1(c))
-				nodetest.Eventually(t, func() error { // an earlier connection may still be listed
+				rig.Must(t, echoAMQP1(c))
+				rig.Eventually(t, func() error { // an earlier connection may still be listed
 					var listed []connection
 					getAsAnn(t, s, "/api/connections", &listed)
-					return nodetest.Want("connections", fmt.Sprint(listed), fmt.Sprint([]connection{wanted}))
+					return rig.Want("connections", fmt.Sprint(listed), fmt.Sprint([]connection{wanted}))
 				})
 				c.Close()
 				if got := fmt.Sprint(via.greet(t, s).Mechanisms()); got != offered {
@@ -118,10 +118,10 @@ func wantRefusals(t *testing.T, mechanism amqp1.Symbol, clients ...*amqp1test.Co
 func TestAnonymousLogsInAsTheConfiguredUser(t *testing.T) { // A1-SASL-03
 	t.Parallel()
 	device := server.Config{
-		ProxyProtocol: true, First: server.FirstStart{User: "device", Password: "secret", VHost: "plant"}, HTTPListen: nodetest.FreePort,
+		ProxyProtocol: true, First: server.FirstStart{User: "device", Password: "secret", VHost: "plant"}, HTTPListen: rig.AnyPort,
 		AMQP1: server.AMQP1Config{AnonymousUser: "device", AnonymousPassword: "secret"},
 	}
-	remote, s := transport{proxy: 2, source: remoteClient}, nodetest.Start(t, device)
+	remote, s := transport{proxy: 2, source: remoteClient}, rig.Start(t, rig.Options{Config: device})
 	if c := remote.greet(t, s); errors.Join(openWith(c, "ANONYMOUS"), echoAMQP1(c)) != nil {
 		t.Fatalf("an anonymous client cannot work:\n%s", c.History())
 	}
@@ -129,16 +129,16 @@ func TestAnonymousLogsInAsTheConfiguredUser(t *testing.T) { // A1-SASL-03
 		t.Errorf("the connections are %s", got)
 	}
 
-	device.Data, device.Listen, device.AMQP1.NoAnonymous = t.TempDir(), nodetest.FreePort, true
-	nodetest.Must(t, s.Reconfigure(device))
-	unlisted := nodetest.Start(t, server.Config{Mechanisms: []string{"PLAIN", "AMQPLAIN"}})
-	guestFromAfar := nodetest.Start(t, server.Config{ProxyProtocol: true})
+	device.Data, device.Listen, device.AMQP1.NoAnonymous = t.TempDir(), rig.AnyPort, true
+	rig.Must(t, s.Reconfigure(device))
+	unlisted := rig.Start(t, rig.Options{Config: server.Config{Mechanisms: []string{"PLAIN", "AMQPLAIN"}}})
+	guestFromAfar := rig.Start(t, rig.Options{Config: server.Config{ProxyProtocol: true}})
 	wantRefusals(t, "ANONYMOUS", remote.greet(t, s), transport{}.greet(t, unlisted), remote.greet(t, guestFromAfar))
 }
 
 func TestTheSettingsOfAMQP1ReachNewConnections(t *testing.T) { // A1-SET-01 to A1-SET-12
 	t.Parallel()
-	s := nodetest.Start(t, server.Config{})
+	s := rig.Start(t, rig.Options{})
 	describe := func() string {
 		c := transport{}.connect(t, s, amqp1test.Options{})
 		session := c.Begin()
@@ -174,8 +174,8 @@ func TestTheSettingsOfAMQP1ReachNewConnections(t *testing.T) { // A1-SET-01 to A
 			"channel-max 2046, handle-max 1023, credit 1, window 1, frame 131072, message 16777216, idle 0, durable false, prefix <nil>, bare false, created false",
 		},
 	} {
-		test.cfg.Data, test.cfg.Listen = "unchanged", nodetest.FreePort
-		nodetest.Must(t, s.Reconfigure(test.cfg))
+		test.cfg.Data, test.cfg.Listen = "unchanged", rig.AnyPort
+		rig.Must(t, s.Reconfigure(test.cfg))
 		if got := describe(); got != test.want {
 			t.Errorf("got  %s\nwant %s", got, test.want)
 		}
@@ -185,7 +185,7 @@ func TestTheSettingsOfAMQP1ReachNewConnections(t *testing.T) { // A1-SET-01 to A
 func TestATokenEndsItsAMQP1ConnectionUnlessItIsRenewed(t *testing.T) { // A1-SASL-06, A1-MGMT-14
 	t.Parallel()
 	p := newIdentityProvider(t, "oauth2")
-	s := nodetest.Start(t, p.config)
+	s := rig.Start(t, rig.Options{Config: p.config})
 	open := func(lasts time.Duration) *amqp1test.Conn {
 		return transport{}.connect(t, s, amqp1test.Options{User: "ignored", Password: p.token(t, "ann", lasts, "mq.write:*/amq.fanout")})
 	}
@@ -194,7 +194,7 @@ func TestATokenEndsItsAMQP1ConnectionUnlessItIsRenewed(t *testing.T) { // A1-SAS
 	}
 
 	var renewed *amqp1test.Conn
-	nodetest.Eventually(t, func() error { // on a busy machine, the first token may expire too early
+	rig.Eventually(t, func() error { // on a busy machine, the first token may expire too early
 		renewed = transport{}.greet(t, s)
 		return renewed.Try(func() {
 			renewed.Handshake(amqp1test.Options{User: "ignored", Password: p.token(t, "ann", 2*time.Second, "mq.write:*/amq.fanout")})
@@ -227,7 +227,7 @@ func TestATokenEndsItsAMQP1ConnectionUnlessItIsRenewed(t *testing.T) { // A1-SAS
 }
 
 // changeLeaderUnderAMQP1 checks what a client of a node sees when the leader changes, and after it has reconnected.
-func changeLeaderUnderAMQP1(t *testing.T, all nodetest.Nodes, onLeader bool) {
+func changeLeaderUnderAMQP1(t *testing.T, all rig.Cluster, onLeader bool) {
 	t.Helper()
 	var c *amqp1test.Conn
 	name := fmt.Sprint("failover-", onLeader)
@@ -237,14 +237,14 @@ func changeLeaderUnderAMQP1(t *testing.T, all nodetest.Nodes, onLeader bool) {
 			if onLeader {
 				at = leader
 			}
-			c = transport{}.greet(t, at.Running)
+			c = transport{}.greet(t, at)
 			return c.Try(func() {
 				c.Handshake(amqp1test.Options{KeepAlive: true})
 				steps(c.Begin())
 			})
 		}
 	}
-	nodetest.Eventually(t, attempt(func(s *amqp1test.Session) {
+	rig.Eventually(t, attempt(func(s *amqp1test.Session) {
 		s.Sender(name).Publish(amqp1test.Data("unsettled"))
 		s.Receiver(name).Take()
 	}))
@@ -254,7 +254,7 @@ func changeLeaderUnderAMQP1(t *testing.T, all nodetest.Nodes, onLeader bool) {
 		t.Fatal(err)
 	}
 	var again *amqp1test.Delivery
-	nodetest.Eventually(t, attempt(func(s *amqp1test.Session) { again = s.Receiver(name).Take() }))
+	rig.Eventually(t, attempt(func(s *amqp1test.Session) { again = s.Receiver(name).Take() }))
 	if again.Body() != "unsettled" || again.Header.FirstAcquirer || again.Header.DeliveryCount == 0 { // A1-OUT-21
 		t.Errorf("the new leader delivers %q with the header %+v", again.Body(), again.Header)
 	}

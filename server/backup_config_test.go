@@ -12,13 +12,13 @@ import (
 	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/server"
 	"github.com/millrace-mq/millrace/server/internal/offsite"
-	"github.com/millrace-mq/millrace/server/internal/rigs/nodetest"
+	"github.com/millrace-mq/millrace/server/rig"
 )
 
 func TestBadBackupSettingsRefuseTheStart(t *testing.T) {
 	t.Parallel()
 	data, link := t.TempDir(), filepath.Join(t.TempDir(), "link")
-	nodetest.Must(t, os.Symlink(data, link))
+	rig.Must(t, os.Symlink(data, link))
 	for backup, want := range map[server.BackupConfig]string{
 		{To: data}:                                   "inside the data folder",
 		{To: filepath.Join(link, "not", "yet")}:      "inside the data folder",
@@ -27,7 +27,7 @@ func TestBadBackupSettingsRefuseTheStart(t *testing.T) {
 		{To: data + "-backup", KeyFile: link + "/k"}: "key file",
 		{KeyFile: "k"}:                               "needs --backup-to",
 	} {
-		if _, err := server.Open(server.Config{Data: data, Listen: nodetest.FreePort, Backup: backup}); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := server.Open(server.Config{Data: data, Listen: rig.AnyPort, Backup: backup}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%+v: got %v, want %q", backup, err, want)
 		}
 	}
@@ -36,16 +36,16 @@ func TestBadBackupSettingsRefuseTheStart(t *testing.T) {
 // awaitLine waits until the backup has count lines, each of which ends the previous, and the last can restore all groups.
 func awaitLine(t *testing.T, catalog *offsite.Catalog, count, groups int) (id string) {
 	t.Helper()
-	nodetest.Eventually(t, func() error {
+	rig.Eventually(t, func() error {
 		lines, err := catalog.Lines(t.Context())
-		nodetest.Must(t, err)
+		rig.Must(t, err)
 		if len(lines) != count || count > 1 && (lines[count-1].Parent != lines[count-2].ID || !lines[count-1].EndsParent) {
 			return fmt.Errorf("the lines are %+v, want a chain of %d", lines, count)
 		}
 		id = lines[count-1].ID
 		for group := range groups {
 			report, err := catalog.Group(id, group).Verify(t.Context(), nil)
-			nodetest.Must(t, err)
+			rig.Must(t, err)
 			if len(report.Faults) > 0 || len(report.Spans) != 1 {
 				return fmt.Errorf("group %d: %+v", group, report)
 			}
@@ -58,12 +58,12 @@ func awaitLine(t *testing.T, catalog *offsite.Catalog, count, groups int) (id st
 func TestContinuousBackupFollowsRepairGrowthLeaderChangeAndRecovery(t *testing.T) {
 	t.Parallel()
 	backup := server.BackupConfig{To: t.TempDir()}
-	all := nodetest.NewNodes(t, server.Config{Backup: backup})
+	all := rig.New(t, rig.Options{Nodes: 3, Config: server.Config{Backup: backup}}).Cluster
 	folder, err := bucket.Open(backup.To, bucket.Config{})
-	nodetest.Must(t, err)
+	rig.Must(t, err)
 	catalog := offsite.New(folder, nil)
 	for i, repair := range []bool{false, true} {
-		alone := nodetest.Start(t, server.Config{Data: all[0].Config.Data, Backup: backup, Repair: repair})
+		alone := rig.Start(t, rig.Options{Config: server.Config{Data: all[0].Config.Data, Backup: backup, Repair: repair}})
 		awaitLine(t, catalog, i+1, 1)
 		alone.Stop()
 	}
@@ -75,15 +75,17 @@ func TestContinuousBackupFollowsRepairGrowthLeaderChangeAndRecovery(t *testing.T
 	line := awaitLine(t, catalog, 3, 2)
 	leader, follower, _ := all.Await(t)
 	leader.Stop()
-	nodetest.Eventually(t, func() error { return follower.Ask.Request("PUT", "/api/vhosts/under-the-next-leader", struct{}{}, nil) })
+	rig.Eventually(t, func() error {
+		return follower.Socket().Request("PUT", "/api/vhosts/under-the-next-leader", struct{}{}, nil)
+	})
 	for group := range 2 {
-		nodetest.Eventually(t, func() error {
+		rig.Eventually(t, func() error {
 			chunks, err := catalog.Group(line, group).Chunks(t.Context())
-			nodetest.Must(t, err)
+			rig.Must(t, err)
 			next := chunks[0]
 			for range chunks {
 				chunk, err := catalog.Group(line, group).Chunk(t.Context(), next)
-				nodetest.Must(t, err)
+				rig.Must(t, err)
 				for entry := range chunk.Entries() {
 					if strings.Contains(string(entry.Batch), "under-the-next-leader") {
 						return nil
@@ -98,18 +100,18 @@ func TestContinuousBackupFollowsRepairGrowthLeaderChangeAndRecovery(t *testing.T
 	for _, n := range all {
 		n.Stop()
 		if n != follower {
-			nodetest.Must(t, os.RemoveAll(groupdir.Path(n.Config.Data, 1)))
+			rig.Must(t, os.RemoveAll(groupdir.Path(n.Config.Data, 1)))
 		}
 	}
-	nodetest.Must(t, server.RecoverClusterGroup(follower.Config.Data, 1, false))
+	rig.Must(t, server.RecoverClusterGroup(follower.Config.Data, 1, false))
 	all.Start(t)
 	awaitLine(t, catalog, 4, 2)
 
 	for _, n := range all {
 		n.Stop()
 	}
-	nodetest.Must(t, server.RecoverCluster(follower.Config.Data))
-	follower.Config.Cluster.Peers = follower.Config.Cluster.NodeName + "=" + brokertest.FreeAddress(t, follower.Ask.Name)
+	rig.Must(t, server.RecoverCluster(follower.Config.Data))
+	follower.Config.Cluster.Peers = follower.Config.Cluster.NodeName + "=" + brokertest.FreeAddress(t, "127.0.0.1")
 	follower.Start(t)
 	awaitLine(t, catalog, 5, 2)
 }

@@ -11,13 +11,13 @@ import (
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/server"
-	"github.com/millrace-mq/millrace/server/internal/rigs/nodetest"
+	"github.com/millrace-mq/millrace/server/rig"
 )
 
 func TestAShovelRunsOnceAndFollowsTheLeader(t *testing.T) {
 	t.Parallel()
-	all := nodetest.NewNodes(t, server.Config{}).Start(t)
-	outside := nodetest.Start(t, server.Config{})
+	all := rig.Start(t, rig.Options{Nodes: 3}).Cluster
+	outside := rig.Start(t, rig.Options{})
 	uri := "amqp://guest:guest@" + outside.Addr().String()
 	client := (&brokertest.Broker{URL: uri}).Connect(t)
 	client.Declare("out", brokertest.QueueSpec{Durable: true})
@@ -27,9 +27,9 @@ func TestAShovelRunsOnceAndFollowsTheLeader(t *testing.T) {
 		"in":  {"src-uri": uri, "src-queue": "out", "dest-uri": "amqp://", "dest-queue": "inside", "reconnect-delay": 1},
 		"out": {"src-uri": "amqp://", "src-queue": "inside", "dest-uri": uri, "dest-queue": "back", "reconnect-delay": 1},
 	} {
-		nodetest.Eventually(t, func() error {
+		rig.Eventually(t, func() error {
 			_, follower, _ := all.Await(t)
-			return follower.Ask.Request("PUT", "/api/parameters/shovel/%2F/"+name, map[string]any{"value": value}, nil)
+			return follower.Socket().Request("PUT", "/api/parameters/shovel/%2F/"+name, map[string]any{"value": value}, nil)
 		})
 	}
 
@@ -47,7 +47,7 @@ func TestAShovelRunsOnceAndFollowsTheLeader(t *testing.T) {
 			leader.Stop()
 		}
 		arrivals.WantBodies(bodies...)
-		nodetest.Eventually(t, func() error {
+		rig.Eventually(t, func() error {
 			q, err := client.QueueDeclarePassive("out", true, false, false, false, nil)
 			if err == nil && q.Consumers != 1 {
 				return fmt.Errorf("the source has %d consumers", q.Consumers)
@@ -59,8 +59,8 @@ func TestAShovelRunsOnceAndFollowsTheLeader(t *testing.T) {
 
 func TestFederationRunsOnceAndFollowsTheLeader(t *testing.T) {
 	t.Parallel()
-	all := nodetest.NewNodes(t, server.Config{}).Start(t)
-	outside := nodetest.Start(t, server.Config{})
+	all := rig.Start(t, rig.Options{Nodes: 3}).Cluster
+	outside := rig.Start(t, rig.Options{})
 	uri := "amqp://guest:guest@" + outside.Addr().String()
 	client := (&brokertest.Broker{URL: uri}).Connect(t)
 	client.Declare("back", brokertest.QueueSpec{Durable: true})
@@ -79,14 +79,14 @@ func TestFederationRunsOnceAndFollowsTheLeader(t *testing.T) {
 			}},
 		},
 	}
-	nodetest.Eventually(t, func() error {
+	rig.Eventually(t, func() error {
 		_, follower, _ := all.Await(t)
-		return follower.Ask.Request("POST", "/api/definitions/%2F", definitions, nil)
+		return follower.Socket().Request("POST", "/api/definitions/%2F", definitions, nil)
 	})
-	nodetest.Eventually(t, func() error {
+	rig.Eventually(t, func() error {
 		var links []struct{ Status string }
 		_, follower, _ := all.Await(t)
-		err := follower.Ask.Request("GET", "/api/federation-links", nil, &links)
+		err := follower.Socket().Request("GET", "/api/federation-links", nil, &links)
 		if err == nil && fmt.Sprint(links) != "[{running} {running}]" {
 			return fmt.Errorf("the links are %v", links)
 		}
@@ -118,12 +118,12 @@ func TestFederationRunsOnceAndFollowsTheLeader(t *testing.T) {
 
 func TestRestoredBridgesStayPausedUnderAnotherLeader(t *testing.T) {
 	t.Parallel()
-	all := nodetest.NewNodes(t, server.Config{})
+	all := rig.New(t, rig.Options{Nodes: 3}).Cluster
 	first := all[0]
-	original := nodetest.Start(t, server.Config{Data: first.Config.Data})
+	original := rig.Start(t, rig.Options{Config: server.Config{Data: first.Config.Data}})
 	shovel := map[string]any{"src-uri": "amqp://", "src-queue": "from", "dest-uri": "amqp://", "dest-queue": "to"}
-	nodetest.Eventually(t, func() error {
-		return first.Ask.Request("PUT", "/api/parameters/shovel/%2F/s", map[string]any{"value": shovel}, nil)
+	rig.Eventually(t, func() error {
+		return first.Socket().Request("PUT", "/api/parameters/shovel/%2F/s", map[string]any{"value": shovel}, nil)
 	})
 	original.Stop()
 	if err := os.WriteFile(filepath.Join(first.Config.Data, groupdir.PauseBridges), nil, 0o600); err != nil {
@@ -132,7 +132,7 @@ func TestRestoredBridgesStayPausedUnderAnotherLeader(t *testing.T) {
 	is := func(state string) func() error {
 		return func() error {
 			var links []struct{ State string }
-			err := first.Ask.Request("GET", "/api/bridges", nil, &links)
+			err := first.Socket().Request("GET", "/api/bridges", nil, &links)
 			if err == nil && (len(links) != 1 || links[0].State != state) {
 				return fmt.Errorf("got %v, want a shovel that is %s", links, state)
 			}
@@ -140,7 +140,7 @@ func TestRestoredBridgesStayPausedUnderAnotherLeader(t *testing.T) {
 		}
 	}
 	all.Start(t).Transfer(t)
-	nodetest.Eventually(t, is("paused"))
-	nodetest.Eventually(t, func() error { return first.Ask.Request("POST", "/api/bridges/resume", nil, nil) })
-	nodetest.Eventually(t, is("running"))
+	rig.Eventually(t, is("paused"))
+	rig.Eventually(t, func() error { return first.Socket().Request("POST", "/api/bridges/resume", nil, nil) })
+	rig.Eventually(t, is("running"))
 }

@@ -21,12 +21,13 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/millrace-mq/millrace/internal/control"
+	"github.com/millrace-mq/millrace/internal/dev/apitest"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
 	"github.com/millrace-mq/millrace/internal/wire/amqp1"
 	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 	"github.com/millrace-mq/millrace/server"
-	"github.com/millrace-mq/millrace/server/internal/rigs/nodetest"
+	"github.com/millrace-mq/millrace/server/rig"
 )
 
 const clusterUsers = `{
@@ -58,8 +59,8 @@ func roundTrip(conn *amqp091.Connection) error {
 	}
 	select {
 	case got := <-deliveries:
-		return nodetest.Want("the message came back unchanged", string(got.Body) == body, true)
-	case <-time.After(nodetest.EventTimeout):
+		return rig.Want("the message came back unchanged", string(got.Body) == body, true)
+	case <-time.After(rig.Timeout):
 		return errors.New("no delivery")
 	}
 }
@@ -72,9 +73,9 @@ type listedConnection struct {
 }
 
 // wantListed checks that the leader knows a connection.
-func wantListed(leader *nodetest.Node, wanted listedConnection) error {
+func wantListed(leader *rig.Server, wanted listedConnection) error {
 	var all []listedConnection
-	if err := leader.Ask.Request("GET", "/api/connections", nil, &all); err != nil || !slices.Contains(all, wanted) {
+	if err := leader.Socket().Request("GET", "/api/connections", nil, &all); err != nil || !slices.Contains(all, wanted) {
 		return fmt.Errorf("the leader lists %+v, %v; want %+v", all, err, wanted)
 	}
 	return nil
@@ -83,23 +84,23 @@ func wantListed(leader *nodetest.Node, wanted listedConnection) error {
 func TestAFollowerRelaysItsClients(t *testing.T) {
 	t.Parallel()
 	cfg, client := withAllPorts(t, server.Config{
-		Definitions: writeFile(t, "definitions.json", clusterUsers), MetricsListen: nodetest.FreePort,
-		MQTT: server.MQTTConfig{Listen: nodetest.FreePort, ProxyProtocol: true},
+		Definitions: writeFile(t, "definitions.json", clusterUsers), MetricsListen: rig.AnyPort,
+		MQTT: server.MQTTConfig{Listen: rig.AnyPort, ProxyProtocol: true},
 	})
-	all := nodetest.NewNodes(t, cfg).Start(t)
-	run := func(name string, check func(t *testing.T, leader, follower *nodetest.Node) error) {
+	all := rig.Start(t, rig.Options{Nodes: 3, Config: cfg}).Cluster
+	run := func(name string, check func(t *testing.T, leader, follower *rig.Server) error) {
 		t.Run(name, func(t *testing.T) {
-			all.InOneTerm(t, func(leader, follower *nodetest.Node) error { return check(t, leader, follower) })
+			all.InOneTerm(t, func(leader, follower *rig.Server) error { return check(t, leader, follower) })
 		})
 	}
 
 	for name, via := range map[string]transport{"tcp": {}, "tls": {tls: client}, "ws": {webSocket: true}, "wss": {tls: client, webSocket: true}} {
-		run("AMQP over "+name, func(t *testing.T, leader, follower *nodetest.Node) error {
+		run("AMQP over "+name, func(t *testing.T, leader, follower *rig.Server) error {
 			login, listed := amqp091.Authentication(&amqp091.PlainAuth{Username: "guest", Password: "guest"}), listedConnection{User: "guest"}
 			if via.tls != nil {
 				login, listed = &amqp091.ExternalAuth{}, listedConnection{User: "ann", SSL: true, Subject: "CN=ann"}
 			}
-			conn, err := via.open(t, follower.Running, login)
+			conn, err := via.open(t, follower, login)
 			if err != nil {
 				return err
 			}
@@ -111,8 +112,8 @@ func TestAFollowerRelaysItsClients(t *testing.T) {
 			return errors.Join(roundTrip(conn), wantListed(leader, listed))
 		})
 
-		run("AMQP 1.0 over "+name, func(t *testing.T, _, follower *nodetest.Node) error {
-			c, mechanism := via.greet(t, follower.Running), amqp1.Symbol("ANONYMOUS")
+		run("AMQP 1.0 over "+name, func(t *testing.T, _, follower *rig.Server) error {
+			c, mechanism := via.greet(t, follower), amqp1.Symbol("ANONYMOUS")
 			defer c.Cut()
 			if via.tls != nil {
 				mechanism = "EXTERNAL"
@@ -129,17 +130,17 @@ func TestAFollowerRelaysItsClients(t *testing.T) {
 		changeLeaderUnderAMQP1(t, all, false)
 	})
 
-	run("the node's certificate logs nobody in", func(t *testing.T, _, follower *nodetest.Node) error {
+	run("the node's certificate logs nobody in", func(t *testing.T, _, follower *rig.Server) error {
 		anonymous := client.Clone()
 		anonymous.Certificates = nil
-		_, err := transport{tls: anonymous}.open(t, follower.Running, &amqp091.ExternalAuth{})
-		return nodetest.Want("login", reason(err), loginRefused)
+		_, err := transport{tls: anonymous}.open(t, follower, &amqp091.ExternalAuth{})
+		return rig.Want("login", reason(err), loginRefused)
 	})
 
-	run("MQTT behind a proxy", func(t *testing.T, leader, follower *nodetest.Node) error {
+	run("MQTT behind a proxy", func(t *testing.T, leader, follower *rig.Server) error {
 		plain, _, _ := follower.MQTTAddrs()
 		connect := func(from net.IP, options ...mqtttest.Option) (mqtt.ReasonCode, error) {
-			c, err := mqtttest.Dial(plain[0].String(), mqtt.V311, nodetest.EventTimeout)
+			c, err := mqtttest.Dial(plain[0].String(), mqtt.V311, rig.Timeout)
 			if err != nil {
 				return 0, err
 			}
@@ -152,11 +153,11 @@ func TestAFollowerRelaysItsClients(t *testing.T) {
 		}
 		ann, annErr := connect(remoteClient, mqtttest.Login("ann", "secret"))
 		guest, guestErr := connect(net.IPv4(127, 0, 0, 1))
-		return errors.Join(annErr, guestErr, nodetest.Want("ann's code", ann, mqtt.Success), nodetest.Want("guest is refused", guest.Failed(), true),
+		return errors.Join(annErr, guestErr, rig.Want("ann's code", ann, mqtt.Success), rig.Want("guest is refused", guest.Failed(), true),
 			wantListed(leader, listedConnection{Name: fmt.Sprint(remoteClient, ":4711 -> ", plain[0]), User: "ann"}))
 	})
 
-	run("HTTP", func(_ *testing.T, _, follower *nodetest.Node) error {
+	run("HTTP", func(_ *testing.T, _, follower *rig.Server) error {
 		forwarded := func(r *http.Request) {
 			r.SetBasicAuth("guest", "guest")
 			r.Header.Set("X-Forwarded-For", remoteClient.String())
@@ -177,19 +178,21 @@ func TestAFollowerRelaysItsClients(t *testing.T) {
 			{"the route for definitions files", "POST", "/cluster/definitions", basic("ann", "secret"), http.StatusNotFound},
 			{"console", "GET", "/", basic("", ""), http.StatusOK},
 		} {
-			status, _ := requestAPI(follower.Running, test.method, test.path, test.how)
-			faults = append(faults, nodetest.Want(test.name, status, test.status))
+			status, _ := requestAPI(follower, test.method, test.path, test.how)
+			faults = append(faults, rig.Want(test.name, status, test.status))
 		}
 		return errors.Join(faults...)
 	})
 
-	run("event stream", func(_ *testing.T, leader, follower *nodetest.Node) error {
-		answer, err := (&http.Client{Timeout: nodetest.EventTimeout}).Get("http://ann:secret@" + follower.HTTPAddr().String() + "/api/live?get=/api/vhosts")
+	run("event stream", func(t *testing.T, leader, follower *rig.Server) error {
+		ann := follower.API().As("ann", "secret")
+		ann.HTTP.Timeout = rig.Timeout
+		answer, err := ann.Open(t.Context(), "GET", "/api/live?get=/api/vhosts", nil)
 		if err != nil {
 			return err
 		}
 		defer answer.Body.Close()
-		if err := leader.Ask.Request("PUT", "/api/vhosts/later", map[string]string{}, nil); err != nil {
+		if err := leader.Socket().Request("PUT", "/api/vhosts/later", map[string]string{}, nil); err != nil {
 			return err
 		}
 		for lines := bufio.NewScanner(answer.Body); lines.Scan(); {
@@ -200,20 +203,22 @@ func TestAFollowerRelaysItsClients(t *testing.T) {
 		return errors.New("the stream has ended without the new virtual host")
 	})
 
-	run("each node answers for itself", func(t *testing.T, leader, follower *nodetest.Node) error {
-		countsQueues := func(n *nodetest.Node) bool {
-			return strings.Contains(nodetest.AnswerOf("http://"+n.MetricsAddr().String()+"/metrics"), "\nrabbitmq_queues")
+	run("each node answers for itself", func(t *testing.T, leader, follower *rig.Server) error {
+		countsQueues := func(n *rig.Server) bool {
+			return strings.Contains(apitest.At("http://"+n.MetricsAddr().String()).Show("/metrics"), "\nrabbitmq_queues")
 		}
+		status, err := follower.Status()
+		rig.Must(t, err)
 		return errors.Join(
-			nodetest.Want("status", follower.Ask.Status(t).Node, follower.Config.Cluster.NodeName),
-			nodetest.Want("probe", nodetest.AnswerOf(follower.Ask.API+"/health/leader"), "503 not the leader"),
-			nodetest.Want("the leader counts queues", countsQueues(leader), true), nodetest.Want("the follower counts queues", countsQueues(follower), false),
+			rig.Want("status", status.Node, follower.Config.Cluster.NodeName),
+			rig.Want("probe", apitest.At("http://"+follower.HTTP).Show("/health/leader"), "503 not the leader"),
+			rig.Want("the leader counts queues", countsQueues(leader), true), rig.Want("the follower counts queues", countsQueues(follower), false),
 		)
 	})
 
-	run("backup and index in any role", func(t *testing.T, leader, follower *nodetest.Node) error {
+	run("backup and index in any role", func(t *testing.T, leader, follower *rig.Server) error {
 		var faults []error
-		for _, n := range []*nodetest.Node{leader, follower} {
+		for _, n := range []*rig.Server{leader, follower} {
 			socket, err := control.Dial(n.Config.Data)
 			if err != nil {
 				return err
@@ -226,30 +231,26 @@ func TestAFollowerRelaysItsClients(t *testing.T) {
 
 	t.Run("a transfer", func(t *testing.T) {
 		jar, _ := cookiejar.New(nil) // fails only with options
-		browser := &http.Client{Jar: jar, Timeout: nodetest.EventTimeout}
-		status := func(answer *http.Response, err error) int {
-			if err != nil {
-				return 0
-			}
-			answer.Body.Close()
-			return answer.StatusCode
-		}
-		nodetest.Eventually(t, func() error {
+		rig.Eventually(t, func() error {
 			leader, follower, _ := all.Await(t)
 			var closings []chan *amqp091.Error
-			for _, n := range []*nodetest.Node{leader, follower} {
-				conn, refused := dialServer(n.Running, "ann", "secret", "/")
+			for _, n := range []*rig.Server{leader, follower} {
+				conn, refused := dialServer(n, "ann", "secret", "/")
 				if conn == nil {
 					return errors.New(refused)
 				}
 				closings = append(closings, conn.NotifyClose(make(chan *amqp091.Error, 1)))
-				mute, _ := transport{}.dial(t, n.Running) // it neither reads nor answers
+				mute, _ := transport{}.dial(t, n) // it neither reads nor answers
 				io.WriteString(mute, "AMQP\x00\x00\x09\x01")
 			}
-			api := follower.Ask.API + "/api/"
+			browser := apitest.Client{URL: "http://" + follower.HTTP, HTTP: http.Client{Jar: jar, Timeout: rig.Timeout}}
+			status := func(method, path string, body any) int {
+				answer, _ := browser.Try(t.Context(), method, path, body) // without an answer, the status is 0
+				return answer.StatusCode
+			}
 			err := errors.Join(
-				nodetest.Want("login", status(browser.PostForm(api+"session", url.Values{"username": {"ann"}, "password": {"secret"}})), http.StatusNoContent),
-				nodetest.Want("transfer", status(browser.Post(api+"cluster/transfer", "application/json", strings.NewReader("{}"))), http.StatusOK),
+				rig.Want("login", status("POST", "/api/session", url.Values{"username": {"ann"}, "password": {"secret"}}), http.StatusNoContent),
+				rig.Want("transfer", status("POST", "/api/cluster/transfer", "{}"), http.StatusOK),
 			)
 			if err != nil {
 				return err
@@ -259,14 +260,14 @@ func TestAFollowerRelaysItsClients(t *testing.T) {
 					return fmt.Errorf("a client was closed with %v", closed)
 				}
 			}
-			return nodetest.Want("the session under the new leader", status(browser.Get(api+"users")), http.StatusOK)
+			return rig.Want("the session under the new leader", status("GET", "/api/users", nil), http.StatusOK)
 		})
 	})
 
 	t.Run("a new secret", func(t *testing.T) {
-		nodetest.Must(t, os.Rename(brokertest.NewSecretFile(t), all[0].Config.Cluster.SecretFile))
+		rig.Must(t, os.Rename(brokertest.NewSecretFile(t), all[0].Config.Cluster.SecretFile))
 		for _, n := range all[1:] {
-			nodetest.Must(t, n.ReloadClusterSecret())
+			rig.Must(t, n.ReloadClusterSecret())
 		}
 		all[0].Stop()
 		all[0].Start(t) // it knows only the new secret
@@ -283,18 +284,18 @@ func TestDefinitionsAndTheFirstUserAreNotAppliedAgainByANewLeader(t *testing.T) 
 		return []byte(`{"policies": [` + strings.Join(names, ",") + `]}`)
 	}
 	file := writeFile(t, "definitions.json", string(policies("dropped", "deleted")))
-	all := nodetest.NewNodes(t, server.Config{Definitions: file, First: server.FirstStart{User: "ann", Password: "secret"}}).Start(t)
+	all := rig.Start(t, rig.Options{Nodes: 3, Config: server.Config{Definitions: file, First: server.FirstStart{User: "ann", Password: "secret"}}}).Cluster
 	all.WantNames(t, "/api/users", "ann")
 	all.WantNames(t, "/api/policies", "deleted", "dropped")
 
-	nodetest.Must(t, os.WriteFile(file, policies("added", "deleted"), 0o600))
+	rig.Must(t, os.WriteFile(file, policies("added", "deleted"), 0o600))
 	_, follower, _ := all.Await(t)
-	nodetest.Eventually(t, follower.ReloadDefinitions)
+	rig.Eventually(t, follower.ReloadDefinitions)
 	all.WantNames(t, "/api/policies", "added", "deleted")
 
 	for _, path := range []string{"/api/policies/%2F/deleted", "/api/users/ann"} {
-		nodetest.Eventually(t, func() error {
-			if err := follower.Ask.Request("DELETE", path, nil, nil); err != nil && !strings.Contains(err.Error(), "404") {
+		rig.Eventually(t, func() error {
+			if err := follower.Socket().Request("DELETE", path, nil, nil); err != nil && !strings.Contains(err.Error(), "404") {
 				return err
 			}
 			return nil
@@ -304,16 +305,16 @@ func TestDefinitionsAndTheFirstUserAreNotAppliedAgainByANewLeader(t *testing.T) 
 	all.WantNames(t, "/api/policies", "added")
 	all.WantNames(t, "/api/users")
 
-	nodetest.Must(t, os.WriteFile(file, []byte(`{"queues": [{"vhost": "missing", "name": "q"}]}`), 0o600))
-	all.InOneTerm(t, func(_, follower *nodetest.Node) error {
+	rig.Must(t, os.WriteFile(file, []byte(`{"queues": [{"vhost": "missing", "name": "q"}]}`), 0o600))
+	all.InOneTerm(t, func(_, follower *rig.Server) error {
 		err := follower.ReloadDefinitions()
-		return nodetest.Want(fmt.Sprintf("the error %q names the virtual host", err), err != nil && strings.Contains(err.Error(), "missing"), true)
+		return rig.Want(fmt.Sprintf("the error %q names the virtual host", err), err != nil && strings.Contains(err.Error(), "missing"), true)
 	})
 }
 
 func TestANodeWithoutALeaderHoldsItsClients(t *testing.T) {
 	t.Parallel()
-	all := nodetest.NewNodes(t, server.Config{})
+	all := rig.New(t, rig.Options{Nodes: 3}).Cluster
 	alone := all[1]
 	alone.Start(t)
 	for probe, status := range map[string]string{"live": "200", "ready": "503", "leader": "503"} {
@@ -321,14 +322,14 @@ func TestANodeWithoutALeaderHoldsItsClients(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	if status := alone.Ask.Status(t); status.Node != "b" || status.Leader != "" {
-		t.Errorf("the status is %+v", status)
+	if status, err := alone.Status(); err != nil || status.Node != "b" || status.Leader != "" {
+		t.Errorf("the status is %+v, %v", status, err)
 	}
 	began := time.Now()
-	held, _ := transport{}.dial(t, alone.Running)
-	heldAMQP1 := transport{}.greet(t, alone.Running)
+	held, _ := transport{}.dial(t, alone)
+	heldAMQP1 := transport{}.greet(t, alone)
 	heldAMQP1.Raw([]byte(amqp1.HeaderSASL))
-	if err := alone.Ask.Request("GET", "/api/queues", nil, nil); err == nil || !strings.Contains(err.Error(), "no_leader") {
+	if err := alone.Socket().Request("GET", "/api/queues", nil, nil); err == nil || !strings.Contains(err.Error(), "no_leader") {
 		t.Errorf("a request for the leader: %v", err)
 	}
 	if _, err := held.Read(make([]byte, 1)); err != io.EOF || time.Since(began) < 5*time.Second {
@@ -338,19 +339,19 @@ func TestANodeWithoutALeaderHoldsItsClients(t *testing.T) {
 
 	all[0].Start(t)
 	all[2].Start(t)
-	nodetest.Eventually(t, func() error {
-		conn, refused := dialServer(alone.Running, "guest", "guest", "/")
+	rig.Eventually(t, func() error {
+		conn, refused := dialServer(alone, "guest", "guest", "/")
 		if conn == nil {
 			return errors.New(refused)
 		}
 		return roundTrip(conn)
 	})
 
-	nodetest.Eventually(t, alone.Probe("may-stop", "200"))
+	rig.Eventually(t, alone.Probe("may-stop", "200"))
 	all.Await(t)
 	alone.Stop()
-	nodetest.Eventually(t, all[0].Probe("may-stop", "503"))
-	if s, err := server.Open(server.Config{Data: alone.Config.Data, Listen: nodetest.FreePort}); err == nil {
+	rig.Eventually(t, all[0].Probe("may-stop", "503"))
+	if s, err := server.Open(server.Config{Data: alone.Config.Data, Listen: rig.AnyPort}); err == nil {
 		s.Shutdown()
 		t.Error("a member's folder runs as a single node")
 	} else if !strings.Contains(err.Error(), "millrace cluster recover") {

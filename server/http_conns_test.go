@@ -10,16 +10,16 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/server"
-	"github.com/millrace-mq/millrace/server/internal/rigs/nodetest"
+	"github.com/millrace-mq/millrace/server/rig"
 )
 
 // Only connections that no user answers for are displaced, so an event stream outlasts a flood of them.
 func TestAnonymousHTTPConnectionsDisplaceOnlyEachOther(t *testing.T) {
 	t.Parallel()
-	s := nodetest.Start(t, server.Config{HTTPListen: "127.0.0.1:0", MemoryLimit: server.MemoryLimit{Bytes: 1}}) // which allows 256
+	s := rig.Start(t, rig.Options{Config: server.Config{MemoryLimit: server.MemoryLimit{Bytes: 1}}}) // which allows 256
 	send := func(text string) net.Conn {
 		conn, err := net.Dial("tcp", s.HTTPAddr().String())
-		nodetest.Must(t, err)
+		rig.Must(t, err)
 		t.Cleanup(func() { conn.Close() })
 		if _, err := io.WriteString(conn, text); err != nil {
 			t.Fatal(err)
@@ -44,7 +44,7 @@ func TestAnonymousHTTPConnectionsDisplaceOnlyEachOther(t *testing.T) {
 		send("")
 	}
 	ask("PUT /api/vhosts/later", "Content-Length: 0\r\n\r\n")
-	_ = idle.SetReadDeadline(time.Now().Add(nodetest.EventTimeout))
+	_ = idle.SetReadDeadline(time.Now().Add(rig.Timeout))
 	if _, err := io.ReadAll(idle); err != nil {
 		t.Errorf("the oldest idle connection is not closed: %v", err)
 	}

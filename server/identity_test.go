@@ -6,13 +6,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/millrace-mq/millrace/server/internal/rigs/nodetest"
+	"github.com/millrace-mq/millrace/server/rig"
 )
 
 func TestATokenDoesNotOwnWhatAnotherUserOfItsNameOwns(t *testing.T) {
 	t.Parallel()
 	p := newIdentityProvider(t, "internal", "oauth2")
-	s := nodetest.Start(t, p.config)
+	s := rig.Start(t, rig.Options{Config: p.config})
 	own, _ := s.Connect()
 	token := bearer(p.token(t, "guest", time.Hour, "mq.tag:management", "mq.read:*/*"))
 	for _, path := range []string{"/api/connections", "/api/channels", "/api/connections/username/guest"} {

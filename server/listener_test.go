@@ -16,14 +16,12 @@ import (
 	"github.com/rabbitmq/amqp091-go"
 
 	"github.com/millrace-mq/millrace/server"
-	"github.com/millrace-mq/millrace/server/internal/rigs/nodetest"
+	"github.com/millrace-mq/millrace/server/rig"
 )
 
 func TestServerListensOnSeveralAddresses(t *testing.T) {
 	t.Parallel()
-	s, err := server.Open(server.Config{Data: t.TempDir(), Listen: "127.0.0.1:0, 127.0.0.1:0", SegmentSize: 1 << 20})
-	nodetest.Must(t, err)
-	nodetest.Serve(t, s)
+	s := rig.Start(t, rig.Options{Config: server.Config{Listen: "127.0.0.1:0, 127.0.0.1:0"}})
 	all := s.Addrs(false)
 	if len(all) != 2 || s.Addr() != all[0] || s.TLSAddr() != nil {
 		t.Errorf("listens on %v, first %v, with TLS on %v", all, s.Addr(), s.TLSAddr())
@@ -39,17 +37,17 @@ func TestServerListensOnSeveralAddresses(t *testing.T) {
 }
 
 // startAllPorts starts a server with all four kinds of AMQP port and the user ann. It returns a TLS configuration with her certificate.
-func startAllPorts(t *testing.T, cfg server.Config) (*nodetest.Running, *tls.Config) {
+func startAllPorts(t *testing.T, cfg server.Config) (*rig.Server, *tls.Config) {
 	t.Helper()
 	cfg, client := withAllPorts(t, cfg)
-	return nodetest.Start(t, cfg), client
+	return rig.Start(t, rig.Options{Config: cfg}), client
 }
 
 // withAllPorts returns the configurations for startAllPorts.
 func withAllPorts(t *testing.T, cfg server.Config) (server.Config, *tls.Config) {
 	t.Helper()
 	trusted := newAuthority(t, "authority")
-	cfg.TLSListen, cfg.WebSocketListen, cfg.WebSocketTLSListen, cfg.HTTPListen = nodetest.FreePort, nodetest.FreePort, nodetest.FreePort, nodetest.FreePort
+	cfg.TLSListen, cfg.WebSocketListen, cfg.WebSocketTLSListen, cfg.HTTPListen = rig.AnyPort, rig.AnyPort, rig.AnyPort, rig.AnyPort
 	cfg.First, cfg.CertificateName = server.FirstStart{User: "ann", Password: "secret"}, "common_name"
 	cfg.TLS = trusted.serverFiles(t, server.VerifyPeer)
 	return cfg, trusted.client(trusted.clientCertificate(t, "ann"))
@@ -64,17 +62,17 @@ type transport struct {
 }
 
 // dial connects to the AMQP port that matches the transport.
-func (via transport) dial(t *testing.T, s *nodetest.Running) (net.Conn, error) {
+func (via transport) dial(t *testing.T, s *rig.Server) (net.Conn, error) {
 	t.Helper()
 	address := s.Addrs(via.tls != nil)[0]
 	if via.webSocket {
 		address = s.WebSocketAddrs(via.tls != nil)[0]
 	}
 	tcp, err := net.Dial("tcp", address.String())
-	nodetest.Must(t, err)
+	rig.Must(t, err)
 	t.Cleanup(func() { tcp.Close() })
 	conn := tcp
-	conn.SetDeadline(time.Now().Add(nodetest.EventTimeout))
+	conn.SetDeadline(time.Now().Add(rig.Timeout))
 	if via.proxy != 0 {
 		if _, err := proxyproto.HeaderProxyFromAddrs(via.proxy, &net.TCPAddr{IP: via.source, Port: 4711}, address).WriteTo(conn); err != nil {
 			return nil, err
@@ -94,7 +92,7 @@ func (via transport) dial(t *testing.T, s *nodetest.Running) (net.Conn, error) {
 	return websocket.NetConn(t.Context(), socket, websocket.MessageBinary), nil
 }
 
-func (via transport) open(t *testing.T, s *nodetest.Running, login amqp091.Authentication) (*amqp091.Connection, error) {
+func (via transport) open(t *testing.T, s *rig.Server, login amqp091.Authentication) (*amqp091.Connection, error) {
 	t.Helper()
 	conn, err := via.dial(t, s)
 	if err != nil {
@@ -109,10 +107,10 @@ var (
 )
 
 // getAsAnn decodes a response of the management API.
-func getAsAnn(t *testing.T, s *nodetest.Running, path string, into any) {
+func getAsAnn(t *testing.T, s *rig.Server, path string, into any) {
 	t.Helper()
 	_, body := requestAPI(s, "GET", path, basic("ann", "secret"))
-	nodetest.Must(t, json.Unmarshal([]byte(body), into))
+	rig.Must(t, json.Unmarshal([]byte(body), into))
 }
 
 func TestAMQPWorksOverEveryTransport(t *testing.T) {
@@ -125,9 +123,9 @@ func TestAMQPWorksOverEveryTransport(t *testing.T) {
 				t.Run(name, func(t *testing.T) {
 					via.proxy, via.source = proxy, remoteClient
 					conn, err := via.open(t, s, annsPassword)
-					nodetest.Must(t, err)
+					rig.Must(t, err)
 					defer conn.Close()
-					nodetest.Must(t, roundTrip(conn))
+					rig.Must(t, roundTrip(conn))
 					want := "127.0.0.1"
 					if proxy != 0 {
 						want = remoteClient.String()
@@ -192,7 +190,7 @@ func TestShutdownDoesNotWaitForAProxyHeader(t *testing.T) {
 		via.dial(t, s) // stays silent
 		via.proxy, via.source = 2, remoteClient
 		conn, err := via.open(t, s, annsPassword) // once this is served, the silent connection has been accepted
-		nodetest.Must(t, err)
+		rig.Must(t, err)
 		conn.Close()
 	}
 	s.Stop()
@@ -200,10 +198,10 @@ func TestShutdownDoesNotWaitForAProxyHeader(t *testing.T) {
 
 func TestAMQPWebSocketChecksOriginsAndEchoesSubprotocols(t *testing.T) {
 	t.Parallel()
-	open := nodetest.Start(t, server.Config{WebSocketListen: nodetest.FreePort})
-	restricted := nodetest.Start(t, server.Config{WebSocketListen: nodetest.FreePort, WebSocketOrigins: []string{"https://shop.example", " https://pasted.example:443/"}})
+	open := rig.Start(t, rig.Options{Config: server.Config{WebSocketListen: rig.AnyPort}})
+	restricted := rig.Start(t, rig.Options{Config: server.Config{WebSocketListen: rig.AnyPort, WebSocketOrigins: []string{"https://shop.example", " https://pasted.example:443/"}}})
 	for _, c := range []struct {
-		server              *nodetest.Running
+		server              *rig.Server
 		origin, subprotocol string
 		status              int
 	}{
@@ -230,7 +228,7 @@ func TestAMQPWebSocketChecksOriginsAndEchoesSubprotocols(t *testing.T) {
 
 func TestMQTTWebSocketAcceptsAnyPath(t *testing.T) {
 	t.Parallel()
-	_, _, web := nodetest.Start(t, server.Config{MQTT: server.MQTTConfig{WebSocketListen: nodetest.FreePort}}).MQTTAddrs()
+	_, _, web := rig.Start(t, rig.Options{Config: server.Config{MQTT: server.MQTTConfig{WebSocketListen: rig.AnyPort}}}).MQTTAddrs()
 	for _, path := range []string{"", "/", "/mqtt", "/any/path"} {
 		socket, _, err := websocket.Dial(t.Context(), "ws://"+web[0].String()+path, &websocket.DialOptions{Subprotocols: []string{"mqtt"}})
 		if err != nil {
@@ -244,10 +242,13 @@ func TestMQTTWebSocketAcceptsAnyPath(t *testing.T) {
 
 func TestTheAPINamesEveryListener(t *testing.T) {
 	t.Parallel()
-	s, _ := startAllPorts(t, server.Config{
-		HTTPSListen: nodetest.FreePort, MetricsListen: nodetest.FreePort,
-		MQTT: server.MQTTConfig{Listen: nodetest.FreePort, TLSListen: nodetest.FreePort, WebSocketListen: nodetest.FreePort, WebSocketTLSListen: nodetest.FreePort},
+	cfg, _ := withAllPorts(t, server.Config{
+		HTTPSListen: rig.AnyPort, MetricsListen: rig.AnyPort,
+		MQTT: server.MQTTConfig{Listen: rig.AnyPort, TLSListen: rig.AnyPort, WebSocketListen: rig.AnyPort, WebSocketTLSListen: rig.AnyPort},
 	})
+	s := rig.New(t, rig.Options{Config: cfg})
+	s.Config.Stream.Listen, s.Config.STOMP.Listen = "", "" // the API must not name these
+	s.Start(t)
 	var overview struct{ Listeners []struct{ Protocol string } }
 	getAsAnn(t, s, "/api/overview", &overview)
 	var got []string
@@ -264,9 +265,9 @@ func TestAnyTLSPortNeedsAndReloadsCertificates(t *testing.T) {
 	t.Parallel()
 	files := newAuthority(t, "authority").serverFiles(t, "")
 	for name, cfg := range map[string]server.Config{
-		"AMQP wss": {WebSocketTLSListen: nodetest.FreePort},
-		"MQTT TLS": {Listen: nodetest.FreePort, MQTT: server.MQTTConfig{TLSListen: nodetest.FreePort}},
-		"MQTT wss": {Listen: nodetest.FreePort, MQTT: server.MQTTConfig{WebSocketTLSListen: nodetest.FreePort}},
+		"AMQP wss": {WebSocketTLSListen: rig.AnyPort},
+		"MQTT TLS": {Listen: rig.AnyPort, MQTT: server.MQTTConfig{TLSListen: rig.AnyPort}},
+		"MQTT wss": {Listen: rig.AnyPort, MQTT: server.MQTTConfig{WebSocketTLSListen: rig.AnyPort}},
 	} {
 		cfg.Data = t.TempDir()
 		if err := cfg.Validate(); err == nil || strings.Count(err.Error(), "no certificate file") != 1 {
@@ -276,7 +277,7 @@ func TestAnyTLSPortNeedsAndReloadsCertificates(t *testing.T) {
 		if err := cfg.Validate(); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
-		if err := nodetest.Start(t, cfg).ReloadCertificates(); err != nil {
+		if err := rig.Start(t, rig.Options{Config: cfg}).ReloadCertificates(); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -284,7 +285,7 @@ func TestAnyTLSPortNeedsAndReloadsCertificates(t *testing.T) {
 
 func TestWebSocketAddressesAreValidated(t *testing.T) {
 	t.Parallel()
-	err := server.Config{Data: t.TempDir(), WebSocketListen: nodetest.FreePort + ",15670"}.Validate()
+	err := server.Config{Data: t.TempDir(), WebSocketListen: rig.AnyPort + ",15670"}.Validate()
 	if err == nil || !strings.HasPrefix(err.Error(), `address "15670" for AMQP over WebSocket is not host:port`) {
 		t.Errorf("got %v", err)
 	}

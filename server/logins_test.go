@@ -19,12 +19,13 @@ import (
 	"github.com/go-jose/go-jose/v4/jwt"
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
+	"github.com/millrace-mq/millrace/internal/dev/apitest"
 	"github.com/millrace-mq/millrace/server"
-	"github.com/millrace-mq/millrace/server/internal/rigs/nodetest"
+	"github.com/millrace-mq/millrace/server/rig"
 )
 
 // dialServer connects; the error is the server's text if it has said one.
-func dialServer(r *nodetest.Running, user, password, vhost string) (*amqp091.Connection, string) {
+func dialServer(r *rig.Server, user, password, vhost string) (*amqp091.Connection, string) {
 	r.T.Helper()
 	conn, err := amqp091.DialConfig("amqp://"+r.Addr().String(), amqp091.Config{
 		Vhost: vhost, SASL: []amqp091.Authentication{&amqp091.PlainAuth{Username: user, Password: password}},
@@ -50,9 +51,9 @@ func reason(err error) string {
 func try(t *testing.T, conn *amqp091.Connection, what, want string, do func(*amqp091.Channel) error) {
 	t.Helper()
 	ch, err := conn.Channel()
-	nodetest.Must(t, err)
+	rig.Must(t, err)
 	closed := ch.NotifyClose(make(chan *amqp091.Error, 1))
-	nodetest.Must(t, ch.Confirm(false))
+	rig.Must(t, ch.Confirm(false))
 	confirms := ch.NotifyPublish(make(chan amqp091.Confirmation, 1))
 	if err = do(ch); err == nil && ch.GetNextPublishSeqNo() > 1 {
 		// Wait for the confirm or the close. If the client closes at the same moment, it may send channel.close after its close-ok.
@@ -127,7 +128,7 @@ func newLoginService(t *testing.T) *loginService {
 
 func (s *loginService) breaks(how http.HandlerFunc) { s.broken.Store(&how) }
 
-func (s *loginService) config(log *nodetest.Logged, backends ...string) server.Config {
+func (s *loginService) config(log *rig.Logged, backends ...string) server.Config {
 	return server.Config{Logger: log.Logger(), Logins: server.LoginConfig{
 		Backends: backends, HTTP: server.HTTPLogin{UserURL: s.URL + "/auth/user", Method: "post", Timeout: 200 * time.Millisecond},
 	}}
@@ -135,9 +136,9 @@ func (s *loginService) config(log *nodetest.Logged, backends ...string) server.C
 
 func TestAnHTTPServiceLogsIn(t *testing.T) {
 	t.Parallel()
-	var log nodetest.Logged
+	var log rig.Logged
 	service := newLoginService(t)
-	s := nodetest.Start(t, service.config(&log, "internal", "http"))
+	s := rig.Start(t, rig.Options{Config: service.config(&log, "internal", "http")})
 	for _, test := range []struct{ user, password, vhost, want string }{
 		{"guest", "guest", "/", ""}, // the broker's own
 		{"ann", "wrong", "/", loginRefused},
@@ -177,21 +178,16 @@ func TestALoginServiceThatHangsDoesNotHoldUpTheEnd(t *testing.T) {
 		asked <- struct{}{}
 		<-r.Context().Done()
 	})
-	cfg := service.config(&nodetest.Logged{}, "http")
+	cfg := service.config(&rig.Logged{}, "http")
 	cfg.HTTPListen, cfg.Logins.HTTP.Timeout = "127.0.0.1:0", time.Minute
-	s := nodetest.Start(t, cfg)
+	s := rig.Start(t, rig.Options{Config: cfg})
 	var clients sync.WaitGroup
 	clients.Go(func() {
 		if _, refused := dialServer(s, "ann", "secret", "/"); refused == "" {
 			t.Error("logged in without an answer")
 		}
 	})
-	clients.Go(func() {
-		response, err := http.Get("http://ann:other@" + s.HTTPAddr().String() + "/api/whoami")
-		if err == nil {
-			response.Body.Close()
-		}
-	})
+	clients.Go(func() { s.API().As("ann", "other").Show("/api/whoami") })
 	for range 2 {
 		<-asked
 	}
@@ -202,19 +198,19 @@ func TestALoginServiceThatHangsDoesNotHoldUpTheEnd(t *testing.T) {
 func TestPublishingDoesNotAskForEachMessage(t *testing.T) {
 	t.Parallel()
 	service := newLoginService(t)
-	s := nodetest.Start(t, service.config(&nodetest.Logged{}, "http"))
+	s := rig.Start(t, rig.Options{Config: service.config(&rig.Logged{}, "http")})
 	conn, refused := dialServer(s, "ann", "secret", "/")
 	if refused != "" {
 		t.Fatal(refused)
 	}
 	ch, err := conn.Channel()
-	nodetest.Must(t, err)
-	nodetest.Must(t, errors.Join(declare("ann-1")(ch), ch.Confirm(false)))
+	rig.Must(t, err)
+	rig.Must(t, errors.Join(declare("ann-1")(ch), ch.Confirm(false)))
 	before := service.asked.Load()
 	for i := range 1000 {
-		nodetest.Must(t, publishTo("amq.topic", fmt.Sprint("ann.", i%3))(ch))
+		rig.Must(t, publishTo("amq.topic", fmt.Sprint("ann.", i%3))(ch))
 	}
-	nodetest.Publish(t, ch, "ann-1", "last")
+	rig.Publish(t, ch, "ann-1", "last")
 	if asked := service.asked.Load() - before; asked > 5 { // two exchanges, three topics
 		t.Errorf("1,001 messages took %d questions", asked)
 	}
@@ -223,9 +219,9 @@ func TestPublishingDoesNotAskForEachMessage(t *testing.T) {
 func TestAListAsksOnceForEachVirtualHost(t *testing.T) {
 	t.Parallel()
 	service := newLoginService(t)
-	cfg := service.config(&nodetest.Logged{}, "internal", "http")
+	cfg := service.config(&rig.Logged{}, "internal", "http")
 	cfg.HTTPListen = "127.0.0.1:0"
-	s := nodetest.Start(t, cfg)
+	s := rig.Start(t, rig.Options{Config: cfg})
 	for _, path := range []string{"/api/vhosts/other", "/api/permissions/other/guest", "/api/queues/other/1", "/api/queues/other/2", "/api/queues/other/3"} {
 		if status, body := requestAPI(s, "PUT", path, func(r *http.Request) {
 			r.SetBasicAuth("guest", "guest")
@@ -245,9 +241,9 @@ func TestAListAsksOnceForEachVirtualHost(t *testing.T) {
 
 func TestALoginServiceMayFailAndComeBack(t *testing.T) {
 	t.Parallel()
-	var log nodetest.Logged
+	var log rig.Logged
 	service := newLoginService(t)
-	s := nodetest.Start(t, service.config(&log, "internal", "http"))
+	s := rig.Start(t, rig.Options{Config: service.config(&log, "internal", "http")})
 	hung := make(chan struct{})
 	defer close(hung)
 	for _, test := range []struct {
@@ -284,7 +280,7 @@ type identityProvider struct {
 	key    *ecdsa.PrivateKey
 	signer jose.Signer
 	config server.Config
-	log    nodetest.Logged
+	log    rig.Logged
 }
 
 func newIdentityProvider(t *testing.T, backends ...string) *identityProvider {
@@ -295,7 +291,7 @@ func newIdentityProvider(t *testing.T, backends ...string) *identityProvider {
 		t.Fatal(err)
 	}
 	set, err := json.Marshal(jose.JSONWebKeySet{Keys: []jose.JSONWebKey{{Key: p.key.Public(), KeyID: "one"}}})
-	nodetest.Must(t, err)
+	rig.Must(t, err)
 	p.config = server.Config{Logger: p.log.Logger(), HTTPListen: "127.0.0.1:0", Logins: server.LoginConfig{
 		Backends: backends, OAuth2: server.OAuth2Login{Resource: "mq", Keys: []string{writeFile(t, "keys.json", string(set))}},
 	}}
@@ -307,14 +303,14 @@ func (p *identityProvider) token(t *testing.T, user string, lasts time.Duration,
 	token, err := jwt.Signed(p.signer).Claims(map[string]any{
 		"sub": user, "aud": "mq", "exp": time.Now().Add(lasts).Unix(), "scope": strings.Join(scopes, " "),
 	}).Serialize()
-	nodetest.Must(t, err)
+	rig.Must(t, err)
 	return token
 }
 
 func TestTokensLogIn(t *testing.T) {
 	t.Parallel()
 	p := newIdentityProvider(t, "internal", "oauth2")
-	s := nodetest.Start(t, p.config)
+	s := rig.Start(t, rig.Options{Config: p.config})
 	token := p.token(t, "ann", time.Hour, "mq.configure:%2F/ann-*", "mq.write:%2F/*", "mq.write:%2F/amq.topic/ann.*")
 	conn, refused := dialServer(s, "", token, "/")
 	if refused != "" {
@@ -352,7 +348,7 @@ func TestTokensLogIn(t *testing.T) {
 func TestATokenEndsItsConnectionUnlessItIsRenewed(t *testing.T) { // CONN-10
 	t.Parallel()
 	p := newIdentityProvider(t, "oauth2")
-	s := nodetest.Start(t, p.config)
+	s := rig.Start(t, rig.Options{Config: p.config})
 	open := func() (*amqp091.Connection, chan *amqp091.Error) {
 		conn, refused := dialServer(s, "", p.token(t, "ann", 3*time.Second, "mq.configure:*/*"), "/")
 		if refused != "" {
@@ -365,7 +361,7 @@ func TestATokenEndsItsConnectionUnlessItIsRenewed(t *testing.T) { // CONN-10
 	stolen, refused := open()
 
 	try(t, renewed, "publish", "ACCESS_REFUSED - write access to exchange 'amq.fanout' in vhost '/' refused for user 'ann'", publishTo("amq.fanout", ""))
-	nodetest.Must(t, renewed.UpdateSecret(p.token(t, "ann", time.Hour, "mq.write:*/*"), "expires soon"))
+	rig.Must(t, renewed.UpdateSecret(p.token(t, "ann", time.Hour, "mq.write:*/*"), "expires soon"))
 	try(t, renewed, "publish with the new token", "", publishTo("amq.fanout", ""))
 	try(t, renewed, "declare with the new token", "ACCESS_REFUSED - configure access to queue 'q' in vhost '/' refused for user 'ann'", declare("q"))
 
@@ -386,24 +382,17 @@ func wait[T any](t *testing.T, from <-chan T) (value T) {
 	t.Helper()
 	select {
 	case value = <-from:
-	case <-time.After(nodetest.EventTimeout):
+	case <-time.After(rig.Timeout):
 		t.Fatal("nothing comes")
 	}
 	return value
 }
 
 // requestAPI asks the management API; how sets who asks.
-func requestAPI(r *nodetest.Running, method, path string, how func(*http.Request)) (status int, body string) {
+func requestAPI(r *rig.Server, method, path string, how func(*http.Request)) (status int, body string) {
 	r.T.Helper()
-	request, err := http.NewRequest(method, "http://"+r.HTTPAddr().String()+path, nil)
-	nodetest.Must(r.T, err)
-	how(request)
-	response, err := http.DefaultClient.Do(request)
-	nodetest.Must(r.T, err)
-	defer response.Body.Close()
-	data, err := io.ReadAll(response.Body)
-	nodetest.Must(r.T, err)
-	return response.StatusCode, strings.TrimSpace(string(data))
+	got := apitest.At("http://"+r.HTTP).With(how).Do(r.T, method, path, nil)
+	return got.StatusCode, strings.TrimSpace(got.Text)
 }
 
 func bearer(token string) func(*http.Request) {
@@ -424,7 +413,7 @@ func form(user, password string) func(*http.Request) {
 func TestTheManagementAPITakesTokens(t *testing.T) { // API-02
 	t.Parallel()
 	p := newIdentityProvider(t, "internal", "oauth2")
-	s := nodetest.Start(t, p.config)
+	s := rig.Start(t, rig.Options{Config: p.config})
 	manager := p.token(t, "ann", time.Hour, "mq.tag:management", "mq.read:shop/*")
 	const failed = `{"error":"not_authorized","reason":"Login failed"}`
 	for _, test := range []struct {
@@ -453,7 +442,7 @@ func TestTheManagementAPITakesTokens(t *testing.T) { // API-02
 
 func TestLoginsAreCounted(t *testing.T) {
 	t.Parallel()
-	s := nodetest.Start(t, server.Config{HTTPListen: "127.0.0.1:0"})
+	s := rig.Start(t, rig.Options{})
 	dialServer(s, "guest", "guest", "/")
 	dialServer(s, "guest", "wrong", "/")
 	dialServer(s, "nobody", "guest", "/")
@@ -482,7 +471,7 @@ func TestLoginsAreCounted(t *testing.T) {
 func TestOthersMayCheckThePasswordOfTheBrokersOwnUsers(t *testing.T) {
 	t.Parallel()
 	p := newIdentityProvider(t, "oauth2:internal")
-	s := nodetest.Start(t, p.config)
+	s := rig.Start(t, rig.Options{Config: p.config})
 	conn, refused := dialServer(s, "", p.token(t, "guest", time.Hour), "/") // no scope at all
 	if refused != "" {
 		t.Fatal(refused)

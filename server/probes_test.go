@@ -2,6 +2,7 @@ package server_test
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"log/slog"
 	"strings"
@@ -9,8 +10,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/dev/apitest"
 	"github.com/millrace-mq/millrace/server"
-	"github.com/millrace-mq/millrace/server/internal/rigs/nodetest"
+	"github.com/millrace-mq/millrace/server/rig"
 )
 
 // pausingLog holds up the goroutine that logs a text.
@@ -39,7 +41,7 @@ func (p *pausingLog) Write(line []byte) (int, error) {
 func wantProbes(t *testing.T, address any, ready string) {
 	t.Helper()
 	for probe, want := range map[string]string{"live": "200 ok", "ready": ready, "leader": ready, "may-stop": "200 ok"} {
-		if got := nodetest.AnswerOf(fmt.Sprintf("http://%s/health/%s", address, probe)); got != want {
+		if got := apitest.At(fmt.Sprint("http://", address)).Show("/health/" + probe); got != want {
 			t.Errorf("%s: got %q, want %q", probe, got, want)
 		}
 	}
@@ -63,13 +65,15 @@ func TestProbesAreAnsweredDuringRecovery(t *testing.T) {
 		t.Fatalf("no recovery: %v", err)
 	}
 	early := make(chan string, 1)
-	go func() { early <- nodetest.AnswerOf("http://guest:guest@" + address + "/api/whoami") }()
+	go func() { early <- apitest.Guest.At("http://" + address).Show("/api/whoami") }()
 	wantProbes(t, address, "503 starting")
 	recovery.resume()
-	nodetest.Must(t, <-opened)
+	rig.Must(t, <-opened)
 	wantProbes(t, s.MetricsAddr(), "503 starting")
 
-	nodetest.Serve(t, s)
+	served := make(chan error, 1)
+	go func() { served <- s.Serve() }()
+	defer func() { rig.Must(t, errors.Join(s.Shutdown(), <-served)) }()
 	if got := <-early; !strings.HasPrefix(got, "200 ") {
 		t.Errorf("a request during the recovery: %s", got)
 	}
@@ -80,11 +84,11 @@ func TestProbesAreAnsweredDuringRecovery(t *testing.T) {
 func TestProbesAreAnsweredWhileTheServerStops(t *testing.T) {
 	t.Parallel()
 	request, logger := pauseAt(t, "HTTP login refused")
-	s := nodetest.Start(t, server.Config{HTTPListen: "127.0.0.1:0", Logger: logger})
+	s := rig.Start(t, rig.Options{Config: server.Config{Logger: logger}})
 	defer request.resume()
 	address := s.HTTPAddr().String()
 	slow := make(chan string, 1)
-	go func() { slow <- nodetest.AnswerOf("http://guest:wrong@" + address + "/api/whoami") }()
+	go func() { slow <- s.API().As("guest", "wrong").Show("/api/whoami") }()
 	<-request.reached // Shutdown cannot end before this request
 	go s.Stop()
 	select {
@@ -92,11 +96,11 @@ func TestProbesAreAnsweredWhileTheServerStops(t *testing.T) {
 		if strings.HasPrefix(got, "401") {
 			t.Errorf("the request was answered: %s", got)
 		}
-	case <-time.After(nodetest.EventTimeout / 2):
+	case <-time.After(rig.Timeout / 2):
 		t.Error("a request that does not end keeps its connection")
 	}
 	wantProbes(t, address, "503 stopping")
-	if got := nodetest.AnswerOf("http://guest:guest@" + address + "/api/whoami"); !strings.HasPrefix(got, "503 ") {
+	if got := s.API().Show("/api/whoami"); !strings.HasPrefix(got, "503 ") {
 		t.Errorf("a new request: %s", got)
 	}
 }

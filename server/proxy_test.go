@@ -11,14 +11,14 @@ import (
 	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
 	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 	"github.com/millrace-mq/millrace/server"
-	"github.com/millrace-mq/millrace/server/internal/rigs/nodetest"
+	"github.com/millrace-mq/millrace/server/rig"
 )
 
 // admitsGuest sends an anonymous MQTT CONNECT and reports whether it is accepted.
 func admitsGuest(t *testing.T, conn net.Conn) bool {
 	t.Helper()
 	defer conn.Close()
-	ack, err := mqtttest.New(conn, mqtt.V311, nodetest.EventTimeout).Handshake("")
+	ack, err := mqtttest.New(conn, mqtt.V311, rig.Timeout).Handshake("")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -80,7 +80,7 @@ func TestOnlyTrustedPagesAreLocal(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			_, _, web := nodetest.Start(t, server.Config{MQTT: server.MQTTConfig{WebSocketListen: nodetest.FreePort, WebSocketOrigins: strings.Fields(test.list)}}).MQTTAddrs()
+			_, _, web := rig.Start(t, rig.Options{Config: server.Config{MQTT: server.MQTTConfig{WebSocketListen: rig.AnyPort, WebSocketOrigins: strings.Fields(test.list)}}}).MQTTAddrs()
 			header := http.Header{"Origin": strings.Fields(test.origin), "User-Agent": {test.agent}}
 			if test.header != "" {
 				header.Set(test.header, "127.0.0.1")

@@ -8,7 +8,7 @@ import (
 	"github.com/rabbitmq/amqp091-go"
 
 	"github.com/millrace-mq/millrace/server"
-	"github.com/millrace-mq/millrace/server/internal/rigs/nodetest"
+	"github.com/millrace-mq/millrace/server/rig"
 )
 
 // Files may get other names while a server runs, and a port for TLS keeps what it asks of clients.
@@ -16,7 +16,7 @@ func TestReconfiguredServerReadsOtherFiles(t *testing.T) {
 	t.Parallel()
 	first, second := newAuthority(t, "first"), newAuthority(t, "second")
 	cfg := server.Config{TLSListen: "127.0.0.1:0", TLS: first.serverFiles(t, "")}
-	s := nodetest.Start(t, cfg)
+	s := rig.Start(t, rig.Options{Config: cfg})
 	trusts := func(a *authority) error {
 		conn, err := tls.Dial("tcp", s.TLSAddr().String(), a.client())
 		if err == nil {
@@ -31,15 +31,15 @@ func TestReconfiguredServerReadsOtherFiles(t *testing.T) {
 	cfg.Data, cfg.Listen = "data", "127.0.0.1:0"
 	cfg.TLS = second.serverFiles(t, "")
 	cfg.Definitions = writeFile(t, "definitions.json", `{"vhosts": [{"name": "/"}], "queues": [{"vhost": "/", "name": "defined"}]}`)
-	nodetest.Must(t, s.Reconfigure(cfg))
+	rig.Must(t, s.Reconfigure(cfg))
 	if err := trusts(first); err != nil {
 		t.Errorf("the certificate changed before it was read: %v", err)
 	}
-	nodetest.Must(t, s.ReloadCertificates())
+	rig.Must(t, s.ReloadCertificates())
 	if err := trusts(second); err != nil {
 		t.Errorf("the new certificate is not shown: %v", err)
 	}
-	nodetest.Must(t, s.ReloadDefinitions())
+	rig.Must(t, s.ReloadDefinitions())
 	_, ch := s.Connect()
 	if _, err := ch.QueueDeclarePassive("defined", true, false, false, false, nil); err != nil {
 		t.Error(err)
@@ -48,17 +48,17 @@ func TestReconfiguredServerReadsOtherFiles(t *testing.T) {
 
 func TestLimitsChangeWhileTheServerRuns(t *testing.T) {
 	t.Parallel()
-	s := nodetest.Start(t, server.Config{Limits: server.Limits{Channels: 1}})
+	s := rig.Start(t, rig.Options{Config: server.Config{Limits: server.Limits{Channels: 1}}})
 	conn, _ := s.Connect()
 	cfg := server.Config{Data: "data", Listen: "127.0.0.1:0", Heartbeat: 3 * time.Second, Limits: server.Limits{Channels: 2, ConsumersPerChannel: 1, Queues: 1, Exchanges: 8}}
 	if err := s.Reconfigure(server.Config{Limits: server.Limits{Channels: -1}}); err == nil {
 		t.Error("a wrong configuration was taken")
 	}
-	nodetest.Must(t, s.Reconfigure(cfg))
+	rig.Must(t, s.Reconfigure(cfg))
 	open := func() *amqp091.Channel {
 		t.Helper()
 		ch, err := conn.Channel()
-		nodetest.Must(t, err)
+		rig.Must(t, err)
 		return ch
 	}
 	for name, exceed := range map[string]func(ch *amqp091.Channel, name string) error{

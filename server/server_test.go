@@ -13,14 +13,14 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/millrace-mq/millrace/server"
-	"github.com/millrace-mq/millrace/server/internal/rigs/nodetest"
+	"github.com/millrace-mq/millrace/server/rig"
 )
 
 func TestServerKeepsWhatItConfirmedFromRunToRun(t *testing.T) {
 	t.Parallel()
 	data := filepath.Join(t.TempDir(), "is", "created")
 	for run := range 3 {
-		s := nodetest.Start(t, server.Config{Data: data})
+		s := rig.Start(t, rig.Options{Config: server.Config{Data: data}})
 		if got := s.Recovery().Messages; got != run {
 			t.Errorf("run %d finds %d messages", run, got)
 		}
@@ -29,8 +29,8 @@ func TestServerKeepsWhatItConfirmedFromRunToRun(t *testing.T) {
 		if err != nil || q.Messages != run {
 			t.Errorf("run %d: %+v, %v", run, q, err)
 		}
-		nodetest.Must(t, ch.Confirm(false))
-		nodetest.Publish(t, ch, "q", fmt.Sprint(run))
+		rig.Must(t, ch.Confirm(false))
+		rig.Publish(t, ch, "q", fmt.Sprint(run))
 		if err := conn.Close(); err != nil {
 			t.Error(err)
 		}
@@ -39,7 +39,7 @@ func TestServerKeepsWhatItConfirmedFromRunToRun(t *testing.T) {
 }
 
 func TestShutdownTellsTheClients(t *testing.T) { // chapter 4.5
-	s := nodetest.Start(t, server.Config{})
+	s := rig.Start(t, rig.Options{})
 	var closes []chan *amqp091.Error
 	for i := range 5 {
 		conn, ch := s.Connect()
@@ -54,7 +54,7 @@ func TestShutdownTellsTheClients(t *testing.T) { // chapter 4.5
 		closes = append(closes, conn.NotifyClose(make(chan *amqp091.Error, 1)))
 	}
 	idle, err := net.Dial("tcp", s.Addr().String()) // a client that never says a word
-	nodetest.Must(t, err)
+	rig.Must(t, err)
 	defer idle.Close()
 
 	begin := time.Now()
@@ -76,7 +76,7 @@ func TestShutdownTellsTheClients(t *testing.T) { // chapter 4.5
 func TestShutdownUnderLoadLosesNothingConfirmed(t *testing.T) { // DUR-02
 	t.Parallel()
 	data := t.TempDir()
-	s := nodetest.Start(t, server.Config{Data: data})
+	s := rig.Start(t, rig.Options{Config: server.Config{Data: data}})
 	_, setup := s.Connect()
 	if _, err := setup.QueueDeclare("q", true, false, false, false, nil); err != nil {
 		t.Fatal(err)
@@ -86,7 +86,7 @@ func TestShutdownUnderLoadLosesNothingConfirmed(t *testing.T) { // DUR-02
 	enough := make(chan struct{}, 1000)
 	for number := range 3 {
 		_, ch := s.Connect()
-		nodetest.Must(t, ch.Confirm(false))
+		rig.Must(t, ch.Confirm(false))
 		publishers.Go(func() {
 			for i := 0; ; i++ {
 				body := fmt.Sprintf("%d.%d", number, i)
@@ -112,11 +112,11 @@ func TestShutdownUnderLoadLosesNothingConfirmed(t *testing.T) { // DUR-02
 	s.Stop()
 	publishers.Wait()
 
-	s = nodetest.Start(t, server.Config{Data: data})
+	s = rig.Start(t, rig.Options{Config: server.Config{Data: data}})
 	_, ch := s.Connect()
 	for {
 		m, ok, err := ch.Get("q", true)
-		nodetest.Must(t, err)
+		rig.Must(t, err)
 		if !ok {
 			break
 		}
@@ -130,7 +130,7 @@ func TestShutdownUnderLoadLosesNothingConfirmed(t *testing.T) { // DUR-02
 
 func TestPortInUse(t *testing.T) {
 	t.Parallel()
-	s := nodetest.Start(t, server.Config{})
+	s := rig.Start(t, rig.Options{})
 	data := filepath.Join(t.TempDir(), "data")
 	_, err := server.Open(server.Config{Data: data, Listen: s.Addr().String()})
 	if err == nil || !strings.Contains(err.Error(), s.Addr().String()) || !strings.Contains(err.Error(), "in use") {
@@ -144,7 +144,7 @@ func TestPortInUse(t *testing.T) {
 func TestDataFolderInUse(t *testing.T) {
 	t.Parallel()
 	data := t.TempDir()
-	nodetest.Start(t, server.Config{Data: data})
+	rig.Start(t, rig.Options{Config: server.Config{Data: data}})
 	_, err := server.Open(server.Config{Data: data, Listen: "127.0.0.1:0"})
 	if err == nil || !strings.Contains(err.Error(), "in use by another millrace") {
 		t.Errorf("error %v", err)
@@ -154,20 +154,20 @@ func TestDataFolderInUse(t *testing.T) {
 func TestDataFolderThatCannotBe(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "file")
-	nodetest.Must(t, os.WriteFile(file, nil, 0o640))
+	rig.Must(t, os.WriteFile(file, nil, 0o640))
 	listen := freeAddress(t)
 	if _, err := server.Open(server.Config{Data: file, Listen: listen}); err == nil || !strings.Contains(err.Error(), file) {
 		t.Errorf("error %v", err)
 	}
 	l, err := net.Listen("tcp", listen) // the port is free again
-	nodetest.Must(t, err)
+	rig.Must(t, err)
 	l.Close()
 }
 
 func freeAddress(t testing.TB) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	nodetest.Must(t, err)
+	rig.Must(t, err)
 	defer l.Close()
 	return l.Addr().String()
 }
@@ -175,7 +175,7 @@ func freeAddress(t testing.TB) string {
 func TestShutdownBeforeServe(t *testing.T) {
 	t.Parallel()
 	s, err := server.Open(server.Config{Data: t.TempDir(), Listen: "127.0.0.1:0", SegmentSize: 1 << 20})
-	nodetest.Must(t, err)
+	rig.Must(t, err)
 	if err := s.Shutdown(); err != nil {
 		t.Error(err)
 	}
@@ -186,13 +186,13 @@ func TestShutdownBeforeServe(t *testing.T) {
 
 func TestSettingsReachTheClients(t *testing.T) {
 	t.Parallel()
-	s := nodetest.Start(t, server.Config{MaxMessageSize: 100, Heartbeat: 7 * time.Second, Version: "9.9"})
+	s := rig.Start(t, rig.Options{Config: server.Config{MaxMessageSize: 100, Heartbeat: 7 * time.Second, Version: "9.9"}})
 	conn, ch := s.Connect()
 	if conn.Properties["broker_version"] != "9.9" || conn.Config.Heartbeat != 7*time.Second {
 		t.Errorf("properties %v, heartbeat %v", conn.Properties, conn.Config.Heartbeat)
 	}
 	closed := ch.NotifyClose(make(chan *amqp091.Error, 1))
-	nodetest.Must(t, ch.PublishWithContext(t.Context(), "", "q", false, false, amqp091.Publishing{Body: make([]byte, 101)}))
+	rig.Must(t, ch.PublishWithContext(t.Context(), "", "q", false, false, amqp091.Publishing{Body: make([]byte, 101)}))
 	if err := wait(t, closed); err == nil || err.Code != 406 || !strings.Contains(err.Reason, "message size 101 is larger than configured max size 100") {
 		t.Errorf("told %v", err)
 	}

@@ -1,10 +1,10 @@
 package server_test
 
 import (
+	"context"
 	"crypto/tls"
 	"crypto/x509/pkix"
 	"fmt"
-	"io"
 	"net/http"
 	"net/url"
 	"os"
@@ -14,24 +14,23 @@ import (
 
 	"github.com/rabbitmq/amqp091-go"
 
+	"github.com/millrace-mq/millrace/internal/dev/apitest"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/server"
-	"github.com/millrace-mq/millrace/server/internal/rigs/nodetest"
+	"github.com/millrace-mq/millrace/server/rig"
 )
 
 // getAs returns the status, the Location header and the body of a response, separated by spaces. It follows no redirect.
 func getAs(user, password, address string) string {
-	r, _ := http.NewRequest(http.MethodGet, address, nil)
+	client := apitest.At(address).WithoutRedirects()
 	if user != "" {
-		r.SetBasicAuth(user, password)
+		client = client.As(user, password)
 	}
-	response, err := http.DefaultTransport.RoundTrip(r)
+	got, err := client.Try(context.Background(), http.MethodGet, "", nil)
 	if err != nil {
 		return err.Error()
 	}
-	defer response.Body.Close()
-	body, _ := io.ReadAll(response.Body)
-	return fmt.Sprint(response.StatusCode, " ", response.Header.Get("Location"), " ", string(body))
+	return fmt.Sprint(got.StatusCode, " ", got.Header.Get("Location"), " ", got.Text)
 }
 
 // checkPages requests paths as guest. Each answer must have its status and contain its text.
@@ -67,11 +66,9 @@ var prefixedPages = [][3]string{
 
 func TestTheAPIAndTheConsoleWorkBelowAPrefix(t *testing.T) {
 	t.Parallel()
-	base := "http://" + nodetest.Start(t, server.Config{HTTPListen: nodetest.FreePort, HTTPPathPrefix: "a/mq/"}).HTTPAddr().String()
+	base := "http://" + rig.Start(t, rig.Options{Config: server.Config{HTTPPathPrefix: "a/mq/"}}).HTTPAddr().String()
 	wantPages(t, base, prefixedPages...)
-	response, err := http.PostForm(base+"/a/mq/api/session", url.Values{"username": {"guest"}, "password": {"guest"}})
-	nodetest.Must(t, err)
-	defer response.Body.Close()
+	response := apitest.Do(t, "POST", base+"/a/mq/api/session", url.Values{"username": {"guest"}, "password": {"guest"}})
 	if cookies := response.Cookies(); len(cookies) != 1 || cookies[0].Path != "/a/mq/" {
 		t.Errorf("cookies: %v", cookies)
 	}
@@ -79,11 +76,8 @@ func TestTheAPIAndTheConsoleWorkBelowAPrefix(t *testing.T) {
 
 func TestAFollowerRelaysRequestsBelowAPrefixAndAFolderOfDefinitions(t *testing.T) {
 	t.Parallel()
-	all := nodetest.NewNodes(t, server.Config{HTTPPathPrefix: "/a/mq", Definitions: definitionsFolder(t)}).Start(t)
-	for _, n := range all {
-		n.Ask.API += "/a/mq"
-	}
-	all.InOneTerm(t, func(_, follower *nodetest.Node) error {
+	all := rig.Start(t, rig.Options{Nodes: 3, Config: server.Config{HTTPPathPrefix: "/a/mq", Definitions: definitionsFolder(t)}}).Cluster
+	all.InOneTerm(t, func(_, follower *rig.Server) error {
 		if err := follower.ReloadDefinitions(); err != nil {
 			return err
 		}
@@ -95,7 +89,7 @@ func TestAFollowerRelaysRequestsBelowAPrefixAndAFolderOfDefinitions(t *testing.T
 func definitionsFolder(t *testing.T) string {
 	t.Helper()
 	folder := t.TempDir()
-	nodetest.Must(t, os.Mkdir(filepath.Join(folder, "..data"), 0o700))
+	rig.Must(t, os.Mkdir(filepath.Join(folder, "..data"), 0o700))
 	for name, text := range map[string]string{
 		"1.json": `{"vhosts": [{"name": "/"}], "users": [{"name": "ann", "password": "old", "tags": "management"}],
 			"queues": [{"vhost": "/", "name": "orders", "durable": true, "arguments": {"x-queue-type": "quorum"}}]}`,
@@ -104,8 +98,8 @@ func definitionsFolder(t *testing.T) string {
 			"queues": [{"vhost": "/", "name": "orders", "durable": true}]}`,
 		"README": "Our definitions.",
 	} {
-		nodetest.Must(t, os.WriteFile(filepath.Join(folder, "..data", name), []byte(text), 0o600))
-		nodetest.Must(t, os.Symlink(filepath.Join("..data", name), filepath.Join(folder, name)))
+		rig.Must(t, os.WriteFile(filepath.Join(folder, "..data", name), []byte(text), 0o600))
+		rig.Must(t, os.Symlink(filepath.Join("..data", name), filepath.Join(folder, name)))
 	}
 	return folder
 }
@@ -113,13 +107,13 @@ func definitionsFolder(t *testing.T) string {
 func TestAFolderOfDefinitionsAppliesInOrder(t *testing.T) {
 	t.Parallel()
 	folder := definitionsFolder(t)
-	s := nodetest.Start(t, server.Config{HTTPListen: nodetest.FreePort, Definitions: folder})
+	s := rig.Start(t, rig.Options{Config: server.Config{Definitions: folder}})
 	base := "http://" + s.HTTPAddr().String()
 	wantPages(t, base, [3]string{"/api/queues/%2F/orders", "200", `"type":"quorum"`})
 	if got := getAs("ann", "new", base+"/api/whoami"); !strings.HasPrefix(got, "200") {
 		t.Errorf("the later password: %s", got)
 	}
-	nodetest.Must(t, os.WriteFile(filepath.Join(folder, "3.json"), []byte("{\n,"), 0o600))
+	rig.Must(t, os.WriteFile(filepath.Join(folder, "3.json"), []byte("{\n,"), 0o600))
 	if err := s.ReloadDefinitions(); !strings.Contains(fmt.Sprint(err), "3.json:2") {
 		t.Errorf("a broken file: %v", err)
 	}
@@ -130,7 +124,7 @@ func TestTheDefaultQueueTypeAppliesOnlyToNewQueues(t *testing.T) {
 	data := t.TempDir()
 	var declared [][3]string
 	for i, queueType := range []string{"classic", "quorum", "classic"} {
-		s := nodetest.Start(t, server.Config{Data: data, HTTPListen: nodetest.FreePort, DefaultQueueType: queueType})
+		s := rig.Start(t, rig.Options{Config: server.Config{Data: data, DefaultQueueType: queueType}})
 		conn, ch := s.Connect()
 		if _, err := ch.QueueDeclare(fmt.Sprint("q", i), true, false, false, false, nil); err != nil {
 			t.Fatal(err)
@@ -147,7 +141,7 @@ func TestTheDefaultQueueTypeAppliesOnlyToNewQueues(t *testing.T) {
 
 func TestMetricsCanBePerObjectAndNeedALogin(t *testing.T) {
 	t.Parallel()
-	s := nodetest.Start(t, server.Config{MetricsListen: nodetest.FreePort, MetricsPerObject: true, MetricsLogin: true})
+	s := rig.Start(t, rig.Options{Config: server.Config{MetricsListen: rig.AnyPort, MetricsPerObject: true, MetricsLogin: true}})
 	base := "http://" + s.MetricsAddr().String()
 	s.Connect()
 	wantPages(t, base, [3]string{"/metrics", "200", `{channel="`}, [3]string{"/api/overview", "404", ""})
@@ -158,13 +152,13 @@ func TestMetricsCanBePerObjectAndNeedALogin(t *testing.T) {
 
 func TestHeartbeatsAndPasswordLoginsCanBeDisabled(t *testing.T) {
 	t.Parallel()
-	conn, err := amqp091.DialConfig("amqp://"+nodetest.Start(t, server.Config{NoHeartbeat: true}).Addr().String()+"?heartbeat=0", amqp091.Config{})
-	nodetest.Must(t, err)
+	conn, err := amqp091.DialConfig("amqp://"+rig.Start(t, rig.Options{Config: server.Config{NoHeartbeat: true}}).Addr().String()+"?heartbeat=0", amqp091.Config{})
+	rig.Must(t, err)
 	defer conn.Close()
 	if conn.Config.Heartbeat != 0 {
 		t.Errorf("heartbeat %v", conn.Config.Heartbeat)
 	}
-	if conn, err := amqp091.Dial("amqp://" + nodetest.Start(t, server.Config{Mechanisms: []string{"EXTERNAL"}}).Addr().String()); err == nil {
+	if conn, err := amqp091.Dial("amqp://" + rig.Start(t, rig.Options{Config: server.Config{Mechanisms: []string{"EXTERNAL"}}}).Addr().String()); err == nil {
 		conn.Close()
 		t.Error("PLAIN was accepted")
 	}
@@ -173,15 +167,16 @@ func TestHeartbeatsAndPasswordLoginsCanBeDisabled(t *testing.T) {
 func TestHTTPSCanHaveItsOwnCertificatesAndRules(t *testing.T) {
 	t.Parallel()
 	amqpCA, httpsCA := brokertest.NewAuthority(t), brokertest.NewAuthority(t)
-	cfg := server.Config{TLSListen: nodetest.FreePort, HTTPSListen: nodetest.FreePort}
+	cfg := server.Config{TLSListen: rig.AnyPort, HTTPSListen: rig.AnyPort}
 	cfg.TLS.CertificateFile, cfg.TLS.KeyFile = amqpCA.ServerFiles(t)
 	cfg.HTTPS.CertificateFile, cfg.HTTPS.KeyFile = httpsCA.ServerFiles(t)
 	cfg.HTTPS.AuthorityFile, cfg.HTTPS.Verify, cfg.HTTPS.MinVersion = httpsCA.Write(t, "ca.pem", "CERTIFICATE", httpsCA.Certificate.Raw), server.VerifyRequire, "1.3"
-	s := nodetest.Start(t, cfg)
+	s := rig.Start(t, rig.Options{Config: cfg})
 	admits := func(config *tls.Config) bool {
-		transport := &http.Transport{TLSClientConfig: config, DisableKeepAlives: true}
-		response, err := (&http.Client{Transport: transport}).Get("https://" + s.HTTPAddr().String() + "/health/live")
-		return err == nil && response.Body.Close() == nil
+		client := apitest.At("https://" + s.Listeners()["https"][0].String())
+		client.HTTP.Transport = &http.Transport{TLSClientConfig: config, DisableKeepAlives: true}
+		_, err := client.Try(t.Context(), "GET", "/health/live", nil)
+		return err == nil
 	}
 	ann := httpsCA.ClientConfig(t, &pkix.Name{CommonName: "ann"})
 	old := ann.Clone()
@@ -190,6 +185,6 @@ func TestHTTPSCanHaveItsOwnCertificatesAndRules(t *testing.T) {
 		t.Errorf("admitted with a certificate: %v, without: %v, with TLS 1.2: %v", with, without, outdated)
 	}
 	conn, err := amqp091.DialTLS("amqps://"+s.TLSAddr().String(), amqpCA.ClientConfig(t, nil))
-	nodetest.Must(t, err)
+	rig.Must(t, err)
 	conn.Close()
 }

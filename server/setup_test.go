@@ -11,7 +11,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
 	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 	"github.com/millrace-mq/millrace/server"
-	"github.com/millrace-mq/millrace/server/internal/rigs/nodetest"
+	"github.com/millrace-mq/millrace/server/rig"
 )
 
 func TestUnchangedDefinitionsAreSkipped(t *testing.T) {
@@ -20,9 +20,9 @@ func TestUnchangedDefinitionsAreSkipped(t *testing.T) {
 	cfg := server.Config{Data: t.TempDir(), HTTPListen: "127.0.0.1:0", Definitions: writeFile(t, "d.json", text), DefinitionsSkipIfUnchanged: true}
 	wantApplied := func(want bool) {
 		t.Helper()
-		s := nodetest.Start(t, cfg)
+		s := rig.Start(t, rig.Options{Config: cfg})
 		defer s.Stop()
-		nodetest.Must(t, s.ReloadDefinitions())
+		rig.Must(t, s.ReloadDefinitions())
 		if status, _ := requestAPI(s, "DELETE", "/api/vhosts/shop", basic("guest", "guest")); (status == http.StatusNoContent) != want {
 			t.Errorf("deleting the virtual host gives %d; want it to exist: %t", status, want)
 		}
@@ -32,17 +32,17 @@ func TestUnchangedDefinitionsAreSkipped(t *testing.T) {
 	}
 	wantApplied(true)
 	wantApplied(false)
-	nodetest.Must(t, os.WriteFile(cfg.Definitions, []byte(text+"\n"), 0o600))
+	rig.Must(t, os.WriteFile(cfg.Definitions, []byte(text+"\n"), 0o600))
 	wantApplied(true)
 }
 
 func TestMQTTAndHTTPLimitTheirConnections(t *testing.T) {
 	t.Parallel()
-	s := nodetest.Start(t, server.Config{HTTPListen: "127.0.0.1:0", HTTPMaxConnections: 1, MQTT: server.MQTTConfig{Listen: "127.0.0.1:0", MaxConnections: 1}})
+	s := rig.Start(t, rig.Options{Config: server.Config{HTTPMaxConnections: 1, MQTT: server.MQTTConfig{MaxConnections: 1}}})
 	plain, _, _ := s.MQTTAddrs()
 	for address, served := range map[string]func(net.Conn) bool{
 		plain[0].String(): func(conn net.Conn) bool {
-			ack, err := mqtttest.New(conn, mqtt.V5, nodetest.EventTimeout).Handshake(conn.LocalAddr().String())
+			ack, err := mqtttest.New(conn, mqtt.V5, rig.Timeout).Handshake(conn.LocalAddr().String())
 			return err == nil && ack.Code == mqtt.Success
 		},
 		s.HTTPAddr().String(): func(conn net.Conn) bool {
@@ -55,7 +55,7 @@ func TestMQTTAndHTTPLimitTheirConnections(t *testing.T) {
 	} {
 		dial := func() net.Conn {
 			conn, err := net.Dial("tcp", address)
-			nodetest.Must(t, err)
+			rig.Must(t, err)
 			t.Cleanup(func() { conn.Close() })
 			return conn
 		}
@@ -64,6 +64,6 @@ func TestMQTTAndHTTPLimitTheirConnections(t *testing.T) {
 			t.Errorf("%s does not serve exactly one client", address)
 		}
 		first.Close()
-		brokertest.EventuallyWithin(t, nodetest.EventTimeout, "room for a client", func() bool { return served(dial()) })
+		brokertest.EventuallyWithin(t, rig.Timeout, "room for a client", func() bool { return served(dial()) })
 	}
 }

@@ -2,33 +2,26 @@ package server_test
 
 import (
 	"encoding/json"
-	"io"
-	"net/http"
 	"net/url"
 	"strings"
 	"testing"
 
 	"github.com/millrace-mq/millrace/server"
-	"github.com/millrace-mq/millrace/server/internal/rigs/nodetest"
+	"github.com/millrace-mq/millrace/server/rig"
 )
 
 // askAs sends a request as a user whose password is its name, and fails the test unless the answer has the given status.
-func askAs(r *nodetest.Running, user, method, path, body string, status int) string {
+func askAs(r *rig.Server, user, method, path, body string, status int) string {
 	r.T.Helper()
-	request, _ := http.NewRequest(method, "http://"+r.HTTPAddr().String()+"/api"+path, strings.NewReader(body))
-	request.SetBasicAuth(user, user)
-	response, err := http.DefaultClient.Do(request)
-	nodetest.Must(r.T, err)
-	defer response.Body.Close()
-	text, err := io.ReadAll(response.Body)
-	if err != nil || response.StatusCode != status {
-		r.T.Fatalf("%s %s as %s: %d %s, %v; want %d", method, path, user, response.StatusCode, text, err, status)
+	got := r.API().As(user, user).Do(r.T, method, "/api"+path, body)
+	if got.StatusCode != status {
+		r.T.Fatalf("%s %s as %s: %s; want %d", method, path, user, got, status)
 	}
-	return string(text)
+	return got.Text
 }
 
 // addTenant adds a user who may configure and write anything in the virtual host "/".
-func addTenant(r *nodetest.Running, name, tags, read string) {
+func addTenant(r *rig.Server, name, tags, read string) {
 	r.T.Helper()
 	askAs(r, "guest", "PUT", "/users/"+name, `{"password":"`+name+`","tags":"`+tags+`"}`, 201)
 	askAs(r, "guest", "PUT", "/permissions/%2F/"+name, `{"configure":".*","write":".*","read":"`+read+`"}`, 201)
@@ -36,7 +29,7 @@ func addTenant(r *nodetest.Running, name, tags, read string) {
 
 func TestOnlyItsUserOrAnAdministratorClosesAConnection(t *testing.T) {
 	t.Parallel()
-	s := nodetest.Start(t, server.Config{HTTPListen: "127.0.0.1:0"})
+	s := rig.Start(t, rig.Options{})
 	addTenant(s, "ann", "management", ".*")
 	addTenant(s, "watcher", "monitoring", ".*")
 	for _, closer := range []string{"ann", "guest"} {
@@ -57,7 +50,7 @@ func TestOnlyItsUserOrAnAdministratorClosesAConnection(t *testing.T) {
 
 func TestTenantSeesNoCountsOfTheWholeBroker(t *testing.T) {
 	t.Parallel()
-	s := nodetest.Start(t, server.Config{HTTPListen: "127.0.0.1:0", Limits: server.Limits{Connections: 1}})
+	s := rig.Start(t, rig.Options{Config: server.Config{Limits: server.Limits{Connections: 1}}})
 	addTenant(s, "ann", "management", ".*")
 	conn, _ := s.Connect()
 	defer conn.Close()
@@ -79,7 +72,7 @@ func TestTenantSeesNoCountsOfTheWholeBroker(t *testing.T) {
 
 func TestEventsOfAllVirtualHostsNeedMoreThanAWildcard(t *testing.T) {
 	t.Parallel()
-	s := nodetest.Start(t, server.Config{HTTPListen: "127.0.0.1:0"})
+	s := rig.Start(t, rig.Options{})
 	askAs(s, "guest", "PUT", "/queues/%2F/q", "", 201)
 	addTenant(s, "alone", "management", ".*")
 	askAs(s, "alone", "POST", "/bindings/%2F/e/amq.rabbitmq.event/e/amq.direct", `{"routing_key":"#"}`, 201) // no other virtual host exists yet
@@ -102,7 +95,7 @@ func TestEventsOfAllVirtualHostsNeedMoreThanAWildcard(t *testing.T) {
 		}
 		defer conn.Close()
 		ch, err := conn.Channel()
-		nodetest.Must(t, err)
+		rig.Must(t, err)
 		if err := ch.QueueBind("q", "user.*", "amq.rabbitmq.event", false, nil); (err == nil) != (row.status == 201) {
 			t.Errorf("%s binds over AMQP: %v", row.user, err)
 		}

@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/server"
-	"github.com/millrace-mq/millrace/server/internal/rigs/nodetest"
+	"github.com/millrace-mq/millrace/server/rig"
 )
 
 // authority signs certificates.
@@ -79,16 +79,16 @@ func certificateTemplate(name string) *x509.Certificate {
 func newKey(t *testing.T) *ecdsa.PrivateKey {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	nodetest.Must(t, err)
+	rig.Must(t, err)
 	return key
 }
 
 func sign(t *testing.T, template, parent *x509.Certificate, key, by *ecdsa.PrivateKey) *x509.Certificate {
 	t.Helper()
 	der, err := x509.CreateCertificate(rand.Reader, template, parent, key.Public(), by)
-	nodetest.Must(t, err)
+	rig.Must(t, err)
 	certificate, err := x509.ParseCertificate(der)
-	nodetest.Must(t, err)
+	rig.Must(t, err)
 	return certificate
 }
 
@@ -99,14 +99,14 @@ func certificatePEM(c *x509.Certificate) string {
 func keyPEM(t *testing.T, key *ecdsa.PrivateKey) string {
 	t.Helper()
 	der, err := x509.MarshalPKCS8PrivateKey(key)
-	nodetest.Must(t, err)
+	rig.Must(t, err)
 	return string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}))
 }
 
 func writeFile(t *testing.T, name, text string) string {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), name)
-	nodetest.Must(t, os.WriteFile(file, []byte(text), 0o600))
+	rig.Must(t, os.WriteFile(file, []byte(text), 0o600))
 	return file
 }
 
@@ -114,7 +114,7 @@ func writeFile(t *testing.T, name, text string) string {
 func handshake(t *testing.T, serverConfig, clientConfig *tls.Config) (tls.ConnectionState, error) {
 	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	nodetest.Must(t, err)
+	rig.Must(t, err)
 	defer listener.Close()
 	done := make(chan struct{})
 	go func() {
@@ -127,7 +127,7 @@ func handshake(t *testing.T, serverConfig, clientConfig *tls.Config) (tls.Connec
 	}()
 	defer func() { <-done }()
 	conn, err := listener.Accept()
-	nodetest.Must(t, err)
+	rig.Must(t, err)
 	defer conn.Close()
 	accepted := tls.Server(conn, serverConfig)
 	err = accepted.Handshake()
@@ -161,7 +161,7 @@ func TestTLSVerifyModeDecidesWhichClientsComeIn(t *testing.T) { // chapter 11
 			cfg := cfg
 			cfg.Verify = test.verify
 			config, err := cfg.Load()
-			nodetest.Must(t, err)
+			rig.Must(t, err)
 			client := trusted.client()
 			if test.client != nobody {
 				issuer := trusted
@@ -190,7 +190,7 @@ func TestTLSVersions(t *testing.T) { // chapter 11
 		CertificateFile: writeFile(t, "cert.pem", certificatePEM(certificate)+certificatePEM(a.certificate)),
 		KeyFile:         writeFile(t, "key.pem", keyPEM(t, key)),
 	}.Load()
-	nodetest.Must(t, err)
+	rig.Must(t, err)
 	for version, ok := range map[uint16]bool{
 		tls.VersionTLS10: false, tls.VersionTLS11: false, tls.VersionTLS12: true, tls.VersionTLS13: true,
 	} {
@@ -312,7 +312,7 @@ func TestCertificatesAreReadAsPeopleSaveThem(t *testing.T) {
 	certificate, key := between.issue(t, "localhost")
 	client := root.client(between.clientCertificate(t, "client"))
 	keyDER, err := x509.MarshalPKCS8PrivateKey(key)
-	nodetest.Must(t, err)
+	rig.Must(t, err)
 	utf16 := func(text string) string {
 		wide := "\xff\xfe"
 		for _, c := range []byte(text) {
@@ -335,7 +335,7 @@ func TestCertificatesAreReadAsPeopleSaveThem(t *testing.T) {
 				CertificateFile: writeFile(t, "cert", files[0]), KeyFile: writeFile(t, "key", files[1]), AuthorityFile: writeFile(t, "ca", files[2]),
 				Verify: server.VerifyRequire,
 			}.Load()
-			nodetest.Must(t, err)
+			rig.Must(t, err)
 			if _, err := handshake(t, config, client); err != nil {
 				t.Errorf("handshake: %v", err)
 			}
@@ -364,7 +364,7 @@ func TestCiphersAndChainLengthAreEnforced(t *testing.T) {
 		cfg := trusted.serverFiles(t, server.VerifyRequire)
 		cfg.Ciphers, cfg.MaxChain = test.ciphers, test.chain
 		config, err := cfg.Load()
-		nodetest.Must(t, err)
+		rig.Must(t, err)
 		if _, err := handshake(t, config, client); (err == nil) != test.ok {
 			t.Errorf("%+v: %v", test, err)
 		}

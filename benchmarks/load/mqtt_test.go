@@ -12,27 +12,13 @@ import (
 	"github.com/millrace-mq/millrace/internal/client"
 	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 	"github.com/millrace-mq/millrace/server"
+	"github.com/millrace-mq/millrace/server/rig"
 )
 
 // startMQTT starts a server, and returns where it speaks MQTT.
 func startMQTT(t *testing.T) client.Address {
 	t.Helper()
-	s, err := server.Open(server.Config{
-		Data: t.TempDir(), Listen: "127.0.0.1:0", SegmentSize: smallSegment, MQTT: server.MQTTConfig{Listen: "127.0.0.1:0"},
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	served := make(chan error, 1)
-	go func() { served <- s.Serve() }()
-	t.Cleanup(func() {
-		if err := s.Shutdown(); err != nil {
-			t.Error(err)
-		}
-		<-served
-	})
-	plain, _, _ := s.MQTTAddrs()
-	return client.Address{Host: plain[0].String()}
+	return client.Address{Host: rig.Start(t, rig.Options{Config: server.Config{SegmentSize: smallSegment}}).MQTT}
 }
 
 func TestLoadOfMQTTComesWhole(t *testing.T) {

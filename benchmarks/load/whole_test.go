@@ -9,9 +9,10 @@ import (
 	"github.com/millrace-mq/millrace/benchmarks/processors"
 	"github.com/millrace-mq/millrace/internal/client"
 	"github.com/millrace-mq/millrace/server"
+	"github.com/millrace-mq/millrace/server/rig"
 )
 
-// startServer runs a server in this process until the test ends; a segmentSize of 0 is the default.
+// startServer runs a server in this process until the test ends.
 func startServer(tb testing.TB, segmentSize int64) client.Address {
 	tb.Helper()
 	a, _ := startStreamServer(tb, segmentSize)
@@ -21,22 +22,8 @@ func startServer(tb testing.TB, segmentSize int64) client.Address {
 // startStreamServer is startServer, and also returns the address of the stream protocol.
 func startStreamServer(tb testing.TB, segmentSize int64) (client.Address, string) {
 	tb.Helper()
-	const anyPort = "127.0.0.1:0"
-	s, err := server.Open(server.Config{Data: tb.TempDir(), Listen: anyPort, Stream: server.StreamConfig{Listen: anyPort}, SegmentSize: segmentSize})
-	if err != nil {
-		tb.Fatal(err)
-	}
-	served := make(chan error, 1)
-	go func() { served <- s.Serve() }()
-	tb.Cleanup(func() {
-		if err := s.Shutdown(); err != nil {
-			tb.Errorf("shutdown: %v", err)
-		}
-		if err := <-served; err != nil {
-			tb.Errorf("serve: %v", err)
-		}
-	})
-	a, err := client.ParseURL("amqp://"+s.Addr().String(), client.TLS{})
+	s := rig.Start(tb, rig.Options{Config: server.Config{SegmentSize: segmentSize}})
+	a, err := client.ParseURL("amqp://"+s.AMQP, client.TLS{})
 	if err != nil {
 		tb.Fatal(err)
 	}
@@ -81,7 +68,7 @@ func BenchmarkWholePath(b *testing.B) {
 func runBenchmark(b *testing.B, w Workload) []Result {
 	b.StopTimer()
 	m := Measurement{Workload: w, Meter: &benchmarkMeter{b: b}}
-	m.Address, m.StreamHost = startStreamServer(b, 0)
+	m.Address, m.StreamHost = startStreamServer(b, 64<<20) // the broker's default
 	results, err := m.Run(b.Context())
 	if err != nil {
 		b.Fatal(err)

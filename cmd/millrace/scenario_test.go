@@ -1,7 +1,6 @@
 package main_test
 
 import (
-	"net"
 	"os"
 	"path/filepath"
 	"testing"
@@ -11,6 +10,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/millrace-mq/millrace/server"
+	"github.com/millrace-mq/millrace/server/rig"
 )
 
 // scenarios are data folders for transcripts, by name. Each is made by a whole broker in fake time with one client,
@@ -30,7 +30,7 @@ var scenarioDefinitions = map[string]string{"shop": shopDefinitions}
 // scene is a broker in fake time and a client's channel to it.
 type scene struct {
 	t      *testing.T
-	broker *server.Server
+	broker *rig.Server
 	conns  []*amqp.Connection // that of ch is the first
 	ch     *amqp.Channel
 }
@@ -47,13 +47,11 @@ func makeScenario(t *testing.T, dir, name string) {
 			start = start.Add(-time.Millisecond)
 		}
 		time.Sleep(time.Until(start))
-		// Nobody accepts at the port, so nothing waits for the network and time can pass.
-		s, err := server.Open(server.Config{
+		s := rig.Start(t, rig.Options{FakeTime: true, Config: server.Config{
 			First: server.FirstStart{ClusterName: "millrace"}, // a random name would differ in each run
-			Data:  dir, Listen: "127.0.0.1:0", SegmentSize: 64 << 10, RetainBytes: 1 << 30, CheckpointEvery: 100 * time.Hour,
+			Data:  dir, SegmentSize: 64 << 10, RetainBytes: 1 << 30, CheckpointEvery: 100 * time.Hour,
 			Definitions: scenarioDefinitions[name],
-		})
-		check(t, err)
+		}})
 		c := &scene{t: t, broker: s}
 		c.ch = c.login("guest", "shop-app")
 		scenarios[name](c)
@@ -61,16 +59,13 @@ func makeScenario(t *testing.T, dir, name string) {
 		for _, conn := range c.conns {
 			c.must(conn.Close())
 		}
-		c.must(s.Shutdown())
 	})
 }
 
 // login connects a user, whose password is its name, and opens a channel in confirm mode.
 func (c *scene) login(user, name string) *amqp.Channel {
 	c.t.Helper()
-	mine, theirs := net.Pipe()
-	c.broker.ServeConn(loopbackPipe{Conn: theirs, port: 50412 + len(c.conns)})
-	conn, err := amqp.Open(mine, amqp.Config{
+	conn, err := amqp.Open(c.broker.Dial(c.t), amqp.Config{
 		Vhost: "/", SASL: []amqp.Authentication{&amqp.PlainAuth{Username: user, Password: user}}, Heartbeat: time.Hour,
 		Properties: amqp.Table{"connection_name": name},
 	})
@@ -80,16 +75,6 @@ func (c *scene) login(user, name string) *amqp.Channel {
 	c.must(ch.Confirm(false))
 	c.conns = append(c.conns, conn)
 	return ch
-}
-
-// loopbackPipe gives a pipe the address of a local TCP client, because the manual quotes output that shows it.
-type loopbackPipe struct {
-	net.Conn
-	port int
-}
-
-func (p loopbackPipe) RemoteAddr() net.Addr {
-	return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: p.port}
 }
 
 func (c *scene) must(err error) {

@@ -22,7 +22,7 @@ type Client struct {
 	// URL precedes each path.
 	URL string
 	// HTTP is for tests that need cookies, TLS or another timeout. Without a Transport, each request opens a new connection. The
-	// default Timeout is a minute.
+	// default Timeout is a minute, and a negative one means none.
 	HTTP http.Client
 
 	changes []func(*http.Request)

@@ -59,7 +59,7 @@ func TestPackagesImportOnlyWhatTheirRowsAllow(t *testing.T) {
 }
 
 // testKits are the folders whose packages serve only tests. A kit that imports the tools or the server lies in their folder.
-var testKits = []string{"internal/dev", "server/internal/rigs", "server/millracetest", "tools/logtest"}
+var testKits = []string{"internal/dev", "server/internal/rigs", "server/millracetest", "server/rig", "tools/logtest"}
 
 func TestBinaryImportsNoTestKit(t *testing.T) {
 	linked := []string{"cmd/millrace"}

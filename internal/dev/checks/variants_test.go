@@ -14,7 +14,7 @@ var compiledAgain = map[string][]string{
 	"server/internal/cluster":           {"server/internal/cluster/replicas", "server/internal/rigs/simtest"},
 	"server/internal/cluster/replicas":  {"server/internal/rigs/simtest"},
 	"server/internal/frontend/amqp091":  {"server/internal/frontend/amqpmux"},
-	"server/internal/bridge/federation": {"server", "server/internal/rigs/servertest", "server/internal/role"},
+	"server/internal/bridge/federation": {"server", "server/internal/role", "server/rig"},
 }
 
 // An internal test file changes its package. So Go compiles again every package through which the external tests import that package.

@@ -13,8 +13,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/dev/amqp1test"
 	"github.com/millrace-mq/millrace/internal/wire/amqp010"
 	"github.com/millrace-mq/millrace/internal/wire/amqp1"
-	"github.com/millrace-mq/millrace/server"
-	"github.com/millrace-mq/millrace/server/internal/rigs/nodetest"
+	"github.com/millrace-mq/millrace/server/rig"
 )
 
 // busyWorker holds one message of each of its queues, "jobs" and "limited".
@@ -25,9 +24,9 @@ type busyWorker struct {
 	awaitClose func()
 }
 
-func startAMQP1Worker(t *testing.T, at *nodetest.Node, vhost string) busyWorker {
+func startAMQP1Worker(t *testing.T, at *rig.Server, vhost string) busyWorker {
 	nc, err := net.Dial("tcp", at.Addr().String())
-	nodetest.Must(t, err)
+	rig.Must(t, err)
 	conn := amqp1test.Connect(t, nc, amqp1test.Options{VHost: vhost, KeepAlive: true})
 	session := conn.Begin()
 	session.Receiver(amqp1test.Queue("limited")).Take()
@@ -35,53 +34,53 @@ func startAMQP1Worker(t *testing.T, at *nodetest.Node, vhost string) busyWorker 
 	job := jobs.Take()
 	return busyWorker{
 		finishJob: func() {
-			nodetest.Must(t, nodetest.Want("deliveries of a drain", len(jobs.Drain(1)), 0))
+			rig.Must(t, rig.Want("deliveries of a drain", len(jobs.Drain(1)), 0))
 			sender.Publish(amqp1test.Data("third"), amqp1test.Data("fourth"))
 			job.Accept()
 		},
 		awaitClose: func() {
 			conn.ExpectClose(amqp1.ConnectionForced)
-			nodetest.Must(t, nodetest.Want("deliveries during the stop", len(jobs.Deliveries), 0))
+			rig.Must(t, rig.Want("deliveries during the stop", len(jobs.Deliveries), 0))
 		},
 	}
 }
 
-func startAMQP010Worker(t *testing.T, at *nodetest.Node, vhost string) busyWorker {
+func startAMQP010Worker(t *testing.T, at *rig.Server, vhost string) busyWorker {
 	conn, err := amqp010test.Dial(at.Addr().String(), amqp010test.Options{VHost: vhost})
-	nodetest.Must(t, err)
+	rig.Must(t, err)
 	t.Cleanup(conn.Abort)
 	session, err := conn.Attach("worker")
-	nodetest.Must(t, err)
+	rig.Must(t, err)
 	var job *amqp010test.Delivery
 	for _, queue := range []string{"limited", "jobs"} {
-		nodetest.Must(t, session.Subscribe(queue, queue, 1))
+		rig.Must(t, session.Subscribe(queue, queue, 1))
 		job, err = session.Receive()
-		nodetest.Must(t, err)
+		rig.Must(t, err)
 	}
 	return busyWorker{
 		finishJob: func() {
-			nodetest.Must(t, session.Run(&amqp010.MessageFlow{Destination: "jobs", Unit: amqp010.UnitMessage, Value: 1}, &amqp010.MessageFlush{Destination: "jobs"}))
-			nodetest.Must(t, session.Publish(amqp010test.Persistent("", "jobs", "third"), amqp010test.Persistent("", "jobs", "fourth")))
-			nodetest.Must(t, session.Accept(job.ID))
+			rig.Must(t, session.Run(&amqp010.MessageFlow{Destination: "jobs", Unit: amqp010.UnitMessage, Value: 1}, &amqp010.MessageFlush{Destination: "jobs"}))
+			rig.Must(t, session.Publish(amqp010test.Persistent("", "jobs", "third"), amqp010test.Persistent("", "jobs", "fourth")))
+			rig.Must(t, session.Accept(job.ID))
 		},
 		awaitClose: func() {
 			closed, err := conn.AwaitClose()
-			nodetest.Must(t, err)
-			nodetest.Must(t, nodetest.Want("close code", closed.ReplyCode, amqp010.CloseForced))
-			nodetest.Must(t, nodetest.Want("deliveries during the stop", len(session.Received()), 0))
+			rig.Must(t, err)
+			rig.Must(t, rig.Want("close code", closed.ReplyCode, amqp010.CloseForced))
+			rig.Must(t, rig.Want("deliveries during the stop", len(session.Received()), 0))
 		},
 	}
 }
 
 // spreadLeaders moves the leadership of each group to its preferred node, so that no balancing interrupts a test.
-func spreadLeaders(t *testing.T, all nodetest.Nodes) {
+func spreadLeaders(t *testing.T, all rig.Cluster) {
 	t.Helper()
 	for _, n := range all {
-		nodetest.Eventually(t, func() error {
-			status, err := n.Ask.TryStatus()
+		rig.Eventually(t, func() error {
+			status, err := n.Status()
 			for _, g := range status.Groups {
 				if g.Leader != g.Preferred || g.MayFail < 1 {
-					_ = n.Ask.Request("POST", "/api/cluster/transfer", map[string]any{"group": g.Group, "node": g.Preferred}, nil) // the next round checks
+					_ = n.Socket().Request("POST", "/api/cluster/transfer", map[string]any{"group": g.Group, "node": g.Preferred}, nil) // the next round checks
 					err = fmt.Errorf("group %+v", g)
 				}
 			}
@@ -91,43 +90,45 @@ func spreadLeaders(t *testing.T, all nodetest.Nodes) {
 }
 
 // channelIn waits until a virtual host can be opened, and returns a channel in confirm mode.
-func channelIn(t *testing.T, n *nodetest.Node, vhost string) *amqp091.Channel {
+func channelIn(t *testing.T, n *rig.Server, vhost string) *amqp091.Channel {
 	t.Helper()
 	var conn *amqp091.Connection
-	nodetest.Eventually(t, func() (err error) {
+	rig.Eventually(t, func() (err error) {
 		conn, err = amqp091.Dial("amqp://guest:guest@" + n.Addr().String() + "/" + vhost)
 		return err
 	})
 	t.Cleanup(func() { conn.Close() })
 	ch, err := conn.Channel()
-	nodetest.Must(t, err)
-	nodetest.Must(t, ch.Confirm(false))
+	rig.Must(t, err)
+	rig.Must(t, ch.Confirm(false))
 	return ch
 }
 
 // addWorkerHost adds a virtual host with the queues of a busyWorker, and two messages in each.
-func addWorkerHost(t *testing.T, n *nodetest.Node, vhost string, group int) {
+func addWorkerHost(t *testing.T, n *rig.Server, vhost string, group int) {
 	t.Helper()
-	nodetest.Eventually(t, func() error { return n.Ask.Request("PUT", "/api/vhosts/"+vhost, map[string]int{"group": group}, nil) })
-	nodetest.Eventually(t, func() error {
-		return n.Ask.Request("PUT", "/api/permissions/"+vhost+"/guest", map[string]string{"configure": ".*", "write": ".*", "read": ".*"}, nil)
+	rig.Eventually(t, func() error {
+		return n.Socket().Request("PUT", "/api/vhosts/"+vhost, map[string]int{"group": group}, nil)
+	})
+	rig.Eventually(t, func() error {
+		return n.Socket().Request("PUT", "/api/permissions/"+vhost+"/guest", map[string]string{"configure": ".*", "write": ".*", "read": ".*"}, nil)
 	})
 	ch := channelIn(t, n, vhost)
 	for queue, args := range map[string]amqp091.Table{"jobs": nil, "limited": {"x-queue-type": "quorum", "x-delivery-limit": 0}} {
 		_, err := ch.QueueDeclare(queue, true, queue == "jobs", false, false, args)
-		nodetest.Must(t, err)
-		nodetest.Publish(t, ch, queue, "first", "second")
+		rig.Must(t, err)
+		rig.Publish(t, ch, queue, "first", "second")
 	}
 }
 
 // With three groups, the stopping node leads one, and relays the clients of the others to two nodes.
 func TestStoppingANodeIsOrderlyInEveryGroupForAMQP1AndAMQP010(t *testing.T) {
 	t.Parallel()
-	protocols := map[string]func(*testing.T, *nodetest.Node, string) busyWorker{"amqp1": startAMQP1Worker, "amqp010": startAMQP010Worker}
+	protocols := map[string]func(*testing.T, *rig.Server, string) busyWorker{"amqp1": startAMQP1Worker, "amqp010": startAMQP010Worker}
 	for _, groups := range []int{1, 3} {
 		t.Run(fmt.Sprint(groups, " groups"), func(t *testing.T) {
 			t.Parallel()
-			all := nodetest.NewNodes(t, server.Config{})
+			all := rig.New(t, rig.Options{Nodes: 3}).Cluster
 			for _, n := range all {
 				n.Config.Cluster.Groups, n.Config.Cluster.HandoverWait, n.Config.Cluster.ElectionTimeout = groups, 6*time.Second, 3*time.Second
 			}
@@ -158,8 +159,8 @@ func TestStoppingANodeIsOrderlyInEveryGroupForAMQP1AndAMQP010(t *testing.T) {
 				ch := channelIn(t, leader, vhost)
 				for queue, messages := range map[string]int{"jobs": 3, "limited": 2} {
 					q, err := ch.QueueDeclarePassive(queue, true, false, false, false, nil)
-					nodetest.Must(t, err)
-					nodetest.Must(t, nodetest.Want(fmt.Sprint("messages in ", queue, " of ", vhost), q.Messages, messages))
+					rig.Must(t, err)
+					rig.Must(t, rig.Want(fmt.Sprint("messages in ", queue, " of ", vhost), q.Messages, messages))
 				}
 			}
 		})
@@ -168,25 +169,25 @@ func TestStoppingANodeIsOrderlyInEveryGroupForAMQP1AndAMQP010(t *testing.T) {
 
 func TestStoppingAFollowerKeepsTheOrderForTheNextSingleActiveConsumer(t *testing.T) {
 	t.Parallel()
-	all := nodetest.NewNodes(t, server.Config{})
+	all := rig.New(t, rig.Options{Nodes: 3}).Cluster
 	for _, n := range all {
 		n.Config.Cluster.ElectionTimeout = 3 * time.Second
 	}
 	leader, follower, _ := all.Start(t).Await(t)
 	ch := channelIn(t, leader, "")
 	_, err := ch.QueueDeclare("ordered", true, false, false, false, amqp091.Table{"x-single-active-consumer": true})
-	nodetest.Must(t, err)
-	nodetest.Publish(t, ch, "ordered", "first", "second")
+	rig.Must(t, err)
+	rig.Publish(t, ch, "ordered", "first", "second")
 	nc, err := net.Dial("tcp", follower.Addr().String())
-	nodetest.Must(t, err)
+	rig.Must(t, err)
 	conn := amqp1test.Connect(t, nc, amqp1test.Options{KeepAlive: true})
 	conn.Begin().Receiver(amqp1test.Queue("ordered")).Take()
 	deliveries, err := ch.Consume("ordered", "", true, false, false, false, nil)
-	nodetest.Must(t, err)
+	rig.Must(t, err)
 
 	var stopping sync.WaitGroup
 	stopping.Go(follower.Stop)
 	defer stopping.Wait()
 	conn.ExpectClose(amqp1.ConnectionForced)
-	nodetest.Must(t, nodetest.Want("the next consumer's first message", string((<-deliveries).Body), "first"))
+	rig.Must(t, rig.Want("the next consumer's first message", string((<-deliveries).Body), "first"))
 }

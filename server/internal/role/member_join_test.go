@@ -8,47 +8,44 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
-	"github.com/millrace-mq/millrace/internal/dev/proc"
-	"github.com/millrace-mq/millrace/server"
-	"github.com/millrace-mq/millrace/server/internal/rigs/nodetest"
+	"github.com/millrace-mq/millrace/server/rig"
 )
 
 // fourth configures a node d, whose list of peers extends that of the others.
-func fourth(t *testing.T, all nodetest.Nodes) *nodetest.Node {
+func fourth(t *testing.T, all rig.Cluster) *rig.Server {
 	cfg := all[0].Config
 	cfg.Data, cfg.Cluster.NodeName, cfg.Logger = t.TempDir(), "d", cfg.Logger.With("at", "d")
 	cfg.Cluster.Peers += ",d=" + brokertest.FreeAddress(t, "127.0.0.4")
-	return &nodetest.Node{Config: cfg, Ask: &brokertest.Node{Node: &proc.Node{Name: "127.0.0.4", Dir: cfg.Data}}}
+	return rig.New(t, rig.Options{Config: cfg})
 }
 
 func TestNodeJoinsAndStaysAlthoughTheOthersDoNotListIt(t *testing.T) {
 	t.Parallel()
-	old := nodetest.NewNodes(t, server.Config{}).Start(t)
+	old := rig.Start(t, rig.Options{Nodes: 3}).Cluster
 	old.Await(t)
 	d := fourth(t, old)
-	all := append(nodetest.Nodes{d}, old...)
+	all := append(rig.Cluster{d}, old...)
 	d.Start(t)
 	all.Await(t)
 	for _, n := range old {
 		n.Stop()
 	}
 	old.Start(t)
-	nodetest.Eventually(t, func() error {
-		return d.Ask.Request("POST", "/api/cluster/transfer", map[string]string{"node": "d"}, nil)
+	rig.Eventually(t, func() error {
+		return d.Socket().Request("POST", "/api/cluster/transfer", map[string]string{"node": "d"}, nil)
 	})
 	old[0].Stop()
 	old[0].Config.Data = t.TempDir() // it must find a leader that it does not list
-	old[0].Ask.Dir = old[0].Config.Data
 	old[0].Start(t)
 	all.Await(t)
 	for _, n := range old {
-		nodetest.Eventually(t, func() error { return n.Ask.Request("GET", "/api/queues", nil, new([]any)) })
+		rig.Eventually(t, func() error { return n.Socket().Request("GET", "/api/queues", nil, new([]any)) })
 	}
 }
 
 func TestUnlistedNodeLeadsAGroupForAllNodes(t *testing.T) {
 	t.Parallel()
-	old := nodetest.NewNodes(t, server.Config{})
+	old := rig.New(t, rig.Options{Nodes: 3}).Cluster
 	for _, n := range old {
 		n.Config.Cluster.Groups = 3
 	}
@@ -56,25 +53,27 @@ func TestUnlistedNodeLeadsAGroupForAllNodes(t *testing.T) {
 	d := fourth(t, old)
 	d.Start(t)
 	var group int
-	nodetest.Eventually(t, func() error {
-		status, _ := d.Ask.TryStatus()
+	rig.Eventually(t, func() error {
+		status, _ := d.Status()
 		group = slices.IndexFunc(status.Groups, func(g api.GroupStatus) bool {
 			return g.Group > 0 && slices.ContainsFunc(g.Members, func(m api.MemberStatus) bool { return m.Name == "d" && m.Votes() })
 		})
 		if group < 0 {
 			return fmt.Errorf("d votes in no group above 0: %+v", status)
 		}
-		return d.Ask.Request("POST", "/api/cluster/transfer", map[string]any{"node": "d", "group": group}, nil)
+		return d.Socket().Request("POST", "/api/cluster/transfer", map[string]any{"node": "d", "group": group}, nil)
 	})
-	nodetest.Eventually(t, func() error { return old[0].Ask.Request("PUT", "/api/vhosts/new", map[string]any{"group": group}, nil) })
+	rig.Eventually(t, func() error {
+		return old[0].Socket().Request("PUT", "/api/vhosts/new", map[string]any{"group": group}, nil)
+	})
 	for _, n := range old {
-		nodetest.Eventually(t, func() error { return n.Ask.Request("GET", "/api/queues/new", nil, new([]any)) })
+		rig.Eventually(t, func() error { return n.Socket().Request("GET", "/api/queues/new", nil, new([]any)) })
 	}
 }
 
 func TestReloadedListLetsNodesJoinAClusterOfOne(t *testing.T) {
 	t.Parallel()
-	all := nodetest.NewNodes(t, server.Config{})
+	all := rig.New(t, rig.Options{Nodes: 3}).Cluster
 	a, list := all[0], all[0].Config.Cluster.Peers
 	own, others, _ := strings.Cut(list, ",")
 	a.Config.Cluster.Peers = own
@@ -82,9 +81,9 @@ func TestReloadedListLetsNodesJoinAClusterOfOne(t *testing.T) {
 	if a.SetClusterPeers(others) == nil {
 		t.Error("a list without the node itself is accepted")
 	}
-	nodetest.Must(t, a.SetClusterPeers(list))
+	rig.Must(t, a.SetClusterPeers(list))
 	all.Await(t)
-	nodetest.Must(t, a.SetClusterPeers(own)) // removes no member
+	rig.Must(t, a.SetClusterPeers(own)) // removes no member
 	all.Transfer(t)
 	all.Await(t)
 }

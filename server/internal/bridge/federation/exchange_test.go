@@ -20,7 +20,7 @@ func TestExchangeGetsWhatItsBindingsAskFor(t *testing.T) {
 	t.Parallel()
 	up, down := pair(t, object{"expires": 600_000, "message-ttl": 500_000, "queue-type": "quorum"})
 	var queue struct{ Arguments object }
-	up.API(t, "GET", linkQueuePath, nil, &queue)
+	up.API().Call(t, "GET", "/api/"+linkQueuePath, nil, &queue)
 	if want := (object{"x-expires": 600_000.0, "x-message-ttl": 500_000.0, "x-queue-type": "quorum", "x-internal-purpose": "federation"}); !reflect.DeepEqual(queue.Arguments, want) {
 		t.Errorf("the upstream queue has arguments %v", queue.Arguments)
 	}
@@ -210,7 +210,7 @@ func TestReconnectRemovesStaleBindingsAndMissesNothing(t *testing.T) {
 func TestStopKeepsTheQueueAndAnInterruptedSwitchIsFinished(t *testing.T) {
 	t.Parallel()
 	up, down := pair(t, nil)
-	down.Must(down.Stop())
+	down.Must(down.Shutdown())
 	const other = "federation: x -> down A"
 	up.Must(up.ExchangeDeclare(other, "x-federation-upstream", true, true, true, false, nil))
 	up.Must(up.ExchangeBind(other, "stale", "x", false, nil))
@@ -241,7 +241,7 @@ func TestRemovedLinkCleansUp(t *testing.T) {
 	down.drop("policies/%2F/federate")
 	await(t, "connections", "1", func() string {
 		var all []object
-		up.API(t, "GET", "connections", nil, &all)
+		up.API().Call(t, "GET", "/api/connections", nil, &all)
 		return fmt.Sprint(len(all))
 	})
 	up.publish("again", "kept")
@@ -288,7 +288,7 @@ func TestALostUpstreamQueueIsReportedAsAGap(t *testing.T) {
 	brokertest.Eventually(t, "the finding", func() bool {
 		type finding struct{ Kind string }
 		var found []finding
-		down.API(t, "GET", "attention", nil, &found)
+		down.API().Call(t, "GET", "/api/attention", nil, &found)
 		return slices.Contains(found, finding{"bridge-gap"})
 	})
 }
@@ -388,7 +388,7 @@ func TestScheduledMessageOutlastsThePolicyAndTheClusterName(t *testing.T) {
 	down.put("cluster-name", object{"name": "renamed"})
 	down.federate("topic", nil)
 	down.wantLink("running", "")
-	up.API(t, "POST", "queues/%2F/"+url.PathEscape("federation: x -> down")+"/waiting/release", object{"all": true}, nil)
+	up.API().Call(t, "POST", "/api/queues/%2F/"+url.PathEscape("federation: x -> down")+"/waiting/release", object{"all": true}, nil)
 	down.wantOnly("q", "1")
 }
 
@@ -482,7 +482,7 @@ func TestRestartKeepsTheBacklogOfATransientExchange(t *testing.T) {
 	down.subscribe("q", "k")
 	proxy := down.cutOff(up)
 	up.publish("k", "kept")
-	up.Must(down.Stop())
+	up.Must(down.Shutdown())
 	proxy.Redirect(up.AMQP)
 	down = nodeOf(t, down.Restart(t))
 	down.drop("policies/%2F/federate")
@@ -499,7 +499,7 @@ func TestAnotherAddressOfTheUpstreamKeepsTheQueue(t *testing.T) {
 	down.upstream("u", proxy.Address, nil)
 	brokertest.Eventually(t, "the end of the cleanup", func() bool { // the link has two connections, and the test has one
 		probed, open := proxy.Accepted() > 2, []object{}
-		up.API(t, "GET", "connections", nil, &open)
+		up.API().Call(t, "GET", "/api/connections", nil, &open)
 		return probed && len(open) == 3
 	})
 	up.publish("a.1", "1")

@@ -59,7 +59,7 @@ func TestTheLinkStopsLoopsIfTheUpstreamLacksTheExchangeType(t *testing.T) {
 	up.wantBound("down B k")
 	down.wantBound("up B k")
 	var internal struct{ Type string }
-	up.API(t, "GET", "exchanges/%2F/"+url.PathEscape("federation: x -> down B"), nil, &internal)
+	up.API().Call(t, "GET", "/api/exchanges/%2F/"+url.PathEscape("federation: x -> down B"), nil, &internal)
 	if internal.Type != router.Fanout {
 		t.Errorf("the internal exchange has the type %q", internal.Type)
 	}

@@ -10,26 +10,25 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
-	"github.com/millrace-mq/millrace/server"
-	"github.com/millrace-mq/millrace/server/internal/rigs/servertest"
+	"github.com/millrace-mq/millrace/server/rig"
 )
 
 type object = map[string]any
 
 // node is a broker in the test's process, with a client in confirm mode.
 type node struct {
-	*servertest.Server
+	*rig.Server
 	*brokertest.Client
 }
 
 func startNode(t *testing.T, name string) *node {
 	t.Helper()
-	s := servertest.Start(t, server.Config{})
-	s.API(t, "PUT", "cluster-name", object{"name": name}, nil)
+	s := rig.Start(t, rig.Options{})
+	s.API().Call(t, "PUT", "/api/cluster-name", object{"name": name}, nil)
 	return nodeOf(t, s)
 }
 
-func nodeOf(t *testing.T, s *servertest.Server) *node {
+func nodeOf(t *testing.T, s *rig.Server) *node {
 	t.Helper()
 	n := &node{s, (&brokertest.Broker{URL: uriOf(s.AMQP)}).Connect(t)}
 	n.ConfirmMode()
@@ -38,8 +37,12 @@ func nodeOf(t *testing.T, s *servertest.Server) *node {
 
 func uriOf(address string) string { return "amqp://guest:guest@" + address }
 
-func (n *node) put(path string, body any) { n.T.Helper(); n.API(n.T, "PUT", path, body, nil) }
-func (n *node) drop(path string)          { n.T.Helper(); n.API(n.T, "DELETE", path, nil, nil) }
+func (n *node) put(path string, body any) {
+	n.T.Helper()
+	n.API().Call(n.T, "PUT", "/api/"+path, body, nil)
+}
+
+func (n *node) drop(path string) { n.T.Helper(); n.API().Call(n.T, "DELETE", "/api/"+path, nil, nil) }
 
 // upstream sets an upstream in the default virtual host.
 func (n *node) upstream(name, address string, settings object) {
@@ -81,7 +84,7 @@ type linkStatus struct {
 
 func (n *node) links() (links []linkStatus) {
 	n.T.Helper()
-	n.API(n.T, "GET", "bridges", nil, &links)
+	n.API().Call(n.T, "GET", "/api/bridges", nil, &links)
 	return slices.DeleteFunc(links, func(l linkStatus) bool { return l.State == "unused" })
 }
 
@@ -118,7 +121,7 @@ func (n *node) wantBound(want ...string) {
 			Source, Destination string
 			Key                 string `json:"routing_key"`
 		}
-		n.API(n.T, "GET", "bindings/%2F", nil, &bindings)
+		n.API().Call(n.T, "GET", "/api/bindings/%2F", nil, &bindings)
 		var got []string
 		for _, b := range bindings {
 			if rest, ok := strings.CutPrefix(b.Destination, "federation: x -> "); ok && b.Source == "x" {
@@ -137,7 +140,7 @@ func (n *node) wantLeft(want ...string) {
 		var got []string
 		for _, path := range []string{"queues", "exchanges"} {
 			var all []struct{ Name string }
-			n.API(n.T, "GET", path, nil, &all)
+			n.API().Call(n.T, "GET", "/api/"+path, nil, &all)
 			for _, o := range all {
 				if rest, ok := strings.CutPrefix(o.Name, "federation: x -> "); ok {
 					got = append(got, rest)

@@ -36,7 +36,7 @@ func TestPoliciesChooseUpstreams(t *testing.T) {
 			Upstream string
 			Remote   string `json:"upstream_exchange"`
 		}
-		n.API(t, "GET", "federation-links", nil, &links)
+		n.API().Call(t, "GET", "/api/federation-links", nil, &links)
 		var got []string
 		for _, l := range links {
 			got = append(got, l.Upstream+" "+l.Remote)
@@ -58,14 +58,7 @@ func TestPoliciesChooseUpstreams(t *testing.T) {
 // putAs makes a request for a user whose password is the name, and returns the status.
 func putAs(n *node, user, path, body string) int {
 	n.T.Helper()
-	request, err := http.NewRequest(http.MethodPut, fmt.Sprintf("http://%s:%[1]s@%s/api/%s", user, n.HTTP, path), strings.NewReader(body))
-	n.Must(err)
-	request.Close = true
-	request.Header.Set("Content-Type", "application/json")
-	response, err := http.DefaultClient.Do(request)
-	n.Must(err)
-	defer response.Body.Close()
-	return response.StatusCode
+	return n.API().As(user, user).Do(n.T, http.MethodPut, "/api/"+path, body).StatusCode
 }
 
 func TestPolicyGivesItsAuthorNoMoreThanTheAuthorHas(t *testing.T) {
@@ -103,11 +96,11 @@ func TestPolicyGivesItsAuthorNoMoreThanTheAuthorHas(t *testing.T) {
 
 	// Neither an export nor a file without owners lifts the limit.
 	var export object
-	n.API(t, "GET", "definitions", nil, &export)
+	n.API().Call(t, "GET", "/api/definitions", nil, &export)
 	n.drop("policies/%2F/p")
-	n.API(t, "POST", "definitions", export, nil)
+	n.API().Call(t, "POST", "/api/definitions", export, nil)
 	n.wantLink("down", "read access to exchange 'x' in vhost 'private' refused for user 'maker'")
-	n.API(t, "POST", "definitions/%2F", object{"policies": []object{{"name": "p", "pattern": "^x$", "definition": object{"federation-upstream": "u"}}}}, nil)
+	n.API().Call(t, "POST", "/api/definitions/%2F", object{"policies": []object{{"name": "p", "pattern": "^x$", "definition": object{"federation-upstream": "u"}}}}, nil)
 	n.wantLink("down", "read access to exchange 'x' in vhost 'private' refused for user 'maker'")
 
 	// An administrator's policy does not lend its rights to the owner of a set either.
@@ -122,7 +115,7 @@ func TestALinkEndsWithTheLoginOfItsPolicysAuthor(t *testing.T) {
 	_, down := pair(t, nil)
 	down.put("users/maker", object{"password": "maker", "tags": "policymaker"})
 	down.put("permissions/%2F/maker", object{"configure": ".*", "write": ".*", "read": ".*"})
-	down.API(t, "POST", "definitions/%2F", object{"policies": []object{{
+	down.API().Call(t, "POST", "/api/definitions/%2F", object{"policies": []object{{
 		"name": "federate", "pattern": "^x$", "definition": object{"federation-upstream": "u"},
 		"owner": object{"name": "maker", "expires": time.Now().Add(time.Second).UnixMilli()},
 	}}}, nil)
@@ -140,11 +133,11 @@ func TestLinksBeyondTheLimitAreDown(t *testing.T) {
 	for i := range 1002 {
 		exchanges = append(exchanges, object{"name": fmt.Sprintf("x%04d", i), "type": "fanout", "durable": true})
 	}
-	n.API(t, "POST", "definitions/%2F", object{"exchanges": exchanges}, nil)
+	n.API().Call(t, "POST", "/api/definitions/%2F", object{"exchanges": exchanges}, nil)
 	n.put("policies/%2F/p", object{"pattern": "^x", "definition": object{"federation-upstream": "u"}})
 	refused := func() string {
 		var links []struct{ Exchange, Error string }
-		n.API(t, "GET", "federation-links", nil, &links)
+		n.API().Call(t, "GET", "/api/federation-links", nil, &links)
 		var names []string
 		for _, l := range links {
 			if strings.Contains(l.Error, "more than 1000 federation links") {

@@ -22,7 +22,7 @@ func topicPair(t *testing.T) (up, down *node, awaitBinding func()) {
 	return up, down, func() {
 		brokertest.Eventually(t, "binding", func() bool {
 			var bindings []object
-			up.API(t, "GET", "exchanges/%2F/amq.topic/bindings/source", nil, &bindings)
+			up.API().Call(t, "GET", "/api/exchanges/%2F/amq.topic/bindings/source", nil, &bindings)
 			return len(bindings) == 1
 		})
 	}
@@ -55,12 +55,12 @@ func TestAMQP10SubscriberGetsTheBareMessageUnchanged(t *testing.T) {
 	t.Parallel()
 	up, down, awaitBinding := topicPair(t)
 	const address = "/exchanges/amq.topic/news"
-	receiver := down.Endpoints.Connect(t, amqp1test.Options{}).Begin().Receiver(address)
+	receiver := down.ConnectAMQP1(t, amqp1test.Options{}).Begin().Receiver(address)
 	awaitBinding()
 	sent := amqp1test.Message{
 		Properties: map[int]any{amqp1.MessageID: amqp1.UUID{1}, amqp1.Subject: "s"}, Application: amqp1test.Strings("n", uint16(1)), Value: "text",
 	}.Encode()
-	up.Endpoints.Connect(t, amqp1test.Options{}).Begin().Sender(address).Publish(sent)
+	up.ConnectAMQP1(t, amqp1test.Options{}).Begin().Sender(address).Publish(sent)
 	if got := receiver.Take().Bare(); !bytes.Equal(got, sent) {
 		t.Errorf("got % x, want % x", got, sent)
 	}

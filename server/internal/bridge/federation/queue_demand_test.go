@@ -137,7 +137,7 @@ func TestLinkFetchesLessForAQueueWithALengthLimit(t *testing.T) {
 	down.Declare("q", brokertest.QueueSpec{Durable: true, Args: amqp.Table{"x-max-length": int32(100)}})
 	down.federateQueues(up.AMQP, nil)
 	down.selecting(nil)
-	up.AwaitText(t, "consumers", "prefetch_count:25 ")
+	up.API().AwaitText(t, "/api/consumers", "prefetch_count:25 ")
 }
 
 func TestMessageThatAllDeclineComesToRest(t *testing.T) {
@@ -145,7 +145,7 @@ func TestMessageThatAllDeclineComesToRest(t *testing.T) {
 	nodes := ring(t, "a", "b")
 	nodes[0].sendWith("color", "grey", 1)
 	for _, n := range nodes {
-		link := n.Endpoints.Connect(t, amqp1test.Options{}).Begin().Receiver("/queues/q")
+		link := n.ConnectAMQP1(t, amqp1test.Options{}).Begin().Receiver("/queues/q")
 		link.Take().Settle(amqp1.State{Code: amqp1.CodeModified, UndeliverableHere: true})
 		n.wantCount("q", "messages_ready", 1)
 	}

@@ -41,7 +41,7 @@ func (n *node) work(queue string, prefetch int) (next func(number int) amqp.Deli
 
 func (n *node) wantCount(queue, field string, count int) {
 	n.T.Helper()
-	n.AwaitText(n.T, "queues/%2F/"+queue, " "+field+":"+strconv.Itoa(count)+" ")
+	n.API().AwaitText(n.T, "/api/queues/%2F/"+queue, " "+field+":"+strconv.Itoa(count)+" ")
 }
 
 func TestFederatedQueueTakesMessagesOnlyForItsConsumers(t *testing.T) {
@@ -51,7 +51,7 @@ func TestFederatedQueueTakesMessagesOnlyForItsConsumers(t *testing.T) {
 	up.sendNumbers("q", 1, 300)
 	down.subscribe("q")
 	down.federateQueues(up.AMQP, object{"prefetch-count": 5})
-	down.AwaitText(t, "federation-links", "status:running")
+	down.API().AwaitText(t, "/api/federation-links", "status:running")
 	if _, found, err := down.Channel.Get("q", true); found || err != nil {
 		t.Fatalf("a get found a message: %t, %v", found, err)
 	}
@@ -117,14 +117,14 @@ func TestUpstreamQueueIsDeclaredLikeTheLocalOne(t *testing.T) {
 	down.Must(err)
 	down.Declare("quorum", brokertest.QueueSpec{Durable: true, Args: amqp.Table{"x-queue-type": "quorum", "x-max-length": int32(77)}})
 	down.federateQueues(up.AMQP, object{"prefetch-count": 5})
-	up.AwaitText(t, "queues/%2F/quorum", "arguments:map[x-max-length:77 x-queue-type:quorum]")
-	up.AwaitText(t, "queues/%2F/exclusive", "exclusive:false")
+	up.API().AwaitText(t, "/api/queues/%2F/quorum", "arguments:map[x-max-length:77 x-queue-type:quorum]")
+	up.API().AwaitText(t, "/api/queues/%2F/exclusive", "exclusive:false")
 	for _, queue := range []string{"quorum", "exclusive"} {
 		up.sendNumbers(queue, 1, 1)
 		down.work(queue, 1)(1)
 	}
 	var links []struct{ Queue string }
-	down.API(t, "GET", "federation-links", nil, &links)
+	down.API().Call(t, "GET", "/api/federation-links", nil, &links)
 	if len(links) != 2 {
 		t.Errorf("the links are %v, want none for the stream and for %s", links, unnamed.Name)
 	}
@@ -158,13 +158,13 @@ func TestQueueLinkFollowsDeletionsAndRestarts(t *testing.T) {
 func TestCreditOfAnAMQP1ConsumerPullsFromTheUpstream(t *testing.T) {
 	t.Parallel()
 	up, down := startNode(t, "up"), startNode(t, "down")
-	sender := up.Endpoints.Connect(t, amqp1test.Options{})
+	sender := up.ConnectAMQP1(t, amqp1test.Options{})
 	message := amqp1test.Message{Application: amqp1test.Strings("b", uint64(1), "a", "x"), Value: "text"}.Encode()
 	sender.Begin().Sender(sender.DeclareQueue("q", nil)).Publish(message)
-	receiver := down.Endpoints.Connect(t, amqp1test.Options{})
+	receiver := down.ConnectAMQP1(t, amqp1test.Options{})
 	link := receiver.Begin().Receiver(receiver.DeclareQueue("q", nil))
 	down.federateQueues(up.AMQP, object{"prefetch-count": 5})
-	down.AwaitText(t, "federation-links", "status:running")
+	down.API().AwaitText(t, "/api/federation-links", "status:running")
 	up.wantCount("q", "messages_ready", 1)
 	if d := link.Take(); string(d.Bare()) != string(message) || d.Annotation("x-received-from") == nil {
 		t.Errorf("the message arrives as %q", d.Payload)
@@ -176,5 +176,5 @@ func TestQueueCannotBeItsOwnUpstream(t *testing.T) {
 	s := startNode(t, "alone")
 	s.subscribe("q")
 	s.federateQueues("", object{"uri": "amqp://"})
-	s.AwaitText(t, "federation-links", "the queue is its own upstream")
+	s.API().AwaitText(t, "/api/federation-links", "the queue is its own upstream")
 }

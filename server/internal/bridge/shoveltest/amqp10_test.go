@@ -16,19 +16,19 @@ import (
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	wire "github.com/millrace-mq/millrace/internal/wire/amqp1"
 	"github.com/millrace-mq/millrace/server"
-	"github.com/millrace-mq/millrace/server/internal/rigs/servertest"
+	"github.com/millrace-mq/millrace/server/rig"
 )
 
 // amqp10Site is a broker with an AMQP 1.0 client.
 type amqp10Site struct {
-	*servertest.Server
+	*rig.Server
 	client  *amqp1test.Conn
 	session *amqp1test.Session
 }
 
 func startAMQP10Site(t *testing.T, cfg server.Config) amqp10Site {
-	s := amqp10Site{Server: servertest.Start(t, cfg)}
-	s.client = s.Connect(t, amqp1test.Options{})
+	s := amqp10Site{Server: rig.Start(t, rig.Options{Config: cfg})}
+	s.client = s.ConnectAMQP1(t, amqp1test.Options{})
 	s.session = s.client.Begin()
 	return s
 }
@@ -51,8 +51,8 @@ func (s amqp10Site) addShovel(t *testing.T, name string, parts ...object) (remov
 		maps.Copy(value, part)
 	}
 	path := "parameters/shovel/%2F/" + name
-	s.API(t, http.MethodPut, path, object{"value": value}, nil)
-	return func() { s.API(t, http.MethodDelete, path, nil, nil) }
+	s.API().Call(t, http.MethodPut, "/api/"+path, object{"value": value}, nil)
+	return func() { s.API().Call(t, http.MethodDelete, "/api/"+path, nil, nil) }
 }
 
 // samples are messages that a conversion to AMQP 0-9-1 alone would change.
@@ -108,7 +108,7 @@ func TestEveryPairOfProtocolsKeepsSectionsAndOrder(t *testing.T) {
 				}
 				d.Accept()
 			}
-			from.AwaitText(t, "queues/%2F/"+name, " messages:0 ")
+			from.API().AwaitText(t, "/api/queues/%2F/"+name, " messages:0 ")
 			remove()
 		}
 	}
@@ -125,7 +125,7 @@ func TestTheURISetsTheFrameSize(t *testing.T) {
 		if d := out.Take(); !bytes.HasSuffix(samples[1], d.Bare()) {
 			t.Errorf("over %s the message arrives as %.300q", protocol, d.Payload)
 		}
-		s.AwaitText(t, "connections", "frame_max:"+size)
+		s.API().AwaitText(t, "/api/connections", "frame_max:"+size)
 	}
 }
 
@@ -147,7 +147,7 @@ func TestEveryAckModeMovesMoreThanTheCredit(t *testing.T) {
 				t.Fatalf("%s: message %d is %q", mode, i, got)
 			}
 		}
-		s.AwaitText(t, "queues/%2F/"+mode, " messages:0 ")
+		s.API().AwaitText(t, "/api/queues/%2F/"+mode, " messages:0 ")
 	}
 }
 
@@ -161,14 +161,14 @@ func TestUnroutableAndRejectedMessagesWaitAtNoCostToTheDeliveryLimit(t *testing.
 			object{"dest-protocol": "amqp10", "dest-uri": "amqp://", "dest-address": "/exchanges/amq.direct/k"})
 	}
 	remove := add()
-	s.AwaitText(t, "bridges", "reaches no queue")
+	s.API().AwaitText(t, "/api/bridges", "reaches no queue")
 	remove()
-	s.AwaitText(t, "queues/%2F/in", " messages_ready:2 ")
+	s.API().AwaitText(t, "/api/queues/%2F/in", " messages_ready:2 ")
 
 	add()
 	target := s.client.DeclareQueue("out", amqp1test.Strings("x-max-length", int64(1), "x-overflow", "reject-publish"))
 	s.client.Bind("out", "amq.direct", "k")
-	s.AwaitText(t, "bridges", "rejected a message")
+	s.API().AwaitText(t, "/api/bridges", "rejected a message")
 	out := s.session.Receiver(target)
 	for _, want := range []string{"a", "b"} {
 		d := out.Take()
@@ -182,9 +182,9 @@ func TestUnroutableAndRejectedMessagesWaitAtNoCostToTheDeliveryLimit(t *testing.
 func TestShovelEditsMessagesAndDeletesItself(t *testing.T) {
 	t.Parallel()
 	s := startAMQP10Site(t, server.Config{})
-	s.API(t, http.MethodPut, "vhosts/shop", nil, nil)
-	s.API(t, http.MethodPut, "permissions/shop/guest", object{"configure": ".*", "write": ".*", "read": ".*"}, nil)
-	shop := s.Connect(t, amqp1test.Options{VHost: "shop"})
+	s.API().Call(t, http.MethodPut, "/api/vhosts/shop", nil, nil)
+	s.API().Call(t, http.MethodPut, "/api/permissions/shop/guest", object{"configure": ".*", "write": ".*", "read": ".*"}, nil)
+	shop := s.ConnectAMQP1(t, amqp1test.Options{VHost: "shop"})
 	out := shop.Begin().Receiver(shop.DeclareQueue("q", nil))
 	in := s.session.Sender(s.client.DeclareQueue("q", nil))
 	for i, uri := range []string{s.uri() + "/shop", s.uri() + "?hostname=vhost:shop", "amqp:///shop", "amqp://?hostname=vhost:shop"} {
@@ -198,8 +198,8 @@ func TestShovelEditsMessagesAndDeletesItself(t *testing.T) {
 			d.Annotation("x-opt-shovel-name") != "once" || d.Annotation("x-opt-shovelled-timestamp") == nil {
 			t.Errorf("through %s the message arrives as %q", uri, d.Payload)
 		}
-		s.AwaitText(t, "parameters/shovel", "[]")
-		s.AwaitText(t, "queues/%2F/q", fmt.Sprintf(" messages_ready:%d ", i+1))
+		s.API().AwaitText(t, "/api/parameters/shovel", "[]")
+		s.API().AwaitText(t, "/api/queues/%2F/q", fmt.Sprintf(" messages_ready:%d ", i+1))
 	}
 }
 
@@ -222,7 +222,7 @@ func TestShovelLogsInWithItsCertificate(t *testing.T) {
 	if d := out.Take(); !bytes.HasSuffix(samples[1], d.Bare()) {
 		t.Errorf("the message arrives as %.300q", d.Payload)
 	}
-	s.AwaitText(t, "connections", "auth_mechanism:EXTERNAL")
+	s.API().AwaitText(t, "/api/connections", "auth_mechanism:EXTERNAL")
 }
 
 func TestRefusalsAreShownWithoutThePassword(t *testing.T) {
@@ -235,9 +235,9 @@ func TestRefusalsAreShownWithoutThePassword(t *testing.T) {
 		{s.uri(), "missing", "amqp:not-found"},
 	} {
 		s.addShovel(t, "s", end("src", "amqp10", c.uri, c.queue), end("dest", "amqp10", "amqp://", "q"))
-		s.AwaitText(t, "bridges", c.cause)
+		s.API().AwaitText(t, "/api/bridges", c.cause)
 		var status any
-		s.API(t, http.MethodGet, "bridges", nil, &status)
+		s.API().Call(t, http.MethodGet, "/api/bridges", nil, &status)
 		if strings.Contains(fmt.Sprint(status), "hunter2") {
 			t.Errorf("the status shows the password: %v", status)
 		}

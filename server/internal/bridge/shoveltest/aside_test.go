@@ -28,7 +28,7 @@ func TestSettingAsideNeedsNoPermissionAndGivesNone(t *testing.T) {
 	t.Parallel()
 	near, far := newSite(t, server.Config{MaxMessageSize: 10}), newSite(t, server.Config{})
 	near.addUser("maker", "policymaker")
-	near.API(t, "PUT", "permissions/%2F/maker", object{"configure": "^$", "write": "^amq.fanout$", "read": "^$"}, nil)
+	near.API().Call(t, "PUT", "/api/permissions/%2F/maker", object{"configure": "^$", "write": "^amq.fanout$", "read": "^$"}, nil)
 	near.fill("to")
 	near.Bind("to", "", "amq.fanout", nil)
 	far.fill("from")
@@ -45,7 +45,7 @@ func TestSettingAsideNeedsNoPermissionAndGivesNone(t *testing.T) {
 	if _, _, err := owner.Get("set-aside.s", false); err == nil {
 		t.Error("the owner has read the queue without a permission")
 	}
-	near.API(t, "POST", "queues/%2F/set-aside.s/messages/retry", object{}, nil)
+	near.API().Call(t, "POST", "/api/queues/%2F/set-aside.s/messages/retry", object{}, nil)
 	if got := near.WantBodies("to", "transient and large")[0].Headers; len(got) != 2 || got["own"] != "header" || got["x-original-expiration"] != "600000" {
 		t.Errorf("headers after the retry: %v", got)
 	}
@@ -54,7 +54,7 @@ func TestSettingAsideNeedsNoPermissionAndGivesNone(t *testing.T) {
 func TestAFullSetAsideQueueKeepsTheMessageAtItsSource(t *testing.T) {
 	t.Parallel()
 	near, far := newSite(t, server.Config{MaxMessageSize: 5}), newSite(t, server.Config{})
-	near.API(t, "PUT", "policies/%2F/short", object{"pattern": "^set-aside", "definition": object{"max-length": 1}}, nil)
+	near.API().Call(t, "PUT", "/api/policies/%2F/short", object{"pattern": "^set-aside", "definition": object{"max-length": 1}}, nil)
 	far.fill("from", "large 1", "large 2", "after")
 	near.setShovel("guest", object{"src-uri": far.uri("guest")})
 	near.awaitCause(`queue "set-aside.s": it is full`)
@@ -66,7 +66,7 @@ func TestSettingAsideKeepsToTheStorageLimit(t *testing.T) {
 	t.Parallel()
 	near, far := newSite(t, server.Config{MaxMessageSize: 5}), newSite(t, server.Config{})
 	near.fill("other", "12345")
-	near.API(t, "PUT", "vhost-limits/%2F/max-stored-bytes", object{"value": 4}, nil)
+	near.API().Call(t, "PUT", "/api/vhost-limits/%2F/max-stored-bytes", object{"value": 4}, nil)
 	far.fill("from", "too large")
 	near.setShovel("guest", object{"src-uri": far.uri("guest")})
 	near.awaitCause("has reached max-stored-bytes")
@@ -75,7 +75,7 @@ func TestSettingAsideKeepsToTheStorageLimit(t *testing.T) {
 func TestAFullQueueCausesNoRepeatsInItsNeighbour(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, server.Config{})
-	s.API(t, "PUT", "policies/%2F/short", object{"pattern": "^full", "definition": object{"max-length": 1, "overflow": "reject-publish"}}, nil)
+	s.API().Call(t, "PUT", "/api/policies/%2F/short", object{"pattern": "^full", "definition": object{"max-length": 1, "overflow": "reject-publish"}}, nil)
 	s.fill("full", "old")
 	s.fill("roomy")
 	s.Bind("full", "", "amq.fanout", nil)

@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
@@ -20,7 +19,7 @@ func (s *site) wantConnectionsOf(user string) {
 	brokertest.Eventually(s.t, "the shovel's connections", func() bool {
 		type connection struct{ Name, User string }
 		var all []connection
-		s.API(s.t, "GET", "connections", nil, &all)
+		s.API().Call(s.t, "GET", "/api/connections", nil, &all)
 		return len(slices.DeleteFunc(all, func(c connection) bool { return c.User != user || !strings.HasPrefix(c.Name, "Shovel s, ") })) == 2
 	})
 }
@@ -35,7 +34,7 @@ func TestShovelStopsAndResumesWithItsOwnersRights(t *testing.T) {
 	for cause, withdraw := range map[string]func(){
 		"read access to queue 'from'": func() { s.permit("maker", ".*", "^$") },
 		"write access to exchange":    func() { s.permit("maker", "^$", ".*") },
-		"no access to virtual host":   func() { s.API(t, "DELETE", "permissions/%2F/maker", nil, nil) },
+		"no access to virtual host":   func() { s.API().Call(t, "DELETE", "/api/permissions/%2F/maker", nil, nil) },
 		"the policymaker tag":         func() { s.addUser("maker", "management") },
 	} {
 		withdraw()
@@ -53,10 +52,10 @@ func TestANewUserOfTheOwnersNameDoesNotInheritItsShovel(t *testing.T) {
 	s.addUser("maker", "policymaker")
 	s.setShovel("maker", nil)
 	s.awaitRunning()
-	s.API(t, "DELETE", "users/maker", nil, nil)
+	s.API().Call(t, "DELETE", "/api/users/maker", nil, nil)
 	s.addUser("maker", "policymaker")
 	s.fill("from", "m")
-	s.API(t, "POST", "bridges/%2F/shovel/s/restart", nil, nil)
+	s.API().Call(t, "POST", "/api/bridges/%2F/shovel/s/restart", nil, nil)
 	if status := s.awaitCause(`its owner "maker"`); status.Forwarded != 0 {
 		t.Errorf("status: %+v", status)
 	}
@@ -68,13 +67,13 @@ func TestShovelWaitsForADeletedVirtualHost(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, server.Config{})
 	create := func() {
-		s.API(t, "PUT", "vhosts/other", object{}, nil)
-		s.API(t, "PUT", "permissions/other/guest", object{"configure": ".*", "write": ".*", "read": ".*"}, nil)
+		s.API().Call(t, "PUT", "/api/vhosts/other", object{}, nil)
+		s.API().Call(t, "PUT", "/api/permissions/other/guest", object{"configure": ".*", "write": ".*", "read": ".*"}, nil)
 	}
 	create()
 	s.setShovel("guest", object{"dest-uri": "amqp:///other"})
 	s.awaitRunning()
-	s.API(t, "DELETE", "vhosts/other", nil, nil)
+	s.API().Call(t, "DELETE", "/api/vhosts/other", nil, nil)
 	s.awaitCause("other")
 	s.fill("from", "m")
 	create()
@@ -97,16 +96,9 @@ func TestALocalEndNeedsNoPortAndNoPassword(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, server.Config{})
 	s.fill("from", "m")
-	s.Must(s.Stop())
-	cfg := s.Server.Config
-	cfg.Listen, cfg.Mechanisms = "", []string{"ANONYMOUS"}
-	onlyMQTT, err := server.Open(cfg)
-	s.Must(err)
-	var serving sync.WaitGroup
-	serving.Go(func() { _ = onlyMQTT.Serve() })
-	defer serving.Wait()
-	defer func() { s.Must(onlyMQTT.Shutdown()) }()
-	s.HTTP = onlyMQTT.HTTPAddr().String()
+	s.Must(s.Shutdown())
+	s.Server.Config.Listen, s.Server.Config.Mechanisms = "", []string{"ANONYMOUS"}
+	s.Start(t)
 	s.setShovel("guest", nil)
 	s.awaitForwarded(1)
 

@@ -40,7 +40,7 @@ func TestALocalSourceCollectsFromTheAnswerOn(t *testing.T) {
 			near, far := newSite(t, server.Config{}), newSite(t, server.Config{})
 			far.fill("to")
 			if c.queue != nil {
-				near.API(t, "PUT", "queues/%2F/from", c.queue, nil)
+				near.API().Call(t, "PUT", "/api/queues/%2F/from", c.queue, nil)
 			}
 			if c.queue["arguments"] != nil {
 				near.publish("", "from", "older than the shovel")
@@ -76,7 +76,7 @@ func TestDefinitionsBindTheirShovelsBeforeClientsPublish(t *testing.T) {
 		}
 		near := newSite(t, cfg)
 		if !atStart {
-			near.API(t, "POST", "plans/apply/definitions", definitions, nil)
+			near.API().Call(t, "POST", "/api/plans/apply/definitions", definitions, nil)
 		}
 		near.publish("sales", "", "1")
 		way.Resume()
@@ -92,8 +92,8 @@ func TestARemoteSourceIsBoundWhileTheDestinationIsDown(t *testing.T) {
 	way.Refuse()
 	near.setShovel("guest", object{"src-uri": far.uri("guest"), "src-queue": nil, "src-exchange": "late", "dest-uri": "amqp://guest:guest@" + way.Address})
 	near.awaitCause("no exchange 'late'")
-	far.API(t, "PUT", "exchanges/%2F/late", object{"type": "fanout", "durable": true}, nil)
-	far.AwaitText(t, "exchanges/%2F/late/bindings/source", "amq.gen-")
+	far.API().Call(t, "PUT", "/api/exchanges/%2F/late", object{"type": "fanout", "durable": true}, nil)
+	far.API().AwaitText(t, "/api/exchanges/%2F/late/bindings/source", "amq.gen-")
 	far.publish("late", "", "1")
 	way.Resume()
 	far.take("to", "1")
@@ -103,10 +103,10 @@ func TestALocalUpstreamIsBoundWhenItsPolicyIsSet(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, server.Config{})
 	s.fill("to")
-	s.API(t, "PUT", "exchanges/%2F/copy", object{"type": "fanout", "durable": true}, nil)
-	s.API(t, "POST", "bindings/%2F/e/copy/q/to", object{}, nil)
-	s.API(t, "PUT", "parameters/federation-upstream/%2F/u", object{"value": object{"uri": "amqp://", "exchange": "amq.fanout"}}, nil)
-	s.API(t, "PUT", "policies/%2F/p", object{"pattern": "^copy$", "definition": object{"federation-upstream": "u"}}, nil)
+	s.API().Call(t, "PUT", "/api/exchanges/%2F/copy", object{"type": "fanout", "durable": true}, nil)
+	s.API().Call(t, "POST", "/api/bindings/%2F/e/copy/q/to", object{}, nil)
+	s.API().Call(t, "PUT", "/api/parameters/federation-upstream/%2F/u", object{"value": object{"uri": "amqp://", "exchange": "amq.fanout"}}, nil)
+	s.API().Call(t, "PUT", "/api/policies/%2F/p", object{"pattern": "^copy$", "definition": object{"federation-upstream": "u"}}, nil)
 	s.publish("amq.fanout", "", "1")
 	s.take("to", "1")
 }
@@ -115,17 +115,17 @@ func TestAnMQTTBridgeCollectsAtOnceAndAsksOnlyAboutABacklog(t *testing.T) {
 	t.Parallel()
 	near, far := newSite(t, server.Config{}), newSite(t, server.Config{})
 	far.fill("to")
-	far.API(t, "POST", "bindings/%2F/e/amq.topic/q/to", object{"routing_key": "up"}, nil)
+	far.API().Call(t, "POST", "/api/bindings/%2F/e/amq.topic/q/to", object{"routing_key": "up"}, nil)
 	plain, _, _ := far.MQTTAddrs()
 	way := brokertest.StartProxy(t, plain[0].String())
 	way.StallAfter(0)
 	const path = "parameters/shovel/%2F/s"
 	asks := func() bool {
 		var line api.PlanLine
-		near.API(t, "DELETE", "plans/"+path, nil, &line)
+		near.API().Call(t, "DELETE", "/api/plans/"+path, nil, &line)
 		return line.Plan.NeedsConsent
 	}
-	near.API(t, "PUT", path, object{"value": object{"uri": "mqtt://guest:guest@" + way.Address, "mqtt-client-id": "near", "mqtt-topics": []string{"up out 1", "down in 1"}}}, nil)
+	near.API().Call(t, "PUT", "/api/"+path, object{"value": object{"uri": "mqtt://guest:guest@" + way.Address, "mqtt-client-id": "near", "mqtt-topics": []string{"up out 1", "down in 1"}}}, nil)
 	if asks() {
 		t.Error("a bridge that has never connected has no backlog")
 	}

@@ -23,7 +23,7 @@ func (s *site) wantPaused(want bool) {
 	s.t.Helper()
 	type finding struct{ Kind string }
 	var found []finding
-	s.API(s.t, "GET", "attention", nil, &found)
+	s.API().Call(s.t, "GET", "/api/attention", nil, &found)
 	if slices.Contains(found, finding{"bridge-paused"}) != want {
 		s.t.Fatalf("findings are %v; want a pause: %v", found, want)
 	}
@@ -44,7 +44,7 @@ func TestRestoredBridgesWaitForAnOperator(t *testing.T) {
 	near = near.restore().restore() // the second is like a crash before the file is removed
 	near.take("to", "expired")
 	far.fill("from", "kept")
-	near.Must(near.Stop())
+	near.Must(near.Shutdown())
 	_, err = server.Compact(t.Context(), near.Server.Config.Data, true, nil)
 	near.Must(err)
 	near.Must(os.RemoveAll(filepath.Join(near.Server.Config.Data, "index")))
@@ -53,7 +53,7 @@ func TestRestoredBridgesWaitForAnOperator(t *testing.T) {
 	near.wantPaused(true)
 	far.WantReady("from", 1)
 
-	near.API(t, "POST", "bridges/resume", nil, nil)
+	near.API().Call(t, "POST", "/api/bridges/resume", nil, nil)
 	near.take("to", "kept")
 	near = near.restart()
 	near.awaitRunning()
@@ -68,7 +68,7 @@ func TestRestoredBrokerLeavesItsSourcesAlone(t *testing.T) {
 	near.awaitRunning()
 	before := proxy.Accepted()
 	near = near.restore()
-	near.API(t, "DELETE", "parameters/shovel/%2F/s", nil, nil)
+	near.API().Call(t, "DELETE", "/api/parameters/shovel/%2F/s", nil, nil)
 	near.awaitGone()
 	near = near.restart()
 	near.wantPaused(true)
@@ -76,7 +76,7 @@ func TestRestoredBrokerLeavesItsSourcesAlone(t *testing.T) {
 	if proxy.Accepted() != before {
 		t.Error("a paused broker has connected to its source")
 	}
-	near.API(t, "POST", "bridges/resume", nil, nil)
+	near.API().Call(t, "POST", "/api/bridges/resume", nil, nil)
 	far.awaitOwnQueues(0)
 }
 
@@ -86,7 +86,7 @@ func TestShovelRepeatsNothingOfARestoredStream(t *testing.T) {
 	_, err := far.QueueDeclare("from", true, false, false, false, amqp.Table{"x-queue-type": "stream"})
 	far.Must(err)
 	far.publish("", "from", "saved")
-	far.Must(far.Stop())
+	far.Must(far.Shutdown())
 	backup := t.TempDir()
 	far.Must(os.CopyFS(backup, os.DirFS(far.Server.Config.Data)))
 	far.Must(os.WriteFile(filepath.Join(backup, groupdir.Rewound), nil, 0o600))

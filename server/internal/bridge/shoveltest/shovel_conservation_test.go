@@ -48,7 +48,7 @@ func reminder() amqp.Publishing {
 
 func (s *site) release(queue string) {
 	s.t.Helper()
-	s.API(s.t, "POST", "queues/%2F/"+queue+"/waiting/release", object{"all": true}, nil)
+	s.API().Call(s.t, "POST", "/api/queues/%2F/"+queue+"/waiting/release", object{"all": true}, nil)
 }
 
 // awaitOwnQueues waits until there are n queues that the broker has named.
@@ -56,7 +56,7 @@ func (s *site) awaitOwnQueues(n int) (names []string) {
 	s.t.Helper()
 	brokertest.Eventually(s.t, fmt.Sprint(n, " queues of shovels"), func() bool {
 		var queues []struct{ Name string }
-		s.API(s.t, "GET", "queues", nil, &queues)
+		s.API().Call(s.t, "GET", "/api/queues", nil, &queues)
 		names = nil
 		for _, q := range queues {
 			if strings.HasPrefix(q.Name, "amq.") {
@@ -71,7 +71,7 @@ func (s *site) awaitOwnQueues(n int) (names []string) {
 func TestShovelledMessageDoesNotWaitAgain(t *testing.T) {
 	t.Parallel()
 	near, far := newSite(t, server.Config{Transactions: server.Transactions{IgnoreHeaders: true}}), newSite(t, server.Config{})
-	far.API(t, "PUT", "vhosts/%2F", object{"ignore_transaction_id": false}, nil)
+	far.API().Call(t, "PUT", "/api/vhosts/%2F", object{"ignore_transaction_id": false}, nil)
 	eachWay(func(q string, between func(_, _, _, _ string) object) {
 		near.fill(q)
 		far.fill(q)
@@ -92,13 +92,13 @@ func TestShovelMayDelayByItsOwnSettings(t *testing.T) {
 	s.setShovel("guest", object{
 		"dest-protocol": "amqp10", "dest-queue": nil, "dest-address": "/queues/to", "dest-message-annotations": object{"x-opt-delivery-delay": 3_600_000},
 	})
-	s.AwaitText(t, "queues/%2F/to/waiting", "later")
+	s.API().AwaitText(t, "/api/queues/%2F/to/waiting", "later")
 }
 
 func TestMessageThatIsShovelledBackIsNoDuplicate(t *testing.T) {
 	t.Parallel()
 	home, away := newSite(t, server.Config{}), newSite(t, server.Config{})
-	home.API(t, "PUT", "vhosts/%2F", object{"ignore_sequence": false}, nil)
+	home.API().Call(t, "PUT", "/api/vhosts/%2F", object{"ignore_sequence": false}, nil)
 	eachWay(func(q string, between func(_, _, _, _ string) object) {
 		for _, s := range []*site{home, away} {
 			s.Declare(q, brokertest.QueueSpec{Durable: true, Args: amqp.Table{"x-deduplicate-ids": "1d", "x-message-deduplication": true, "x-cache-size": 9}})
@@ -131,11 +131,11 @@ func TestShovelFromAnExchangeKeepsScheduledMessages(t *testing.T) {
 			(*source).release((*source).awaitOwnQueues(1)[0])
 			near.take("to", "reminder")
 			var exported object
-			(*source).API(t, "GET", "definitions", nil, &exported)
+			(*source).API().Call(t, "GET", "/api/definitions", nil, &exported)
 			if strings.Contains(fmt.Sprint(exported), "amq.gen") {
 				t.Errorf("the shovel's queue is exported: %v", exported)
 			}
-			near.API(t, "DELETE", "parameters/shovel/%2F/s", nil, nil)
+			near.API().Call(t, "DELETE", "/api/parameters/shovel/%2F/s", nil, nil)
 			(*source).awaitOwnQueues(0)
 		}
 	}
@@ -161,9 +161,9 @@ func TestQueueOfAShovelFollowsItsSettingsAndOutlastsNoOwner(t *testing.T) {
 	s.awaitOwnQueues(0)
 
 	from("new")
-	s.API(t, "DELETE", "users/ann", nil, nil)
+	s.API().Call(t, "DELETE", "/api/users/ann", nil, nil)
 	s = s.restart()
-	s.API(t, "DELETE", "parameters/shovel/%2F/s", nil, nil)
+	s.API().Call(t, "DELETE", "/api/parameters/shovel/%2F/s", nil, nil)
 	s.awaitOwnQueues(0)
 }
 
@@ -175,7 +175,7 @@ func TestQueueIsRemovedOnceAFormerSourceIsReachable(t *testing.T) {
 	t.Parallel()
 	near, far := newSite(t, server.Config{}), newSite(t, server.Config{})
 	for _, leave := range []func(){
-		func() { near.API(t, "DELETE", "parameters/shovel/%2F/s", nil, nil) },
+		func() { near.API().Call(t, "DELETE", "/api/parameters/shovel/%2F/s", nil, nil) },
 		func() { near.setShovel("guest", fromExchange(near.AMQP)) },
 	} {
 		proxy := brokertest.StartProxy(t, far.AMQP)
@@ -209,7 +209,7 @@ func TestCleanupOutlastsARestart(t *testing.T) {
 	t.Parallel()
 	near, far := newSite(t, server.Config{}), newSite(t, server.Config{})
 	for _, leave := range []func(){
-		func() { near.API(t, "DELETE", "parameters/shovel/%2F/s", nil, nil) },
+		func() { near.API().Call(t, "DELETE", "/api/parameters/shovel/%2F/s", nil, nil) },
 		func() { near.setShovel("guest", object{}); near.awaitRunning() },
 	} {
 		proxy := near.cutOff(far)
@@ -225,7 +225,7 @@ func TestShovelThatIsMadeAgainEndsItsResumedCleanup(t *testing.T) {
 	near, far := newSite(t, server.Config{}), newSite(t, server.Config{})
 	proxy := near.cutOff(far)
 	far.publish("amq.fanout", "", "kept")
-	near.API(t, "DELETE", "parameters/shovel/%2F/s", nil, nil)
+	near.API().Call(t, "DELETE", "/api/parameters/shovel/%2F/s", nil, nil)
 	near = near.restart()
 	near.setShovel("guest", fromExchange(proxy.Address))
 	near = near.restart()
@@ -258,7 +258,7 @@ func TestStartDeletesTheLocalQueueOfADeletedShovel(t *testing.T) {
 	near.setShovel("guest", fromExchange(proxy.Address))
 	near.awaitRunning()
 	proxy.Refuse() // keeps the cleanup from ending
-	near.API(t, "DELETE", "parameters/shovel/%2F/s", nil, nil)
+	near.API().Call(t, "DELETE", "/api/parameters/shovel/%2F/s", nil, nil)
 	near.awaitOwnQueues(1)
 	near.restart().awaitOwnQueues(0)
 }
@@ -266,15 +266,15 @@ func TestStartDeletesTheLocalQueueOfADeletedShovel(t *testing.T) {
 func TestShovelDoublesNothingInAHostThatIgnoresSequences(t *testing.T) {
 	t.Parallel()
 	near, far := newSite(t, server.Config{}), newSite(t, server.Config{})
-	far.API(t, "PUT", "vhosts/%2F", object{"ignore_sequence": true}, nil)
+	far.API().Call(t, "PUT", "/api/vhosts/%2F", object{"ignore_sequence": true}, nil)
 	near.fill("from", "once")
 	far.fill("to")
-	far.API(t, "PUT", "policies/%2F/full", object{"pattern": "^to$", "definition": object{"max-length": 0, "overflow": "reject-publish"}}, nil)
+	far.API().Call(t, "PUT", "/api/policies/%2F/full", object{"pattern": "^to$", "definition": object{"max-length": 0, "overflow": "reject-publish"}}, nil)
 	proxy := brokertest.StartProxy(t, near.AMQP)
 	far.setShovel("guest", object{"src-uri": "amqp://guest:guest@" + proxy.Address})
 	far.awaitCause("refused")
 	proxy.StallAfter(0) // the source never gets the ack
-	far.API(t, "DELETE", "policies/%2F/full", nil, nil)
+	far.API().Call(t, "DELETE", "/api/policies/%2F/full", nil, nil)
 	far.take("to", "once")
 	proxy.Cut()
 	proxy.Resume()

@@ -29,7 +29,7 @@ func TestShovelWithoutConfirmsMovesMessagesInOrder(t *testing.T) {
 		near.setShovel("guest", c.settings)
 		near.awaitForwarded(20)
 		c.to.take(to, numbered(20)...)
-		near.API(t, "DELETE", "parameters/shovel/%2F/s", nil, nil)
+		near.API().Call(t, "DELETE", "/api/parameters/shovel/%2F/s", nil, nil)
 		c.from.WantReady(from, 0)
 	}
 }
@@ -46,7 +46,7 @@ func TestShovelDeclaresOnlyWhatIsMissing(t *testing.T) {
 		Type    string
 		Durable bool
 	}
-	s.API(t, "GET", "queues/%2F/to", nil, &to)
+	s.API().Call(t, "GET", "/api/queues/%2F/to", nil, &to)
 	if to.Type != "quorum" || !to.Durable {
 		t.Errorf("the destination is %+v", to)
 	}
@@ -83,7 +83,7 @@ func TestACauseDoesNotQuoteAnErasedMessage(t *testing.T) {
 	s.awaitRunning()
 	s.publish("amq.topic", "ann", "harmless", "secret") // the first keeps the link stalled
 	s.awaitCause(`routing key "ann"`)
-	s.API(t, "POST", "erase", object{"text": "secret", "dry_run": false}, nil)
+	s.API().Call(t, "POST", "/api/erase", object{"text": "secret", "dry_run": false}, nil)
 	s.awaitCause("routing key (forgotten)")
 }
 
@@ -106,11 +106,11 @@ func TestAShovelDropsTheErasedMessagesThatItHolds(t *testing.T) {
 			c.settings["dest-uri"] = far.uri("link")
 			near.setShovel("guest", c.settings)
 			near.awaitRunning()
-			far.API(t, "DELETE", "users/link", nil, nil)
+			far.API().Call(t, "DELETE", "/api/users/link", nil, nil)
 			near.awaitCause("destination")
 			near.publish("", "from", "secret", "before", "secret", "after")
 			near.awaitThat("held messages", func(b shown) bool { return b.Pending == 4 })
-			near.API(t, "POST", "erase", object{"text": "secret", "dry_run": false}, nil)
+			near.API().Call(t, "POST", "/api/erase", object{"text": "secret", "dry_run": false}, nil)
 			far.addUser("link", "")
 			near.awaitThat("no held message", func(b shown) bool { return b.Pending == 0 })
 			far.take("to", "before", "after")
@@ -122,7 +122,7 @@ func TestAShovelDropsTheErasedMessagesThatItHolds(t *testing.T) {
 func TestShovelAddsHeadersAndOverwritesProperties(t *testing.T) {
 	t.Parallel()
 	near, far := newSite(t, server.Config{}), newSite(t, server.Config{})
-	near.API(t, "PUT", "cluster-name", object{"name": "near"}, nil)
+	near.API().Call(t, "PUT", "/api/cluster-name", object{"name": "near"}, nil)
 	near.fill("from")
 	near.SendConfirmed("", "from", amqp.Publishing{
 		Body: []byte("m"), AppId: "old", MessageId: "kept", Headers: amqp.Table{"mine": "kept", "x-shovelled": []any{amqp.Table{"shovel-name": "earlier"}}},
@@ -172,8 +172,8 @@ func TestShovelKeepsAUserIDOnlyIfItsOwnerMayClaimIt(t *testing.T) {
 func TestADestinationDeduplicatesWhatComesFromAStreamOfAnotherVHost(t *testing.T) {
 	t.Parallel()
 	near, far := newSite(t, server.Config{}), newSite(t, server.Config{})
-	near.API(t, "PUT", "vhosts/other", nil, nil)
-	near.API(t, "PUT", "permissions/other/guest", object{"configure": ".*", "write": ".*", "read": ".*"}, nil)
+	near.API().Call(t, "PUT", "/api/vhosts/other", nil, nil)
+	near.API().Call(t, "PUT", "/api/permissions/other/guest", object{"configure": ".*", "write": ".*", "read": ".*"}, nil)
 	other := &site{Server: near.Server, t: t, Client: (&brokertest.Broker{URL: near.uri("guest") + "/other"}).Connect(t)}
 	other.ConfirmMode()
 	for i, c := range []struct {
@@ -202,7 +202,7 @@ func TestADestinationDeduplicatesWhatComesFromAStreamOfAnotherVHost(t *testing.T
 		near.awaitForwarded(3)
 		c.to.take(to, c.want...)
 		c.to.WantReady("copies", 0)
-		near.API(t, "DELETE", "parameters/shovel/%2F/s", nil, nil)
+		near.API().Call(t, "DELETE", "/api/parameters/shovel/%2F/s", nil, nil)
 	}
 }
 
@@ -229,12 +229,12 @@ func TestShovelKeepsItsCountAcrossARestart(t *testing.T) {
 		s := newSite(t, server.Config{})
 		s.fill("from", numbered(5)...)
 		s.fill("to")
-		s.API(t, "PUT", "policies/%2F/full", object{"pattern": "^to$", "definition": object{"max-length": 3, "overflow": "reject-publish"}}, nil)
+		s.API().Call(t, "PUT", "/api/policies/%2F/full", object{"pattern": "^to$", "definition": object{"max-length": 3, "overflow": "reject-publish"}}, nil)
 		s.setShovel("guest", object{"src-delete-after": after})
 		s.awaitForwarded(3)
 		s.fill("from", "later", "later", "later")
 		s = s.restart()
-		s.API(t, "DELETE", "policies/%2F/full", nil, nil)
+		s.API().Call(t, "DELETE", "/api/policies/%2F/full", nil, nil)
 		s.awaitGone()
 		s.WantReady("to", 5)
 		s.WantReady("from", 3)
@@ -327,7 +327,7 @@ func TestAReplayIsNotTheQueuesOwnTraffic(t *testing.T) {
 		Consumers int
 		Stats     struct{ Ack, Deliver, Get int } `json:"message_stats"`
 	}
-	s.API(t, "GET", "queues/%2F/from", nil, &shown)
+	s.API().Call(t, "GET", "/api/queues/%2F/from", nil, &shown)
 	if n := shown.Stats; shown.Consumers != 0 || n.Ack != 1 || n.Deliver != 0 || n.Get != 1 {
 		t.Errorf("the queue shows %+v, want only the get and its ack", shown)
 	}
@@ -348,9 +348,9 @@ func TestShovelReadsAReplacedStreamFromItsStart(t *testing.T) {
 	s.awaitForwarded(forwarded)
 	s.take("to", "b", "c")
 	for _, bodies := range [][]string{{"longer", "than", "the", "first"}, {"shorter"}, {"as long"}} {
-		s.API(t, "PUT", "users/maker", object{"password": "maker", "tags": ""}, nil)
+		s.API().Call(t, "PUT", "/api/users/maker", object{"password": "maker", "tags": ""}, nil)
 		s.awaitCause("policymaker")
-		s.API(t, "DELETE", "queues/%2F/from", nil, nil)
+		s.API().Call(t, "DELETE", "/api/queues/%2F/from", nil, nil)
 		makeStream(bodies...)
 		s.addUser("maker", "policymaker")
 		s.take("to", bodies...)
@@ -367,12 +367,12 @@ func TestShovelDeclaresDeletedQueuesAgain(t *testing.T) {
 	s := newSite(t, server.Config{})
 	s.setShovel("guest", nil)
 	s.awaitRunning()
-	s.API(t, "DELETE", "queues/%2F/to", nil, nil)
+	s.API().Call(t, "DELETE", "/api/queues/%2F/to", nil, nil)
 	s.fill("from", numbered(50)...)
 	s.awaitForwarded(50)
 	s.take("to", numbered(50)...)
 
-	s.API(t, "DELETE", "queues/%2F/from", nil, nil)
+	s.API().Call(t, "DELETE", "/api/queues/%2F/from", nil, nil)
 	s.fill("from", "in the new source")
 	s.take("to", "in the new source")
 }

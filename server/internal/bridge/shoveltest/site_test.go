@@ -1,25 +1,21 @@
 package shoveltest_test
 
 import (
-	"bytes"
-	"encoding/json"
-	"io"
 	"maps"
-	"net/http"
 	"strconv"
 	"strings"
 	"testing"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/server"
-	"github.com/millrace-mq/millrace/server/internal/rigs/servertest"
+	"github.com/millrace-mq/millrace/server/rig"
 )
 
 type object = map[string]any
 
 // site is a server with a client of guest's.
 type site struct {
-	*servertest.Server
+	*rig.Server
 	*brokertest.Client
 	t *testing.T
 }
@@ -27,10 +23,10 @@ type site struct {
 func newSite(t *testing.T, cfg server.Config) *site {
 	t.Helper()
 	cfg.LoginWait = -1
-	return connect(t, servertest.Start(t, cfg))
+	return connect(t, rig.Start(t, rig.Options{Config: cfg}))
 }
 
-func connect(t *testing.T, running *servertest.Server) *site {
+func connect(t *testing.T, running *rig.Server) *site {
 	t.Helper()
 	s := &site{Server: running, t: t}
 	s.Client = (&brokertest.Broker{URL: s.uri("guest")}).Connect(t)
@@ -46,13 +42,13 @@ func (s *site) uri(user string) string { return "amqp://" + user + ":" + user + 
 // addUser adds a user whose password is its name.
 func (s *site) addUser(name, tags string) {
 	s.t.Helper()
-	s.API(s.t, "PUT", "users/"+name, object{"password": name, "tags": tags}, nil)
+	s.API().Call(s.t, "PUT", "/api/users/"+name, object{"password": name, "tags": tags}, nil)
 	s.permit(name, ".*", ".*")
 }
 
 func (s *site) permit(user, write, read string) {
 	s.t.Helper()
-	s.API(s.t, "PUT", "permissions/%2F/"+user, object{"configure": ".*", "write": write, "read": read}, nil)
+	s.API().Call(s.t, "PUT", "/api/permissions/%2F/"+user, object{"configure": ".*", "write": write, "read": read}, nil)
 }
 
 // fill declares a durable queue if it is missing, and publishes to it.
@@ -94,18 +90,8 @@ func (s *site) tryShovel(user string, changes object) (status int, answer string
 	value := object{"src-uri": "amqp://", "src-queue": "from", "dest-uri": "amqp://", "dest-queue": "to", "reconnect-delay": 1}
 	maps.Copy(value, changes)
 	maps.DeleteFunc(value, func(_ string, v any) bool { return v == nil })
-	body, err := json.Marshal(object{"value": value})
-	s.Must(err)
-	request, err := http.NewRequest("PUT", "http://"+s.HTTP+"/api/parameters/shovel/%2F/s", bytes.NewReader(body))
-	s.Must(err)
-	request.SetBasicAuth(user, user)
-	request.Close = true
-	response, err := http.DefaultClient.Do(request)
-	s.Must(err)
-	defer response.Body.Close()
-	text, err := io.ReadAll(response.Body)
-	s.Must(err)
-	return response.StatusCode, string(text)
+	got := s.API().As(user, user).Do(s.t, "PUT", "/api/parameters/shovel/%2F/s", object{"value": value})
+	return got.StatusCode, got.Text
 }
 
 func (s *site) setShovel(user string, changes object) {
@@ -134,7 +120,7 @@ func (s *site) awaitThat(what string, ok func(shown) bool) (last shown) {
 	}()
 	brokertest.Eventually(s.t, what, func() bool {
 		var all []shown
-		s.API(s.t, "GET", "bridges", nil, &all)
+		s.API().Call(s.t, "GET", "/api/bridges", nil, &all)
 		last = append(all, shown{})[0]
 		done = ok(last)
 		return done

@@ -163,7 +163,7 @@ type client struct {
 // connect logs a client in. Its connection is closed when the test ends.
 func (f *fixture) connect(id string) *client {
 	f.t.Helper()
-	stream, socket, err := f.transport.dial(f.server, f.protocol)
+	stream, socket, err := f.transport.dial(f.server.Server, f.protocol)
 	if err != nil {
 		f.t.Fatal(err)
 	}

@@ -20,9 +20,9 @@ func TestStalledConsumerKeepsNoOtherMessagesOnDisk(t *testing.T) {
 		t.Run(fmt.Sprint(size), func(t *testing.T) {
 			t.Parallel()
 			f := start(t, server.Config{SegmentSize: 128 << 10, CheckpointEvery: 50 * time.Millisecond}, amqpProtocol{}, overTCP)
-			f.api("PUT", "queues/%2F/"+subscriberID, object{"durable": true}, nil)
-			f.api("PUT", "queues/%2F/neighbour", object{"durable": true}, nil)
-			addresses, _, _ := f.protocol.addresses(f.server)
+			f.server.API().Call(f.t, "PUT", "/api/queues/%2F/"+subscriberID, object{"durable": true}, nil)
+			f.server.API().Call(f.t, "PUT", "/api/queues/%2F/neighbour", object{"durable": true}, nil)
+			addresses, _, _ := f.protocol.addresses(f.server.Server)
 			publisher := (&brokertest.Broker{URL: "amqp://guest:guest@" + addresses[0].String()}).Connect(t)
 			bodies, noise := numbered(backlog/size), make([]byte, neighbours*size)
 			for i := range bodies {
@@ -39,8 +39,8 @@ func TestStalledConsumerKeepsNoOtherMessagesOnDisk(t *testing.T) {
 			requests := f.protocol.subscribe(len(bodies))
 			consumer.write(bytes.Join(requests, nil))
 			brokertest.EventuallyWithin(t, timeout, "deliveries have begun", func() bool { return publisher.Ready(subscriberID) < len(bodies) })
-			f.api("DELETE", "queues/%2F/neighbour", nil, nil)
-			brokertest.EventuallyWithin(t, timeout, "the log has little more than the backlog", func() bool { return brokertest.LogBytes(t, f.cfg.Data) < backlog*5/4 })
+			f.server.API().Call(f.t, "DELETE", "/api/queues/%2F/neighbour", nil, nil)
+			brokertest.EventuallyWithin(t, timeout, "the log has little more than the backlog", func() bool { return brokertest.LogBytes(t, f.server.Config.Data) < backlog*5/4 })
 			brokertest.EventuallyWithin(t, timeout, "at most three deleted files are in use", func() bool { return f.deletedFilesInUse() <= 3 })
 
 			resume()
@@ -58,7 +58,7 @@ func (f *fixture) deletedFilesInUse() int {
 		f.t.Fatal(err)
 	}
 	files := map[string]bool{}
-	for _, path := range regexp.MustCompile(regexp.QuoteMeta(f.cfg.Data)+`/log/\S+ \(deleted\)`).FindAll(mappings, -1) {
+	for _, path := range regexp.MustCompile(regexp.QuoteMeta(f.server.Config.Data)+`/log/\S+ \(deleted\)`).FindAll(mappings, -1) {
 		files[string(path)] = true
 	}
 	return len(files)

@@ -1,23 +1,19 @@
 package clienttest_test
 
 import (
-	"bytes"
 	"cmp"
-	"encoding/json"
 	"flag"
 	"fmt"
-	"io"
 	"maps"
-	"net/http"
 	"os"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/server"
+	"github.com/millrace-mq/millrace/server/rig"
 )
 
 // The scenarios mostly wait for the server's timers, so many more can run at once than there are CPUs.
@@ -95,7 +91,7 @@ func stalledConsumer(_ *testing.T, f *fixture) {
 		"payload": strings.Repeat("m", 256<<10), "payload_encoding": "string",
 	}
 	for range messages {
-		f.api("POST", "exchanges/%2F/"+exchange+"/publish", message, nil)
+		f.server.API().Call(f.t, "POST", "/api/exchanges/%2F/"+exchange+"/publish", message, nil)
 	}
 	f.awaitConnections()
 	f.awaitQueue(messages)
@@ -144,7 +140,7 @@ func rateLimit(t *testing.T, f *fixture) {
 
 // At max-stored-bytes publishes wait, and all arrive in order once a consumer makes room.
 func storageLimit(t *testing.T, f *fixture) {
-	f.api("PUT", "vhost-limits/%2F/max-stored-bytes", object{"value": 1000}, nil)
+	f.server.API().Call(f.t, "PUT", "/api/vhost-limits/%2F/max-stored-bytes", object{"value": 1000}, nil)
 	consumer, publisher := f.subscribe(), f.connect("publisher")
 	large := strings.Repeat("m", 2000)
 	publisher.publish(large)
@@ -215,9 +211,9 @@ func fullLog(t *testing.T, f *fixture) {
 func tracing(_ *testing.T, f *fixture) {
 	consumer, publisher := f.subscribe(), f.connect("publisher")
 	queue := f.queues()[0].Name
-	f.api("PUT", "queues/%2F/traces", object{"durable": true}, nil)
-	f.api("POST", "bindings/%2F/e/amq.rabbitmq.trace/q/traces", object{"routing_key": "#"}, nil)
-	f.api("PUT", "vhosts/%2F", object{"tracing": true}, nil)
+	f.server.API().Call(f.t, "PUT", "/api/queues/%2F/traces", object{"durable": true}, nil)
+	f.server.API().Call(f.t, "POST", "/api/bindings/%2F/e/amq.rabbitmq.trace/q/traces", object{"routing_key": "#"}, nil)
+	f.server.API().Call(f.t, "PUT", "/api/vhosts/%2F", object{"tracing": true}, nil)
 	publisher.publish("traced")
 	consumer.receive("traced")
 
@@ -227,7 +223,7 @@ func tracing(_ *testing.T, f *fixture) {
 			Key     string `json:"routing_key"`
 			Payload string
 		}
-		f.api("POST", "queues/%2F/traces/get", object{"count": 10, "ackmode": "ack_requeue_true", "encoding": "auto"}, &messages)
+		f.server.API().Call(f.t, "POST", "/api/queues/%2F/traces/get", object{"count": 10, "ackmode": "ack_requeue_true", "encoding": "auto"}, &messages)
 		for _, m := range messages {
 			traces = append(traces, m.Key+" "+m.Payload)
 		}
@@ -268,19 +264,15 @@ type fixture struct {
 	t         *testing.T
 	protocol  protocol
 	transport transport
-	cfg       server.Config
-	server    *server.Server
-	stop      func() // shuts the server down and waits for it; later calls do nothing
+	server    *rig.Server
 }
 
 func start(t *testing.T, cfg server.Config, p protocol, tr transport) *fixture {
 	t.Helper()
-	const anyPort = "127.0.0.1:0"
-	cfg.Data, cfg.SegmentSize = t.TempDir(), cmp.Or(cfg.SegmentSize, segmentSize)
+	cfg.SegmentSize = cmp.Or(cfg.SegmentSize, segmentSize)
 	cfg.NoHeartbeat = true // the clients send none, and those of AMQP 1.0 cannot decline them
-	cfg.Listen, cfg.MQTT.Listen, cfg.STOMP.Listen, cfg.HTTPListen = anyPort, anyPort, anyPort, anyPort
 	if tr == overTLS || tr == overProxyTLS {
-		cfg.TLSListen, cfg.MQTT.TLSListen, cfg.STOMP.TLSListen = anyPort, anyPort, anyPort
+		cfg.TLSListen, cfg.MQTT.TLSListen, cfg.STOMP.TLSListen = rig.AnyPort, rig.AnyPort, rig.AnyPort
 		cfg.TLS.CertificateFile, cfg.TLS.KeyFile = brokertest.NewAuthority(t).ServerFiles(t)
 	}
 	switch tr {
@@ -288,42 +280,23 @@ func start(t *testing.T, cfg server.Config, p protocol, tr transport) *fixture {
 		cfg.ProxyProtocol, cfg.MQTT.ProxyProtocol, cfg.STOMP.ProxyProtocol = true, true, true
 		cfg.LoopbackUsers = []string{} // a client behind a proxy is not local
 	case overWebSocket:
-		cfg.WebSocketListen, cfg.MQTT.WebSocketListen, cfg.STOMP.WebSocketListen = anyPort, anyPort, anyPort
+		cfg.WebSocketListen, cfg.MQTT.WebSocketListen, cfg.STOMP.WebSocketListen = rig.AnyPort, rig.AnyPort, rig.AnyPort
 	}
-	s, err := server.Open(cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
-	served := make(chan error, 1)
-	go func() { served <- s.Serve() }()
-	stop := sync.OnceFunc(func() {
-		stopped := make(chan error, 1)
-		go func() { stopped <- cmp.Or(s.Shutdown(), <-served) }()
-		select {
-		case err := <-stopped:
-			if err != nil {
-				t.Errorf("shutdown: %v", err)
-			}
-		case <-time.After(timeout):
-			t.Errorf("Shutdown has not returned after %v", timeout)
-		}
-	})
-	t.Cleanup(stop)
-	return &fixture{t: t, protocol: p, transport: tr, cfg: cfg, server: s, stop: stop}
+	return &fixture{t: t, protocol: p, transport: tr, server: rig.Start(t, rig.Options{Config: cfg})}
 }
 
 // subscribe connects the subscriber. It has the same prefetch in every protocol.
 func (f *fixture) subscribe() *client {
 	f.t.Helper()
 	c := f.connect(subscriberID)
-	c.prefetch = cmp.Or(f.cfg.MQTT.Prefetch, 100)
+	c.prefetch = cmp.Or(f.server.Config.MQTT.Prefetch, 100)
 	c.call(f.protocol.subscribe(c.prefetch))
 	return c
 }
 
 func (f *fixture) expectShutdown(clients ...*client) {
 	f.t.Helper()
-	f.stop()
+	f.server.Stop()
 	_, reason := f.protocol.closeReasons()
 	for _, c := range clients {
 		c.expectClose(reason)
@@ -332,15 +305,15 @@ func (f *fixture) expectShutdown(clients ...*client) {
 
 func (f *fixture) limitDisk(free int64) {
 	f.t.Helper()
-	f.cfg.DiskFreeLimit = free
-	if err := f.server.Reconfigure(f.cfg); err != nil {
+	f.server.Config.DiskFreeLimit = free
+	if err := f.server.Reconfigure(f.server.Config); err != nil {
 		f.t.Fatal(err)
 	}
 }
 
 func (f *fixture) limitRate(perSecond int) {
 	f.t.Helper()
-	f.api("PUT", "vhost-limits/%2F/max-publish-rate", object{"value": perSecond}, nil)
+	f.server.API().Call(f.t, "PUT", "/api/vhost-limits/%2F/max-publish-rate", object{"value": perSecond}, nil)
 }
 
 func (f *fixture) awaitDiskAlarm() {
@@ -349,7 +322,7 @@ func (f *fixture) awaitDiskAlarm() {
 		var nodes []struct {
 			Alarm bool `json:"disk_free_alarm"`
 		}
-		f.api("GET", "nodes?columns=disk_free_alarm", nil, &nodes)
+		f.server.API().Call(f.t, "GET", "/api/nodes?columns=disk_free_alarm", nil, &nodes)
 		return nodes[0].Alarm
 	})
 }
@@ -359,7 +332,7 @@ func (f *fixture) awaitConnections(states ...string) {
 	f.t.Helper()
 	eventuallyEqual(f, "connection states", states, func() (got []string) {
 		var connections []struct{ State string }
-		f.api("GET", "connections?columns=state", nil, &connections)
+		f.server.API().Call(f.t, "GET", "/api/connections?columns=state", nil, &connections)
 		for _, c := range connections {
 			got = append(got, c.State)
 		}
@@ -376,7 +349,7 @@ type queueInfo struct {
 
 func (f *fixture) queues() (all []queueInfo) {
 	f.t.Helper()
-	f.api("GET", "queues?columns=name,messages_ready,messages_unacknowledged", nil, &all)
+	f.server.API().Call(f.t, "GET", "/api/queues?columns=name,messages_ready,messages_unacknowledged", nil, &all)
 	return all
 }
 
@@ -407,29 +380,3 @@ func eventuallyEqual[T comparable](f *fixture, what string, want []T, get func()
 }
 
 type object = map[string]any
-
-// api calls the management API and decodes the response into result, unless that is nil.
-func (f *fixture) api(method, path string, body object, result any) {
-	f.t.Helper()
-	var encoded []byte
-	if body != nil {
-		encoded, _ = json.Marshal(body) // strings, numbers and booleans cannot fail
-	}
-	request, err := http.NewRequest(method, fmt.Sprintf("http://guest:guest@%s/api/%s", f.server.HTTPAddr(), path), bytes.NewReader(encoded))
-	if err != nil {
-		f.t.Fatal(err)
-	}
-	request.Header.Set("Content-Type", "application/json")
-	response, err := (&http.Client{Timeout: timeout}).Do(request)
-	if err != nil {
-		f.t.Fatal(err)
-	}
-	defer response.Body.Close()
-	text, err := io.ReadAll(response.Body)
-	if err == nil && result != nil {
-		err = json.Unmarshal(text, result)
-	}
-	if err != nil || response.StatusCode >= 300 {
-		f.t.Fatalf("%s %s: %s %s (%v)", method, path, response.Status, text, err)
-	}
-}

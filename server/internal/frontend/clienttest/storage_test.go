@@ -13,18 +13,18 @@ import (
 	"github.com/millrace-mq/millrace/internal/wire/amqp010"
 	"github.com/millrace-mq/millrace/internal/wire/amqp1"
 	"github.com/millrace-mq/millrace/server"
-	"github.com/millrace-mq/millrace/server/internal/rigs/servertest"
+	"github.com/millrace-mq/millrace/server/rig"
 )
 
 // overHeadroom is a body that fills a virtual host of startLimited, and a second time the headroom of a worker.
 var overHeadroom = strings.Repeat("m", 1100<<10)
 
-func startLimited(t *testing.T) *servertest.Server {
+func startLimited(t *testing.T) *rig.Server {
 	t.Parallel()
-	s := servertest.Start(t, server.Config{})
-	s.API(t, "PUT", "vhosts/%2F", object{"ignore_transaction_id": false}, nil)
-	s.API(t, "PUT", "vhost-limits/%2F/max-stored-bytes", object{"value": 1000}, nil)
-	s.API(t, "PUT", "queues/%2F/q", object{"durable": true}, nil)
+	s := rig.Start(t, rig.Options{})
+	s.API().Call(t, "PUT", "/api/vhosts/%2F", object{"ignore_transaction_id": false}, nil)
+	s.API().Call(t, "PUT", "/api/vhost-limits/%2F/max-stored-bytes", object{"value": 1000}, nil)
+	s.API().Call(t, "PUT", "/api/queues/%2F/q", object{"durable": true}, nil)
 	return s
 }
 
@@ -39,7 +39,7 @@ func TestAcksOvertakePublishesAtTheStorageLimit(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			f := start(t, server.Config{}, protocols[name], overTCP)
-			f.api("PUT", "vhost-limits/%2F/max-stored-bytes", object{"value": 1000}, nil)
+			f.server.API().Call(f.t, "PUT", "/api/vhost-limits/%2F/max-stored-bytes", object{"value": 1000}, nil)
 			c, bodies := f.subscribe(), numbered(20)
 			for i := range bodies {
 				bodies[i] += strings.Repeat("m", 100<<10)
@@ -75,7 +75,7 @@ func TestHeldMessagesDoNotBlockTheirCommits(t *testing.T) {
 }
 
 func TestAMQP1ConnectionEmptiesTheQueueThatTookItsCredit(t *testing.T) {
-	s := startLimited(t).Connect(t, amqp1test.Options{}).Begin()
+	s := startLimited(t).ConnectAMQP1(t, amqp1test.Options{}).Begin()
 	sender := s.Sender("/queues/q")
 	sender.Publish(amqp1test.Data(strings.Repeat("m", 2000)))
 	sender.Await("no credit", func() bool { return sender.Remaining() <= 0 })
@@ -158,19 +158,19 @@ func TestOtherPublishersDoNotUseUpAWorkersHeadroom(t *testing.T) {
 }
 
 func TestShovelledMessageWithLargePropertiesWaitsForStorage(t *testing.T) {
-	from, to := servertest.Start(t, server.Config{}), startLimited(t)
-	from.API(t, "PUT", "queues/%2F/q", object{"durable": true}, nil)
-	sender := from.Connect(t, amqp1test.Options{}).Begin().Sender("/queues/q")
+	from, to := rig.Start(t, rig.Options{}), startLimited(t)
+	from.API().Call(t, "PUT", "/api/queues/%2F/q", object{"durable": true}, nil)
+	sender := from.ConnectAMQP1(t, amqp1test.Options{}).Begin().Sender("/queues/q")
 	sender.Publish(amqp1test.Data(strings.Repeat("m", 2000)))
 	sender.Publish(amqp1test.Message{Properties: map[int]any{amqp1.Subject: strings.Repeat("s", 200<<10)}, Data: "large"}.Encode())
-	from.API(t, "PUT", "parameters/shovel/%2F/s", object{"value": object{
+	from.API().Call(t, "PUT", "/api/parameters/shovel/%2F/s", object{"value": object{
 		"src-uri": "amqp://", "src-queue": "q", "dest-uri": "amqp://guest:guest@" + to.AMQP, "dest-queue": "q",
 	}}, nil)
-	to.AwaitText(t, "connections", "max-stored-bytes")
-	to.API(t, "DELETE", "vhost-limits/%2F/max-stored-bytes", nil, nil)
+	to.API().AwaitText(t, "/api/connections", "max-stored-bytes")
+	to.API().Call(t, "DELETE", "/api/vhost-limits/%2F/max-stored-bytes", nil, nil)
 	(&brokertest.Broker{URL: "amqp://guest:guest@" + to.AMQP}).Connect(t).WantReady("q", 2)
 	var links []object
-	from.API(t, "GET", "bridges", nil, &links)
+	from.API().Call(t, "GET", "/api/bridges", nil, &links)
 	if links[0]["failures"] != 0.0 {
 		t.Errorf("the shovel has lost its connection: %v", links)
 	}

@@ -14,8 +14,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/dev/amqp010test"
 	"github.com/millrace-mq/millrace/internal/wire/amqp010"
-	"github.com/millrace-mq/millrace/server"
-	"github.com/millrace-mq/millrace/server/internal/rigs/servertest"
+	"github.com/millrace-mq/millrace/server/rig"
 )
 
 // capture records a connection's traffic in the pcap format, as IPv4 packets between port 40000 and the AMQP port.
@@ -64,7 +63,7 @@ func TestTsharkDecodesAMQP010(t *testing.T) {
 	if err != nil {
 		t.Skip("tshark is missing; Debian has it")
 	}
-	s := servertest.Start(t, server.Config{})
+	s := rig.Start(t, rig.Options{})
 	wire := &capture{Conn: s.Dial(t)}
 	c := amqp010test.New(wire, amqp010test.Options{Heartbeat: 1, MaxFrameSize: amqp010.MinMaxFrameSize})
 	err = converse(c, s)
@@ -103,7 +102,7 @@ var wantedFromTshark = []string{
 }
 
 // converse makes the server send every kind of control, command and struct that it can.
-func converse(c *amqp010test.Conn, srv *servertest.Server) error {
+func converse(c *amqp010test.Conn, srv *rig.Server) error {
 	if err := errors.Join(c.Greet(), c.Login()); err != nil {
 		return err
 	}
@@ -143,7 +142,7 @@ func converse(c *amqp010test.Conn, srv *servertest.Server) error {
 		return err
 	}
 	stopped := make(chan error, 1)
-	go func() { stopped <- srv.Stop() }()
+	go func() { stopped <- srv.Shutdown() }()
 	_, err = c.AwaitClose()
 	return errors.Join(err, <-stopped)
 }

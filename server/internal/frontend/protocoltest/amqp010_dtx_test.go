@@ -8,8 +8,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/dev/amqp010test"
 	wire "github.com/millrace-mq/millrace/internal/wire/amqp010"
-	"github.com/millrace-mq/millrace/server"
-	"github.com/millrace-mq/millrace/server/internal/rigs/servertest"
+	"github.com/millrace-mq/millrace/server/rig"
 )
 
 // someXid has bytes that are no text, as the xids of transaction managers do.
@@ -21,7 +20,7 @@ type xaClient struct {
 	t *testing.T
 }
 
-func connectXA(t *testing.T, srv *servertest.Server, user string) xaClient {
+func connectXA(t *testing.T, srv *rig.Server, user string) xaClient {
 	t.Helper()
 	c, err := amqp010test.Connect(srv.Dial(t), amqp010test.Options{User: user, Password: user})
 	if err != nil {
@@ -36,10 +35,10 @@ func connectXA(t *testing.T, srv *servertest.Server, user string) xaClient {
 }
 
 // startXA starts a server with the queues "in", which has the message "order", and "out".
-func startXA(t *testing.T) (*servertest.Server, xaClient) {
+func startXA(t *testing.T) (*rig.Server, xaClient) {
 	t.Helper()
 	t.Parallel()
-	srv := servertest.Start(t, server.Config{})
+	srv := rig.Start(t, rig.Options{})
 	x := connectXA(t, srv, "guest")
 	x.must(x.Run(&wire.QueueDeclare{Queue: "in", Durable: true}, &wire.QueueDeclare{Queue: "out", Durable: true}))
 	x.must(x.Publish(amqp010test.Persistent("", "in", "order")))
@@ -256,11 +255,11 @@ func TestOperatorsOutcomeIsReportedUntilForget(t *testing.T) {
 			x.prepare()
 			x.wantException(wire.IllegalState, &wire.DtxForget{Xid: someXid})
 			var list struct{ Items []struct{ Record int64 } }
-			srv.API(t, "GET", "transactions", nil, &list)
+			srv.API().Call(t, "GET", "/api/transactions", nil, &list)
 			if len(list.Items) != 1 {
 				t.Fatalf("the API lists %+v", list.Items)
 			}
-			srv.API(t, "POST", fmt.Sprintf("transactions/%%2F/%d/%s", list.Items[0].Record, name), nil, nil)
+			srv.API().Call(t, "POST", fmt.Sprintf("/api/transactions/%%2F/%d/%s", list.Items[0].Record, name), nil, nil)
 			x.Conn.Abort()
 			srv = srv.Restart(t)
 			x = connectXA(t, srv, "guest")
@@ -277,10 +276,10 @@ func TestOperatorsOutcomeIsReportedUntilForget(t *testing.T) {
 	}
 }
 
-func addXAUser(t *testing.T, srv *servertest.Server, name, write, read string) {
+func addXAUser(t *testing.T, srv *rig.Server, name, write, read string) {
 	t.Helper()
-	srv.API(t, "PUT", "users/"+name, map[string]string{"password": name, "tags": ""}, nil)
-	srv.API(t, "PUT", "permissions/%2F/"+name, map[string]string{"configure": "", "write": write, "read": read}, nil)
+	srv.API().Call(t, "PUT", "/api/users/"+name, map[string]string{"password": name, "tags": ""}, nil)
+	srv.API().Call(t, "PUT", "/api/permissions/%2F/"+name, map[string]string{"configure": "", "write": write, "read": read}, nil)
 }
 
 func TestOnlyItsOwnerOrAnUnrestrictedUserReachesABranch(t *testing.T) {
@@ -289,7 +288,7 @@ func TestOnlyItsOwnerOrAnUnrestrictedUserReachesABranch(t *testing.T) {
 	addXAUser(t, srv, "reader", "other", ".*")
 	addXAUser(t, srv, "writer", ".*", "other")
 	addXAUser(t, srv, "topics", ".*", ".*")
-	srv.API(t, "PUT", "topic-permissions/%2F/topics", map[string]string{"exchange": "amq.topic", "write": "^a", "read": "^a"}, nil)
+	srv.API().Call(t, "PUT", "/api/topic-permissions/%2F/topics", map[string]string{"exchange": "amq.topic", "write": "^a", "read": "^a"}, nil)
 	addXAUser(t, srv, "recovery", ".*", ".*")
 	wantRefused := func(users ...string) {
 		t.Helper()
@@ -310,7 +309,7 @@ func TestOnlyItsOwnerOrAnUnrestrictedUserReachesABranch(t *testing.T) {
 	owner.wantStatus(wire.XAOK, &wire.DtxPrepare{Xid: someXid})
 	owner.wantInDoubt(someXid)
 	owner.Conn.Abort()
-	srv.API(t, "DELETE", "users/owner", nil, nil)
+	srv.API().Call(t, "DELETE", "/api/users/owner", nil, nil)
 	addXAUser(t, srv, "owner", "other", "other") // somebody else
 	wantRefused("reader", "owner")
 	recovery := connectXA(t, srv, "recovery")
@@ -326,7 +325,7 @@ func TestRefusedWorkIsRolledBack(t *testing.T) {
 			x.process()
 			x.wantStatus(wire.XAOK, &wire.DtxEnd{Xid: someXid})
 			full := map[string]any{"max-length": 0, "overflow": "reject-publish"}
-			srv.API(t, "PUT", "policies/%2F/full", map[string]any{"pattern": "^out$", "definition": full}, nil)
+			srv.API().Call(t, "PUT", "/api/policies/%2F/full", map[string]any{"pattern": "^out$", "definition": full}, nil)
 			x.wantStatus(wire.XARolledBack, command)
 			x.wantOutcome(false)
 			x.wantInDoubt()
@@ -355,7 +354,7 @@ func TestNumberOfUnpreparedBranchesIsLimited(t *testing.T) {
 func TestMemoryOfUnpreparedBranchesIsLimited(t *testing.T) {
 	const limit, size = 8 << 20, 512 << 10
 	srv, x := startXA(t)
-	srv.API(t, "PUT", "vhost-limits/%2F/max-client-memory", map[string]int{"value": limit}, nil)
+	srv.API().Call(t, "PUT", "/api/vhost-limits/%2F/max-client-memory", map[string]int{"value": limit}, nil)
 	large := amqp010test.Persistent("", "out", strings.Repeat("x", size))
 	fill := func() (branches uint32) {
 		x := connectXA(t, srv, "guest")

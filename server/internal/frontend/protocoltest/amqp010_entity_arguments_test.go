@@ -6,8 +6,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/dev/amqp010test"
 	wire "github.com/millrace-mq/millrace/internal/wire/amqp010"
-	"github.com/millrace-mq/millrace/server"
-	"github.com/millrace-mq/millrace/server/internal/rigs/servertest"
+	"github.com/millrace-mq/millrace/server/rig"
 )
 
 func durable(name string, args object) *wire.QueueDeclare {
@@ -57,7 +56,7 @@ func TestQpidsArgumentsSurviveARestartAndAnImport(t *testing.T) {
 	f := setUpEntities(t)
 	declareQpidQueues(f.session())
 	var definitions json.RawMessage
-	f.API(t, "GET", "definitions", nil, &definitions)
+	f.API().Call(t, "GET", "/api/definitions", nil, &definitions)
 	f.restart()
 	s := f.session()
 	checkQpidQueues(t, s)
@@ -65,8 +64,8 @@ func TestQpidsArgumentsSurviveARestartAndAnImport(t *testing.T) {
 		t.Errorf("queue.query has qpid.max_count = %v", got)
 	}
 
-	other := &entityFixture{servertest.Start(t, server.Config{}), t}
-	other.API(t, "POST", "definitions", definitions, nil)
+	other := &entityFixture{rig.Start(t, rig.Options{}), t}
+	other.API().Call(t, "POST", "/api/definitions", definitions, nil)
 	checkQpidQueues(t, other.session())
 }
 
@@ -81,7 +80,7 @@ func TestQpidsArgumentsWorkWithAnyDefaultQueueType(t *testing.T) {
 		s.run(durable("plain", nil), &wire.QueueDeclare{Queue: "own", Durable: true, Exclusive: true})
 		for name, want := range map[string]string{"plain": kind, "own": "classic", "levels": "classic"} {
 			var shown struct{ Type string }
-			f.API(t, "GET", "queues/"+kind+"/"+name, nil, &shown)
+			f.API().Call(t, "GET", "/api/queues/"+kind+"/"+name, nil, &shown)
 			if shown.Type != want {
 				t.Errorf("queue %s has the type %s, want %s", name, shown.Type, want)
 			}

@@ -6,27 +6,26 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/dev/amqp010test"
 	wire "github.com/millrace-mq/millrace/internal/wire/amqp010"
-	"github.com/millrace-mq/millrace/server"
-	"github.com/millrace-mq/millrace/server/internal/rigs/servertest"
+	"github.com/millrace-mq/millrace/server/rig"
 )
 
 // entityFixture is a running server.
 type entityFixture struct {
-	*servertest.Server
+	*rig.Server
 	t *testing.T
 }
 
 func setUpEntities(t *testing.T) *entityFixture {
 	t.Helper()
 	t.Parallel()
-	return &entityFixture{servertest.Start(t, server.Config{}), t}
+	return &entityFixture{rig.Start(t, rig.Options{}), t}
 }
 
 func (f *entityFixture) restart() { f.Server = f.Restart(f.t) }
 
 func (f *entityFixture) put(path string, body object) {
 	f.t.Helper()
-	f.API(f.t, "PUT", path, body, nil)
+	f.API().Call(f.t, "PUT", "/api/"+path, body, nil)
 }
 
 // session opens a connection as guest, and a session on it.

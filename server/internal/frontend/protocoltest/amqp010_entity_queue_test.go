@@ -28,7 +28,7 @@ func TestAnExclusiveQueueBelongsToItsSession(t *testing.T) {
 		}
 	}
 	var shown struct{ Exclusive bool }
-	f.API(t, "GET", "queues/%2F/kept", nil, &shown)
+	f.API().Call(t, "GET", "/api/queues/%2F/kept", nil, &shown)
 	if !shown.Exclusive || !stranger.query("kept").Exclusive {
 		t.Error("the queue is not shown as exclusive")
 	}
@@ -55,7 +55,7 @@ func TestAQueueWithConsumersCannotBecomeExclusive(t *testing.T) {
 func TestADeletedQueuesMessagesGoToItsAlternate(t *testing.T) {
 	for name, remove := range map[string]func(*entityFixture, *session){
 		"by a client": func(_ *entityFixture, s *session) { s.run(&wire.QueueDelete{Queue: "q"}) },
-		"by the API":  func(f *entityFixture, _ *session) { f.API(f.t, "DELETE", "queues/%2F/q", nil, nil) },
+		"by the API":  func(f *entityFixture, _ *session) { f.API().Call(f.t, "DELETE", "/api/queues/%2F/q", nil, nil) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := setUpEntities(t)
@@ -131,7 +131,7 @@ func TestUndoRestoresWhatTheAlternateDidNotTake(t *testing.T) {
 		&wire.QueueDeclare{Queue: "q", Durable: true, AlternateExchange: "alt", Arguments: wire.MapOf(object{"qpid.priorities": 2})})
 	must(t, s.Publish(prioritized("q", 3, 1, 9)...))
 	s.run(&wire.QueueDelete{Queue: "q"})
-	f.API(t, "POST", "undo/%2F", object{"queue": "q"}, nil)
+	f.API().Call(t, "POST", "/api/undo/%2F", object{"queue": "q"}, nil)
 	s.wantMessages("q", "9", "3", "1")
 }
 

@@ -10,13 +10,13 @@ import (
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	wire "github.com/millrace-mq/millrace/internal/wire/amqp010"
 	"github.com/millrace-mq/millrace/server"
-	"github.com/millrace-mq/millrace/server/internal/rigs/servertest"
+	"github.com/millrace-mq/millrace/server/rig"
 )
 
 // fixture010 is a server with the durable queue q, a connection, and a session on channel 0.
 type fixture010 struct {
 	*testing.T
-	server *servertest.Server
+	server *rig.Server
 	conn   *peer.Conn
 	s      *peer.Session
 }
@@ -32,7 +32,7 @@ func setUp010(t *testing.T, cfg server.Config) *fixture010 {
 		}
 	})
 	cfg.Logger = slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelError}))
-	f := &fixture010{T: t, server: servertest.Start(t, cfg)}
+	f := &fixture010{T: t, server: rig.Start(t, rig.Options{Config: cfg})}
 	f.open()
 	f.run(&wire.QueueDeclare{Queue: "q", Durable: true})
 	return f

@@ -123,7 +123,7 @@ func TestClientMemoryIsLimitedAndGivenBack(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := setUp010(t, server.Config{})
-			f.server.API(t, "PUT", "vhost-limits/%2F/max-client-memory", object{"value": 200 << 10}, nil)
+			f.server.API().Call(t, "PUT", "/api/vhost-limits/%2F/max-client-memory", object{"value": 200 << 10}, nil)
 			var err error
 			for i := 0; err == nil && i < 200; i++ {
 				err = grow(f, i)
@@ -136,7 +136,7 @@ func TestClientMemoryIsLimitedAndGivenBack(t *testing.T) {
 				var vhost struct {
 					Used int `json:"millrace_client_memory"`
 				}
-				f.server.API(t, "GET", "vhosts/%2F", nil, &vhost)
+				f.server.API().Call(t, "GET", "/api/vhosts/%2F", nil, &vhost)
 				return vhost.Used == 0
 			})
 		})

@@ -2,9 +2,7 @@ package protocoltest_test
 
 import (
 	"errors"
-	"io"
 	"math"
-	"net/http"
 	"net/url"
 	"strings"
 	"testing"
@@ -38,9 +36,9 @@ func TestOperatorSeesAndClosesTheConnection(t *testing.T) {
 	f.ok(f.s.Subscribe("q", "d", 1))
 	f.receive("1")
 	var connections []struct{ Name, Protocol string }
-	f.server.API(t, "GET", "connections", nil, &connections)
+	f.server.API().Call(t, "GET", "/api/connections", nil, &connections)
 	f.want("the protocol", connections[0].Protocol, "AMQP 0-10")
-	f.server.API(t, "DELETE", "connections/"+url.PathEscape(connections[0].Name), nil, nil)
+	f.server.API().Call(t, "DELETE", "/api/connections/"+url.PathEscape(connections[0].Name), nil, nil)
 	f.wantClose(f.s.AwaitEnd(), wire.CloseForced)
 	f.want("redelivered", f.wantReady("1")[0].Header.Delivery.Redelivered, true)
 }
@@ -48,12 +46,8 @@ func TestOperatorSeesAndClosesTheConnection(t *testing.T) {
 func TestMetricsHaveTheProtocol(t *testing.T) {
 	f := setUp010(t, server.Config{})
 	f.publish("1", "2")
-	response, err := http.Get("http://guest:guest@" + f.server.HTTP + "/metrics")
-	f.ok(err)
-	defer response.Body.Close()
-	metrics, err := io.ReadAll(response.Body)
-	f.ok(err)
-	if want := `rabbitmq_global_messages_confirmed_total{protocol="amqp010"} 2`; !strings.Contains(string(metrics), want) {
+	metrics := f.server.API().Must(t, "GET", "/metrics", nil)
+	if want := `rabbitmq_global_messages_confirmed_total{protocol="amqp010"} 2`; !strings.Contains(metrics, want) {
 		t.Errorf("the metrics lack %s", want)
 	}
 }
@@ -123,7 +117,7 @@ func TestExceptionEndsOnlyItsSession(t *testing.T) {
 
 func TestFullQueueRefusesWithAnException(t *testing.T) {
 	f := setUp010(t, server.Config{})
-	f.server.API(t, "PUT", "queues/%2F/short", object{"durable": true, "arguments": object{"x-max-length": 1, "x-overflow": "reject-publish"}}, nil)
+	f.server.API().Call(t, "PUT", "/api/queues/%2F/short", object{"durable": true, "arguments": object{"x-max-length": 1, "x-overflow": "reject-publish"}}, nil)
 	f.wantCode(f.s.Publish(peer.Persistent("", "short", "1"), peer.Persistent("", "short", "2")), wire.ResourceLimitExceeded)
 	f.want("what is complete", []bool{f.s.Completed(1), f.s.Completed(2)}, []bool{true, false})
 }
@@ -149,7 +143,7 @@ func TestSessionEndsWithItsQueueUnlessItDeletesIt(t *testing.T) {
 func TestSessionEndsWithThePermissionToRead(t *testing.T) {
 	f := setUp010(t, server.Config{})
 	f.ok(f.s.Subscribe("q", "d", 1))
-	f.server.API(t, "PUT", "permissions/%2F/guest", object{"configure": ".*", "write": ".*", "read": "^$"}, nil)
+	f.server.API().Call(t, "PUT", "/api/permissions/%2F/guest", object{"configure": ".*", "write": ".*", "read": "^$"}, nil)
 	f.wantCode(f.s.AwaitEnd(), wire.UnauthorizedAccess)
 }
 

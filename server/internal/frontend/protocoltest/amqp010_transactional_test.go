@@ -10,7 +10,7 @@ import (
 
 func (f *fixture010) publishUnder(id, exchange, key, body string) {
 	f.Helper()
-	f.server.API(f, "PUT", "vhosts/%2F", map[string]bool{"ignore_transaction_id": false}, nil)
+	f.server.API().Call(f, "PUT", "/api/vhosts/%2F", map[string]bool{"ignore_transaction_id": false}, nil)
 	f.ok(f.s.Publish(peer.Persistent(exchange, key, body).WithHeaders(map[string]any{"x-transaction-id": id})))
 }
 

@@ -56,7 +56,7 @@ func TestRollbackFailsTheFirstMessageButNoPrefetch(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			f := setUp010(t, server.Config{})
 			limit := map[string]any{"delivery-limit": 0, "jms-destination": true}
-			f.server.API(t, "PUT", "policies/%2F/poison", map[string]any{"pattern": "^q$", "definition": limit}, nil)
+			f.server.API().Call(t, "PUT", "/api/policies/%2F/poison", map[string]any{"pattern": "^q$", "definition": limit}, nil)
 			f.publish("poison", "prefetched")
 			f.run(&wire.TxSelect{})
 			f.ok(f.s.Subscribe("q", "d", 2))

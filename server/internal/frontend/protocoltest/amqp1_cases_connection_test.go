@@ -130,7 +130,7 @@ func TestT06UnknownVirtualHost(t *testing.T) { // A1-CONN-03, A1-ERR-01
 func TestOtherHostnamesMeanTheDefaultVirtualHost(t *testing.T) { // A1-CONN-01
 	f := setUp(t)
 	for _, hostname := range []string{"", "broker.example", f.vhost} {
-		c := f.Connect(f, peer.Options{Open: wire.Open{Hostname: hostname}})
+		c := f.ConnectAMQP1(f, peer.Options{Open: wire.Open{Hostname: hostname}})
 		f.want("the virtual host", entry(c.MustManage("PUT", "/queues/in-default", peer.Strings()), "vhost"), "/")
 	}
 }
@@ -236,7 +236,7 @@ func TestOperatorsForceConnectionsToClose(t *testing.T) { // A1-CONN-11, A1-ERR-
 		t.Run(name, func(t *testing.T) {
 			f := setUp(t)
 			user := f.addUser("", "", ".*")
-			c := f.Connect(f, user)
+			c := f.ConnectAMQP1(f, user)
 			f.publish(q, "m")
 			c.Begin().Receiver(q).Take()
 			act(f, user)
@@ -256,7 +256,7 @@ func TestShutdownKeepsWhatWasNotSettled(t *testing.T) { // A1-CONN-11, A1-OUT-21
 	f.begin(sender, peer.Data("torn"))
 	f.session.Sync()
 	stopped := make(chan error, 1)
-	go func() { stopped <- f.server.Stop() }()
+	go func() { stopped <- f.server.Shutdown() }()
 	f.admin.ExpectClose(wire.ConnectionForced)
 	f.conn.ExpectClose(wire.ConnectionForced)
 	f.must(<-stopped)

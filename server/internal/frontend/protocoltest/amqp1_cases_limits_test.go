@@ -23,7 +23,7 @@ func (f *fixture) clientMemory() int {
 	var vhost struct {
 		Used int `json:"millrace_client_memory"`
 	}
-	f.API(f, "GET", "vhosts/"+url.PathEscape(f.vhost), nil, &vhost)
+	f.API().Call(f, "GET", "/api/vhosts/"+url.PathEscape(f.vhost), nil, &vhost)
 	return vhost.Used
 }
 
@@ -204,7 +204,7 @@ func TestAlarmOfAFullDiskEndsWithItsPublisher(t *testing.T) { // A1-CONN-13
 	c.Cut()
 	brokertest.Eventually(t, "the connection ends", func() bool {
 		var connections []struct{}
-		f.API(t, "GET", "connections", nil, &connections)
+		f.API().Call(t, "GET", "/api/connections", nil, &connections)
 		return len(connections) == 2
 	})
 	f.limitDisk(0)

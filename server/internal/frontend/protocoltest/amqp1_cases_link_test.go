@@ -201,7 +201,7 @@ func TestExclusiveQueueOfAnotherConnection(t *testing.T) { // A1-LINK-17, A1-ERR
 func TestPermissionsApplyToLinks(t *testing.T) { // A1-LINK-18, A1-ERR-19
 	f := setUp(t)
 	user := f.addUser("", "^amq.default$", "^q$")
-	s := f.Connect(f, user).Begin()
+	s := f.ConnectAMQP1(f, user).Begin()
 	s.ExpectRefusal(peer.To("/exchanges/amq.direct/k"), wire.UnauthorizedAccess)
 	s.ExpectRefusal(peer.From(f.declare("other")), wire.UnauthorizedAccess)
 	sender, receiver := s.Sender(q), s.Receiver(q)

@@ -64,7 +64,7 @@ func TestMalformedFramesCloseTheConnection(t *testing.T) {
 		"begin without windows":   {peer.RawFrame(5, peer.Section(wire.CodeBegin, wire.List{})...), wire.InvalidField},
 	} {
 		t.Run(name, func(t *testing.T) {
-			conn := f.Connect(t, peer.Options{VHost: f.vhost})
+			conn := f.ConnectAMQP1(t, peer.Options{VHost: f.vhost})
 			conn.Begin()
 			conn.Raw(c.input)
 			conn.ExpectClose(c.condition)

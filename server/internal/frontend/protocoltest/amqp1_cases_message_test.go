@@ -72,7 +72,7 @@ func TestT64LongEncodingsAreKept(t *testing.T) { // A1-MSG-01
 func TestUserIDMustBeTheUsers(t *testing.T) { // A1-MSG-14
 	f := setUp(t)
 	user := f.addUser("", ".*", "")
-	l := f.Connect(f, user).Begin().Sender(q)
+	l := f.ConnectAMQP1(f, user).Begin().Sender(q)
 	as := func(name string) []byte {
 		return peer.Message{Properties: map[int]any{wire.UserID: []byte(name)}, Data: name}.Encode()
 	}

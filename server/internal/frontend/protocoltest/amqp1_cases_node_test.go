@@ -47,7 +47,7 @@ func TestT70UnknownManagementPath(t *testing.T) { // A1-MGMT-20, A1-BAD-14
 
 func TestT71ManagementNeedsPermission(t *testing.T) { // A1-MGMT-05
 	f := setUp(t)
-	c := f.Connect(f, f.addUser("", ".*", ".*"))
+	c := f.ConnectAMQP1(f, f.addUser("", ".*", ".*"))
 	f.wantStatus(c, "PUT", "/queues/new", peer.Strings("durable", true), 403)
 	f.wantStatus(c, "GET", q, nil, 200)
 }

@@ -114,7 +114,7 @@ func TestBrowserIsNoConsumer(t *testing.T) { // A1-BRW-05
 	f.wantBodies(l.Drain(5), "2")
 	f.admin.MustManage("DELETE", "/queues/single", nil)
 	l.ExpectDetach(wire.ResourceDeleted)
-	f.Connect(f, f.addUser(".*", ".*", "")).Begin().ExpectRefusal(browser(peer.From(q)), wire.UnauthorizedAccess)
+	f.ConnectAMQP1(f, f.addUser(".*", ".*", "")).Begin().ExpectRefusal(browser(peer.From(q)), wire.UnauthorizedAccess)
 }
 
 func TestT77Selector(t *testing.T) { // A1-SEL-01

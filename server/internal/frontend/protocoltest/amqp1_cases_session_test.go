@@ -152,7 +152,7 @@ func TestSessionsCountAsChannels(t *testing.T) { // A1-SET-22
 	f := setUp(t)
 	user := f.addUser("", "", "")
 	f.api("PUT", "user-limits/"+user.User+"/max-channels", object{"value": 1})
-	c := f.Connect(f, user)
+	c := f.ConnectAMQP1(f, user)
 	c.Begin().End()
 	first := c.Begin()
 	c.Begin().ExpectEnd(wire.ResourceLimitExceeded)

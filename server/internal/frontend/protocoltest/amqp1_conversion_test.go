@@ -70,7 +70,7 @@ func TestAPIShowsAValueAsText(t *testing.T) {
 	f.send(q, peer.Message{Properties: map[int]any{wire.Subject: "s"}, Value: "text"}.Encode())
 	get := func(encoding string) object {
 		var got []object
-		f.API(f, "POST", "queues/"+f.vhost+"/q/get", object{"count": 1, "encoding": encoding, "ackmode": "browse"}, &got)
+		f.API().Call(f, "POST", "/api/queues/"+f.vhost+"/q/get", object{"count": 1, "encoding": encoding, "ackmode": "browse"}, &got)
 		return got[0]
 	}
 	got := get("auto")

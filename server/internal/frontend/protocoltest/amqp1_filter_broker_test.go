@@ -11,14 +11,13 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/dev/amqp1test"
 	wire "github.com/millrace-mq/millrace/internal/wire/amqp1"
-	"github.com/millrace-mq/millrace/server"
-	"github.com/millrace-mq/millrace/server/internal/rigs/servertest"
+	"github.com/millrace-mq/millrace/server/rig"
 )
 
-func startWithSession(t *testing.T) (*servertest.Server, *amqp1test.Session) {
+func startWithSession(t *testing.T) (*rig.Server, *amqp1test.Session) {
 	t.Parallel()
-	s := servertest.Start(t, server.Config{})
-	return s, s.Connect(t, amqp1test.Options{}).Begin()
+	s := rig.Start(t, rig.Options{})
+	return s, s.ConnectAMQP1(t, amqp1test.Options{}).Begin()
 }
 
 func from(address string, filters ...wire.Entry) wire.Attach {
@@ -195,7 +194,7 @@ func TestSubscriptionsSelectWhenAMessageIsRouted(t *testing.T) {
 	}
 }
 
-func publish091(t *testing.T, broker *servertest.Server, exchange, body, color string) {
+func publish091(t *testing.T, broker *rig.Server, exchange, body, color string) {
 	t.Helper()
 	must := func(err error) {
 		t.Helper()
@@ -223,14 +222,14 @@ func TestDurableSubscriptionKeepsItsFilters(t *testing.T) {
 	subscription := from("k", jms("color = 'red'"), noLocal())
 	subscription.Name = "sub"
 	subscription.Source.Durable, subscription.Source.ExpiryPolicy, subscription.Source.Capabilities = 2, "never", []wire.Symbol{"topic"}
-	publish := func(broker *servertest.Server) {
-		broker.Connect(t, own).Begin().Sender("k", "topic").Publish(painted("own", "red"))
-		broker.Connect(t, amqp1test.Options{}).Begin().Sender("k", "topic").Publish(painted("blue", "blue"), painted("red", "red"))
+	publish := func(broker *rig.Server) {
+		broker.ConnectAMQP1(t, own).Begin().Sender("k", "topic").Publish(painted("own", "red"))
+		broker.ConnectAMQP1(t, amqp1test.Options{}).Begin().Sender("k", "topic").Publish(painted("blue", "blue"), painted("red", "red"))
 		publish091(t, broker, "amq.topic", "basic", "red")
 	}
-	expect := func(broker *servertest.Server, want string) {
+	expect := func(broker *rig.Server, want string) {
 		t.Helper()
-		s := broker.Connect(t, own).Begin()
+		s := broker.ConnectAMQP1(t, own).Begin()
 		lookup := s.Attach(wire.Attach{Name: "sub", Role: wire.Receiver})
 		if got := lookup.Attached.Source.Filter; len(got) != 2 || !reflect.DeepEqual(got[0], subscription.Source.Filter[0]) {
 			t.Errorf("the lookup has the filters %v", got)
@@ -239,17 +238,17 @@ func TestDurableSubscriptionKeepsItsFilters(t *testing.T) {
 		expectOnce(t, s, subscription, want)
 	}
 
-	broker := servertest.Start(t, server.Config{})
-	broker.Connect(t, own).Begin().Attach(subscription).Detach(false)
+	broker := rig.Start(t, rig.Options{})
+	broker.ConnectAMQP1(t, own).Begin().Attach(subscription).Detach(false)
 	publish(broker)
 	broker = broker.Restart(t)
 	publish(broker)
 	var definitions map[string]any
-	broker.API(t, "GET", "definitions", nil, &definitions)
+	broker.API().Call(t, "GET", "/api/definitions", nil, &definitions)
 	expect(broker, "red basic red basic")
 
-	broker = servertest.Start(t, server.Config{})
-	broker.API(t, "POST", "definitions", definitions, nil)
+	broker = rig.Start(t, rig.Options{})
+	broker.API().Call(t, "POST", "/api/definitions", definitions, nil)
 	publish(broker)
 	expect(broker, "red basic")
 }
@@ -260,7 +259,7 @@ func TestBackfillObeysTheFiltersOfABinding(t *testing.T) {
 	s.Conn.Bind("all", "amq.topic", "#")
 	s.Sender("/exchanges/amq.topic/k").Publish(painted("1", "red"), painted("2", "blue"))
 	q := s.Conn.DeclareQueue("late", nil)
-	broker.API(t, "POST", "bindings/%2F/e/amq.topic/q/late", map[string]any{
+	broker.API().Call(t, "POST", "/api/bindings/%2F/e/amq.topic/q/late", map[string]any{
 		"routing_key": "k", "arguments": map[string]any{"x-backfill-from": "first", "x-amqp1-sql-filter": "color = 'blue' AND UTC() > 0"},
 	}, nil)
 	expectOnce(t, s, from(q), "2")

@@ -18,7 +18,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	wire "github.com/millrace-mq/millrace/internal/wire/amqp1"
 	"github.com/millrace-mq/millrace/server"
-	"github.com/millrace-mq/millrace/server/internal/rigs/servertest"
+	"github.com/millrace-mq/millrace/server/rig"
 )
 
 // q is the address of the durable classic queue that every fixture has.
@@ -36,8 +36,8 @@ type object = map[string]any
 // fixture is a virtual host with the queue q, a connection, and a session on channel 0.
 type fixture struct {
 	*testing.T
-	servertest.Endpoints
-	server  *servertest.Server // nil unless the test has its own
+	rig.Endpoints
+	server  *rig.Server // nil unless the test has its own
 	vhost   string
 	conn    *peer.Conn
 	session *peer.Session
@@ -75,7 +75,7 @@ func setUpAlone(t *testing.T, cfg server.Config) *fixture {
 		}
 	})
 	cfg.Logger = log.logger()
-	f := &fixture{T: t, server: servertest.Start(t, cfg), vhost: "/"}
+	f := &fixture{T: t, server: rig.Start(t, rig.Options{Config: cfg}), vhost: "/"}
 	f.Endpoints = f.server.Endpoints
 	f.open()
 	return f
@@ -115,7 +115,7 @@ func (l *faultLog) err() error {
 // api calls the management API. In path, %s stands for the virtual host.
 func (f *fixture) api(method, path string, body any) {
 	f.Helper()
-	f.API(f, method, strings.Replace(path, "%s", url.PathEscape(f.vhost), 1), body, nil)
+	f.API().Call(f, method, "/api/"+strings.Replace(path, "%s", url.PathEscape(f.vhost), 1), body, nil)
 }
 
 // addUser adds a user with the given permissions, and returns the options to connect as that user.
@@ -145,7 +145,7 @@ func (f *fixture) connect() *peer.Conn {
 
 func (f *fixture) connectWith(open wire.Open) *peer.Conn {
 	f.Helper()
-	return f.Connect(f, peer.Options{VHost: f.vhost, Open: open, KeepAlive: true})
+	return f.ConnectAMQP1(f, peer.Options{VHost: f.vhost, Open: open, KeepAlive: true})
 }
 
 // channel opens a channel of AMQP 0-9-1.

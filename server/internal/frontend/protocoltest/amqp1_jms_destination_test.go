@@ -110,13 +110,13 @@ func TestExportAndImportKeepJMSDestinations(t *testing.T) {
 	f.session.Sender("orders").Detach(true)
 	f.api("PUT", "policies/%s/poison", object{"pattern": "..", "definition": object{"delivery-limit": 1}})
 	var exported object
-	f.API(t, "GET", "definitions/"+url.PathEscape(f.vhost), nil, &exported)
+	f.API().Call(t, "GET", "/api/definitions/"+url.PathEscape(f.vhost), nil, &exported)
 	for _, path := range []string{"policies/%s/poison", "queues/%s/orders", "queues/%s/jms.durable::news"} {
 		f.api("DELETE", path, nil)
 	}
 	f.api("POST", "definitions/%s", exported)
 	for _, name := range []string{"orders", "jms.durable::news"} {
-		f.AwaitText(t, "queues/"+url.PathEscape(f.vhost)+"/"+name, "poison")
+		f.API().AwaitText(t, "/api/queues/"+url.PathEscape(f.vhost)+"/"+name, "poison")
 	}
 	f.publish("topic://first", "kept")
 	f.want("the subscription's message", f.session.Attach(a).Take().Body(), "kept")

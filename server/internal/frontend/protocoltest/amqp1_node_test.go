@@ -8,15 +8,14 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/dev/amqp1test"
 	wire "github.com/millrace-mq/millrace/internal/wire/amqp1"
-	"github.com/millrace-mq/millrace/server"
-	"github.com/millrace-mq/millrace/server/internal/rigs/servertest"
+	"github.com/millrace-mq/millrace/server/rig"
 )
 
 // These tests check what needs the front end too: frames, and the order in which it calls this package.
 
-func serve(t *testing.T) *servertest.Server {
+func serve(t *testing.T) *rig.Server {
 	t.Parallel()
-	return servertest.Start(t, server.Config{})
+	return rig.Start(t, rig.Options{})
 }
 
 func container(id string) amqp1test.Options {
@@ -63,10 +62,10 @@ func drain(l *amqp1test.Link) string {
 
 type definitions struct{ Queues []struct{ Name string } }
 
-func queues(t *testing.T, s *servertest.Server) (names []string) {
+func queues(t *testing.T, s *rig.Server) (names []string) {
 	t.Helper()
 	var all []struct{ Name string }
-	s.API(t, "GET", "queues", nil, &all)
+	s.API().Call(t, "GET", "/api/queues", nil, &all)
 	for _, q := range all {
 		names = append(names, q.Name)
 	}
@@ -75,7 +74,7 @@ func queues(t *testing.T, s *servertest.Server) (names []string) {
 }
 
 func TestEveryFormOfAddressCarriesMessages(t *testing.T) {
-	s := serve(t).Connect(t, container("app")).Begin()
+	s := serve(t).ConnectAMQP1(t, container("app")).Begin()
 	anonymous := s.Sender("")
 	for _, c := range []struct{ source, target string }{
 		{"a", "/queue/a"},
@@ -96,7 +95,7 @@ func TestEveryFormOfAddressCarriesMessages(t *testing.T) {
 }
 
 func TestUnroutedMessagesAreAcceptedOnlyForTopics(t *testing.T) {
-	s := serve(t).Connect(t, container("app")).Begin()
+	s := serve(t).ConnectAMQP1(t, container("app")).Begin()
 	s.Sender("t", "topic").Publish(amqp1test.Data(""))
 	plain, anonymous := s.Sender("/topic/t"), s.Sender("")
 	want(t, "without the capability", plain.Outcome(plain.Send(amqp1test.Data(""))).Code, wire.CodeReleased)
@@ -119,7 +118,7 @@ func TestUnroutedMessagesAreAcceptedOnlyForTopics(t *testing.T) {
 }
 
 func TestADeletedExchangeDetachesItsPublisher(t *testing.T) { // A1-ADDR-08
-	c := serve(t).Connect(t, container("app"))
+	c := serve(t).ConnectAMQP1(t, container("app"))
 	c.MustManage("PUT", "/exchanges/x", nil)
 	s := c.Begin()
 	l := s.Sender("/exchanges/x")
@@ -131,7 +130,7 @@ func TestADeletedExchangeDetachesItsPublisher(t *testing.T) { // A1-ADDR-08
 
 func TestTemporaryDestinationsEndWithTheirCreators(t *testing.T) {
 	srv := serve(t)
-	c, other := srv.Connect(t, container("app")), srv.Connect(t, container("other")).Begin()
+	c, other := srv.ConnectAMQP1(t, container("app")), srv.ConnectAMQP1(t, container("other")).Begin()
 	s := c.Begin()
 	for _, kind := range []wire.Symbol{"temporary-queue", "temporary-topic"} {
 		create := amqp1test.To("", kind)
@@ -150,7 +149,7 @@ func TestTemporaryDestinationsEndWithTheirCreators(t *testing.T) {
 
 func TestDirectRepliesHaveAnAddressWhileTheirLinkLasts(t *testing.T) { // A1-DYN-04
 	srv := serve(t)
-	requester, responder := srv.Connect(t, container("app")).Begin(), srv.Connect(t, container("other"))
+	requester, responder := srv.ConnectAMQP1(t, container("app")).Begin(), srv.ConnectAMQP1(t, container("other"))
 	a := amqp1test.From("", "rabbitmq:volatile-queue")
 	a.Source.Dynamic, a.Source.ExpiryPolicy, a.SenderSettleMode = true, "link-detach", wire.Settled
 	in := requester.Attach(a)
@@ -173,7 +172,7 @@ func TestSubscriptionsSelectWhenMessagesAreRouted(t *testing.T) { // A1-SUB-08, 
 	srv := serve(t)
 	red := withFilter(subscriber("red", "t", 2), "apache.org:selector-filter:string", "color = 'red'")
 	foreign := withFilter(subscriber("foreign", "t", 2), "apache.org:no-local-filter:list", "NoLocalFilter{}")
-	c := srv.Connect(t, container("app"))
+	c := srv.ConnectAMQP1(t, container("app"))
 	s := c.Begin()
 	s.Attach(red)
 	s.Attach(foreign)
@@ -181,23 +180,23 @@ func TestSubscriptionsSelectWhenMessagesAreRouted(t *testing.T) { // A1-SUB-08, 
 	s.Attach(subscriber("plain", "t", 0))
 	var exported map[string]any
 	var listed definitions
-	srv.API(t, "GET", "definitions", nil, &exported)
-	srv.API(t, "GET", "definitions", nil, &listed)
+	srv.API().Call(t, "GET", "/api/definitions", nil, &exported)
+	srv.API().Call(t, "GET", "/api/definitions", nil, &listed)
 	want(t, "exported queues", len(listed.Queues), 2)
 	c.Close()
 	durable := []string{"jms.durable:app:foreign", "jms.durable:app:red"}
 	want(t, "queues", queues(t, srv), durable)
 
-	imported := servertest.Start(t, server.Config{})
-	imported.API(t, "POST", "definitions", exported, nil)
-	for _, srv := range []*servertest.Server{srv.Restart(t), imported} {
+	imported := rig.Start(t, rig.Options{})
+	imported.API().Call(t, "POST", "/api/definitions", exported, nil)
+	for _, srv := range []*rig.Server{srv.Restart(t), imported} {
 		for _, from := range []string{"app", "other"} {
-			out := srv.Connect(t, container(from)).Begin().Sender("t", "topic")
+			out := srv.ConnectAMQP1(t, container(from)).Begin().Sender("t", "topic")
 			for _, color := range []string{"red", "blue"} {
 				out.Publish(amqp1test.Message{Application: amqp1test.Strings("color", color), Data: from + "-" + color}.Encode())
 			}
 		}
-		s = srv.Connect(t, container("app")).Begin()
+		s = srv.ConnectAMQP1(t, container("app")).Begin()
 		want(t, "selected", drain(s.Attach(red)), "app-red other-red")
 		want(t, "not local", drain(s.Attach(foreign)), "other-red other-blue")
 	}
@@ -205,7 +204,7 @@ func TestSubscriptionsSelectWhenMessagesAreRouted(t *testing.T) { // A1-SUB-08, 
 
 func TestOnlyAClosedLinkUnsubscribes(t *testing.T) {
 	srv := serve(t)
-	c, news := srv.Connect(t, container("app")), subscriber("news", "t", 2)
+	c, news := srv.ConnectAMQP1(t, container("app")), subscriber("news", "t", 2)
 	s := c.Begin()
 	out := s.Sender("t", "topic")
 	l := s.Attach(news)
@@ -235,16 +234,16 @@ func TestOnlyAClosedLinkUnsubscribes(t *testing.T) {
 
 func TestAWithdrawnTopicDetachesItsSubscribers(t *testing.T) { // A1-LINK-18
 	srv := serve(t)
-	srv.API(t, "PUT", "users/ann", map[string]any{"password": "secret", "tags": ""}, nil)
-	srv.API(t, "PUT", "permissions/%2F/ann", map[string]any{ // as in docs/reference/users.md
+	srv.API().Call(t, "PUT", "/api/users/ann", map[string]any{"password": "secret", "tags": ""}, nil)
+	srv.API().Call(t, "PUT", "/api/permissions/%2F/ann", map[string]any{ // as in docs/reference/users.md
 		"configure": `^(amq\.(sub|dyn)-|jms\.\w+:billing:)`, "write": `^amq\.(default|topic)$`, "read": `^(amq\.(sub-|dyn-|topic$)|jms\.\w+:billing:)`,
 	}, nil)
 	ann := container("billing")
 	ann.User, ann.Password = "ann", "secret"
-	s := srv.Connect(t, ann).Begin()
+	s := srv.ConnectAMQP1(t, ann).Begin()
 	s.ExpectRefusal(subscriber("all|global", "a", 2, "shared", "global"), wire.UnauthorizedAccess)
 	kept, plain, durable := s.Attach(subscriber("kept", "a", 0, "shared")), s.Attach(subscriber("plain", "b", 0)), s.Attach(subscriber("news", "b", 2))
-	srv.API(t, "PUT", "topic-permissions/%2F/ann", map[string]any{"exchange": "amq.topic", "write": "^a$", "read": "^a$"}, nil)
+	srv.API().Call(t, "PUT", "/api/topic-permissions/%2F/ann", map[string]any{"exchange": "amq.topic", "write": "^a$", "read": "^a$"}, nil)
 	plain.ExpectDetach(wire.DetachForced)
 	durable.ExpectDetach(wire.DetachForced)
 	s.Sender("a", "topic").Publish(amqp1test.Data("1"))
@@ -259,7 +258,7 @@ func TestAClientIDIsFreeOnceItsConnectionIsClosed(t *testing.T) { // A1-CONN-09
 	srv, sole := serve(t), container("app")
 	sole.Open.DesiredCapabilities = []wire.Symbol{"sole-connection-for-container"}
 	for range 20 {
-		c := srv.Connect(t, sole)
+		c := srv.ConnectAMQP1(t, sole)
 		c.Begin().Attach(subscriber("news", "t", 2))
 		c.Close()
 	}
@@ -269,22 +268,22 @@ func TestAVirtualHostIsDeletedWithItsLinks(t *testing.T) {
 	srv, shop := serve(t), container("app")
 	shop.VHost, shop.Open.DesiredCapabilities = "shop", []wire.Symbol{"sole-connection-for-container"}
 	for range 2 {
-		srv.API(t, "PUT", "vhosts/shop", map[string]any{}, nil)
-		srv.API(t, "PUT", "permissions/shop/guest", map[string]any{"configure": ".*", "write": ".*", "read": ".*"}, nil)
-		c := srv.Connect(t, shop)
+		srv.API().Call(t, "PUT", "/api/vhosts/shop", map[string]any{}, nil)
+		srv.API().Call(t, "PUT", "/api/permissions/shop/guest", map[string]any{"configure": ".*", "write": ".*", "read": ".*"}, nil)
+		c := srv.ConnectAMQP1(t, shop)
 		s := c.Begin()
 		s.ExpectRefusal(lookup("news"), wire.NotFound)
 		s.Attach(subscriber("news", "t", 2))
 		s.Attach(subscriber("work", "t", 0, "shared"))
 		s.Sender("q")
 		c.MustManage("PUT", "/queues/own", amqp1test.Strings("exclusive", true))
-		srv.API(t, "DELETE", "vhosts/shop", nil, nil)
+		srv.API().Call(t, "DELETE", "/api/vhosts/shop", nil, nil)
 		c.ExpectClose(wire.ConnectionForced)
 	}
 }
 
 func TestFirstManagementRequestMayOvertakeItsCredit(t *testing.T) {
-	c := serve(t).Connect(t, amqp1test.Options{})
+	c := serve(t).ConnectAMQP1(t, amqp1test.Options{})
 	request := amqp1test.Request("id", "PUT", "/queues/q", wire.Map{})
 	never := c.Begin().Management()
 	never.Requests.Send(request)

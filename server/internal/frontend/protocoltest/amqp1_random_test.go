@@ -47,7 +47,7 @@ func TestRandomFrames(t *testing.T) {
 			Name    string
 			Unacked int `json:"messages_unacknowledged"`
 		}
-		f.API(t, "GET", "queues", nil, &queues)
+		f.API().Call(t, "GET", "/api/queues", nil, &queues)
 		for _, queue := range queues {
 			if queue.Unacked > 0 || strings.HasPrefix(queue.Name, "amq.") || strings.HasPrefix(queue.Name, "jms.shared") {
 				return false

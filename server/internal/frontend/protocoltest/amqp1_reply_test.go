@@ -5,8 +5,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/dev/amqp1test"
 	wire "github.com/millrace-mq/millrace/internal/wire/amqp1"
-	"github.com/millrace-mq/millrace/server"
-	"github.com/millrace-mq/millrace/server/internal/rigs/servertest"
+	"github.com/millrace-mq/millrace/server/rig"
 )
 
 func directReplyLink(s *amqp1test.Session) *amqp1test.Link {
@@ -20,10 +19,10 @@ func directReplyLink(s *amqp1test.Session) *amqp1test.Link {
 
 func TestDirectRepliesOfOneSession(t *testing.T) { // A1-DYN-04
 	t.Parallel()
-	s := servertest.Start(t, server.Config{})
-	client := s.Connect(t, amqp1test.Options{})
+	s := rig.Start(t, rig.Options{})
+	client := s.ConnectAMQP1(t, amqp1test.Options{})
 	address := client.DeclareQueue("requests", nil)
-	session, service := client.Begin(), s.Connect(t, amqp1test.Options{}).Begin()
+	session, service := client.Begin(), s.ConnectAMQP1(t, amqp1test.Options{}).Begin()
 	asker, requests := session.Sender(address), service.Receiver(address)
 	requests.Credit(100)
 	links := []*amqp1test.Link{directReplyLink(session), directReplyLink(session)}

@@ -8,17 +8,17 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/server"
-	"github.com/millrace-mq/millrace/server/internal/rigs/servertest"
+	"github.com/millrace-mq/millrace/server/rig"
 )
 
 // external is another broker to run the tests of AMQP 1.0 on. Tests that need a server of their own are then skipped.
-var external servertest.Endpoints
+var external rig.Endpoints
 
 // shared is the server of the tests of AMQP 1.0 that need only a virtual host.
 var shared struct {
 	once   sync.Once
 	folder string
-	server *servertest.Server
+	server *rig.Server
 	log    faultLog
 	err    error
 }
@@ -38,7 +38,7 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-func sharedServer(t *testing.T) servertest.Endpoints {
+func sharedServer(t *testing.T) rig.Endpoints {
 	t.Helper()
 	if external.AMQP != "" {
 		return external
@@ -46,7 +46,7 @@ func sharedServer(t *testing.T) servertest.Endpoints {
 	shared.once.Do(func() {
 		if shared.folder, shared.err = os.MkdirTemp("", "amqp1"); shared.err == nil {
 			cfg := server.Config{Data: shared.folder, SegmentSize: 8 << 20, LoginWait: -1, Logger: shared.log.logger()}
-			shared.server, shared.err = servertest.Open(cfg)
+			shared.server, shared.err = rig.Open(cfg)
 		}
 	})
 	if shared.err != nil {
@@ -60,7 +60,7 @@ func stopShared() error {
 	if shared.server == nil {
 		return nil
 	}
-	if err := shared.server.Stop(); err != nil {
+	if err := shared.server.Shutdown(); err != nil {
 		return err
 	}
 	return shared.log.err()

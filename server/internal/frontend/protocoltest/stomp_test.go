@@ -11,8 +11,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/dev/stomptest"
-	"github.com/millrace-mq/millrace/server"
-	"github.com/millrace-mq/millrace/server/internal/rigs/servertest"
+	"github.com/millrace-mq/millrace/server/rig"
 )
 
 type stompClient struct {
@@ -20,12 +19,12 @@ type stompClient struct {
 	t *testing.T
 }
 
-func startSTOMP(t *testing.T) *servertest.Server {
+func startSTOMP(t *testing.T) *rig.Server {
 	t.Parallel()
-	return servertest.Start(t, server.Config{})
+	return rig.Start(t, rig.Options{})
 }
 
-func dialSTOMP(t *testing.T, s *servertest.Server) stompClient {
+func dialSTOMP(t *testing.T, s *rig.Server) stompClient {
 	socket, err := net.Dial("tcp", s.STOMPAddrs(false)[0].String())
 	if err != nil {
 		t.Fatal(err)
@@ -148,7 +147,7 @@ func TestTransactionTakesEffectOnlyWhenCommitted(t *testing.T) {
 
 func TestRefusedMessageGetsAnErrorAfterTheEarlierReceipts(t *testing.T) {
 	s := startSTOMP(t)
-	s.API(t, "PUT", "queues/%2F/q", map[string]any{"durable": true, "arguments": map[string]any{"x-max-length": 1, "x-overflow": "reject-publish"}}, nil)
+	s.API().Call(t, "PUT", "/api/queues/%2F/q", map[string]any{"durable": true, "arguments": map[string]any{"x-max-length": 1, "x-overflow": "reject-publish"}}, nil)
 	c := dialSTOMP(t, s)
 	const send = "SEND destination=/queue/q persistent=true receipt="
 	c.must(c.Ask(slices.Concat(encodeSTOMP(send+"1", ""), encodeSTOMP(send+"2", ""), encodeSTOMP(send+"3", ""))))
@@ -203,7 +202,7 @@ func TestOnlyTheSlashIsDecodedInADestination(t *testing.T) {
 	s := startSTOMP(t)
 	c := dialSTOMP(t, s)
 	for _, name := range []string{"a%40b", "a%2fb", "a%25b", "100%"} {
-		s.API(t, "PUT", "queues/%2F/"+url.PathEscape(name+"/c"), map[string]any{"durable": true}, nil)
+		s.API().Call(t, "PUT", "/api/queues/%2F/"+url.PathEscape(name+"/c"), map[string]any{"durable": true}, nil)
 		c.do("SUBSCRIBE id=" + name + " destination=/amq/queue/" + name + "%2Fc")
 		c.send("/queue/"+name+"%2Fc", name)
 		c.want(name)

@@ -15,7 +15,7 @@ func TestWithdrawnPermissionEndsOnlyItsSubscription(t *testing.T) {
 	for id, stream := range []string{events, "secret"} {
 		c.Must(wire.Subscribe, uint8(id), stream, wire.Start{Kind: wire.StartFirst}, uint16(1), 0)
 	}
-	s.API(t, "PUT", "permissions/%2F/guest", map[string]any{"configure": ".*", "write": ".*", "read": events}, nil)
+	s.API().Call(t, "PUT", "/api/permissions/%2F/guest", map[string]any{"configure": ".*", "write": ".*", "read": events}, nil)
 	wantLost(t, c, "secret")
 	s.publisher("").Publish(numbered(0, 1)...)
 	_, err := c.Expect(wire.Deliver)
@@ -25,7 +25,7 @@ func TestWithdrawnPermissionEndsOnlyItsSubscription(t *testing.T) {
 func TestVirtualHostMadeAgainRemembersNothing(t *testing.T) {
 	s := startStreams(t, nil)
 	for range 2 {
-		s.API(t, "PUT", "vhosts/shop", map[string]any{}, nil)
+		s.API().Call(t, "PUT", "/api/vhosts/shop", map[string]any{}, nil)
 		c := streamtest.Dial(t, s.address(), "shop")
 		c.Must(wire.Create, events, 0)
 		c.WantCode(wire.NoOffset, wire.QueryOffset, "reader", events)
@@ -34,7 +34,7 @@ func TestVirtualHostMadeAgainRemembersNothing(t *testing.T) {
 		c.Check(c.Send(wire.StoreOffset, "reader", events, uint64(4)))
 		c.Publish(numbered(0, 10)...)
 
-		s.API(t, "DELETE", "vhosts/shop", nil, nil)
+		s.API().Call(t, "DELETE", "/api/vhosts/shop", nil, nil)
 		wantLost(t, c, events)
 		_, err := c.Expect(wire.Deliver)
 		if _, isClose := errors.AsType[wire.Code](err); isClose || err == nil {

@@ -4,8 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"io"
-	"net/http"
 	"slices"
 	"strings"
 	"testing"
@@ -19,7 +17,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/dev/streamtest"
 	wire "github.com/millrace-mq/millrace/internal/wire/streamwire"
 	"github.com/millrace-mq/millrace/server"
-	"github.com/millrace-mq/millrace/server/internal/rigs/servertest"
+	"github.com/millrace-mq/millrace/server/rig"
 )
 
 // dialWithFrames logs in, agrees on a frame size, and asks for version 2 of Deliver.
@@ -119,11 +117,8 @@ func TestLagShowsInDeliveriesAndMetrics(t *testing.T) {
 		{"/per-object", `rabbitmq_stream_consumer_max_offset_lag{vhost="/",queue="events"} 400`},
 		{"/detailed?family=stream_consumer_metrics", `rabbitmq_detailed_stream_consumer_max_offset_lag{vhost="/",queue="events"} 400`},
 	} {
-		response, err := http.Get("http://guest:guest@" + s.HTTP + "/metrics" + page[0])
-		c.Check(err)
-		text, err := io.ReadAll(response.Body)
-		c.Check(errors.Join(err, response.Body.Close()))
-		equal(t, page[1], strings.Contains(string(text), page[1]+"\n"), true)
+		text := s.API().Must(t, "GET", "/metrics"+page[0], nil)
+		equal(t, page[1], strings.Contains(text, page[1]+"\n"), true)
 	}
 	p.Publish(numbered(500, 510)...)
 	equal(t, "the committed chunk later", oneChunk(c).committed, 500)
@@ -147,14 +142,14 @@ func TestOffsetThatWasReadBackIsInTheLog(t *testing.T) {
 		c.Check(c.Send(wire.StoreOffset, "billing", events, offset))
 		equal(t, "the answer", c.Must(wire.QueryOffset, "billing", events).Uint64(), offset)
 		var logged struct{ Offsets map[string]uint64 }
-		s.API(t, "GET", "stream/%2F/events/tracking", nil, &logged)
+		s.API().Call(t, "GET", "/api/stream/%2F/events/tracking", nil, &logged)
 		equal(t, "the logged offset", logged.Offsets["billing"], offset)
 	}
 }
 
 func TestOnlyASingleMessageMayExceedTheFrameSize(t *testing.T) {
 	t.Parallel()
-	s := &streamSite{servertest.Start(t, server.Config{MaxMessageSize: 2 << 20, Stream: server.StreamConfig{MaxFrameSize: 8 << 10}}), t}
+	s := &streamSite{rig.Start(t, rig.Options{Config: server.Config{MaxMessageSize: 2 << 20, Stream: server.StreamConfig{MaxFrameSize: 8 << 10}}}), t}
 	s.dial().Must(wire.Create, events, 0)
 	p, large := s.publisher(""), strings.Repeat("x", 1_500_000)
 	equal(t, "the offer", p.FrameMax, 8<<10)
@@ -207,7 +202,7 @@ func TestAttentionNamesTheConsumersThatRetentionOvertakes(t *testing.T) {
 	want := func(consumers string) {
 		t.Helper()
 		var all []api.Finding
-		s.API(t, "GET", "attention", nil, &all)
+		s.API().Call(t, "GET", "/api/attention", nil, &all)
 		all = slices.DeleteFunc(all, func(f api.Finding) bool { return f.Kind != "consumer-overtaken" })
 		if len(all) != min(len(consumers), 1) || len(all) > 0 && !strings.Contains(all[0].Text, "consumer "+consumers+";") {
 			t.Fatalf("got %+v, want %s", all, consumers)
@@ -215,8 +210,8 @@ func TestAttentionNamesTheConsumersThatRetentionOvertakes(t *testing.T) {
 	}
 	want("")
 	limits := map[string]int{"max-length-bytes": 1, "stream-max-segment-size-bytes": 1000}
-	s.API(t, "PUT", "policies/%2F/short", map[string]any{"pattern": events, "definition": limits}, nil)
-	s.AwaitText(t, "attention", "begins at offset 900")
+	s.API().Call(t, "PUT", "/api/policies/%2F/short", map[string]any{"pattern": events, "definition": limits}, nil)
+	s.API().AwaitText(t, "/api/attention", "begins at offset 900")
 	want(`"absent" at offset 5, "amqp" at offset 1, "stuck" at offset 0`)
 
 	equal(t, "the consumer goes on", oneChunk(stuck).First, 900)

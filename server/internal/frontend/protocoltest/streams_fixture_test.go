@@ -15,21 +15,21 @@ import (
 	"github.com/millrace-mq/millrace/internal/dev/streamtest"
 	wire "github.com/millrace-mq/millrace/internal/wire/streamwire"
 	"github.com/millrace-mq/millrace/server"
-	"github.com/millrace-mq/millrace/server/internal/rigs/servertest"
+	"github.com/millrace-mq/millrace/server/rig"
 )
 
 const events = "events"
 
 // streamSite is a server with the stream events.
 type streamSite struct {
-	*servertest.Server
+	*rig.Server
 	t *testing.T
 }
 
 func startStreams(t *testing.T, arguments map[string]string) *streamSite {
 	t.Helper()
 	t.Parallel()
-	s := &streamSite{servertest.Start(t, server.Config{RetainBytes: 1 << 30, MaxMessageSize: 512 << 10}), t}
+	s := &streamSite{rig.Start(t, rig.Options{Config: server.Config{RetainBytes: 1 << 30, MaxMessageSize: 512 << 10}}), t}
 	s.dial().Must(wire.Create, events, arguments)
 	return s
 }
@@ -57,7 +57,7 @@ func (s *streamSite) inEveryLife(check func()) {
 	check()
 	s.Server = s.Restart(s.t)
 	check()
-	if err := errors.Join(s.Stop(), os.RemoveAll(filepath.Join(s.Server.Config.Data, "index"))); err != nil {
+	if err := errors.Join(s.Shutdown(), os.RemoveAll(filepath.Join(s.Server.Config.Data, "index"))); err != nil {
 		s.t.Fatal(err)
 	}
 	s.Server = s.Restart(s.t)

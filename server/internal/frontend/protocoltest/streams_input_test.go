@@ -103,7 +103,7 @@ func TestStoredOffsetsCountAgainstTheHostsMemory(t *testing.T) {
 	c := s.dial()
 	c.Check(c.Send(wire.StoreOffset, "known", events, uint64(1)))
 	c.Must(wire.QueryOffset, "known", events)
-	s.API(t, "PUT", "vhost-limits/%2F/max-object-memory", map[string]any{"value": 1}, nil)
+	s.API().Call(t, "PUT", "/api/vhost-limits/%2F/max-object-memory", map[string]any{"value": 1}, nil)
 	c.Check(c.Send(wire.StoreOffset, "known", events, uint64(2)))
 	equal(t, "a known name", c.Must(wire.QueryOffset, "known", events).Uint64(), 2)
 	c.Check(c.Send(wire.StoreOffset, "new", events, uint64(1)))
@@ -114,13 +114,13 @@ func TestStoredOffsetsCountAgainstTheHostsMemory(t *testing.T) {
 func TestFullHostHoldsPublishersAndServesConsumers(t *testing.T) {
 	s := startStreams(t, nil)
 	const limit = "vhost-limits/%2F/max-stored-bytes"
-	s.API(t, "PUT", limit, map[string]any{"value": 1000}, nil)
+	s.API().Call(t, "PUT", "/api/"+limit, map[string]any{"value": 1000}, nil)
 	p := s.publisher("")
 	p.Publish(numbered(0, 10_000)...) // one frame may pass the limit
 	p.Check(p.Write(streamtest.PublishFrame(numbered(10_000, 10_001)...)))
 	got, _ := p.Read(events, 0, 10_000, nil)
 	equal(t, "bodies", got, bodies(0, 10_000))
-	s.API(t, "DELETE", limit, nil, nil)
+	s.API().Call(t, "DELETE", "/api/"+limit, nil, nil)
 	_, err := p.Expect(wire.PublishConfirm)
 	p.Check(err)
 }

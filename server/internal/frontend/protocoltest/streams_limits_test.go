@@ -18,13 +18,13 @@ const offsetsPath = "stream-offsets/%2F/events"
 
 func (s *streamSite) hasLimitFinding(kind, text string) bool {
 	var all []api.Finding
-	s.API(s.t, "GET", "attention", nil, &all)
+	s.API().Call(s.t, "GET", "/api/attention", nil, &all)
 	return slices.ContainsFunc(all, func(f api.Finding) bool { return f.Kind == kind && strings.Contains(f.Text, text) })
 }
 
 func (s *streamSite) listOffsets() (lines []string) {
 	var all []api.StoredOffset
-	s.API(s.t, "GET", offsetsPath, nil, &all)
+	s.API().Call(s.t, "GET", "/api/"+offsetsPath, nil, &all)
 	for _, o := range all {
 		lines = append(lines, fmt.Sprint(o.Name, " ", o.Protocol, " ", o.Offset))
 	}
@@ -32,7 +32,7 @@ func (s *streamSite) listOffsets() (lines []string) {
 }
 
 func (s *streamSite) deleteTracking(path string) (d api.TrackingDeletion) {
-	s.API(s.t, "DELETE", path, nil, &d)
+	s.API().Call(s.t, "DELETE", "/api/"+path, nil, &d)
 	return d
 }
 
@@ -40,7 +40,7 @@ func (s *streamSite) objectMemory() int {
 	var host struct {
 		Used int `json:"millrace_object_memory"`
 	}
-	s.API(s.t, "GET", "vhosts/%2F", nil, &host)
+	s.API().Call(s.t, "GET", "/api/vhosts/%2F", nil, &host)
 	return host.Used
 }
 
@@ -60,7 +60,7 @@ func TestNewPublishersAreRefusedWhenMemoryIsShort(t *testing.T) {
 	empty := s.objectMemory()
 	s.dial().PublishAsDevices(events, 0, 2000, 7)
 	used := s.objectMemory()
-	s.API(t, "PUT", "vhost-limits/%2F/max-object-memory", map[string]int{"value": used + used/20}, nil)
+	s.API().Call(t, "PUT", "/api/vhost-limits/%2F/max-object-memory", map[string]int{"value": used + used/20}, nil)
 	last := func(device string) uint64 { return s.dial().Must(wire.QuerySequence, device, events).Uint64() }
 	s.inEveryLife(func() {
 		s.dial().WantCode(wire.PreconditionFailed, wire.DeclarePublisher, uint8(0), "new", events)
@@ -109,10 +109,10 @@ func TestOperatorSetsAndDeletesOffsetsOfBothProtocols(t *testing.T) {
 		p.Publish(numbered(first, first+100)...)
 	}
 	for _, protocol := range []string{"stream", "amqp"} {
-		s.API(t, "PUT", offsetsPath, map[string]any{"name": "billing", "offset": 298, "protocol": protocol}, nil)
-		s.API(t, "PUT", offsetsPath, map[string]any{"name": "gone", "offset": 5, "protocol": protocol}, nil)
+		s.API().Call(t, "PUT", "/api/"+offsetsPath, map[string]any{"name": "billing", "offset": 298, "protocol": protocol}, nil)
+		s.API().Call(t, "PUT", "/api/"+offsetsPath, map[string]any{"name": "gone", "offset": 5, "protocol": protocol}, nil)
 	}
-	s.API(t, "PUT", offsetsPath, map[string]any{"name": queue.CopyNotes + "note", "offset": 5}, nil)
+	s.API().Call(t, "PUT", "/api/"+offsetsPath, map[string]any{"name": queue.CopyNotes + "note", "offset": 5}, nil)
 	s.Server = s.Restart(t) // a snapshot now has them all
 	s.amqp().WantReady(events, 100)
 	for _, dryRun := range []string{"true", "false"} {
@@ -131,7 +131,7 @@ func TestOperatorSetsAndDeletesOffsetsOfBothProtocols(t *testing.T) {
 	equal(t, "deletion", s.deleteTracking(offsetsPath+"?name=billing").Deleted, 1)
 	equal(t, "memory", s.objectMemory(), empty)
 	s.dial().Must(wire.Delete, events)
-	s.API(t, "POST", "undo/%2F", map[string]any{"queue": events}, nil)
+	s.API().Call(t, "POST", "/api/undo/%2F", map[string]any{"queue": events}, nil)
 	s.inEveryLife(func() { equal(t, "offsets", s.listOffsets(), nil) })
 }
 
@@ -161,7 +161,7 @@ func TestNearlyReachedLimitsNeedAttention(t *testing.T) {
 		"user-limits/guest/max-channels":   "channels of user 'guest'",
 	} {
 		for _, limit := range []int{1, 10} {
-			s.API(t, "PUT", path, map[string]int{"value": limit}, nil)
+			s.API().Call(t, "PUT", "/api/"+path, map[string]int{"value": limit}, nil)
 			equal(t, fmt.Sprint("the warning for ", path, " ", limit), s.hasLimitFinding("limit-near", text), limit == 1)
 		}
 	}

@@ -21,7 +21,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/wire/amqp1"
 	wire "github.com/millrace-mq/millrace/internal/wire/streamwire"
 	"github.com/millrace-mq/millrace/server"
-	"github.com/millrace-mq/millrace/server/internal/rigs/servertest"
+	"github.com/millrace-mq/millrace/server/rig"
 )
 
 var numbered, bodies = streamtest.Numbered, streamtest.Bodies
@@ -109,7 +109,7 @@ func TestUndoneStreamHasItsOffsetsAndSequences(t *testing.T) {
 	_, err := p.Expect(wire.MetadataUpdate) // an idle publisher is told
 	p.Check(err)
 	var undone api.Undo
-	s.API(t, "POST", "undo/%2F", map[string]any{"queue": events}, &undone)
+	s.API().Call(t, "POST", "/api/undo/%2F", map[string]any{"queue": events}, &undone)
 	equal(t, "restored and missing messages", [2]int{undone.Messages, undone.Missing}, [2]int{20, 0})
 	s.inEveryLife(func() {
 		s.publisher("a").Publish(numbered(15, 25)...)
@@ -142,7 +142,7 @@ func TestStoredOffsetsSurviveAndShowTheirLag(t *testing.T) {
 	s.Server = s.Restart(t) // before the second is up
 	s.inEveryLife(func() {
 		var q struct{ Millrace api.QueueDetails }
-		s.API(t, "GET", "queues/%2F/events", nil, &q)
+		s.API().Call(t, "GET", "/api/queues/%2F/events", nil, &q)
 		equal(t, "consumers", q.Millrace.NamedConsumers, []api.NamedConsumer{{Name: name, Next: 60, Lag: new(uint64(40))}})
 	})
 }
@@ -195,7 +195,7 @@ func TestDamagedBundleIsNeverDelivered(t *testing.T) {
 	for some := range slices.Chunk(numbered(1000, 1400), 100) {
 		p.Publish(some...)
 	}
-	p.Check(s.Stop())
+	p.Check(s.Shutdown())
 	brokertest.EditFile(t, brokertest.FirstSegment(t, s.Server.Config.Data), func(data []byte) {
 		data[bytes.Index(data, []byte("m1050"))]++
 		data[bytes.Index(data, []byte("m1250"))]++
@@ -210,11 +210,11 @@ func TestNamedPublisherCarriesOnAfterARestore(t *testing.T) {
 	s := startStreams(t, nil)
 	p, backup := s.publisher("a"), t.TempDir()
 	p.Publish(numbered(0, 10)...)
-	p.Check(errors.Join(s.Stop(), os.CopyFS(backup, os.DirFS(s.Server.Config.Data)), groupdir.MarkRestored(backup)))
+	p.Check(errors.Join(s.Shutdown(), os.CopyFS(backup, os.DirFS(s.Server.Config.Data)), groupdir.MarkRestored(backup)))
 	s.Server = s.Restart(t)
 	s.publisher("a").Publish(numbered(10, 20)...)
 
-	s.Server = servertest.Start(t, server.Config{Data: backup})
+	s.Server = rig.Start(t, rig.Options{Config: server.Config{Data: backup}})
 	s.publisher("a").Publish(numbered(10, 11)...)
 	next := s.resolve(wire.StartLast)
 	s.inEveryLife(func() {
@@ -241,7 +241,7 @@ func TestShovelledMessagesKeepTheirFilterValues(t *testing.T) {
 	all := append(numbered(0, 2), streamtest.Entry(2, []byte("raw")))
 	all[0].Filter, all[1].Filter, all[2].Filter = []byte("a"), []byte("b"), []byte("b")
 	s.publisher("").Publish(all...)
-	s.API(t, "PUT", "parameters/shovel/%2F/copy", map[string]any{"value": map[string]any{
+	s.API().Call(t, "PUT", "/api/parameters/shovel/%2F/copy", map[string]any{"value": map[string]any{
 		"src-uri": "amqp://", "src-queue": events, "src-consumer-args": map[string]any{"x-stream-offset": "first"}, "dest-uri": "amqp://", "dest-queue": "copy",
 	}}, nil)
 	got, _ := s.dial().Read("copy", 0, 2, map[string]string{"filter.0": "b"})

@@ -17,13 +17,13 @@ import (
 	"github.com/millrace-mq/millrace/internal/sys/platform"
 	wire "github.com/millrace-mq/millrace/internal/wire/streamwire"
 	"github.com/millrace-mq/millrace/server"
-	"github.com/millrace-mq/millrace/server/internal/rigs/servertest"
+	"github.com/millrace-mq/millrace/server/rig"
 )
 
 // withBacklog starts a server whose stream has n records of mixed sizes and protocols, in sealed files.
 func withBacklog(t *testing.T, n int, damaged string) (s *streamSite, all []string) {
 	t.Parallel()
-	s = &streamSite{servertest.Start(t, server.Config{SegmentSize: 1 << 20, RetainBytes: 1 << 30}), t}
+	s = &streamSite{rig.Start(t, rig.Options{Config: server.Config{SegmentSize: 1 << 20, RetainBytes: 1 << 30}}), t}
 	s.dial().Must(wire.Create, events, 0)
 	p, other := s.publisher(""), s.amqp()
 	for i := range n {
@@ -35,7 +35,7 @@ func withBacklog(t *testing.T, n int, damaged string) (s *streamSite, all []stri
 		}
 	}
 	other.Disconnect()
-	p.Check(s.Stop())
+	p.Check(s.Shutdown())
 	if damaged != "" {
 		brokertest.EditFile(t, brokertest.FirstSegment(t, s.Server.Config.Data), func(data []byte) { data[bytes.Index(data, []byte(damaged))+5000]++ })
 	}
@@ -92,7 +92,7 @@ func TestAMQPFilterFindsItsMessagesBetweenSkippedBundles(t *testing.T) {
 // Converting a message that has a filter value allocates, so allocations count the conversions. The test must not run in parallel.
 func TestAMQPFilterConvertsNoMessageOfASkippedBundle(t *testing.T) {
 	for _, n := range []int{10_000, 100_000} {
-		s := &streamSite{servertest.Start(t, server.Config{}), t}
+		s := &streamSite{rig.Start(t, rig.Options{}), t}
 		s.dial().Must(wire.Create, events, 0)
 		p, c, all := s.publisher(""), s.amqp(), numbered(0, n+1)
 		for i := range all {

@@ -3,6 +3,7 @@ package permtest
 import (
 	"bufio"
 	"bytes"
+	"context"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -12,6 +13,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/dev/apitest"
 	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/tools/archive"
 )
@@ -19,23 +21,19 @@ import (
 // fetch sends a request as the cell's user and records the answer. authorize adds the credentials.
 func (c *cell) fetch(listener, line, body string, authorize func(*http.Request)) *http.Response {
 	c.t.Helper()
-	staged := c.row.stage != "" && c.begun
-	if staged {
-		line = strings.Replace(line, "/api", c.row.stage, 1)
+	client := c.api(listener).With(authorize)
+	if c.row.stage != "" && c.begun {
+		line, client = strings.Replace(line, "/api", c.row.stage, 1), client.WithHeader(api.TokenHeader, api.AnyPlan)
 	}
-	r := c.request(c.t, listener, line, body)
-	authorize(r)
-	if staged {
-		r.Header.Set(api.TokenHeader, api.AnyPlan)
-	}
-	var response *http.Response
-	var answer []byte
-	if do := func() { response, answer = c.do(c.t, r) }; c.row.slow {
+	method, path, _ := strings.Cut(line, " ")
+	var response apitest.Response
+	if do := func() { response = client.Do(c.t, method, path, body) }; c.row.slow {
 		idle(do)
 	} else {
 		do()
 	}
-	if strings.HasPrefix(r.URL.Path, api.LogCommandsPath+"/") && response.StatusCode == http.StatusOK {
+	answer := []byte(response.Text)
+	if strings.HasPrefix(path, api.LogCommandsPath+"/") && response.StatusCode == http.StatusOK {
 		answer = c.unframe(answer)
 	}
 	c.sent = append(c.sent, line+body...)
@@ -46,7 +44,7 @@ func (c *cell) fetch(listener, line, body string, authorize func(*http.Request))
 	if response.StatusCode >= 400 && !(c.row.effect.conflicts && response.StatusCode == http.StatusConflict) {
 		c.refuse(fmt.Sprintf("%s %.200s", response.Status, answer))
 	}
-	return response
+	return response.Response
 }
 
 // unframe returns the output of a log command as plain text, in which secrets can be found.
@@ -87,21 +85,20 @@ func (c *cell) console() func(*http.Request) {
 	if c.kind.revoke == nil {
 		return c.basicAuth
 	}
+	withSession := func(r *http.Request) { r.AddCookie(c.session) }
 	if c.session == nil {
 		c.session = &http.Cookie{Name: "refused"}
 		for _, cookie := range c.submit("POST /api/session").Cookies() {
 			c.session = cookie
 		}
-		r := c.request(c.t, "http", "GET /api/users", "")
-		r.AddCookie(c.session)
-		response, err := c.client.Do(r)
+		response, err := c.api("http").With(withSession).Open(context.Background(), "GET", "/api/users", nil)
 		check(c.t, err)
 		response.Body.Close() // unread, because the broker cuts it short if the token expires meanwhile
 		if response.StatusCode != http.StatusOK {
 			c.refuse(response.Status)
 		}
 	}
-	return func(r *http.Request) { r.AddCookie(c.session) }
+	return withSession
 }
 
 // eventStream is an open request for /api/live.
@@ -113,11 +110,9 @@ type eventStream struct {
 
 // stream asks for the answers to a GET request as events. The stream is not among the cell's clients, because it has no round trip.
 func (c *cell) stream(path string) *eventStream {
-	r := c.request(c.t, "http", "GET /api/live?get="+url.QueryEscape(c.expand(path)), "")
-	c.basicAuth(r)
-	client := *c.client
-	client.Timeout = 0 // it would also count the time that the cell waits for a processor; next limits each read
-	response, err := client.Do(r)
+	client := c.api("http").With(c.basicAuth)
+	client.HTTP.Timeout = -1 // it would also count the time that the cell waits for a processor; next limits each read
+	response, err := client.Open(context.Background(), "GET", "/api/live?get="+url.QueryEscape(c.expand(path)), nil)
 	check(c.t, err)
 	return &eventStream{cell: c, body: response.Body, lines: bufio.NewReader(response.Body)}
 }

@@ -1,9 +1,7 @@
 package permtest
 
 import (
-	"encoding/json"
 	"flag"
-	"fmt"
 	"net/http"
 	"slices"
 	"strings"
@@ -12,6 +10,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/server"
+	"github.com/millrace-mq/millrace/server/rig"
 )
 
 var onGroups = flag.Bool("matrix.groups", false, "play the matrix on a cluster with several groups, with the tenants outside group 0")
@@ -36,23 +35,20 @@ func TestMergedListsKeepTenantsApart(t *testing.T) {
 }
 
 // startGroups starts a cluster of two nodes that have the leaders in groupLeaders, and returns b.
-func startGroups(t *testing.T, cfg server.Config) *server.Server {
+func startGroups(t *testing.T, cfg server.Config) *rig.Server {
 	t.Helper()
 	cfg.Cluster.Groups, cfg.Cluster.RebalanceAfter = len(groupLeaders), -1
-	nodes, probes := startNodes(t, cfg)
-	admin := &broker{addresses: map[string]string{"http": nodes[1].HTTPAddr().String()}, client: &http.Client{Timeout: 2 * brokertest.Timeout}}
-	defer admin.client.CloseIdleConnections()
+	nodes := startNodes(t, cfg)
+	admin := nodes[1].API().As(root, password)
 	brokertest.EventuallyWithin(t, brokertest.ClusterTimeout, "the planned leaders", func() bool {
-		if probes[0].Probe("ready") != nil || probes[1].Probe("ready") != nil {
+		if nodes[0].Probe("ready", "200")() != nil || nodes[1].Probe("ready", "200")() != nil {
 			return false
 		}
 		var status api.ClusterStatus
-		check(t, json.Unmarshal(admin.asRoot(t, "GET /api/cluster", ""), &status))
+		admin.Call(t, "GET", "/api/cluster", nil, &status)
 		for _, g := range status.Groups {
 			if to := groupLeaders[g.Group]; g.Leader != to {
-				r := admin.request(t, "http", "POST /api/cluster/transfer", fmt.Sprintf(`{"group": %d, "node": %q}`, g.Group, to))
-				r.SetBasicAuth(root, password)
-				admin.do(t, r) // it is repeated if it fails
+				admin.Do(t, "POST", "/api/cluster/transfer", object{"group": g.Group, "node": to}) // it is repeated if it fails
 				return false
 			}
 		}
@@ -63,9 +59,7 @@ func startGroups(t *testing.T, cfg server.Config) *server.Server {
 
 // place creates a tenant's virtual host in the next group above 0, unless it exists.
 func (v *tenant) place() {
-	r := v.request(v.t, "http", v.expand("GET /api/vhosts/{vhost}"), "")
-	r.SetBasicAuth(root, password)
-	if response, _ := v.do(v.t, r); response.StatusCode == http.StatusNotFound {
+	if v.rootAPI().Do(v.t, "GET", v.expand("/api/vhosts/{vhost}"), nil).StatusCode == http.StatusNotFound {
 		v.admin("PUT /api/vhosts/{vhost}", object{"group": 1 + int(v.placed.Add(1))%(len(groupLeaders)-1)})
 	}
 }

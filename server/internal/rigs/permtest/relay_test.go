@@ -2,15 +2,14 @@ package permtest
 
 import (
 	"flag"
-	"fmt"
+	"log/slog"
 	"net"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/millrace-mq/millrace/internal/dev/brokertest"
-	"github.com/millrace-mq/millrace/internal/dev/proc"
 	"github.com/millrace-mq/millrace/server"
+	"github.com/millrace-mq/millrace/server/rig"
 	"github.com/millrace-mq/millrace/wal"
 )
 
@@ -27,44 +26,22 @@ func TestClientsCannotMakeTheRequestsOfNodes(t *testing.T) {
 	b := startBrokerOn(t, oneGroup)
 	for _, path := range []string{"/cluster/process", "/cluster/directory", "/cluster/definitions", "/cluster/backup/0", "/cluster/backup-view", "/cluster/confirmed"} {
 		for _, prefix := range []string{"", "/api", "/api/.."} {
-			r := b.request(t, "http", "POST "+prefix+path, "")
-			r.SetBasicAuth(root, password)
-			if response, answer := b.do(t, r); response.StatusCode < 300 {
-				t.Errorf("POST %s: %s %.200q", prefix+path, response.Status, answer)
+			if response := b.rootAPI().Do(t, "POST", prefix+path, nil); response.StatusCode < 300 {
+				t.Errorf("POST %s: %s %.200q", prefix+path, response.Status, response.Text)
 			}
 		}
 	}
 }
 
-// startNodes starts the nodes a and b of a cluster, and returns them with their probes.
-func startNodes(t *testing.T, cfg server.Config) (nodes []*server.Server, probes []*proc.Node) {
+// startNodes starts the nodes a and b of a cluster.
+func startNodes(t *testing.T, cfg server.Config) rig.Cluster {
 	t.Helper()
-	cfg.Sync, cfg.Cluster.ElectionTimeout = wal.SyncDisk, 3*time.Second
-	cfg.Cluster.Peers = fmt.Sprintf("a=%s,b=%s", brokertest.FreeAddress(t, "127.0.0.1"), brokertest.FreeAddress(t, "127.0.0.1"))
-	cfg.Cluster.SecretFile = brokertest.NewSecretFile(t)
-	for _, cfg.Cluster.NodeName = range []string{"a", "b"} {
-		cfg.Data = t.TempDir()
-		cfg.LogTool = logTool(cfg.Data)
-		s := serve(t, cfg)
-		nodes, probes = append(nodes, s), append(probes, &proc.Node{HTTP: s.HTTPAddr().String()})
+	cfg.Sync, cfg.Cluster.ElectionTimeout, cfg.Logger = wal.SyncDisk, 3*time.Second, slog.New(slog.DiscardHandler)
+	nodes := rig.New(t, rig.Options{Nodes: 2, Config: cfg}).Cluster
+	for _, n := range nodes {
+		n.Config.LogTool = logTool(n.Config.Data)
 	}
-	return nodes, probes
-}
-
-// startFollower starts a cluster of two nodes, and returns the one that does not lead.
-func startFollower(t *testing.T, cfg server.Config) *server.Server {
-	t.Helper()
-	nodes, probes := startNodes(t, cfg)
-	var follower *server.Server
-	brokertest.EventuallyWithin(t, brokertest.ClusterTimeout, "a ready cluster", func() bool {
-		for i := range probes {
-			if probes[i].Probe("ready") == nil && probes[1-i].Probe("leader") == nil {
-				follower = nodes[i]
-			}
-		}
-		return follower != nil
-	})
-	return follower
+	return nodes.Start(t)
 }
 
 // useAddressesOf directs the clients to a follower, because the API lists the listeners of the leader. The leader's port for HTTPS stays,

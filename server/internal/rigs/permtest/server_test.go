@@ -8,7 +8,6 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"reflect"
@@ -20,10 +19,12 @@ import (
 
 	"github.com/coder/websocket"
 
+	"github.com/millrace-mq/millrace/internal/dev/apitest"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/dev/stomptest"
 	"github.com/millrace-mq/millrace/internal/logquery"
 	"github.com/millrace-mq/millrace/server"
+	"github.com/millrace-mq/millrace/server/rig"
 	"github.com/millrace-mq/millrace/tools"
 	"github.com/millrace-mq/millrace/wal"
 )
@@ -43,7 +44,7 @@ const (
 type broker struct {
 	addresses map[string]string // by the listener's protocol, as the API names it
 	trust     *tls.Config
-	client    *http.Client
+	client    http.Client
 	tokenKey  ed25519.PrivateKey
 	serial    atomic.Int64 // makes names unique
 	setup     setup
@@ -96,24 +97,23 @@ func startBrokerOn(t *testing.T, on setup) *broker {
 	}
 	cfg.LogTool = logTool(cfg.Data)
 	listenEverywhere(reflect.ValueOf(&cfg).Elem())
-	var s *server.Server
+	var s *rig.Server
 	switch on {
 	case singleNode:
-		s = serve(t, cfg)
+		s = rig.Start(t, rig.Options{Config: cfg})
 	case tiered:
 		cfg.Backup.To, cfg.RetainBytes, cfg.SegmentSize, cfg.CheckpointEvery = t.TempDir(), 0, 256<<10, 50*time.Millisecond
-		s = serve(t, cfg)
+		s = rig.Start(t, rig.Options{Config: cfg})
 	case oneGroup:
-		s = startFollower(t, cfg)
+		_, s, _ = startNodes(t, cfg).Await(t)
 	case severalGroups, sharded:
 		s = startGroups(t, cfg)
 	}
 
-	b := &broker{addresses: map[string]string{"http": s.HTTPAddr().String()}, trust: authority.ClientConfig(t, nil), tokenKey: private, setup: on}
-	b.client = &http.Client{
-		Transport:     &http.Transport{TLSClientConfig: b.trust, DisableCompression: true, MaxIdleConnsPerHost: 8},
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-		Timeout:       2 * brokertest.Timeout,
+	b := &broker{addresses: map[string]string{"http": s.HTTP}, trust: authority.ClientConfig(t, nil), tokenKey: private, setup: on}
+	b.client = http.Client{
+		Transport: &http.Transport{TLSClientConfig: b.trust, DisableCompression: true, MaxIdleConnsPerHost: 8},
+		Timeout:   2 * brokertest.Timeout,
 	}
 	t.Cleanup(b.client.CloseIdleConnections)
 
@@ -128,23 +128,9 @@ func startBrokerOn(t *testing.T, on setup) *broker {
 		b.addresses[l.Protocol] = fmt.Sprint("127.0.0.1:", l.Port)
 	}
 	if on != singleNode && on != tiered {
-		b.useAddressesOf(s)
+		b.useAddressesOf(s.Server)
 	}
 	return b
-}
-
-// serve runs a server until the test ends.
-func serve(t *testing.T, cfg server.Config) *server.Server {
-	t.Helper()
-	s, err := server.Open(cfg)
-	check(t, err)
-	served := make(chan error, 1)
-	go func() { served <- s.Serve() }()
-	t.Cleanup(func() {
-		check(t, s.Shutdown())
-		check(t, <-served)
-	})
-	return s
 }
 
 // listenEverywhere gives every listen address in the settings a free port, so that a new listener opens without a change here.
@@ -165,36 +151,19 @@ func logTool(data string) logquery.Runner {
 	return tools.Reader(data, "test", tools.Offline{OpenContinuous: server.OpenContinuousBackup})
 }
 
-// request makes a request from a line such as "GET /api/overview".
-func (b *broker) request(t *testing.T, listener, line, body string) *http.Request {
-	t.Helper()
+// api returns a client for a listener. It has no user.
+func (b *broker) api(listener string) apitest.Client {
 	scheme, _, _ := strings.Cut(listener, "/")
-	method, path, _ := strings.Cut(line, " ")
-	r, err := http.NewRequest(method, scheme+"://"+b.addresses[listener]+path, strings.NewReader(body))
-	check(t, err)
-	return r
+	return apitest.Client{URL: scheme + "://" + b.addresses[listener], HTTP: b.client}.WithoutRedirects()
 }
 
-func (b *broker) do(t *testing.T, r *http.Request) (*http.Response, []byte) {
-	t.Helper()
-	response, err := b.client.Do(r)
-	check(t, err)
-	defer response.Body.Close()
-	body, err := io.ReadAll(response.Body)
-	check(t, err)
-	return response, body
-}
+func (b *broker) rootAPI() apitest.Client { return b.api("http").As(root, password) }
 
-// asRoot sends a request that must succeed.
+// asRoot sends a request such as "GET /api/overview", which must succeed.
 func (b *broker) asRoot(t *testing.T, line, body string) []byte {
 	t.Helper()
-	r := b.request(t, "http", line, body)
-	r.SetBasicAuth(root, password)
-	response, answer := b.do(t, r)
-	if response.StatusCode >= 300 {
-		t.Fatalf("%s as root: %s %s", line, response.Status, answer)
-	}
-	return answer
+	method, path, _ := strings.Cut(line, " ")
+	return []byte(b.rootAPI().Must(t, method, path, body))
 }
 
 // dial connects to a listener for messages. The listener's name says which layers it has.
@@ -202,7 +171,7 @@ func (b *broker) dial(t *testing.T, listener string) net.Conn {
 	t.Helper()
 	address := b.addresses[listener]
 	if scheme, protocol, ok := strings.Cut(listener, "/web-"); ok {
-		options := &websocket.DialOptions{HTTPClient: b.client, Subprotocols: []string{protocol}}
+		options := &websocket.DialOptions{HTTPClient: &b.client, Subprotocols: []string{protocol}}
 		socket, _, err := websocket.Dial(context.Background(), scheme+"://"+address, options)
 		check(t, err)
 		if protocol == "stomp" {

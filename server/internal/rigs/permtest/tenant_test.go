@@ -156,9 +156,7 @@ func (v *tenant) remove() {
 		}
 	}
 	v.admin("POST /api/users/bulk-delete", object{"users": names})
-	r := v.request(v.t, "http", v.expand("DELETE /api/vhosts/{vhost}"), "")
-	r.SetBasicAuth(root, password)
-	v.do(v.t, r) // a row may have deleted or protected it
+	v.rootAPI().Do(v.t, "DELETE", v.expand("/api/vhosts/{vhost}"), nil) // a row may have deleted or protected it
 }
 
 // expand fills the tenant's names into a path, a scope or a JSON body.
@@ -223,12 +221,7 @@ func (v *tenant) snapshot(global bool) *snapshot {
 			}
 		}
 	}
-	get := func(path string) []byte {
-		r := v.request(v.t, "http", "GET "+v.expand(path), "")
-		r.SetBasicAuth(root, password)
-		_, body := v.do(v.t, r)
-		return body
-	}
+	get := func(path string) []byte { return []byte(v.rootAPI().Do(v.t, "GET", v.expand(path), nil).Text) }
 	path := "/api/definitions/{vhost}"
 	if global {
 		path = "/api/definitions"

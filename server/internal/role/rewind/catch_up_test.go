@@ -16,12 +16,12 @@ import (
 	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 	"github.com/millrace-mq/millrace/server"
-	"github.com/millrace-mq/millrace/server/internal/rigs/servertest"
+	"github.com/millrace-mq/millrace/server/rig"
 )
 
 // site is a running server with a channel in confirm mode.
 type site struct {
-	*servertest.Server
+	*rig.Server
 	*brokertest.Client
 	t *testing.T
 }
@@ -29,7 +29,7 @@ type site struct {
 func start(t *testing.T, cfg server.Config) *site {
 	t.Helper()
 	cfg.KeepUnroutable, cfg.RetainBytes = true, 1<<30
-	s := &site{Server: servertest.Start(t, cfg), t: t}
+	s := &site{Server: rig.Start(t, rig.Options{Config: cfg}), t: t}
 	s.Client = (&brokertest.Broker{URL: "amqp://guest:guest@" + s.AMQP}).Connect(t)
 	s.ConfirmMode()
 	return s
@@ -40,7 +40,7 @@ func (s *site) data() string { return s.Server.Config.Data }
 // backUp returns a backup, and the site after a restart.
 func (s *site) backUp() (backup string, again *site) {
 	s.t.Helper()
-	s.Must(s.Stop())
+	s.Must(s.Shutdown())
 	backup = filepath.Join(s.t.TempDir(), "backup")
 	_, err := server.BackupFolder(s.t.Context(), s.data(), backup, "test", slog.New(slog.DiscardHandler))
 	s.Must(err)
@@ -50,7 +50,7 @@ func (s *site) backUp() (backup string, again *site) {
 // replace stops the site, and starts another on a copy of a backup after prepare has seen that copy.
 func (s *site) replace(backup string, prepare func(data string) error) *site {
 	s.t.Helper()
-	s.Must(s.Stop())
+	s.Must(s.Shutdown())
 	data := s.t.TempDir()
 	s.Must(os.CopyFS(data, os.DirFS(backup)))
 	s.Must(prepare(data))
@@ -60,7 +60,7 @@ func (s *site) replace(backup string, prepare func(data string) error) *site {
 // rebuild restarts the site without its index.
 func (s *site) rebuild() *site {
 	s.t.Helper()
-	s.Must(s.Stop())
+	s.Must(s.Shutdown())
 	s.Must(os.RemoveAll(filepath.Join(s.data(), "index")))
 	return start(s.t, server.Config{Data: s.data()})
 }
@@ -141,7 +141,7 @@ func TestEveryRewindFlagsMessagesAndSkipsOffsets(t *testing.T) {
 			for _, queue := range []string{"classic", "quorum", "events", "later"} {
 				s.publish(queue, "new")
 			}
-			s.Must(s.Stop())
+			s.Must(s.Shutdown())
 			s = start(t, server.Config{Data: s.data()})
 			for _, queue := range []string{"classic", "quorum"} {
 				s.wantFlag(queue, "saved", true)
@@ -192,7 +192,7 @@ func TestCopiesOfRestoredMessagesKeepTheirFlagThroughRestarts(t *testing.T) {
 			s.Must(s.Fetch(name).Reject(false))
 		}
 		s.WantReady(chain[i+1], 2)
-		s.Must(s.Stop())
+		s.Must(s.Shutdown())
 		s = start(t, server.Config{Data: s.data()})
 	}
 	s.wantFlag("work", "saved", true)
@@ -212,8 +212,8 @@ func TestMessagesFromTheRestoredHistoryAreFlagged(t *testing.T) {
 	s = s.replace(backup, groupdir.MarkRestored)
 	s.publish("rescued", "new")
 	s.declare("rescued", nil)
-	s.API(t, "POST", "rescue/%2F", map[string]any{"exchange": "", "routing_key": "rescued"}, nil)
-	s.API(t, "POST", "undo/%2F", map[string]any{"queue": "purged"}, nil)
+	s.API().Call(t, "POST", "/api/rescue/%2F", map[string]any{"exchange": "", "routing_key": "rescued"}, nil)
+	s.API().Call(t, "POST", "/api/undo/%2F", map[string]any{"queue": "purged"}, nil)
 	s.wantFlag("rescued", "saved", true)
 	s.wantFlag("rescued", "new", false)
 	s.wantFlag("purged", "saved", true)
@@ -229,7 +229,7 @@ func TestRestoredScheduledMessageMayHaveBeenReleased(t *testing.T) {
 	backup, s := s.backUp()
 
 	s = s.replace(backup, groupdir.MarkRestored)
-	s.API(t, "POST", "queues/%2F/jobs/waiting/release", map[string]any{"all": true}, nil)
+	s.API().Call(t, "POST", "/api/queues/%2F/jobs/waiting/release", map[string]any{"all": true}, nil)
 	s.wantFlag("jobs", "tomorrow", true)
 }
 
@@ -331,11 +331,11 @@ func TestStartWithRepairIsARewindOnlyIfRecordsAreLost(t *testing.T) {
 	s := start(t, server.Config{})
 	s.declare("jobs", nil)
 	s.publish("jobs", "first", "second")
-	s.Must(s.Stop())
+	s.Must(s.Shutdown())
 	s = start(t, server.Config{Data: s.data(), Repair: true})
 	s.wantFlag("jobs", "first", false)
 	s = s.rebuild()
-	s.Must(s.Stop())
+	s.Must(s.Shutdown())
 	s.Must(os.Remove(brokertest.SegmentFiles(t, s.data())[1])) // each start has begun a file
 	start(t, server.Config{Data: s.data(), Repair: true}).wantFlag("jobs", "second", true)
 }

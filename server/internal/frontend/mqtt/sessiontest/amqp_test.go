@@ -3,7 +3,6 @@ package sessiontest_test
 import (
 	"context"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"os"
@@ -15,6 +14,7 @@ import (
 	"github.com/coder/websocket"
 	"github.com/rabbitmq/amqp091-go"
 
+	"github.com/millrace-mq/millrace/internal/dev/apitest"
 	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
 	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 	"github.com/millrace-mq/millrace/server"
@@ -243,24 +243,8 @@ func TestABridgeGetsWhatOthersSay(t *testing.T) {
 }
 
 func TestOperatorsSeeClientsOfMQTT(t *testing.T) {
-	s, address := start(t, server.Config{MetricsListen: "127.0.0.1:0", HTTPListen: "127.0.0.1:0"})
-	ask := func(url string) string {
-		r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		r.SetBasicAuth("guest", "guest")
-		answer, err := http.DefaultClient.Do(r)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer answer.Body.Close()
-		text, err := io.ReadAll(answer.Body)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return string(text)
-	}
+	s, address := start(t, server.Config{MetricsListen: "127.0.0.1:0"})
+	ask := func(url string) string { return apitest.Guest.Must(t, http.MethodGet, url, nil) }
 	for _, id := range []string{"away", "here", "here"} { // the second one takes over
 		c := dial(t, address, mqtt.V5)
 		c.ConnectWith(hello(mqtt.V5, id, kept))

@@ -6,73 +6,34 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
-	"os/exec"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
-	"github.com/millrace-mq/millrace/internal/dev/proc"
 	"github.com/millrace-mq/millrace/internal/dev/testsize"
 	"github.com/millrace-mq/millrace/internal/wire/mqtt"
-	"github.com/millrace-mq/millrace/server"
+	"github.com/millrace-mq/millrace/server/rig"
 )
 
 var killRounds = flag.Int("crash.rounds", testsize.Pick(6, 10, 200), "rounds of the test that kills the server")
 
-// serveEnv names the variable that makes the test binary run a server. Its value is the data folder.
-const serveEnv = "MILLRACE_TEST_MQTT_SERVE"
-
-func serveUntilKilled(dir string) {
-	s, err := server.Open(server.Config{Data: dir, Listen: "127.0.0.1:0", SegmentSize: 1 << 20, CheckpointEvery: 100 * time.Millisecond, MQTT: server.MQTTConfig{Listen: "127.0.0.1:0"}})
-	if err != nil {
-		fmt.Println("error", err)
-		os.Exit(1)
-	}
-	plain, _, _ := s.MQTTAddrs()
-	fmt.Println("on", plain[0])
-	_ = s.Serve()
-}
-
 // process is a server that can be killed.
-type process struct {
-	*proc.Process
-	t       testing.TB
-	dir     string
-	address string
+type process struct{ *rig.Server }
+
+func startProcess(t testing.TB) process {
+	return process{rig.Start(t, rig.Options{Process: true, Flags: []string{"--checkpoint-every", "100ms"}})}
 }
 
-func startProcess(t testing.TB) *process {
-	brokertest.SkipIfShort(t)
-	p := &process{t: t, dir: t.TempDir()}
-	p.start()
-	return p
+func (p process) restart() {
+	p.T.Helper()
+	p.Running.Kill()
+	p.Start(p.T)
 }
 
-func (p *process) start() {
-	p.t.Helper()
-	cmd, lines := exec.Command(os.Args[0]), make(chan string, 1) // the server prints one line
-	cmd.Env = append(os.Environ(), serveEnv+"="+p.dir)
-	cmd.Stdout, cmd.Stderr = proc.EachLine(func(line string) { lines <- line }), os.Stderr
-	p.Process = brokertest.StartProcess(p.t, cmd)
-	line := brokertest.Await(p.t, "start of the server", lines).Value
-	address, ok := strings.CutPrefix(line, "on ")
-	if !ok {
-		p.t.Fatalf("the server says %q", line)
-	}
-	p.address = address
-}
-
-func (p *process) restart() {
-	p.t.Helper()
-	p.Kill()
-	p.start()
-}
-
-func (p *process) client(v mqtt.Version, id string) *peer {
-	p.t.Helper()
-	c := dial(p.t, p.address, v)
+func (p process) client(v mqtt.Version, id string) *peer {
+	p.T.Helper()
+	c := dial(p.T, p.MQTT, v)
 	c.ConnectWith(hello(v, id, kept))
 	return c
 }
@@ -90,7 +51,7 @@ func TestSessionsOutliveACrash(t *testing.T) {
 		c.Publish(mqtt.Publish{Topic: []byte(topic), Payload: []byte("x"), QoS: 1})
 		c.Publish(kept)
 		p.restart()
-		s = dial(t, p.address, v)
+		s = dial(t, p.MQTT, v)
 		if present := s.ConnectWith(hello(v, topic, unclean, number(mqtt.SessionExpiry, 60))); present != (v != mqtt.V31) {
 			t.Errorf("session present: %v", present)
 		}
@@ -150,12 +111,12 @@ func TestNothingIsLostAndQoS2NotDoubledThroughKills(t *testing.T) {
 	first.Disconnect()
 	for range *killRounds {
 		until := time.Now().Add(time.Duration(50+random.IntN(250)) * time.Millisecond)
-		ended := make(chan struct{})
+		address, ended := p.MQTT, make(chan struct{})
 		go func() {
 			defer close(ended)
-			sub.run(p.address, until, func() *mqtt.Publish { return nil })
+			sub.run(address, until, func() *mqtt.Publish { return nil })
 		}()
-		pub.run(p.address, until, func() *mqtt.Publish {
+		pub.run(address, until, func() *mqtt.Publish {
 			sent++
 			qos := uint8(1 + sent%2)
 			return &mqtt.Publish{QoS: qos, Topic: fmt.Append(nil, "k/", qos), Payload: fmt.Append(nil, sent)}
@@ -163,8 +124,8 @@ func TestNothingIsLostAndQoS2NotDoubledThroughKills(t *testing.T) {
 		p.restart()
 		<-ended
 	}
-	pub.run(p.address, time.Now().Add(time.Second), func() *mqtt.Publish { return nil })
-	sub.run(p.address, time.Now().Add(2*time.Second), func() *mqtt.Publish { return nil })
+	pub.run(p.MQTT, time.Now().Add(time.Second), func() *mqtt.Publish { return nil })
+	sub.run(p.MQTT, time.Now().Add(2*time.Second), func() *mqtt.Publish { return nil })
 	lost, doubled := 0, 0
 	for i := 1; i <= sent; i++ {
 		qos := uint8(1 + i%2)

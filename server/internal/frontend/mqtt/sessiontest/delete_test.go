@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
-	"io"
-	"net/http"
 	"strings"
 	"testing"
 
@@ -32,20 +30,8 @@ func (p *peer) retain(topics ...string) (code mqtt.ReasonCode) {
 // deletes sends a DELETE as a user whose password is its name, and checks the status and the start of the response.
 func (s *site) deletes(user, path, want string) {
 	s.t.Helper()
-	r, err := http.NewRequestWithContext(s.t.Context(), "DELETE", "http://"+s.server.HTTPAddr().String()+"/api/"+path, nil)
-	if err != nil {
-		s.t.Fatal(err)
-	}
-	r.Close = true
-	r.SetBasicAuth(user, user)
-	response, err := http.DefaultClient.Do(r)
-	if err != nil {
-		s.t.Fatal(err)
-	}
-	defer response.Body.Close()
-	text, err := io.ReadAll(response.Body)
-	if got := fmt.Sprint(response.StatusCode, " ", string(text)); err != nil || !strings.HasPrefix(got, want) {
-		s.t.Errorf("%s deletes %s: got %s, %v; want %s", user, path, got, err, want)
+	if got := s.server.API().As(user, user).Do(s.t, "DELETE", "/api/"+path, nil); !strings.HasPrefix(fmt.Sprint(got.StatusCode, " ", got.Text), want) {
+		s.t.Errorf("%s deletes %s: got %s, want %s", user, path, got, want)
 	}
 }
 
@@ -245,21 +231,9 @@ func TestUndoOfDeletedSessionsCountsTheBindingsThatItSkips(t *testing.T) {
 // stage sends a deletion below a prefix such as [api.PlanPrefix], and returns its plan or its result.
 func (s *site) stage(prefix, path, token string) *api.Plan {
 	s.t.Helper()
-	r, err := http.NewRequestWithContext(s.t.Context(), "DELETE", "http://"+s.server.HTTPAddr().String()+prefix+"/"+path, nil)
-	if err != nil {
-		s.t.Fatal(err)
-	}
-	r.Close = true
-	r.SetBasicAuth("guest", "guest")
-	r.Header.Set(api.TokenHeader, token)
-	response, err := http.DefaultClient.Do(r)
-	if err != nil {
-		s.t.Fatal(err)
-	}
-	defer response.Body.Close()
-	var line api.PlanLine
-	if err := json.NewDecoder(response.Body).Decode(&line); err != nil || line.Error != "" {
-		s.t.Fatalf("%s: %+v, %v", path, line, err)
+	line, _ := s.server.API().Stage(s.t, "DELETE", prefix+"/"+path, nil, token)
+	if line.Error != "" {
+		s.t.Fatalf("%s: %+v", path, line)
 	}
 	return cmp.Or(line.Plan, line.Result)
 }

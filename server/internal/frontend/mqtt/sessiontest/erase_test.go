@@ -20,7 +20,7 @@ func TestAnErasureTakesThePacketThatASessionKeeps(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			var s *site
 			s = newSharedSite(t, server.Config{LogTool: func(ctx context.Context, q *logquery.Query, emit logquery.Emit) error {
-				return tools.Reader(s.cfg.Data, "test", tools.Offline{})(ctx, q, emit)
+				return tools.Reader(s.server.Config.Data, "test", tools.Offline{})(ctx, q, emit)
 			}})
 			c, sender := s.resume("c", false), client(t, s.address, mqtt.V5, "sender")
 			c.subscribe("$share/g/t/#:2")
@@ -36,8 +36,8 @@ func TestAnErasureTakesThePacketThatASessionKeeps(t *testing.T) {
 			c = s.resume("c", true)
 			c.ExpectAck(mqtt.PUBREL, erased)
 			c.expect("t/public=x/2")
-			s.stop()
-			if files, err := bytesearch.Files(secret, s.cfg.Data); err != nil || len(files) > 0 {
+			s.server.Stop()
+			if files, err := bytesearch.Files(secret, s.server.Config.Data); err != nil || len(files) > 0 {
 				t.Errorf("the erased text is still in %v (%v)", files, err)
 			}
 		})

@@ -48,7 +48,7 @@ func TestTranscriptsOfQoS2(t *testing.T) {
 
 // stage holds the broker and the clients of a transcript.
 type stage struct {
-	*process
+	process
 	v       mqtt.Version
 	clients map[string]*peer
 	// ids are the packet identifiers that the broker chose. Transcripts call them a, b, c.
@@ -87,7 +87,7 @@ func (s *stage) act(words []string) {
 		s.restart()
 		clear(s.clients)
 	case "connects":
-		s.clients[name] = dial(s.t, s.address, s.v)
+		s.clients[name] = dial(s.T, s.MQTT, s.v)
 		s.clients[name].ConnectWith(hello(s.v, name, kept, func(c *mqtt.Connect) { c.Clean = slices.Contains(rest, "afresh") }))
 	case "drops": // without a DISCONNECT; the next step waits until the broker has noticed
 		_ = c.Socket.(*net.TCPConn).CloseWrite()
@@ -106,7 +106,7 @@ func (s *stage) act(words []string) {
 		c.Send([]byte{byte(mqtt.PINGREQ) << 4, 0})
 		c.Expect(mqtt.PINGRESP)
 	default:
-		s.t.Fatalf("nobody %s", verb)
+		s.T.Fatalf("nobody %s", verb)
 	}
 }
 

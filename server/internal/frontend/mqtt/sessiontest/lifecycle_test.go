@@ -2,8 +2,6 @@ package sessiontest_test
 
 import (
 	"fmt"
-	"io"
-	"net/http"
 	"net/url"
 	"strings"
 	"testing"
@@ -13,75 +11,32 @@ import (
 	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
 	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 	"github.com/millrace-mq/millrace/server"
+	"github.com/millrace-mq/millrace/server/rig"
 )
 
 // site is a server that a test manages through the API, and can restart.
 type site struct {
 	t       *testing.T
-	cfg     server.Config
-	server  *server.Server
-	address string
-	served  chan error
+	server  *rig.Server
+	address string // of MQTT
 }
 
 func newSite(t *testing.T, cfg server.Config) *site {
-	cfg.Data, cfg.SegmentSize, cfg.RetainBytes = t.TempDir(), 1<<20, 8<<20
-	cfg.Listen, cfg.HTTPListen, cfg.MQTT.Listen = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
-	s := &site{t: t, cfg: cfg, served: make(chan error, 1)}
-	s.start()
-	t.Cleanup(s.stop)
-	return s
-}
-
-func (s *site) start() {
-	s.t.Helper()
-	opened, err := server.Open(s.cfg)
-	if err != nil {
-		s.t.Fatal(err)
-	}
-	go func() { s.served <- opened.Serve() }()
-	plain, _, _ := opened.MQTTAddrs()
-	s.server, s.address = opened, plain[0].String()
-}
-
-func (s *site) stop() {
-	if s.server == nil {
-		return
-	}
-	if err := s.server.Shutdown(); err != nil {
-		s.t.Error(err)
-	}
-	<-s.served
-	s.server = nil
+	cfg.RetainBytes = 8 << 20
+	s := rig.Start(t, rig.Options{Config: cfg})
+	return &site{t, s, s.MQTT}
 }
 
 func (s *site) restart() {
 	s.t.Helper()
-	s.stop()
-	s.start()
+	s.server = s.server.Restart(s.t)
+	s.address = s.server.MQTT
 }
 
 // api makes a request that must succeed, and returns the response.
 func (s *site) api(method, path, body string) string {
 	s.t.Helper()
-	r, err := http.NewRequestWithContext(s.t.Context(), method, "http://"+s.server.HTTPAddr().String()+"/api/"+path, strings.NewReader(body))
-	if err != nil {
-		s.t.Fatal(err)
-	}
-	r.Close = true
-	r.SetBasicAuth("guest", "guest")
-	r.Header.Set("Content-Type", "application/json")
-	r.Header.Set("X-Requested-With", "millrace")
-	response, err := http.DefaultClient.Do(r)
-	if err != nil {
-		s.t.Fatal(err)
-	}
-	defer response.Body.Close()
-	text, err := io.ReadAll(response.Body)
-	if err != nil || response.StatusCode >= 300 {
-		s.t.Fatalf("%s %s: %s %s, %v", method, path, response.Status, text, err)
-	}
-	return strings.TrimSpace(string(text))
+	return strings.TrimSpace(s.server.API().WithHeader("X-Requested-With", "millrace").Must(s.t, method, "/api/"+path, body))
 }
 
 // lists checks one column of a list.
@@ -269,7 +224,7 @@ func TestRemovedBindingEndsItsSubscription(t *testing.T) {
 	s := newSite(t, server.Config{})
 	unbind := func() {
 		options := amqp091.Table{"x-mqtt-subscription-opts": amqp091.Table{"qos": int32(1), "no-local": false, "retain-as-published": false}}
-		if err := channel(t, s.server).QueueUnbind("mqtt-subscription-meterqos1", "t", "amq.topic", options); err != nil {
+		if err := channel(t, s.server.Server).QueueUnbind("mqtt-subscription-meterqos1", "t", "amq.topic", options); err != nil {
 			t.Fatal(err)
 		}
 		s.lists("mqtt-subscriptions", "filter")

@@ -15,7 +15,7 @@ import (
 
 // fleet is a set of mostly offline devices, and a model of the state that the server must keep for them.
 type fleet struct {
-	*process
+	process
 	random   *rand.Rand
 	sent     int
 	retained map[string]string         // payloads by topic
@@ -40,13 +40,13 @@ func TestStoredStateFollowsAModelThroughCrashes(t *testing.T) {
 			f.fillFiles()
 		}
 		<-time.After(time.Duration(f.random.IntN(400)) * time.Millisecond) // pause: the kill comes at a random time, after up to four checkpoints
-		f.Kill()
+		f.Running.Kill()
 		if f.random.IntN(3) == 0 {
-			if err := os.RemoveAll(filepath.Join(f.dir, "index")); err != nil {
+			if err := os.RemoveAll(filepath.Join(f.Config.Data, "index")); err != nil {
 				t.Fatal(err)
 			}
 		}
-		f.start()
+		f.Start(f.T)
 		f.checkRetained()
 	}
 	for id := range f.sessions {
@@ -80,7 +80,7 @@ func (f *fleet) step() {
 
 // passer connects with a clean start and leaves no session behind.
 func (f *fleet) passer(id string) *peer {
-	c := dial(f.t, f.address, mqtt.V5)
+	c := dial(f.T, f.MQTT, mqtt.V5)
 	c.ConnectWith(hello(mqtt.V5, id))
 	return c
 }
@@ -104,9 +104,9 @@ func (f *fleet) publish(topic, payload string, retain bool) {
 // visit connects a device and receives its queued messages. A message to the device's own topic marks the end of the
 // backlog.
 func (f *fleet) visit(id string) *peer {
-	c, s := dial(f.t, f.address, mqtt.V5), f.sessions[id]
+	c, s := dial(f.T, f.MQTT, mqtt.V5), f.sessions[id]
 	if present := c.ConnectWith(hello(mqtt.V5, id, kept)); present != (s != nil) {
-		f.t.Fatalf("%s: session present is %v", id, present)
+		f.T.Fatalf("%s: session present is %v", id, present)
 	}
 	if s == nil {
 		c.subscribe(id + ":1")
@@ -124,7 +124,7 @@ func (f *fleet) visit(id string) *peer {
 		}
 	}
 	if !slices.Equal(got, s.waiting) {
-		f.t.Fatalf("%s got %v, want %v", id, got, s.waiting)
+		f.T.Fatalf("%s got %v, want %v", id, got, s.waiting)
 	}
 	s.waiting = nil
 	return c
@@ -150,6 +150,6 @@ func (f *fleet) checkRetained() {
 	}
 	c.Disconnect()
 	if !maps.Equal(got, f.retained) {
-		f.t.Fatalf("retained are %v, want %v", got, f.retained)
+		f.T.Fatalf("retained are %v, want %v", got, f.retained)
 	}
 }

@@ -9,9 +9,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
 	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 	"github.com/millrace-mq/millrace/server"
+	"github.com/millrace-mq/millrace/server/rig"
 )
 
 // eventTimeout is the timeout for an expected event. silence is how long a test waits to check that nothing arrives.
@@ -22,40 +24,18 @@ const (
 
 // The cases wait most of the time, so many can run at once.
 func TestMain(m *testing.M) {
-	if dir := os.Getenv(serveEnv); dir != "" {
-		serveUntilKilled(dir)
-	}
 	flag.Parse()
 	if err := flag.Set("test.parallel", "64"); err != nil {
 		panic(err)
 	}
-	os.Exit(m.Run())
+	os.Exit(brokertest.Main(m))
 }
 
 // start runs a server until the test ends and returns its MQTT address.
 func start(t testing.TB, cfg server.Config) (s *server.Server, address string) {
 	t.Helper()
-	if cfg.Data == "" {
-		cfg.Data = t.TempDir()
-	}
-	cfg.SegmentSize, cfg.MQTT.Listen = 1<<20, "127.0.0.1:0"
-	if cfg.Listen == "" {
-		cfg.Listen = "127.0.0.1:0"
-	}
-	s, err := server.Open(cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
-	served := make(chan error, 1)
-	go func() { served <- s.Serve() }()
-	t.Cleanup(func() {
-		if err := s.Shutdown(); err != nil {
-			t.Error(err)
-		}
-		<-served
-	})
-	plain, _, _ := s.MQTTAddrs()
-	return s, plain[0].String()
+	running := rig.Start(t, rig.Options{Config: cfg})
+	return running.Server, running.MQTT
 }
 
 // peer is a scripted client with the notation of these tests.

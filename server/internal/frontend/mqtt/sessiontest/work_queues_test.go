@@ -53,7 +53,7 @@ func wantBodies(t *testing.T, ch *amqp091.Channel, queue, want string) {
 func startDeduplicating(t *testing.T) (_ *server.Server, address string) {
 	s := newSite(t, server.Config{})
 	s.api("PUT", "vhosts/%2F", `{"ignore_sequence":false}`)
-	return s.server, s.address
+	return s.server.Server, s.address
 }
 
 func TestQueuesDeduplicateByUserProperties(t *testing.T) {
