@@ -12,7 +12,6 @@ import (
 	"github.com/rogpeppe/go-internal/diff"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
-	"github.com/millrace-mq/millrace/internal/dev/testsize"
 )
 
 // releasedKey encrypts the released continuous backups. It protects nothing.
@@ -41,39 +40,17 @@ func mustRun(t *testing.T, binary string, args ...string) (stdout string) {
 type backupWriter struct {
 	t           *testing.T
 	binary, dir string
-	keyFile     string
 }
 
-func newBackupWriter(t *testing.T, binary string) backupWriter {
-	w := backupWriter{t, binary, t.TempDir(), writeKeyFile(t)}
+func newBackupWriter(t *testing.T, binary string) (backupWriter, releasedTarget) {
+	w := backupWriter{t, binary, t.TempDir()}
 	for _, kind := range releasedBackups {
 		check(t, os.Mkdir(filepath.Join(w.dir, kind), 0o755))
 	}
-	return w
+	return w, newReleasedTarget(t, binary, w.path("continuous"))
 }
 
 func (w backupWriter) path(kind string) string { return filepath.Join(w.dir, kind, "backup") }
-
-// flags turn the continuous backup on.
-func (w backupWriter) flags() []string {
-	return bucketFlags(w.t, "--backup-to", w.path("continuous"))
-}
-
-// awaitUploads waits until the continuous backup has a base, and then until it has all records so far. write must append a record to each group.
-func (w backupWriter) awaitUploads(write func()) {
-	restore := func(flags ...string) brokertest.Result {
-		return brokertest.RunBinary(w.t, w.binary, append([]string{
-			"restore", w.path("continuous"), "--key-file", w.keyFile, "--dry-run", "--json", "--data", filepath.Join(w.dir, "none"),
-		}, flags...)...)
-	}
-	brokertest.EventuallyWithin(w.t, brokertest.ClusterTimeout, "a base backup", func() bool { return restore().Code == 0 })
-	now := time.Now().Format(time.RFC3339Nano)
-	brokertest.EventuallyWithin(w.t, brokertest.ClusterTimeout, "the uploads", func() bool {
-		write()
-		out := restore("--until", now)
-		return out.Code == 0 && !strings.Contains(out.Stdout, `"ends_early":true`)
-	})
-}
 
 // takeOneOff makes both kinds of one-off backup of a running broker. They are partial, because it has a cold stream.
 func (w backupWriter) takeOneOff(b *releasedBroker) {
@@ -90,43 +67,28 @@ func (w backupWriter) finish(to string, describe func(t *testing.T, binary, arch
 	check(w.t, os.WriteFile(filepath.Join(to, "contents.txt"), []byte(text), 0o644))
 }
 
-// tick appends a record that changes no description.
-func (b *releasedBroker) tick() {
-	b.inHost(`PUT /api/queues/HOST/tick {"durable":true}`, `DELETE /api/queues/HOST/tick`)
-}
-
 func writeNodeBackups(t *testing.T, to, binary string) {
-	w, dir := newBackupWriter(t, binary), filepath.Join(t.TempDir(), "data")
-	writeGroupedFolder(t, binary, dir)
-	b := startDefined(t, binary, dir, w.flags()...)
-	w.awaitUploads(b.tick) // so the base backup has a message that is erased later
-	createErased(b)
-	b.stop()
-	b = createReleased(t, binary, dir, w.flags()...)
-	w.awaitUploads(b.tick)
+	w, target := newBackupWriter(t, binary)
+	dir := filepath.Join(t.TempDir(), "data")
+	startGroupedFolder(t, binary, dir, target).stop()
+	b := createReleased(t, binary, dir, target.flags()...)
+	target.awaitUploads(b)
 	changeReleased(b)
 	w.takeOneOff(b)
-	w.awaitUploads(b.tick)
+	target.awaitUploads(b)
 	b.kill()
 	brokertest.LetRealTimePass(releasedDelay)
 	w.finish(to, describeNodeBackup)
 }
 
 func writeClusterBackups(t *testing.T, to, binary string) {
-	w := newBackupWriter(t, binary)
-	c := newReleasedCluster(t, binary, writeGroupedCluster(t, binary), allSections, w.flags()...)
-	hosts := startHosts(t, c)
-	tick := func() {
-		for _, b := range hosts {
-			b.tick()
-		}
-	}
-	w.awaitUploads(tick) // so the base backup has a message that is erased later
+	w, target := newBackupWriter(t, binary)
+	c, hosts := startGroupedCluster(t, binary, target)
 	createHosts(hosts)
-	w.awaitUploads(tick)
+	target.awaitUploads(hosts...)
 	changeHosts(hosts)
 	w.takeOneOff(hosts[0])
-	w.awaitUploads(tick)
+	target.awaitUploads(hosts...)
 	c.Kill()
 	w.finish(to, describeClusterBackup)
 }
@@ -177,7 +139,7 @@ func TestReleasedBackupsRestoreWhole(t *testing.T) {
 		if err != nil || len(archives) == 0 {
 			t.Fatalf("%d backups, %v", len(archives), err)
 		}
-		for _, archive := range testsize.Pick(archives[:1], archives, archives) {
+		for _, archive := range pickReleased(archives, func(archive string) bool { return archive == archives[0] }) {
 			t.Run(strings.TrimPrefix(archive, releasedFolders+"/"), func(t *testing.T) {
 				t.Parallel()
 				contents := filepath.Join(filepath.Dir(archive), "contents.txt")
@@ -195,7 +157,7 @@ func TestReleasedContinuousBackupsAreReadInPlace(t *testing.T) {
 	nodes, _ := filepath.Glob(filepath.Join(releasedFolders, "*/backups/continuous.tar.gz"))
 	clusters, _ := filepath.Glob(filepath.Join(releasedFolders, "*/backups/cluster/continuous.tar.gz"))
 	all := append(nodes, clusters...)
-	for _, archive := range testsize.Pick(all[:1], all, all) {
+	for _, archive := range pickReleased(all, func(archive string) bool { return archive == all[0] }) {
 		unpacked, restored := t.TempDir(), filepath.Join(t.TempDir(), "data")
 		check(t, unpack(archive, unpacked))
 		began := time.Now().Truncate(time.Millisecond)

@@ -12,7 +12,6 @@ import (
 	"github.com/rogpeppe/go-internal/diff"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
-	"github.com/millrace-mq/millrace/internal/dev/testsize"
 )
 
 // A released folder founds a cluster. Another node's copy must then have all that the release found in the folder.
@@ -40,7 +39,7 @@ func TestReleasedFolderFoundsACluster(t *testing.T) {
 }
 
 // hostSections are created in each virtual host of a released cluster.
-var hostSections = append(slices.Clone(workSections), setAsideSection)
+var hostSections = append(slices.Clone(workSections), setAsideSection, linksSection, transientSection)
 
 // releasedCluster has two raft groups, or three if it has a sharded host. Group N has the virtual host group-N.
 type releasedCluster struct {
@@ -120,6 +119,10 @@ func describeHosts(hosts []*releasedBroker, wanted wantedSections) string {
 		text.WriteString(erasedHeading)
 		describeErased(hosts[groupedGroup], printf)
 	}
+	if wanted(freshHeading) {
+		text.WriteString(freshHeading)
+		describeFresh(hosts[groupedGroup], printf)
+	}
 	return text.String()
 }
 
@@ -133,9 +136,8 @@ func addHosts(t *testing.T, c releasedCluster) []*releasedBroker {
 	return hosts
 }
 
-// createHosts fills the virtual host of each group, in a cluster of writeGroupedCluster that has a continuous backup.
+// createHosts fills the virtual host of each group.
 func createHosts(hosts []*releasedBroker) {
-	createErased(hosts[groupedGroup])
 	for _, b := range hosts {
 		for _, section := range hostSections {
 			section.create(b)
@@ -157,8 +159,8 @@ func changeHosts(hosts []*releasedBroker) {
 // writeReleasedCluster records a cluster that was killed some time after a checkpoint.
 func writeReleasedCluster(t *testing.T, dir, binary string) {
 	bucket := t.TempDir()
-	c := newReleasedCluster(t, binary, writeGroupedCluster(t, binary), allSections, bucketFlags(t, "--backup-to", bucket)...)
-	createHosts(startHosts(t, c))
+	c, hosts := startGroupedCluster(t, binary, newReleasedTarget(t, binary, bucket))
+	createHosts(hosts)
 	for _, n := range c.Nodes {
 		awaitFilters(t, groupFolder(n.Dir))
 	}
@@ -183,7 +185,7 @@ func TestReleasedClusterOpensWhole(t *testing.T) {
 	if err != nil || len(dirs) == 0 {
 		t.Fatalf("%d clusters, %v", len(dirs), err)
 	}
-	for _, dir := range testsize.Pick(dirs[:1], dirs, dirs) {
+	for _, dir := range pickReleased(dirs, func(dir string) bool { return dir == dirs[0] }) {
 		t.Run(strings.TrimPrefix(dir, releasedFolders+"/"), func(t *testing.T) { checkReleasedCluster(t, binary, dir) })
 	}
 }
@@ -222,8 +224,8 @@ func checkReleasedCluster(t *testing.T, binary, dir string) {
 
 // The last release and its feature level. Only its nodes can run beside those of the current code.
 const (
-	lastRelease      = "40f479cc"
-	lastReleaseLevel = 11
+	lastRelease      = "a695ed0b"
+	lastReleaseLevel = 12
 )
 
 // awaitLevel waits until the cluster's stored feature level has risen to at least that of the last release.

@@ -31,7 +31,7 @@ var releasedSections = slices.Concat([]releasedSection{
 	{"bundles, with offsets and ids of the stream protocol", createBundles, changeBundles, describeBundles},
 	{"file pieces", createFiles, changeFiles, describeFiles},
 	{"an MQTT bridge", createMQTTBridge, changeMQTTBridge, describeMQTTBridge},
-	setAsideSection,
+	setAsideSection, linksSection, transientSection,
 })
 
 // wantedSections reports whether a description has the section with a heading.
@@ -39,7 +39,9 @@ type wantedSections func(heading string) bool
 
 func allSections(string) bool { return true }
 
-func allButGrouped(heading string) bool { return heading != groupedHeading && heading != erasedHeading }
+func allButGrouped(heading string) bool {
+	return !slices.Contains([]string{groupedHeading, erasedHeading, freshHeading}, heading)
+}
 
 func sectionsOf(description []byte) wantedSections {
 	return func(heading string) bool { return strings.Contains(string(description), heading) }
@@ -225,16 +227,17 @@ func consumeStream(b *releasedBroker, stream, tag string, args amqp.Table) (rele
 	return c, deliveries
 }
 
-// ackUpTo acks the messages before an offset, disconnects, and waits until the log has the consumer's offset.
-func ackUpTo(b *releasedBroker, c releasedAMQP, deliveries <-chan amqp.Delivery, offset int64) {
+// ackUpTo acks the events before the nth, disconnects, and waits until the log has the consumer's offset. After a restore, the offsets of a
+// new stream do not begin at 0.
+func ackUpTo(b *releasedBroker, c releasedAMQP, deliveries <-chan amqp.Delivery, n int) {
 	var m amqp.Delivery
-	for m.Headers["x-stream-offset"] != offset-1 {
+	for string(m.Body) != fmt.Sprint("event ", n-1) {
 		m = <-deliveries
 		check(b.t, m.Ack(false))
 	}
 	check(b.t, c.conn.Close())
 	brokertest.Eventually(b.t, "the stored offset", func() bool {
-		return strings.Contains(b.run("log cat --kind topology --json"), fmt.Sprintf("%q:%d", m.ConsumerTag, offset))
+		return strings.Contains(b.run("log cat --kind topology --json"), fmt.Sprintf("%q:%d", m.ConsumerTag, m.Headers["x-stream-offset"].(int64)+1))
 	})
 }
 

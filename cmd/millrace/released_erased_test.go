@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io/fs"
+	"iter"
 	"os"
 	"path/filepath"
 	"slices"
@@ -90,9 +91,8 @@ func isHalfCold(b *releasedBroker) bool {
 	return queue.Millrace.Parts.FirstLocal >= coldMessages/2
 }
 
-// createErased needs the backlogs of createScattered and a continuous backup. It returns when no node has the erased bytes.
+// createErased needs the backlogs of createScattered and the stream of createCold. It returns when no node has the erased bytes.
 func createErased(b *releasedBroker) {
-	createCold(b)
 	if out := b.run("erase --yes " + erasedText); !strings.Contains(out, "Erased 2 messages") {
 		b.t.Fatalf("erase: %s", out)
 	}
@@ -182,12 +182,7 @@ func TestReleasedDataHasRegroupedFilesAndAnErasure(t *testing.T) {
 		if countOldFiles(t, dir, segment.FeatureErased, segment.FeatureErased) == 0 {
 			t.Error("no file was rewritten for an erasure")
 		}
-		if kept, want := countRecordsWith(t, dir, keptText), scatteredQueues*scatteredRounds-1; kept < want {
-			t.Errorf("%d records have the kept text, want at least %d", kept, want)
-		}
-		if erased := countRecordsWith(t, dir, erasedText); erased > 0 {
-			t.Errorf("%d records have the erased text", erased)
-		}
+		wantOnlyKeptText(t, dir)
 		check(t, fs.WalkDir(os.DirFS(dir), ".", func(name string, entry fs.DirEntry, err error) error {
 			if err != nil || !entry.Type().IsRegular() {
 				return err
@@ -205,18 +200,32 @@ func TestReleasedDataHasRegroupedFilesAndAnErasure(t *testing.T) {
 		"half of the stream is cold: true", fmt.Sprintf("stream %s: %d messages", coldStream, coldMessages-1), "at [0 1 3 4 ")
 }
 
-// countRecordsWith counts the records that have a text once they are decompressed.
-func countRecordsWith(t *testing.T, dir, text string) (count int) {
-	log, err := wal.OpenReader(filepath.Join(dir, "log"))
-	check(t, err)
-	defer log.Close()
-	cursor := log.Cursor(0)
-	defer cursor.Close()
-	for cursor.Next() {
-		if bytes.Contains(cursor.Record(), []byte(text)) {
-			count++
+// wantOnlyKeptText checks that a folder has all messages of createScattered but the erased one.
+func wantOnlyKeptText(t *testing.T, dir string) {
+	kept := 0
+	for record := range recordsOf(t, dir) {
+		if bytes.Contains(record, []byte(erasedText)) {
+			t.Errorf("record %d has the erased text", record.LSN())
+		}
+		if bytes.Contains(record, []byte(keptText)) && bytes.Contains(record, []byte("scattered-")) {
+			kept++
 		}
 	}
-	check(t, cursor.Err())
-	return count
+	if want := scatteredQueues*scatteredRounds - 1; kept != want {
+		t.Errorf("%d records have the kept text, want %d", kept, want)
+	}
+}
+
+// recordsOf yields the records of a folder's log. Each is valid until the next.
+func recordsOf(t *testing.T, dir string) iter.Seq[segment.Record] {
+	return func(yield func(segment.Record) bool) {
+		log, err := wal.OpenReader(filepath.Join(dir, "log"))
+		check(t, err)
+		defer log.Close()
+		cursor := log.Cursor(0)
+		defer cursor.Close()
+		for cursor.Next() && yield(cursor.Record()) {
+		}
+		check(t, cursor.Err())
+	}
 }

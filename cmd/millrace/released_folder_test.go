@@ -10,6 +10,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -25,6 +26,12 @@ import (
 const releasedFolders = "testdata/released"
 
 var writeReleased = flag.String("released.write", "", "NAME=BINARY: write and describe the data folders of release NAME with this binary")
+
+// pickReleased returns the recordings to check. A quick run takes those of the last release, and the older ones for which sample is true.
+func pickReleased(all []string, sample func(path string) bool) []string {
+	quick := slices.DeleteFunc(slices.Clone(all), func(path string) bool { return !strings.Contains(path, lastRelease) && !sample(path) })
+	return testsize.Pick(quick, all, all)
+}
 
 // releasedScenes are the data folders that each release writes.
 var releasedScenes = map[string]func(t *testing.T, binary, dir string){
@@ -82,15 +89,13 @@ var releasedScenes = map[string]func(t *testing.T, binary, dir string){
 		b.stop()
 	},
 	// Files that the running broker has compacted and given filters. Their blocks are grouped by queue, and they have pinned messages.
-	// The folder also has regrouped files, an erasure and a cold stream.
+	// The folder also has regrouped files, an erasure and a cold stream, and its target has two lines.
 	"grouped": func(t *testing.T, binary, dir string) {
-		writeGroupedFolder(t, binary, dir)
-		backup := bucketFlags(t, "--backup-to", bucketOf(dir))
-		b := startDefined(t, binary, dir, backup...)
-		createErased(b)
+		target := newReleasedTarget(t, binary, bucketOf(dir))
+		b := startGroupedFolder(t, binary, dir, target)
 		awaitFilters(t, dir)
 		b.stop()
-		b = createReleased(t, binary, dir, backup...)
+		b = createReleased(t, binary, dir, target.flags()...)
 		changeReleased(b)
 		b.stop()
 	},
@@ -159,6 +164,10 @@ func describeBroker(b *releasedBroker, wanted wantedSections) string {
 		text.WriteString(erasedHeading)
 		describeErased(b, printf)
 	}
+	if wanted(freshHeading) {
+		text.WriteString(freshHeading)
+		describeFresh(b, printf)
+	}
 	b.stop()
 	return text.String()
 }
@@ -171,11 +180,11 @@ func TestReleasedFoldersOpenWhole(t *testing.T) {
 		writeReleasedFolders(t, filepath.Join(releasedFolders, name), released)
 	}
 	t.Parallel()
-	archives, err := filepath.Glob(filepath.Join(releasedFolders, "*", testsize.Pick("killed", "*", "*")+".tar.gz"))
+	archives, err := filepath.Glob(filepath.Join(releasedFolders, "*", "*.tar.gz"))
 	if err != nil || len(archives) == 0 {
 		t.Fatalf("%d folders, %v", len(archives), err)
 	}
-	for _, archive := range archives {
+	for _, archive := range pickReleased(archives, func(archive string) bool { return filepath.Base(archive) == "killed.tar.gz" }) {
 		name := strings.TrimSuffix(archive, ".tar.gz")
 		want, err := os.ReadFile(name + ".txt")
 		check(t, err)

@@ -88,40 +88,66 @@ func describeBacklog(c releasedAMQP, queue string, printf printLine) {
 	printf("queue %s: %d messages, SHA-256 %x: %s", queue, len(ids), bodies.Sum(nil), ids)
 }
 
-// writeGroupedFolder leaves a stopped broker's folder with grouped files, pins and regrouped files.
-func writeGroupedFolder(t *testing.T, binary, dir string) {
-	b := startDefined(t, binary, dir, shortHistory...)
-	createGrouped(b, filepath.Join(dir, "log"))
+// startGroupedFolder starts a broker whose folder has grouped files, pins, regrouped files, a cold stream and an erasure. The folder is
+// a restore, whose line has taken over the cold stream from the original's. The bases of both lines have a message that was erased later.
+func startGroupedFolder(t *testing.T, binary, dir string, target releasedTarget) *releasedBroker {
+	original := filepath.Join(t.TempDir(), "data")
+	b := startDefined(t, binary, original, shortHistory...)
+	createGrouped(b, filepath.Join(original, "log"))
 	b.stop()
-	b = startDefined(t, binary, dir, regrouping...)
-	createScattered(b, dir)
+	b = startDefined(t, binary, original, regrouping...)
+	createScattered(b, original)
 	b.stop()
+	b = startDefined(t, binary, original, freshSegments...)
+	createFresh(b, original)
+	b.stop()
+	b = startDefined(t, binary, original, target.flags()...)
+	createCold(b)
+	target.awaitUploads(b)
+	b.stop()
+
+	mustRun(t, binary, target.args("--data", dir)...)
+	b = startDefined(t, binary, dir, target.flags()...)
+	target.takeOver(b)
+	createErased(b)
+	return b
 }
 
-// groupedGroup is the group of a cluster that has grouped files, pins, regrouped files, the erasure and the cold stream.
+// groupedGroup is the group of a cluster that has all that startGroupedFolder creates.
 const groupedGroup = 1
 
-// writeGroupedCluster returns a folder with the archives of a stopped cluster, for newReleasedCluster.
-func writeGroupedCluster(t *testing.T, binary string) string {
+// startGroupedCluster is startGroupedFolder for a cluster.
+func startGroupedCluster(t *testing.T, binary string, target releasedTarget) (releasedCluster, []*releasedBroker) {
 	c := newReleasedCluster(t, binary, "", allSections, shortHistory...)
-	var logs []string
-	for _, n := range c.Nodes {
-		logs = append(logs, filepath.Join(groupFolder(n.Dir), "log"))
+	restart := func(flags []string) []*releasedBroker {
+		c.Stop(t)
+		dir := t.TempDir()
+		c.pack(t, dir)
+		c = newReleasedCluster(t, binary, dir, allSections, flags...)
+		return startHosts(t, c)
 	}
-	createGrouped(addHosts(t, c)[groupedGroup], logs...)
+	inEachGroupFolder := func(name string) (paths []string) {
+		for _, n := range c.Nodes {
+			paths = append(paths, filepath.Join(groupFolder(n.Dir), name))
+		}
+		return paths
+	}
+	createGrouped(addHosts(t, c)[groupedGroup], inEachGroupFolder("log")...)
+	hosts := restart(regrouping)
+	createScattered(hosts[groupedGroup], inEachGroupFolder(".")...)
+	hosts = restart(freshSegments)
+	createFresh(hosts[groupedGroup], groupFolder(hosts[groupedGroup].Dir))
+	hosts = restart(target.flags())
+	createCold(hosts[groupedGroup])
+	target.awaitUploads(hosts...)
 	c.Stop(t)
-	dir := t.TempDir()
-	c.pack(t, dir)
 
-	c = newReleasedCluster(t, binary, dir, allSections, regrouping...)
-	var folders []string
-	for _, n := range c.Nodes {
-		folders = append(folders, groupFolder(n.Dir))
-	}
-	createScattered(startHosts(t, c)[groupedGroup], folders...)
-	c.Stop(t)
-	c.pack(t, dir)
-	return dir
+	c = newReleasedCluster(t, binary, "", allSections, target.flags()...)
+	mustRun(t, binary, target.args("--data", c.Nodes[0].Dir)...)
+	hosts = startHosts(t, c)
+	target.takeOver(hosts...)
+	createErased(hosts[groupedGroup])
+	return c, hosts
 }
 
 func groupFolder(data string) string { return filepath.Join(data, "groups", fmt.Sprint(groupedGroup)) }

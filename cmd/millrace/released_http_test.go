@@ -23,7 +23,7 @@ var releasedQueries = map[string][]string{
 	"/api/live": {"/api/live?get=/api/whoami"},
 	"/api/log/{}": {
 		"/api/log/cat", "/api/log/tail", "/api/log/stat", "/api/log/ls", "/api/log/bindings",
-		"/api/log/explain?message-id=id-0", "/api/log/queue?name=classic",
+		"/api/log/explain?message-id=id-0", "/api/log/queue?name=classic", "/api/log/outcomes", "/api/log/stat?by=outcome.result",
 	},
 	"/api/overview":                             {"/api/overview", "/api/overview?lengths_age=60&lengths_incr=5&msg_rates_age=60&msg_rates_incr=5"},
 	"/api/queues":                               {"/api/queues", "/api/queues?page=1&page_size=1"},
@@ -74,13 +74,17 @@ var releasedWrites = []string{
 	`POST /api/queues/%2F/q/resume {}`,
 	`POST /api/queues/%2F/q/actions {"action":"sync"}`,
 	`DELETE /api/queues/%2F/q/contents`,
+	`DELETE /api/plans/queues/%2F/stamped/contents`,
+	`DELETE /api/plans/apply/queues/%2F/stamped/contents`,
+	`PUT /api/plans/policies/%2F/p {"pattern":"^priority$","definition":{"max-length":1}}`,
+	`PUT /api/plans/apply/policies/%2F/p {"pattern":"^priority$","definition":{"max-length":1}}`,
+	`DELETE /api/queues/%2F?match=^stamped$`,
 	`POST /api/undo/%2F {"queue":"q"}`,
 	`POST /api/rescue/%2F {"dry_run":true}`,
 	`POST /api/queues/%2F/q/move/dry-run {"to_queue":"work"}`,
 	`POST /api/queues/%2F/q/move {"to_queue":"work"}`,
 	`POST /api/replay/%2F {"select":{"queue":"priority"},"to_queue":"q"}`,
 	`POST /api/exchanges/%2F/x/republish {"record":41,"routing_key":"k"}`,
-	`POST /api/queue-matches/%2F {"match":"^q$","queues":["q"],"dry_run":true}`,
 	`DELETE /api/bindings/%2F/e/x/q/q/k`,
 	`DELETE /api/queues/%2F/q`,
 	`DELETE /api/exchanges/%2F/x`,
@@ -264,7 +268,7 @@ var releasedFamilies = []string{
 	"connection_churn_metrics", "connection_coarse_metrics", "connection_metrics", "exchange_metrics",
 	"millrace_queue_metrics", "node_coarse_metrics", "node_metrics", "queue_coarse_metrics",
 	"queue_consumer_count", "queue_delivery_metrics", "queue_exchange_metrics", "queue_metrics",
-	"channel_queue_exchange_metrics", "exchange_bindings", "exchange_names", "vhost_status",
+	"channel_queue_exchange_metrics", "exchange_bindings", "exchange_names", "vhost_status", "stream_consumer_metrics",
 }
 
 // TestReleasedMetricsStay checks the name, type and label names of every metric. It leaves out the metrics of the Go

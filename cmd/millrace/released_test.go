@@ -57,7 +57,7 @@ func (p promises) check(t *testing.T, list string) {
 }
 
 // momentary matches the fields that a broker has only at times which no example can choose.
-var momentary = regexp.MustCompile(`^json .*\.oldest_unsent`)
+var momentary = regexp.MustCompile(`^json .*\.(oldest_unsent|rewrite |waits_for )`)
 
 // fromProc matches the optional fields that need /proc.
 var fromProc = regexp.MustCompile(`^json millrace bench.*\[\]\.(broker|growth|machine)\b`)
@@ -249,6 +249,20 @@ var releasedLines = []string{
 	"log cat --json --data DIR/erased",
 	"log verify --json --data DIR/erased",
 	"audit --json --data DIR/erased",
+	"log outcomes --json --data DIR/linked",
+	"log outcomes --queue quorum --json --url API",
+	"log cat --acked-by ann --json --data DIR/linked",
+	"log stat --by outcome.result --json --data DIR/linked",
+	"log explain --message-id linked --follow --json --data DIR/linked",
+	"audit --json --data DIR/linked",
+	"restore DIR/lines/backup --key-file KEY --list --json",
+	"target init DIR/target",
+	"target take-over DIR/lines/backup --key-file KEY",
+	"vhost use-header other x-sequence --data LIVE",
+	"queue purge classic --dry-run --json --data LIVE",
+	"user delete bob --dry-run --data LIVE",
+	"policy set losses ^priority$ max-length=1 --data LIVE",
+	"policy set losses ^priority$ max-length=1 --yes --data LIVE",
 
 	// The guides' commands of RabbitMQ's tools.
 	"rabbitmq-diagnostics -q ping --data LIVE",
@@ -358,6 +372,7 @@ func releasedExamples(t *testing.T) string {
 	for name, archive := range map[string]string{
 		"stopped": "ade636a/stopped", "killed": "ade636a/killed", "damaged": "ade636a/stopped", "full": "f782ebe/stopped",
 		"work": "894722e/stopped", "continuous": "c7c9e271/backups/continuous", "grouped": "2a4105cf/grouped", "erased": "40f479cc/grouped",
+		"linked": "a695ed0b/stopped", "lines": "a695ed0b/backups/continuous",
 	} {
 		check(t, unpack(filepath.Join(releasedFolders, archive+".tar.gz"), filepath.Join(dir, name)))
 	}
@@ -368,6 +383,7 @@ func releasedExamples(t *testing.T) string {
 	data[bytes.Index(data, []byte("message 3"))] ^= 1
 	check(t, os.WriteFile(segments[0], data, 0o644))
 	check(t, os.WriteFile(filepath.Join(dir, "file"), nil, 0o644))
+	check(t, os.Mkdir(filepath.Join(dir, "target"), 0o755))
 	return dir
 }
 
