@@ -180,8 +180,8 @@ backups: ## chaos for CHAOS with a backup folder that goes absent and must stay 
 	go run ./server/internal/rigs/chaos -backup -duration $(CHAOS) $(ARGS)
 
 # A cluster of RELEASE is upgraded node by node. The running nodes of OLD_RELEASE are refused.
-RELEASE     = 40f479cc
-OLD_RELEASE = 2a4105cf
+RELEASE     = a695ed0b
+OLD_RELEASE = 40f479cc
 RELEASE_DIR = $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/millrace
 FROM        = $(RELEASE_DIR)/$(RELEASE)/millrace
 FROM_OLD    = $(RELEASE_DIR)/$(OLD_RELEASE)/millrace
