@@ -15,6 +15,7 @@ import (
 	"github.com/pires/go-proxyproto"
 	"github.com/rabbitmq/amqp091-go"
 
+	"github.com/millrace-mq/millrace/internal/dev/apitest"
 	"github.com/millrace-mq/millrace/server"
 	"github.com/millrace-mq/millrace/server/rig"
 )
@@ -212,7 +213,7 @@ func TestAMQPWebSocketChecksOriginsAndEchoesSubprotocols(t *testing.T) {
 		{restricted, "", "", http.StatusSwitchingProtocols},
 		{restricted, "https://other.example", "amqp", http.StatusForbidden},
 	} {
-		options := &websocket.DialOptions{Subprotocols: strings.Fields(c.subprotocol), HTTPHeader: http.Header{"Origin": strings.Fields(c.origin)}}
+		options := &websocket.DialOptions{HTTPClient: apitest.Unpooled, Subprotocols: strings.Fields(c.subprotocol), HTTPHeader: http.Header{"Origin": strings.Fields(c.origin)}}
 		socket, response, err := websocket.Dial(t.Context(), "ws://"+c.server.WebSocketAddrs(false)[0].String(), options)
 		if response == nil || response.StatusCode != c.status {
 			t.Fatalf("origin %q: %v, %v; want status %d", c.origin, response, err, c.status)
@@ -230,7 +231,7 @@ func TestMQTTWebSocketAcceptsAnyPath(t *testing.T) {
 	t.Parallel()
 	_, _, web := rig.Start(t, rig.Options{Config: server.Config{MQTT: server.MQTTConfig{WebSocketListen: rig.AnyPort}}}).MQTTAddrs()
 	for _, path := range []string{"", "/", "/mqtt", "/any/path"} {
-		socket, _, err := websocket.Dial(t.Context(), "ws://"+web[0].String()+path, &websocket.DialOptions{Subprotocols: []string{"mqtt"}})
+		socket, _, err := websocket.Dial(t.Context(), "ws://"+web[0].String()+path, &websocket.DialOptions{HTTPClient: apitest.Unpooled, Subprotocols: []string{"mqtt"}})
 		if err != nil {
 			t.Fatalf("path %q: %v", path, err)
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/coder/websocket"
 
+	"github.com/millrace-mq/millrace/internal/dev/apitest"
 	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
 	"github.com/millrace-mq/millrace/internal/wire/mqtt"
 	"github.com/millrace-mq/millrace/server"
@@ -86,7 +87,7 @@ func TestOnlyTrustedPagesAreLocal(t *testing.T) {
 				header.Set(test.header, "127.0.0.1")
 			}
 			socket, response, err := websocket.Dial(t.Context(), "ws://"+web[0].String(),
-				&websocket.DialOptions{Subprotocols: []string{"mqtt"}, Host: test.host, HTTPHeader: header})
+				&websocket.DialOptions{HTTPClient: apitest.Unpooled, Subprotocols: []string{"mqtt"}, Host: test.host, HTTPHeader: header})
 			got := remote
 			switch {
 			case response != nil && response.StatusCode == http.StatusForbidden:

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"log/slog"
 	"net"
-	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -13,6 +12,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/control"
+	"github.com/millrace-mq/millrace/internal/dev/apitest"
 )
 
 // operator answers with what a test wants.
@@ -147,11 +147,6 @@ func TestWhatCannotBeReadIsRefused(t *testing.T) {
 	data := t.TempDir()
 	s := serve(t, data, nil)
 	defer s.Close()
-	t.Chdir(data) // the full path may be too long for a socket
-	dial := func(context.Context, string, string) (net.Conn, error) {
-		return net.Dial("unix", "control.sock")
-	}
-	client := http.Client{Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}}
 	for _, row := range []struct {
 		method, path, body string
 		status             int
@@ -162,16 +157,7 @@ func TestWhatCannotBeReadIsRefused(t *testing.T) {
 		{"GET", "/backup", "", 405},
 		{"POST", "/nothing", "{}", 404},
 	} {
-		request, err := http.NewRequestWithContext(t.Context(), row.method, "http://millrace"+row.path, strings.NewReader(row.body))
-		if err != nil {
-			t.Fatal(err)
-		}
-		response, err := client.Do(request)
-		if err != nil {
-			t.Fatal(err)
-		}
-		response.Body.Close()
-		if response.StatusCode != row.status {
+		if response := apitest.Socket(data).Do(t, row.method, row.path, row.body); response.StatusCode != row.status {
 			t.Errorf("%s %s %.20s: %s", row.method, row.path, row.body, response.Status)
 		}
 	}

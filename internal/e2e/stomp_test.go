@@ -13,6 +13,7 @@ import (
 
 	"github.com/coder/websocket"
 
+	"github.com/millrace-mq/millrace/internal/dev/apitest"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/dev/stomptest"
 )
@@ -88,7 +89,7 @@ func TestWebSocketMessageIsTextExactlyIfItIsUTF8(t *testing.T) {
 	c := dialSTOMP(t, brokertest.Start(t, t.TempDir(), append([]string{"--stomp-ws", web}, withSTOMP...)...), "/")
 	ctx, cancel := context.WithTimeout(t.Context(), brokertest.Timeout)
 	defer cancel()
-	page, _, err := websocket.Dial(ctx, "ws://"+web, nil)
+	page, _, err := websocket.Dial(ctx, "ws://"+web, &websocket.DialOptions{HTTPClient: apitest.Unpooled})
 	check(t, err)
 	defer page.CloseNow()
 	page.SetReadLimit(-1)

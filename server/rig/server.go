@@ -26,8 +26,8 @@ type Options struct {
 	// Nodes is the size of a cluster. Its nodes are named a, b, c and so on, and each gets an empty data folder. Zero means a single node.
 	Nodes int
 
-	// Process runs the binary, so that the test can kill it. Flags then replace Config, except for its data folder. The package's
-	// TestMain must call [brokertest.Main].
+	// Process runs the binary, so that the test can kill it. Flags then replace Config, except for its data folder, and only the ports
+	// for AMQP, MQTT and HTTP are open. The package's TestMain must call [brokertest.Main].
 	Process bool
 	Flags   []string
 

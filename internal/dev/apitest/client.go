@@ -31,7 +31,8 @@ type Client struct {
 // Guest logs in as the default administrator.
 var Guest = Client{}.As("guest", "guest")
 
-var unpooled = &http.Transport{DisableKeepAlives: true}
+// Unpooled opens a new connection for each request. It is for libraries that would use http.DefaultClient, such as that for WebSockets.
+var Unpooled = &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 
 // At returns a client whose paths follow base. It logs in only if base has a user.
 func At(base string) Client { return Client{URL: base} }
@@ -97,7 +98,7 @@ func (c Client) Open(ctx context.Context, method, path string, body any) (*http.
 		change(request)
 	}
 	if c.HTTP.Transport == nil {
-		c.HTTP.Transport = unpooled
+		c.HTTP.Transport = Unpooled.Transport
 	}
 	c.HTTP.Timeout = cmp.Or(c.HTTP.Timeout, time.Minute)
 	return c.HTTP.Do(request)

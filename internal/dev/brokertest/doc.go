@@ -32,5 +32,6 @@
 // If MILLRACE_TEST_URL is set, [New] and [Shared] return the broker at that URL, such as a RabbitMQ, and tests that
 // call [NeedsProcess] are skipped.
 //
-// Only tests import this package. Package proc starts and watches the processes.
+// Only tests import this package. Package proc starts and watches the processes, and apitest calls their API. Package server/rig
+// runs brokers in the test's own process.
 package brokertest

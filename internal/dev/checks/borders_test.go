@@ -107,3 +107,13 @@ func TestOnlyAPartUsesItsFields(t *testing.T) {
 		}
 	}
 }
+
+// Every httptest.Server closes the idle connections of the default transport, which can break another test's request.
+func TestTestsDoNotUseTheDefaultHTTPClient(t *testing.T) {
+	use := regexp.MustCompile(`\bhttp\.(DefaultClient\.|DefaultTransport\.|(Get|Head|Post|PostForm)\()`)
+	for _, f := range goFiles(t) {
+		if (f.test || within(f.dir, testKits...)) && use.Match(f.text) {
+			t.Errorf("%s uses %s; use package apitest", f.path, use.Find(f.text))
+		}
+	}
+}

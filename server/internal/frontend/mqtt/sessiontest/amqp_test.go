@@ -130,7 +130,7 @@ func TestMQTTComesOverWebSocket(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), eventTimeout)
 	defer cancel()
 	versions(t, func(t *testing.T, v mqtt.Version) {
-		socket, _, err := websocket.Dial(ctx, url+"/ws", &websocket.DialOptions{Subprotocols: []string{"mqtt"}})
+		socket, _, err := websocket.Dial(ctx, url+"/ws", &websocket.DialOptions{HTTPClient: apitest.Unpooled, Subprotocols: []string{"mqtt"}})
 		if err != nil || socket.Subprotocol() != "mqtt" {
 			t.Fatalf("%v", err)
 		}
@@ -151,7 +151,7 @@ func TestMQTTComesOverWebSocket(t *testing.T) {
 		}
 	})
 	for path, want := range map[string]int{"/ws": 400, "/other": 400} {
-		if _, response, err := websocket.Dial(ctx, url+path, nil); err == nil || response == nil || response.StatusCode != want {
+		if _, response, err := websocket.Dial(ctx, url+path, &websocket.DialOptions{HTTPClient: apitest.Unpooled}); err == nil || response == nil || response.StatusCode != want {
 			t.Errorf("%s without sub-protocol: %v, %v", path, response, err)
 		}
 	}
@@ -163,7 +163,7 @@ func TestAWebSocketOutlivesSilenceAndHeedsOrigins(t *testing.T) {
 	s, _ := start(t, server.Config{MQTT: server.MQTTConfig{WebSocketListen: "127.0.0.1:0", WebSocketOrigins: []string{"https://shop.example"}}})
 	_, _, web := s.MQTTAddrs()
 	from := func(origin string) (*websocket.Conn, *http.Response, error) {
-		return websocket.Dial(t.Context(), "ws://"+web[0].String()+"/ws", &websocket.DialOptions{Subprotocols: []string{"mqtt"}, HTTPHeader: http.Header{"Origin": {origin}}})
+		return websocket.Dial(t.Context(), "ws://"+web[0].String()+"/ws", &websocket.DialOptions{HTTPClient: apitest.Unpooled, Subprotocols: []string{"mqtt"}, HTTPHeader: http.Header{"Origin": {origin}}})
 	}
 	if _, answer, err := from("https://other.example"); answer == nil || answer.StatusCode != http.StatusForbidden {
 		t.Errorf("another origin: %v", err)
