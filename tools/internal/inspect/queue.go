@@ -130,7 +130,7 @@ func showQueue(j *logscan.Job) error {
 		state.Published, state.Left = nil, nil
 	}
 	if at != (logscan.Position{}) {
-		state.Complete, state.Gap = 1, reader.Gap(nil, new(logquery.Selection))
+		state.Complete, state.Gap = 1, reader.PastGap(nil, []string{q.Host}, []string{q.Name})
 		if state.Gap != nil {
 			state.Complete = segment.LSN(state.Gap.From)
 		}
