@@ -212,7 +212,7 @@ type compaction struct {
 func (r *compaction) run(inputs []*segmentFile, path string) (*segmentFile, error) {
 	l, newest := r.log, inputs[len(inputs)-1]
 	header := segment.OldHeader{
-		Shard: l.cfg.Shard, Required: segment.RequiredInOldFiles | l.cfg.layout(), Epoch: newEpoch(newest.epoch >> 32),
+		Shard: l.cfg.Shard, Required: segment.RequiredInOldFiles | layoutFeatures, Epoch: newEpoch(newest.epoch >> 32),
 		First: inputs[0].base, Last: newest.lastLSN(), Created: time.Now().UnixMilli(),
 	}
 	switch {

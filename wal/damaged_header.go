@@ -41,14 +41,14 @@ func (l *Log) rewriteHeader(c *candidate) error {
 	}
 	defer file.Close()
 	header := segment.AppendHeader(nil, segment.Header{
-		Shard: l.cfg.Shard, Required: segment.RequiredInSegments | l.cfg.layout() | c.header.Required&(segment.FeatureContinues|segment.FeatureReplicated),
+		Shard: l.cfg.Shard, Required: segment.RequiredInSegments | layoutFeatures | c.header.Required&(segment.FeatureContinues|segment.FeatureReplicated),
 		Epoch: c.header.Epoch, Base: c.base,
 		Created: time.Now().UnixMilli(), FileSize: c.size,
 	})
 	if c.old != nil {
 		required := segment.RequiredInOldFiles | c.header.Required&(segment.FeatureContinues|segment.FeatureMessagesOnly|segment.FeatureSelective|segment.FeatureComplete)
 		if c.old.footer.Digest != 0 { // only the selective layout has one
-			required |= l.cfg.layout()
+			required |= layoutFeatures
 		}
 		header = segment.AppendOldHeader(nil, segment.OldHeader{
 			Shard: l.cfg.Shard, Required: required,

@@ -29,8 +29,6 @@ type Member struct {
 	Inventory string
 	// Heads, if set, spares Open the reading of sealed files. The log keeps it up to date.
 	Heads *Heads
-	// Upgraded, if set, reports whether all members know [segment.FeatureLinkKinds]. Until then, new files lack that bit. It must not call the log.
-	Upgraded func() bool
 	// Failed is called like Config.OnFailure.
 	Failed func(error)
 }
@@ -99,17 +97,12 @@ func (l *Log) announceRetiring(n int) error {
 	return m.Retiring(list[n].base, reached)
 }
 
-// layout returns the feature bits of the layout in which files of both kinds are written now.
-func (c *Config) layout() uint64 {
-	if m := c.Member; m != nil && (m.Upgraded == nil || !m.Upgraded()) {
-		return segment.FeatureSelective
-	}
-	return segment.FeatureSelective | segment.FeatureLinkKinds
-}
+// layoutFeatures are the feature bits of the layout in which files of both kinds are written.
+const layoutFeatures = segment.FeatureSelective | segment.FeatureLinkKinds
 
 // requiredFeatures returns the feature bits of a new segment.
 func (l *Log) requiredFeatures(continues bool) uint64 {
-	required := segment.RequiredInSegments | l.cfg.layout()
+	required := segment.RequiredInSegments | layoutFeatures
 	if continues {
 		required |= segment.FeatureContinues
 	}

@@ -124,7 +124,7 @@ func (m *repairer) header(from, to segment.LSN, epoch uint64, next *segmentFile)
 	}
 	m.epoch = newEpoch(count)
 	return segment.OldHeader{
-		Shard: m.log.cfg.Shard, Required: segment.RequiredInOldFiles | m.log.cfg.layout(), Epoch: m.epoch,
+		Shard: m.log.cfg.Shard, Required: segment.RequiredInOldFiles | layoutFeatures, Epoch: m.epoch,
 		First: from, Last: to, Created: time.Now().UnixMilli(),
 	}
 }

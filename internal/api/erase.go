@@ -128,7 +128,7 @@ type EraseSearch struct {
 	// Blind has the doubts about messages whose publishers or outcomes this node's log has lost, and BlindFrom the oldest of those messages.
 	Blind     []string `json:"blind"`
 	BlindFrom uint64   `json:"blind_from"`
-	// CompleteFrom is where the node's complete history begins. It is 0 from release 40f479cc, whose selection is wider.
+	// CompleteFrom is where the node's complete history begins.
 	CompleteFrom uint64 `json:"complete_from"`
 }
 

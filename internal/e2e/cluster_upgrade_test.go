@@ -92,7 +92,7 @@ func TestClusterIsUpgradedFromAnOlderReleaseAsItsRefusalSays(t *testing.T) {
 			first.Binary = brokertest.Binary(t)
 			first.Launch(t)
 			for _, old := range u.Others(first) {
-				first.AwaitLog(t, "node "+old.Name+" runs at feature level 8, and this version needs level 11; ")
+				first.AwaitLog(t, "node "+old.Name+" runs at feature level 11, and this version needs level 12; ")
 				storeInHost(t, old, "/")
 			}
 			if first.Probe("ready") == nil {
@@ -124,7 +124,7 @@ func (u *upgradingCluster) wantIdentified(target string) {
 func (u *upgradingCluster) awaitBaseLevel() {
 	u.t.Helper()
 	for _, n := range u.Nodes {
-		u.await("feature level 11 on node "+n.Name, func() bool { return n.Status(u.t).FeatureLevel >= 11 })
+		u.await("feature level 12 on node "+n.Name, func() bool { return n.Status(u.t).FeatureLevel >= 12 })
 	}
 }
 

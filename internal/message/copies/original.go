@@ -22,8 +22,3 @@ func OriginalOf(r segment.Record) segment.LSN {
 	link, _ := p.Link()
 	return Original(link)
 }
-
-// Plain returns as much of a link as a version without [segment.FeatureLinkKinds] can read.
-func Plain(l segment.Link) segment.Link {
-	return segment.Link{Original: Original(l), Exchange: l.Exchange}
-}

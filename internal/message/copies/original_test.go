@@ -17,8 +17,8 @@ func TestOnlyCopiesAndReplaysOfWholeRecordsAreTheSameMessage(t *testing.T) {
 		{Original: 5, Kind: segment.LinkShovel}:                     0,
 		{Original: 5, Kind: segment.LinkFile}:                       0,
 	} {
-		if got, plain := copies.Original(link), copies.Plain(link); got != want || plain != (segment.Link{Original: want}) {
-			t.Errorf("%+v: the original is %d and the plain link %+v, want %d", link, got, plain, want)
+		if got := copies.Original(link); got != want {
+			t.Errorf("%+v: the original is %d, want %d", link, got, want)
 		}
 	}
 }

@@ -42,9 +42,6 @@ func (r *request) auditPlan(p *plan.Plan, first segment.LSN) {
 	} else if undo != nil {
 		note.UndoPath, note.UndoBody = undo.Path, string(undo.Body)
 	}
-	if r.planNumber == 0 {
-		return
-	}
 	record, err := r.api.Broker.Registry().LogPlan(&note, r.author())
 	if err != nil {
 		r.api.Logger.Warn("result not recorded in the audit trail", "path", r.path, "user", r.user.Name, "error", err)
@@ -88,7 +85,7 @@ func resultText(result *api.Plan) string {
 
 // fillUndo sets the undo of a result if one of its records stands for all. It reports true if only its note can.
 func (r *request) fillUndo(p *plan.Plan, vhost string, first segment.LSN) (byNote bool) {
-	if r.planNumber == 0 || vhost == "" {
+	if vhost == "" {
 		return false
 	}
 	log := r.api.Broker.Log()

@@ -320,16 +320,11 @@ func readEraseSearch(answer *api.EraseSearch) (*erasable, error) {
 // addMember adds what another member has found. Its answer may be nil.
 func (f *erasable) addMember(node string, answer *api.EraseSearch) {
 	theirs, err := readEraseSearch(answer)
-	switch {
-	case err != nil:
+	if err != nil {
 		f.Doubts = append(f.Doubts, fmt.Sprintf("node %s could not be searched, and may have older messages than the others; repeat the command when it is back", node))
 		return
-	case theirs.CompleteFrom == 0:
-		if slices.ContainsFunc(theirs.listed.All(), func(e segment.Erased) bool { return uint64(e.LSN) < f.CompleteFrom && len(f.listed.Find(e.LSN)) == 0 }) {
-			f.Doubts = append(f.Doubts, fmt.Sprintf("node %s may have older matches than the others, but its version does not match whole words; repeat the command when it is upgraded", node))
-		}
-		return
-	case len(f.Doubts) == 0:
+	}
+	if len(f.Doubts) == 0 {
 		f.Doubts = theirs.Doubts
 	}
 	if len(f.Blind) == 0 && theirs.BlindFrom < f.CompleteFrom { // the leader has seen all about the later ones

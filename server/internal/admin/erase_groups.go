@@ -76,9 +76,6 @@ func (e *eraseRequest) inGroups(_ context.Context, r *request, answer *api.Erase
 // followLinks adds the copies that shovels have taken to other groups, and their originals. It asks each group about the messages of the
 // others, until none finds more.
 func (e *eraseRequest) followLinks(r *request, parts map[int]*erasePart, answer *api.Erase) error {
-	if !r.api.Broker.LinksGroups() {
-		return nil
-	}
 	links := crossLinks{found: map[int]*erasure.Set{}, named: map[int]*erasure.Set{}}
 	for group, p := range parts {
 		if err := links.add(group, p.found.Linked); err != nil {

@@ -92,7 +92,7 @@ func TestAnErasureDoesNotWaitForAnEarlierOneInOtherFiles(t *testing.T) {
 					f.Errorf("the file waits for %+v", shown)
 				}
 				progress := f.Broker.Internals().Store.Erasures.Progress()
-				coretest.Want(f, "the record up to which an older leader counts the node as clean", progress.CleanTo, 0)
+				coretest.Want(f, "the record up to which the node is clean", progress.CleanTo, 0)
 
 				block(f, file, false)
 				coretest.Elapse(10 * time.Second)

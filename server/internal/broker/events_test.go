@@ -70,17 +70,17 @@ func TestTracingAndItsBindingsOutlastACrash(t *testing.T) {
 	}
 }
 
-func TestATraceNamesItsMessageUnlessOlderNodesMayReadTheLog(t *testing.T) {
+func TestATraceNamesItsMessage(t *testing.T) {
 	t.Parallel()
-	leader, _ := coretest.Lead(t, broker.Config{}) // at the last release's level
-	for f, linked := range map[*coretest.Fixture]bool{coretest.Open(t): true, leader: false} {
+	leader, _ := coretest.Lead(t, broker.Config{})
+	for _, f := range []*coretest.Fixture{coretest.Open(t), leader} {
 		c := f.Client()
 		c.Durable("q")
 		c.DurableBound(traceExchange, "traces", "#")
 		trace(f, true)
 		c.SendConfirmed("q", "traced")
 		var original segment.LSN
-		var got, want segment.Link
+		var got segment.Link
 		if err := f.EachRecord(func(r segment.Record, _ []segment.QueueID) {
 			if p, err := r.Publish(); err == nil && string(p.Body) == "traced" && original == 0 {
 				original = r.LSN()
@@ -90,15 +90,12 @@ func TestATraceNamesItsMessageUnlessOlderNodesMayReadTheLog(t *testing.T) {
 		}); err != nil {
 			t.Fatal(err)
 		}
-		if linked {
-			want = segment.Link{Kind: segment.LinkTrace, Original: original, Distance: 1}
-		}
-		coretest.Want(t, "the trace's link", got, want)
+		coretest.Want(t, "the trace's link", got, segment.Link{Kind: segment.LinkTrace, Original: original, Distance: 1})
 		coretest.Want(t, "traces", c.Ready("traces"), 1)
 
 		page, _ := os.ReadFile(wal.FileOf(filepath.Join(f.Config.Data, "log"), original))
 		header, err := segment.ParseHeader(page)
-		coretest.Want(t, "the feature bit", err == nil && header.Required&segment.FeatureLinkKinds != 0, linked)
+		coretest.Want(t, "the feature bit", err == nil && header.Required&segment.FeatureLinkKinds != 0, true)
 	}
 }
 

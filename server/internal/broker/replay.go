@@ -46,9 +46,7 @@ func (s *Session) PublishReplayed(p *message.Message, to *Transfer, original amq
 		return true, nil
 	}
 	s.AllOrNone = true
-	if to != nil || c.vhost.broker.state.HasDefaultsLevel() { // without its kind, the link of an ordinary publish means a commit
-		p.Link = c.verifiedLink(p, original)
-	}
+	p.Link = c.verifiedLink(p, original)
 	if to == nil {
 		routed, err = s.Publish(p)
 	} else {

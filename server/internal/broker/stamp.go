@@ -207,6 +207,3 @@ func (b *borrowed) end() {
 	clear(b.entries)
 	*b = borrowed{to: b.to, entries: b.entries[:0], tags: b.tags[:0]}
 }
-
-// LinksGroups reports whether records may name their originals in other groups, which nodes of the last release cannot read.
-func (b *Broker) LinksGroups() bool { return b.state.HasDefaultsLevel() }

@@ -16,7 +16,6 @@ import (
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/server/internal/broker/past"
 	"github.com/millrace-mq/millrace/server/internal/broker/topology"
-	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/rigs/coldtest"
 	"github.com/millrace-mq/millrace/server/internal/rigs/simtest"
@@ -216,33 +215,5 @@ func TestANewLeaderUndoesWhatAPolicyTookFromAColdStream(t *testing.T) {
 		changeLeader()
 		c.send(5)
 		c.wantWhole()
-	})
-}
-
-func TestTheUndoOfALimitWaitsForTheLastUpgrade(t *testing.T) {
-	t.Parallel()
-	simtest.Run(t, func(s *simtest.Sim) {
-		s.RetainTime = time.Hour
-		for _, m := range s.Machines {
-			m.Level = group.LevelDefaults - 1
-		}
-		c := startColdStream(s)
-		c.send(20)
-		c.wantWhole()
-		undo := func(limit int, kind past.Kind) error {
-			return s.Leader().Connect(func(client *simtest.Client) error {
-				definition := amqp.Table{"max-length-bytes": limit, "stream-max-segment-size-bytes": coldMessageBytes}
-				s.Must(client.SetPolicy(policy.Policy{Name: "scratch", Pattern: "^s$", Priority: 1, Definition: definition}))
-				_, err := client.Undo(past.Query{Queue: "s", Kind: kind}, false)
-				return err
-			})
-		}
-		s.Must(s.Leader().Connect(func(client *simtest.Client) error {
-			_, err := client.DeleteQueue("s", false, false)
-			return err
-		}))
-		s.Must(undo(1, past.Deletion))
-		simtest.Pass(15 * time.Second)
-		s.WantError(undo(100*coldMessageBytes, past.Limit), "needs all nodes of the cluster to be upgraded")
 	})
 }

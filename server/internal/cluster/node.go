@@ -292,7 +292,7 @@ func (n *Node) greeting(purpose string) greeting {
 	n.mu.Lock()
 	g := greeting{
 		For: purpose, Group: n.cfg.Group, Peers: n.cfg.Peers.Listed(), Cluster: n.mu.cluster, Member: n.mu.cluster != "", HasData: n.mu.hasData,
-		Level: n.cfg.level, Hub: true, Layout: n.mu.layout.Version(),
+		Level: n.cfg.level, Layout: n.mu.layout.Version(),
 	}
 	r := n.mu.replica
 	n.mu.Unlock()

@@ -15,7 +15,7 @@ func (n *Node) checkVersion(peer string, theirs *greeting) error {
 		return nil
 	}
 	err := fmt.Errorf("node %s runs at feature level %d, and this version needs level %d; "+
-		"upgrade the cluster to version 0.2.0 first, or stop all nodes and upgrade them together", peer, theirs.Level, group.BaseLevel)
+		"upgrade the cluster to version 0.3.0 first, or stop all nodes and upgrade them together", peer, theirs.Level, group.BaseLevel)
 	if n.cfg.Peers.refusals.due(peer) {
 		n.logger.Error("refusing a peer of an older version", "node", peer, "error", err)
 	}

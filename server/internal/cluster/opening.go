@@ -50,7 +50,6 @@ func (r *replica) newOpening(term uint64) *opening {
 		Term: term, Appended: o.appended, Needed: o.needed, Failed: r.cancel, Opened: o.checkExtent, Retiring: o.moveExtent,
 		Committed: func() segment.LSN { return segment.LSN(r.safe.Load()) },
 		Inventory: r.node.folder.join(inventoryName), Heads: r.node.heads,
-		Upgraded: func() bool { return o.Level() >= group.LevelDefaults },
 	}
 	if term != 0 {
 		o.leadership.init()

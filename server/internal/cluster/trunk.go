@@ -167,7 +167,7 @@ func (r *replica) shareLocked(p *peer, kind byte, payload []byte) bool {
 func (h *Hub) serveTrunk(ctx context.Context, in *Incoming) {
 	c := in.conn
 	defer c.close()
-	if !in.answer(ctx, &greeting{Hub: true}) {
+	if !in.answer(ctx, &greeting{}) {
 		return
 	}
 	var visited *hubRun

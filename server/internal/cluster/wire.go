@@ -54,8 +54,6 @@ type greeting struct {
 	Peers []string `json:"peers"` // sorted
 	// Addresses has those of the listed nodes and the members, by name.
 	Addresses map[string]string `json:"addresses,omitempty"`
-	// Hub is always set, because version 0.2.0 uses a trunk only if its peer sets it.
-	Hub bool `json:"hub,omitempty"`
 
 	// Cluster and ID are set by a member, and by a node that asks to become one.
 	Cluster string     `json:"cluster,omitempty"`

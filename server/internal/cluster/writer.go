@@ -205,7 +205,6 @@ func (r *replica) apply(w write) error {
 		if !r.writes.hasLater(func(later write) bool { return later.arrival != nil }) { // raft has a newer membership then
 			r.raft.ApplyChange(c.confChange())
 		}
-		r.notifyLeased = r.notifyLeased || c.Op == opLevel // the broker then reads the level
 		if c.Op == opRemove {
 			r.forgetLocked(c.ID)
 		}

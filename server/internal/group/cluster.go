@@ -7,7 +7,7 @@ import (
 
 // BaseLevel is the feature level of the last release. Every running member has it, because a node refuses older peers. So only a feature of
 // a higher level has to check [Cluster.Level].
-const BaseLevel = 11
+const BaseLevel = 12
 
 // LevelDefaults is the feature level of the records and fields that came with the safe defaults of 0.3.0.
 const LevelDefaults = 12
@@ -19,7 +19,6 @@ type Erasing struct {
 	// Holds says what still has the bytes of later ones. It is empty if the node knows of none.
 	Holds string `json:"holds,omitempty"`
 	// Later says that for single erasures after CleanTo, by their records. An empty text means that the node has no bytes of that one.
-	// Nodes below LevelDefaults neither send nor read it.
 	Later map[segment.LSN]string `json:"later,omitempty"`
 	// NeedsRecord says that the node cannot go on until the leader appends a record, of any kind.
 	NeedsRecord bool `json:"needs_record,omitempty"`
@@ -124,7 +123,7 @@ func (t *Term) Commit(lsn segment.LSN) {
 	}
 }
 
-// LeaseRenewed tells the term that Leased is true again, or that Full or Level has changed.
+// LeaseRenewed tells the term that Leased is true again, or that Full has changed.
 func (t *Term) LeaseRenewed() {
 	if t.cfg.OnLease != nil {
 		t.cfg.OnLease()

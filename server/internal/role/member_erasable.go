@@ -15,7 +15,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/role/relay"
 )
 
-// erasablePath is where a leader has another node search its log for an erasure. Nodes of release 40f479cc fix the format for as long as
+// erasablePath is where a leader has another node search its log for an erasure. Nodes of the last release fix the format, because
 // they may be members: the request is a list of the query's parameters as "--name=value", and the answer is an [api.EraseSearch].
 const erasablePath = "/cluster/erasable"
 
@@ -66,7 +66,7 @@ func encodeErasable(q *logquery.Query) []byte {
 	if q.Group.Given {
 		parameters.Set("group", q.Group.String())
 	}
-	if len(q.Linked) > 0 { // only nodes that know this parameter make links between groups
+	if len(q.Linked) > 0 {
 		linked, _ := json.Marshal(q.Linked) // numbers and bytes always encode
 		parameters.Set("linked", string(linked))
 		parameters.Set("only-linked", strconv.FormatBool(q.OnlyLinked))

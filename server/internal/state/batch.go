@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/millrace-mq/millrace/internal/message"
-	"github.com/millrace-mq/millrace/internal/message/copies"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/queue"
@@ -115,9 +114,7 @@ func (b *Batch) write(h *Host, p *message.Message, r *Route, transient bool) (si
 		Keys: p.Keys, Header: p.Header.Raw, BodySize: p.Size(), Due: p.Due,
 	}
 	if p.Link.Exists() {
-		if head.Link = p.Link; !p.Link.IsPlain() && !h.of.HadDefaultsLevel() {
-			head.Link = copies.Plain(p.Link)
-		}
+		head.Link = p.Link
 	}
 	if len(r.Queues) == 0 {
 		head.Flags |= segment.FlagUnroutable

@@ -21,10 +21,8 @@ func (h *Host) Commit(log Log, may func() error, changes ...*Change) (last segme
 	}
 	for _, c := range changes {
 		c.VHost, c.Routine = h.ID, h.isRoutine(c)
-		c.Bounded = c.Op == schema.DeleteQueue && c.Removal != nil && h.of.isBounded() && h.of.HadDefaultsLevel()
-		if h.of.HadDefaultsLevel() {
-			c.Command = h.commands.numberOf(c, now)
-		}
+		c.Bounded = c.Op == schema.DeleteQueue && c.Removal != nil && h.of.isBounded()
+		c.Command = h.commands.numberOf(c, now)
 		c.Definition = h.definitionOf(c)
 		h.prepare(c)
 		s.encoded = c.AppendTo(s.encoded[:0])

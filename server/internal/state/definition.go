@@ -42,11 +42,11 @@ func (h *Host) definitionOf(c *Change) (entries []byte) {
 	switch {
 	case c.Op == schema.Unbind && byUser && !c.Routine:
 		exchanges = appendExchanges(nil, &c.Binding)
-	case c.Op == schema.NoteRemoval && c.Note.Before != nil && h.of.HadDefaultsLevel():
+	case c.Op == schema.NoteRemoval && c.Note.Before != nil:
 		if q, exists := routes.Queue(c.Queue.Name); exists && q.ID == c.Queue.ID && q.AsStream().State().Cold != nil {
 			put(Change{Op: schema.NoteStream, Queue: q.Declaration, Stream: &queue.StreamState{Cold: q.AsStream().State().Cold}})
 		}
-	case (c.Op == schema.PutPolicy || c.Op == schema.DeletePolicy) && h.of.HadDefaultsLevel():
+	case c.Op == schema.PutPolicy || c.Op == schema.DeletePolicy:
 		if former, exists := h.Topology.Policies.Policy(c.Policy.Name, c.Policy.Operator); exists {
 			put(Change{Op: schema.PutPolicy, Policy: former})
 		} else {

@@ -32,10 +32,9 @@ func (s *State) Erased() *erasure.Set {
 	return all
 }
 
-// KeepErased logs that some messages stay erased, and applies that. No queue may have them. It does nothing while a node of the cluster would
-// refuse the record. Only a leader calls it.
+// KeepErased logs that some messages stay erased, and applies that. No queue may have them. Only a leader calls it.
 func (s *State) KeepErased(log Log, erased *erasure.Set) error {
-	if erased == nil || !s.HasDefaultsLevel() {
+	if erased == nil {
 		return nil
 	}
 	batch, packed := segment.Batch{Vital: true}, erased.Pack()

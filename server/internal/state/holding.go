@@ -112,13 +112,12 @@ func (h *Host) holdOnce(log Log, route *atomic.Pointer[Route], purpose queue.Hol
 	if route.Load() != nil {
 		return nil
 	}
-	optIn := h.of.HasDefaultsLevel()
 	h.Topology.Lock()
 	defer h.Topology.Unlock()
 	if route.Load() != nil || h.Topology.Deleted {
 		return nil
 	}
-	_, err := h.Commit(log, nil, &Change{Op: schema.DeclareHolding, holds: purpose, optIn: optIn})
+	_, err := h.Commit(log, nil, &Change{Op: schema.DeclareHolding, holds: purpose, optIn: true})
 	return err
 }
 

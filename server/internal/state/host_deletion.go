@@ -52,14 +52,12 @@ const maxHostDefinition = 64 << 20
 // Define fills in Topology, Transactions and HadKeys. The caller must hold the topology lock.
 func (d *HostDeletion) Define(h *Host) {
 	d.VHost.Headers = h.Headers() // an undo declares new hidden queues, which inherit nothing
-	if h.of.HadDefaultsLevel() {
-		for branch := range h.Branches.List(XABranches | OpenMessages) {
-			if branch.Outcome == Undecided {
-				d.Transactions++
-			}
+	for branch := range h.Branches.List(XABranches | OpenMessages) {
+		if branch.Outcome == Undecided {
+			d.Transactions++
 		}
-		d.HadKeys = h.Windows.hasKeys()
 	}
+	d.HadKeys = h.Windows.hasKeys()
 	all := h.Inventory()
 	for _, p := range slices.Concat(all.Policies.List(false), all.Policies.List(true)) {
 		d.Topology = append(d.Topology, &Change{Op: schema.PutPolicy, Policy: p})

@@ -59,9 +59,6 @@ func (m *move) reportLeftovers(ctx context.Context, b vhostMove) error {
 	if left != "" {
 		command.Undone(m.command, "%s: %s", b.from, left)
 	}
-	if client.ClosedWith(err, amqp.NotFound) || client.ClosedWith(err, amqp.CommandInvalid) { // 0.2.0 does not know the question
-		return nil
-	}
 	return err
 }
 

@@ -114,7 +114,7 @@ func (t *Tier) findPiece(finder *cold.Finder, part *cold.Part, from, limit cold.
 func (s *logSource) findPieces(finder *cold.Finder, part *cold.Part, from, limit cold.Point) ([]piece, error) {
 	t := s.tier
 	p, err := t.findPiece(finder, part, from, limit)
-	if err != nil || p.place != misplaced || t.cfg.Writer == nil || !t.cfg.Store.HasDefaultsLevel() {
+	if err != nil || p.place != misplaced || t.cfg.Writer == nil {
 		return []piece{p}, err
 	}
 	return s.replace(p)
