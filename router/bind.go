@@ -12,8 +12,8 @@ func (r *Router[Q]) CheckBind(b Binding) (exists bool, err error) {
 	return false, x.check(&b)
 }
 
-// Bind adds a binding; one that is there already is left alone (EXCH-20). A missing source is
-// reported before a missing destination (EXCH-21).
+// Bind adds a binding. One that is there already is left alone (EXCH-20), unless b suspends or resumes it; then b replaces it. A missing
+// source is reported before a missing destination (EXCH-21).
 func (r *Router[Q]) Bind(b Binding) (added bool, err error) {
 	x, destination, err := r.ends(&b)
 	if err != nil {
@@ -21,7 +21,7 @@ func (r *Router[Q]) Bind(b Binding) (added bool, err error) {
 	}
 	arguments := r.arguments.of(b.Arguments)
 	old := x.bindings[identity{b.DestinationKind, b.Destination, b.Key, arguments.canonical}]
-	if old != nil && old.destination.linked(now) {
+	if old != nil && old.destination.linked(now) && old.declared.Suspended == b.Suspended {
 		r.arguments = argumentsCache{}
 		return false, nil
 	}
@@ -31,13 +31,13 @@ func (r *Router[Q]) Bind(b Binding) (added bool, err error) {
 		r.arguments = argumentsCache{}
 		return false, err
 	}
-	if old != nil { // to a queue or exchange of the same name, which was unlinked
+	x.live++        // first, or an auto-delete source would go with the old binding
+	if old != nil { // it is replaced, or leads to an unlinked queue or exchange of the same name
 		r.removeBinding(old, &removal[Q]{})
 	}
 	x.bindings[made.identity()] = made
 	destination.attach(made)
 	r.match(made, arguments.footprint)
-	x.live++
 	r.listed.bindings.set(made, struct{}{})
 	x.reportChange(made, true)
 	r.changed()
@@ -71,6 +71,11 @@ func (r *Router[Q]) ends(b *Binding) (*exchange[Q], *vertex[Q], error) {
 func (r *Router[Q]) HasBinding(b Binding) bool {
 	x, ok := r.exchanges[b.Source]
 	return ok && x.binding(b.identity()) != nil
+}
+
+// IsSuspended reports whether the very binding is there and is suspended.
+func (r *Router[Q]) IsSuspended(b Binding) bool {
+	return r.HasBinding(b) && r.exchanges[b.Source].binding(b.identity()).declared.Suspended
 }
 
 // binding finds a binding whose destination is still there.

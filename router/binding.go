@@ -22,7 +22,7 @@ func (k Kind) String() string {
 	return "queue"
 }
 
-// Binding describes a binding; all its fields but Maker are its identity (EXCH-20). The router keeps
+// Binding describes a binding; all its fields but Maker and Suspended are its identity (EXCH-20). The router keeps
 // the argument map it is given: it must not be changed afterwards.
 type Binding struct {
 	Source          string
@@ -32,6 +32,8 @@ type Binding struct {
 	Arguments       map[string]any
 	// Maker names the user who made the binding, or is empty. The router only stores it.
 	Maker string
+	// Suspended bindings match no message. They are listed, and keep an auto-delete exchange alive, like any other.
+	Suspended bool
 }
 
 // Same reports whether two descriptions name one binding. Integers of equal value are equal, whatever their types.

@@ -362,3 +362,26 @@ func TestListingIsOrderedAndKeepsWhatWasGiven(t *testing.T) {
 		break
 	}
 }
+
+func TestASuspendedBindingMatchesNothingAndKeepsItsExchange(t *testing.T) {
+	for _, kind := range []string{router.Direct, router.Fanout, router.Topic, router.Headers, router.ConsistentHash, router.ModulusHash, router.Random} {
+		r := router.New[string]()
+		b := router.Binding{Source: "x", Destination: "q", Key: "1"}
+		if _, err := r.Declare(router.Exchange{Name: "x", Type: kind, AutoDelete: true}); err != nil || r.AddQueue("q", "q") != nil {
+			t.Fatal(err)
+		}
+		for _, b.Suspended = range []bool{false, true, false, true} {
+			_, err := r.Bind(b)
+			m := router.Message{Exchange: []byte("x"), Key: []byte("1")}
+			queues, _, _ := r.Route(nil, &m, new(router.Scratch[string]))
+			why, _ := r.Explain(&m)
+			if err != nil || r.IsSuspended(b) != b.Suspended || (len(queues) == 0) != b.Suspended || len(why.Queues) != len(queues) {
+				t.Errorf("%s, suspended %v: routed to %v, explained as %v, error %v", kind, b.Suspended, queues, why.Queues, err)
+			}
+		}
+		removed, err := r.Unbind(b)
+		if err != nil || len(removed.Exchanges) != 1 || r.Footprint() != router.New[string]().Footprint() {
+			t.Errorf("%s: removed %+v, error %v, footprint %v", kind, removed, err, r.Footprint())
+		}
+	}
+}

@@ -127,6 +127,9 @@ func (e *explainer[Q]) ask(x *exchange[Q], at *Step) ([]Binding, error) {
 	}
 	var found []*binding[Q]
 	for _, b := range x.bindings {
+		if b.declared.Suspended {
+			continue
+		}
 		// Matched destinations are marked. Of several bindings to one destination, not all need have matched.
 		if at.Chance || s.marks[b.destination.self.id] == visit && e.took(x, matcher, b) && b.passesGuard(e.message) {
 			found = append(found, b)

@@ -73,11 +73,13 @@ func (b *Binding) footprint(kind string, arguments Footprint) Footprint {
 	return f
 }
 
-// match adds a binding to its source's matcher, and to the footprint.
+// match adds a binding to its source's matcher unless it is suspended, and to the footprint.
 func (r *Router[Q]) match(b *binding[Q], arguments Footprint) {
 	before := matcherBytes[Q](b.source.matcher)
-	r.footprint.Heap += b.addGuard()
-	b.source.matcher.add(b)
+	if !b.declared.Suspended {
+		r.footprint.Heap += b.addGuard()
+		b.source.matcher.add(b)
+	}
 	r.footprint = r.footprint.Plus(b.footprint(arguments))
 	r.footprint.Heap += matcherBytes[Q](b.source.matcher) - before
 }
@@ -85,8 +87,10 @@ func (r *Router[Q]) match(b *binding[Q], arguments Footprint) {
 // unmatch reverses match.
 func (r *Router[Q]) unmatch(b *binding[Q]) {
 	before := matcherBytes[Q](b.source.matcher)
-	b.source.matcher.remove(b)
-	r.footprint.Heap -= b.removeGuard()
+	if !b.declared.Suspended {
+		b.source.matcher.remove(b)
+		r.footprint.Heap -= b.removeGuard()
+	}
 	r.footprint = r.footprint.Minus(b.footprint(TableFootprint(b.declared.Arguments)))
 	r.footprint.Heap += matcherBytes[Q](b.source.matcher) - before
 }

@@ -2,8 +2,8 @@ package router
 
 import "slices"
 
-// Watcher follows the bindings from one exchange. Its methods are called with the owner's write lock held, so they must be quick and must
-// not call the router.
+// Watcher follows the bindings from one exchange. A suspended binding counts as removed. The methods are called with the owner's write
+// lock held, so they must be quick and must not call the router.
 type Watcher interface {
 	// Changed reports a binding that was added or removed. The bindings of an unlinked destination are reported when they are swept.
 	Changed(b Binding, added bool)
@@ -20,7 +20,9 @@ func (r *Router[Q]) Watch(exchange string, w Watcher) (present []Binding, stop f
 	}
 	present = make([]Binding, 0, len(x.bindings))
 	for _, b := range x.bindings {
-		present = append(present, b.declared)
+		if !b.declared.Suspended {
+			present = append(present, b.declared)
+		}
 	}
 	x.watchers = append(x.watchers, w)
 	return present, func() { x.watchers = slices.DeleteFunc(x.watchers, func(other Watcher) bool { return other == w }) }, nil
@@ -30,6 +32,9 @@ func (r *Router[Q]) Watch(exchange string, w Watcher) (present []Binding, stop f
 func (b *Binding) Criteria() string { return string(appendText(nil, b.Key)) + canonical(b.Arguments) }
 
 func (x *exchange[Q]) reportChange(b *binding[Q], added bool) {
+	if b.declared.Suspended {
+		return
+	}
 	for _, w := range x.watchers {
 		w.Changed(b.declared, added)
 	}

@@ -76,7 +76,7 @@ func (f *Fields) Exchange() router.Exchange {
 // Binding returns the binding of a Bind or Unbind operation.
 func (f *Fields) Binding() router.Binding {
 	b := router.Binding{Source: f.Text("source"), Destination: f.Text("destination"), Key: f.Text("routing_key"), Arguments: f.Arguments()}
-	b.Maker = Optional[string](f, "maker")
+	b.Maker, b.Suspended = Optional[string](f, "maker"), Optional[bool](f, "suspended")
 	if f.Text("destination_type") == router.ToExchange.String() {
 		b.DestinationKind = router.ToExchange
 	}

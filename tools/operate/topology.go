@@ -93,4 +93,6 @@ func bindingCommands() []*cobra.Command {
 }
 
 // bindingKeyColumn shows an MQTT filter as it was typed. Its routing key may contain escapes.
-var bindingKeyColumn = left("ROUTING KEY", func(o object) string { return cmp.Or(o.text("arguments.x-mqtt-filter"), o.text("routing_key")) })
+var bindingKeyColumn = left("ROUTING KEY", func(o object) string {
+	return cmp.Or(o.text("arguments.x-mqtt-filter"), o.text("routing_key")) + onlyIf(o.flag("suspended"), " (suspended)")
+})

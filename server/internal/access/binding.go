@@ -16,39 +16,57 @@ func (c *Cache) Maker() string {
 	return c.who.User
 }
 
+// DestinationOf returns the queue or the exchange that a binding leads to.
+func DestinationOf(b *router.Binding) Resource {
+	if b.DestinationKind == router.ToExchange {
+		return Exchange(b.Destination)
+	}
+	return Queue(b.Destination)
+}
+
 // Leaks reports whether a binding brings a user messages that the user may not read: the destination is permitted, but the source is not.
 // isTopic says that the source is a topic exchange.
 func (s *State) Leaks(user, vhost string, b *router.Binding, isTopic bool) bool {
-	who, destination := Subject{User: user, VHost: vhost}, Queue(b.Destination)
-	p := s.permission(user, vhost)
-	if p == nil {
-		return false
-	}
-	// A match that takes too long is no reason to delete a binding.
-	refuses := func(allowed bool, err error) bool { return !allowed && err == nil }
-	refused := refuses(p.allowsTo(who, Read, Exchange(b.Source))) ||
-		isTopic && refuses(s.topicPermission(user, vhost, b.Source).allowsTo(who, Read, b.Source, b.Key)) ||
-		b.Source == router.EventExchange && vhost == router.EventVHost && !s.mayReadEvents(who, b.Source)
-	if b.DestinationKind == router.ToExchange {
-		destination = Exchange(b.Destination)
-	}
-	return refused && p.check(who, Read, destination) == nil
+	// A match that takes too long is no reason to suspend a binding.
+	allowed, err := s.allowsSource(user, vhost, b, isTopic)
+	return !allowed && err == nil && s.permission(user, vhost).check(Subject{User: user, VHost: vhost}, Read, DestinationOf(b)) == nil
 }
 
-// Narrowed reports whether the step from before to s may have made a binding leak in a virtual host. topics has the exchanges for which the
-// changed users have topic permissions.
-func (s *State) Narrowed(before *State, vhost string) (topics map[string]bool, narrowed bool) {
-	topics, narrowed = make(map[string]bool), vhost == router.EventVHost && len(before.vhosts) == 1 && len(s.vhosts) > 1
+// MayReadSource reports whether a user may read the messages that a binding takes from its source. isTopic is as for [State.Leaks].
+func (s *State) MayReadSource(user, vhost string, b *router.Binding, isTopic bool) bool {
+	allowed, _ := s.allowsSource(user, vhost, b, isTopic)
+	return allowed
+}
+
+// allowsSource returns an error if a match takes too long, unless another permission refuses the source.
+func (s *State) allowsSource(user, vhost string, b *router.Binding, isTopic bool) (bool, error) {
+	who, p := Subject{User: user, VHost: vhost}, s.permission(user, vhost)
+	if p == nil || b.Source == router.EventExchange && vhost == router.EventVHost && !s.mayReadEvents(who, b.Source) {
+		return false, nil
+	}
+	allowed, err := p.allowsTo(who, Read, Exchange(b.Source))
+	if isTopic && (allowed || err != nil) {
+		if topic, slow := s.topicPermission(user, vhost, b.Source).allowsTo(who, Read, b.Source, b.Key); !topic {
+			return false, slow
+		}
+	}
+	return allowed, err
+}
+
+// AffectsBindings reports whether the step from before to s may suspend or resume a binding in a virtual host. topics has the exchanges for
+// which the changed users have topic permissions.
+func (s *State) AffectsBindings(before *State, vhost string) (topics map[string]bool, affects bool) {
+	topics, affects = make(map[string]bool), vhost == router.EventVHost && (len(before.vhosts) == 1) != (len(s.vhosts) == 1)
 	for name, a := range s.users {
 		if a == before.users[name] || a.permissions[vhost] == nil {
 			continue
 		}
-		narrowed = true
+		affects = true
 		for key := range a.topics {
 			topics[key.exchange] = topics[key.exchange] || key.vhost == vhost
 		}
 	}
-	return topics, narrowed
+	return topics, affects
 }
 
 // Namesakes returns the users who would mistake an MQTT topic for one of their own. In a plain key, the level "ann.smith" looks like the

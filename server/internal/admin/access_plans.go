@@ -225,10 +225,10 @@ func (r *request) describeClients(p *plan.Plan, c *proposal) {
 		r.addLossesOfClosing(p, slices.DeleteFunc(r.api.Monitor.Connections(), func(conn monitor.Connection) bool { return !closed[conn.Connection] }))
 	}
 	for _, h := range r.api.Broker.Hosts() {
-		for _, b := range r.api.Broker.In(h).PredictUnbinding(c.before, c.after) {
+		for _, b := range r.api.Broker.In(h).PredictSuspensions(c.before, c.after) {
 			subject := fmt.Sprintf("the binding from exchange %q to %s %q with key %q", b.Source, b.DestinationKind, b.Destination, b.Key)
 			p.Add(api.Step{
-				Kind: api.Loses, Subject: subject, Verb: "deleted", Detail: ", because its user may no longer read those messages",
+				Kind: api.Loses, Subject: subject, Verb: "suspended", Detail: ", until its user may read those messages again",
 				VHost: h.Name, Object: b.Destination, ID: subject,
 			})
 		}

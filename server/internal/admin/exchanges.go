@@ -155,6 +155,12 @@ var bindingColumns = columns[binding]{
 	"routing_key":      func(_ *request, b *binding) any { return plain(b.Key) },
 	"arguments":        func(_ *request, b *binding) any { return plainTable(b.Arguments) },
 	"properties_key":   func(_ *request, b *binding) any { return propertiesKey(&b.Binding) },
+	"suspended": func(_ *request, b *binding) any {
+		if !b.Suspended {
+			return absent{}
+		}
+		return true
+	},
 }
 
 // bindings are those that pass. Each queue is bound to the default exchange by its name.

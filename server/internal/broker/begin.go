@@ -51,8 +51,8 @@ func (b *Broker) begin() error {
 		}
 		b.recovery.Queues += len(vh.Queues.ByID) - len(vh.Topology.Holding)
 	}
-	if err := b.registry.UnbindWithdrawn(nil); err != nil { // a full disk must not prevent the start
-		b.logger.Error("cannot remove the bindings of withdrawn permissions", "error", err)
+	if err := b.registry.ReviewBindings(nil); err != nil { // a full disk must not prevent the start
+		b.logger.Error("cannot suspend or resume the bindings of changed permissions", "error", err)
 	}
 	return nil
 }

@@ -128,6 +128,9 @@ func (c *Change) AppendTo(dst []byte) []byte {
 		dst = c.appendOperation(dst)
 		dst = amqp.AppendTextField(dst, "routing_key", c.Binding.Key)
 		dst = amqp.AppendTextField(dst, "source", c.Binding.Source)
+		if c.Op == schema.Bind && c.Binding.Suspended {
+			dst = amqp.AppendFlagField(dst, "suspended", true)
+		}
 	case schema.PutPolicy:
 		dst = c.By.AppendTo(dst)
 		dst = c.appendOperation(dst)

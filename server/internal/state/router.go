@@ -19,6 +19,7 @@ type Router interface {
 	Exchange(name string) (router.Exchange, bool)
 	Exchanges() iter.Seq[router.Exchange]
 	HasBinding(router.Binding) bool
+	IsSuspended(router.Binding) bool
 	SomeBindings(kind router.Kind, name string, most int) []router.Binding
 
 	CheckDeclare(router.Exchange) (exists bool, err error)

@@ -71,6 +71,7 @@ type bindingLine struct {
 	DestinationKind string          `json:"destination_type"`
 	Key             string          `json:"routing_key"`
 	Arguments       json.RawMessage `json:"arguments"`
+	Suspended       bool            `json:"suspended,omitempty"`
 }
 
 func showBindings(j *logscan.Job) error {
@@ -144,7 +145,7 @@ func (a *bindingsQuery) find(t *history.Topology, at history.Moment) (found []bi
 			x, _ := exchanges.Exchange(b.Source)
 			found = append(found, bindingLine{
 				Kind: "binding", VHost: host, Source: b.Source, Type: x.Type, Destination: b.Destination, DestinationKind: b.DestinationKind.String(),
-				Key: b.Key, Arguments: json.RawMessage(render.Text(amqp.Table(b.Arguments))),
+				Key: b.Key, Arguments: json.RawMessage(render.Text(amqp.Table(b.Arguments))), Suspended: b.Suspended,
 			})
 		}
 	}
@@ -191,6 +192,9 @@ func (s *bindingsState) print(out io.Writer, found []bindingLine) error {
 		key := display.Name(b.Key)
 		if string(b.Arguments) != "{}" {
 			key += " " + string(b.Arguments)
+		}
+		if b.Suspended {
+			key += " (suspended)"
 		}
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s %s\n", display.Name(b.VHost), display.Name(display.Exchange(b.Source)), cmp.Or(b.Type, "–"), key, b.DestinationKind, display.Name(b.Destination))
 	}

@@ -142,7 +142,7 @@ func (o Outage) search(h History, reader *reader, last segment.LSN) (*outageSear
 		return h.changes(r, func(c *state.Change) {
 			key, made := c.Binding.DestinationKind.String()+bindingKey(&c.Binding), madeBinding{c.Binding, r.LSN(), r.Time()}
 			switch missing, wanted := unseen[key]; {
-			case c.Op != schema.Bind || !wanted:
+			case c.Op != schema.Bind || c.Binding.Suspended || !wanted:
 				return
 			case missing:
 				s.leaving = append(s.leaving, made)

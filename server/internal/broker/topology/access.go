@@ -174,8 +174,8 @@ func (r *Registry) logAccessLocked(author access.Author, changes []access.Change
 		return 0, fmt.Errorf("change users or permissions: %w", err)
 	}
 	// This comes before the events, which such a binding might pass on. The next start repeats it.
-	if err := r.UnbindWithdrawn(before); err != nil {
-		r.cfg.Logger.Error("cannot remove the bindings of withdrawn permissions", "error", err)
+	if err := r.ReviewBindings(before); err != nil {
+		r.cfg.Logger.Error("cannot suspend or resume the bindings of changed permissions", "error", err)
 	}
 	if r.isDirectory() { // a copy would repeat the events, without their author
 		r.cfg.Events.ChangedAccess(before, changes, author)

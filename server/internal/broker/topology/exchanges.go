@@ -158,8 +158,8 @@ func (c *Caller) bind(b router.Binding) error {
 			exists, err = c.checkBindLocked(&b)
 		}
 	}
-	lsn := h.of.cfg.Log().Last() // another client's binding may not be on disk yet
-	if err == nil && !exists {
+	lsn := h.of.cfg.Log().Last()                                     // another client's binding may not be on disk yet
+	if err == nil && (!exists || h.Topology.Router.IsSuspended(b)) { // the caller may read the source, and becomes the maker
 		lsn, err = h.commit(&state.Change{Op: schema.Bind, Binding: b, By: c.author()})
 	}
 	durable := h.durable(&b)

@@ -38,7 +38,7 @@ func (h *Host) commitIf(may func() error, changes ...*state.Change) (last segmen
 				h.of.Restored[c.Restore.Cause].Add(uint64(c.Restore.Messages.Count))
 			}
 		}
-		err = h.unbindNewLeaksLocked(changes)
+		err = h.reviewNewBindingsLocked(changes)
 	}
 	return last, err
 }

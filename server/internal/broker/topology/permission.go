@@ -101,10 +101,7 @@ func (c *Caller) mayCreateExchange(x *router.Exchange) error {
 // mayBind refuses to bind or unbind: that writes to the destination and reads from the source, and the topic
 // that it reads is the binding's key.
 func (c *Caller) mayBind(b *router.Binding) error {
-	destination := access.Queue(b.Destination)
-	if b.DestinationKind == router.ToExchange {
-		destination = access.Exchange(b.Destination)
-	}
+	destination := access.DestinationOf(b)
 	if err := c.MayUse(access.Write, destination); err != nil {
 		return err
 	}

@@ -87,7 +87,11 @@ func (c *Caller) subscribeLocked(s *Subscription, b *router.Binding, subscribers
 		}
 		if h.Topology.Router.HasBinding(*b) {
 			h.use(q) // so that it does not expire before its consumer starts
-			return q, 0, nil
+			if !h.Topology.Router.IsSuspended(*b) {
+				return q, 0, nil
+			}
+			lsn, err := h.commit(&state.Change{Op: schema.Bind, Binding: *b}) // the caller may read the topic, and becomes the maker
+			return q, lsn, err
 		}
 	}
 	if err := h.checkFirstBindingLocked(b); err != nil {

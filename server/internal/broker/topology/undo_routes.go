@@ -115,8 +115,10 @@ func (c *Caller) findRoutes(u *UndoneRoutes, exchange string, record segment.LSN
 		return !force && (!inherits || taken(b.Source))
 	})
 	u.Withheld += all - len(u.Bindings)
-	for i := range u.Bindings { // the first maker may have lost the permission
-		u.Bindings[i].Maker = c.maker(u.Bindings[i].Destination)
+	for i := range u.Bindings {
+		if b := &u.Bindings[i]; !b.Suspended { // a suspended binding goes on waiting for its own maker's permission
+			b.Maker = c.maker(b.Destination)
+		}
 	}
 	return ends, err
 }

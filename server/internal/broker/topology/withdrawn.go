@@ -10,9 +10,12 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
-// Permissions are checked when a binding is made, and not for each message. So a binding is removed once it brings its maker messages that
-// the maker may no longer read: see [access.State.Leaks]. That is checked after each change of access, for each new binding, which may come
-// from an undo or race with such a change, and at a start, because a crash may follow the change at once.
+// Permissions are checked when a binding is made, and not for each message. So a binding is suspended once it brings its maker messages that
+// the maker may no longer read: see [access.State.Leaks]. It is resumed once the maker may read its source again. Either step is a record
+// that binds again, so followers, restarts and the log tools agree on what each message could match.
+//
+// Bindings are reviewed after each change of access; when they are made, because they may come from an undo or race with such a change; and
+// at a start, because a crash may follow the change at once.
 
 // maker returns the maker of the caller's bindings to a destination. Those of MQTT need none, because each delivery is checked. No lock
 // may be held.
@@ -23,15 +26,15 @@ func (c *Caller) maker(destination string) string {
 	return c.Permits.Maker()
 }
 
-// UnbindWithdrawn removes the leaking bindings of all virtual hosts. before is the state before a change of access, or nil at a start.
-func (r *Registry) UnbindWithdrawn(before *access.State) (err error) {
+// ReviewBindings suspends and resumes the bindings of all virtual hosts. before is the state before a change of access, or nil at a start.
+func (r *Registry) ReviewBindings(before *access.State) (err error) {
 	for _, host := range r.cfg.State.Hosts() {
-		err = errors.Join(err, r.In(host).unbindWithdrawn(before))
+		err = errors.Join(err, r.In(host).reviewBindings(before))
 	}
 	return err
 }
 
-func (h *Host) unbindWithdrawn(before *access.State) error {
+func (h *Host) reviewBindings(before *access.State) error {
 	now := h.of.Access()
 	suspects := h.suspects(before, now)
 	if len(suspects) == 0 {
@@ -39,41 +42,30 @@ func (h *Host) unbindWithdrawn(before *access.State) error {
 	}
 	h.Topology.Lock()
 	defer h.Topology.Unlock()
-	return h.unbindLeakingLocked(h.leakingLocked(suspects, before, now))
+	return h.toggleLocked(h.outdatedLocked(suspects, before, now))
 }
 
-// PredictUnbinding returns the bindings that a change of access would remove.
-func (h *Host) PredictUnbinding(before, after *access.State) []router.Binding {
-	suspects := h.suspects(before, after)
+// PredictSuspensions returns the bindings that a change of access would suspend.
+func (h *Host) PredictSuspensions(before, after *access.State) []router.Binding {
+	suspects := slices.DeleteFunc(h.suspects(before, after), func(b router.Binding) bool { return b.Suspended })
 	h.Topology.RLock()
 	defer h.Topology.RUnlock()
-	return h.leakingLocked(suspects, before, after)
+	return h.outdatedLocked(suspects, before, after)
 }
 
-func (h *Host) leakingLocked(suspects []router.Binding, before, now *access.State) []router.Binding {
-	return slices.DeleteFunc(suspects, func(b router.Binding) bool {
-		maker := h.MakerLocked(&b)
-		if !h.Topology.Router.HasBinding(b) || !h.leaksLocked(now, maker, &b) {
-			return true
-		}
-		// If the maker is only presumed, an operator may have bound the queue. Then only this change counts, and only the loss of a topic.
-		return b.Maker == "" && (!before.MayEnter(maker, h.Name) || h.leaksLocked(before, maker, &b) ||
-			now.Check(access.Subject{User: maker, VHost: h.Name}, access.Read, access.Exchange(b.Source)) != nil)
-	})
-}
-
-// suspects returns the bindings that may leak. It reads a snapshot, so that publishers do not wait for a search of a large topology.
+// suspects returns the bindings that may have to be suspended or resumed. It reads a snapshot, so that publishers do not wait for a search
+// of a large topology.
 func (h *Host) suspects(before, now *access.State) (suspects []router.Binding) {
 	var topics map[string]bool
 	if before != nil {
-		var narrowed bool
-		if topics, narrowed = now.Narrowed(before, h.Name); !narrowed {
+		var affected bool
+		if topics, affected = now.AffectsBindings(before, h.Name); !affected {
 			return nil
 		}
 	}
 	for b := range h.Inventory().Bindings() {
 		events := b.Source == router.EventExchange
-		if b.Maker == "" && before != nil && (events || topics[b.Source]) ||
+		if b.Suspended || b.Maker == "" && before != nil && (events || topics[b.Source]) ||
 			b.Maker != "" && (before == nil || events || !now.SameAccount(before, b.Maker)) && now.Leaks(b.Maker, h.Name, &b, true) {
 			suspects = append(suspects, b)
 		}
@@ -81,36 +73,57 @@ func (h *Host) suspects(before, now *access.State) (suspects []router.Binding) {
 	return suspects
 }
 
-// unbindNewLeaksLocked removes the leaking bindings that some changes have just made.
-func (h *Host) unbindNewLeaksLocked(changes []*state.Change) error {
-	var leaking []router.Binding
+// outdatedLocked returns the suspects that are to be suspended or resumed. before may be nil.
+func (h *Host) outdatedLocked(suspects []router.Binding, before, now *access.State) []router.Binding {
+	return slices.DeleteFunc(suspects, func(b router.Binding) bool {
+		maker := h.MakerLocked(&b)
+		if maker == "" || !h.Topology.Router.HasBinding(b) || h.Topology.Router.IsSuspended(b) != b.Suspended {
+			return true
+		}
+		source, _ := h.Topology.Router.Exchange(b.Source)
+		isTopic := source.Type == router.Topic
+		if b.Suspended {
+			return !now.MayReadSource(maker, h.Name, &b, isTopic)
+		}
+		// If the maker is only presumed, an operator may have bound the queue. Then only this change counts, and only the loss of a topic.
+		if b.Maker == "" && (before == nil || !before.MayEnter(maker, h.Name) || before.Leaks(maker, h.Name, &b, isTopic) ||
+			now.Check(access.Subject{User: maker, VHost: h.Name}, access.Read, access.Exchange(b.Source)) != nil) {
+			return true
+		}
+		return !now.Leaks(maker, h.Name, &b, isTopic)
+	})
+}
+
+// reviewNewBindingsLocked suspends or resumes the bindings that some changes have just made.
+func (h *Host) reviewNewBindingsLocked(changes []*state.Change) error {
+	var made []router.Binding
 	for _, c := range changes {
-		if c.Op == schema.Bind && h.leaksLocked(h.of.Access(), c.Binding.Maker, &c.Binding) {
-			leaking = append(leaking, c.Binding)
+		if c.Op == schema.Bind && (c.Binding.Maker != "" || c.Binding.Suspended) {
+			made = append(made, c.Binding)
 		}
 	}
-	return h.unbindLeakingLocked(leaking)
+	return h.toggleLocked(h.outdatedLocked(made, nil, h.of.Access()))
 }
 
-func (h *Host) leaksLocked(s *access.State, maker string, b *router.Binding) bool {
-	return maker != "" && s.Leaks(maker, h.Name, b, h.isTopicLocked(b.Source))
-}
-
-func (h *Host) isTopicLocked(exchange string) bool {
-	x, _ := h.Topology.Router.Exchange(exchange)
-	return x.Type == router.Topic
-}
-
-func (h *Host) unbindLeakingLocked(leaking []router.Binding) error {
-	if len(leaking) == 0 {
+// toggleLocked resumes the suspended bindings, and suspends the others. It creates nothing, so no memory limit applies and no event is sent.
+func (h *Host) toggleLocked(bindings []router.Binding) error {
+	if h.Topology.Deleted {
 		return nil
 	}
-	var changes []*state.Change
-	for _, b := range leaking {
-		h.of.cfg.Logger.Warn("binding removed, because its user may no longer read from the exchange",
-			"vhost", h.Name, "user", h.MakerLocked(&b), "exchange", b.Source, "destination", b.Destination, "key", b.Key)
-		changes = append(changes, &state.Change{Op: schema.Unbind, Binding: b})
+	for some := range slices.Chunk(bindings, changesAtOnce) {
+		changes := make([]*state.Change, len(some))
+		for i, b := range some {
+			about := []any{"vhost", h.Name, "user", h.MakerLocked(&b), "exchange", b.Source, "destination", b.Destination, "key", b.Key}
+			if b.Suspended = !b.Suspended; b.Suspended {
+				h.of.cfg.Logger.Warn("binding suspended, because its user may no longer read from the exchange", about...)
+			} else {
+				h.of.cfg.Logger.Info("binding resumed", about...)
+			}
+			changes[i] = &state.Change{Op: schema.Bind, Binding: b}
+		}
+		if _, err := h.Commit(h.of.cfg.Term, nil, changes...); err != nil {
+			return err
+		}
 	}
-	_, err := h.commitMany(changes)
-	return err
+	return nil
 }
