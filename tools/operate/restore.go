@@ -33,7 +33,7 @@ func undoCommand() *cobra.Command {
 			"So can the deletion of MQTT sessions or retained messages, by its record. With only --vhost, a deleted virtual host returns.\n" +
 			"The undo of a policy's change puts the former policy back, and restores what queues have lost by it.\n" +
 			"'millrace audit' shows the record of each change. You need the permissions of the action that you undo, and permission to\n" +
-			"read and write its queues. An undo that is not whole exits with 1. Without --yes, this is a dry run.",
+			"read its queues. An undo that is not whole exits with 1. Without --yes, this is a dry run.",
 		Example: "\n  millrace undo --queue billing\n  millrace undo --queue billing --kind purge --yes\n  millrace undo 1234 --yes\n  millrace undo --vhost shop",
 	}
 	kinds := strings.Join(lossKinds[:len(lossKinds)-1], ", ") + " or " + lossKinds[len(lossKinds)-1]

@@ -34,7 +34,10 @@ func (l *Login) MayEnter(s *State, vhost string) bool {
 
 // In returns the subject of permission checks in a virtual host.
 func (l *Login) In(vhost string) Subject {
-	return Subject{User: l.Name, VHost: vhost, Backend: l.Backend, ID: l.ID, ClientID: l.ClientID, Monitors: l.MayMonitor(), Authority: l.Authority}
+	return Subject{
+		User: l.Name, VHost: vhost, Backend: l.Backend, ID: l.ID, ClientID: l.ClientID,
+		Monitors: l.MayMonitor(), Administers: l.MayAdminister(), Authority: l.Authority,
+	}
 }
 
 // Authority authorises a user of an external backend. Its methods may wait for a server, so no lock may be held. They must be safe

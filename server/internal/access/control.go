@@ -27,6 +27,8 @@ type Control struct {
 	// one.
 	state      atomic.Pointer[State]
 	generation atomic.Uint64
+
+	logins unloggedLogins
 }
 
 // New returns a Control with an empty state, which denies everything.

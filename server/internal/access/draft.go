@@ -40,9 +40,10 @@ func (s *State) ValidWith(changes ...Change) (*State, error) {
 type draft struct {
 	State
 
-	ownUsers, ownVHosts bool
-	owned               map[*account]bool    // made by this draft
-	ownedVHosts         map[*vhostEntry]bool // whose parameters this draft has copied
+	ownUsers, ownVHosts, ownParameters bool
+
+	owned       map[*account]bool    // made by this draft
+	ownedVHosts map[*vhostEntry]bool // whose parameters this draft has copied
 }
 
 // account returns a user's account to be changed, or nil.
@@ -80,6 +81,14 @@ func (d *draft) changeVHosts() map[string]*vhostEntry {
 		d.vhosts, d.ownVHosts = writableCopy(d.vhosts), true
 	}
 	return d.vhosts
+}
+
+// changeParameters returns the global parameters, to be changed.
+func (d *draft) changeParameters() map[string]string {
+	if !d.ownParameters {
+		d.parameters, d.ownParameters = writableCopy(d.parameters), true
+	}
+	return d.parameters
 }
 
 // vhostParameters returns the parameters of a virtual host, to be changed. It returns nil if there is no such host.

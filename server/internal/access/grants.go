@@ -112,6 +112,9 @@ func (a *account) noteEarlier(vhost string, earlier Earlier) {
 
 // Grants says since when a user has had read permissions without a break. It is for one goroutine at a time.
 type Grants struct {
+	// FirstLogin is the time in ms before which a user of a login service may read nothing. It is 0 for all other users.
+	FirstLogin int64
+
 	who    Subject
 	former []formerGrant // newest first
 }
@@ -122,10 +125,12 @@ type formerGrant struct {
 	topics *topicPermission
 }
 
-// Grants returns the subject's grants. Nothing limits an administrator, who may read the whole log, or a user of another authority, which
-// keeps no such dates.
+// Grants returns the subject's grants. Nothing limits an administrator, who may read the whole log.
 func (c *Cache) Grants() Grants {
 	g, s := Grants{who: c.who}, c.control.State()
+	if c.who.Backend != "" && !c.all && !c.who.Administers {
+		g.FirstLogin = c.control.firstLogin(c.who.Identity())
+	}
 	if user, _ := s.User(c.who.User); c.all || c.who.Authority != nil || user.MayAdminister() {
 		return g
 	}
@@ -149,7 +154,7 @@ func (g Grants) Since(r Resource) int64 {
 			return f.Until
 		}
 	}
-	return 0
+	return g.FirstLogin
 }
 
 // TopicSince is Since for a topic.

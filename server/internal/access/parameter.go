@@ -104,14 +104,12 @@ func (c SetParameter) apply(d *draft) error {
 	if err := c.Parameter.check(); err != nil {
 		return err
 	}
-	d.parameters = writableCopy(d.parameters)
-	d.parameters[c.Parameter.Name] = c.Parameter.Value
+	d.changeParameters()[c.Parameter.Name] = c.Parameter.Value
 	return nil
 }
 
 func (c ClearParameter) apply(d *draft) error {
-	d.parameters = maps.Clone(d.parameters)
-	delete(d.parameters, c.Name)
+	delete(d.changeParameters(), c.Name)
 	return nil
 }
 

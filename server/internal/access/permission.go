@@ -64,8 +64,8 @@ type Subject struct {
 	ClientID string
 	// Authority decides about him; nil stands for the permissions in the State.
 	Authority Authority
-	// Monitors is whether the login had the tag monitoring. It matters only with an Authority: the State has the current tags of its users.
-	Monitors bool
+	// Monitors and Administers are the tags of the login. They matter only with an Authority: the State has the current tags of its users.
+	Monitors, Administers bool
 }
 
 // Permission is what a user may do in a virtual host: three patterns of names. An empty one stands for

@@ -192,12 +192,12 @@ func TestAPlanSaysIfItsUserCannotUndoIt(t *testing.T) {
 	f := newFixtureWith(t, broker.Config{RetainBytes: 1 << 30})
 	f.fillQueue("q", "first")
 	f.addUser("team", []string{"management"}, "/")
-	for _, write := range []string{".*", ""} {
+	for read, action := range map[string]string{".*": purgeAction, "": strings.Replace(purgeAction, "/contents", "", 1)} {
 		f.user = "guest"
-		f.want(http.StatusNoContent, "PUT", "/api/permissions/%2F/team", `{"configure": "", "write": "`+write+`", "read": ".*"}`)
+		f.want(http.StatusNoContent, "PUT", "/api/permissions/%2F/team", `{"configure": ".*", "write": "", "read": "`+read+`"}`)
 		f.user = "team"
-		if notes := f.planned(purgeAction).Notes; strings.Contains(fmt.Sprint(notes), "Ask an administrator") != (write == "") {
-			t.Errorf("write %q: %q", write, notes)
+		if notes := f.planned(action).Notes; strings.Contains(fmt.Sprint(notes), "Ask an administrator") != (read == "") {
+			t.Errorf("read %q: %q", read, notes)
 		}
 	}
 }

@@ -64,8 +64,8 @@ func (r *request) noteWhoMayUndo(p *plan.Plan) {
 		if s.Messages == 0 || s.Kind == api.Skips || s.ID == "" || strings.Trim(s.ID, "0123456789") != "" { // only a queue's id is a number
 			continue
 		}
-		if q := access.Queue(s.Object); permits.Check(access.Read, q) != nil || permits.Check(access.Write, q) != nil {
-			p.Notef("You may not bring these messages back yourself. Ask an administrator, or a user who may read and write queue %q.", s.Object)
+		if q := access.Queue(s.Object); permits.Check(access.Read, q) != nil && (!r.user.MayAdminister() || permits.Check(access.Write, q) != nil) {
+			p.Notef("You may not bring these messages back yourself. Ask an administrator, or a user who may read queue %q.", s.Object)
 			return
 		}
 	}

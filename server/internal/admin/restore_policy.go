@@ -148,7 +148,7 @@ func (r *request) restoreAfterPolicy(c *topology.Caller, change *past.PolicyChan
 		s := stepsFor(p, c.Host.Name, one.Queue, "")
 		switch {
 		case one.Queue == "":
-			p.Notef("Only the queues that you may read and write get their messages back.")
+			p.Notef("Only the queues that you may read get their messages back.")
 		case one.Refusal != nil:
 			s.set("a loss of "+s.queue(), "skipped", ": "+one.Refusal.Error()).Kind = api.Skips
 		default:

@@ -216,6 +216,7 @@ type Broker struct {
 	publishLog  state.Log // for clients' publishes: the term, or in a cluster a publishGate
 	handover    handover
 	clusterNews chan struct{} // capacity 1; wakes watchCluster
+	newLogins   chan struct{} // capacity 1; wakes logLogins
 
 	limits  atomic.Pointer[access.NodeLimits] // replaced as a whole
 	alarms  *alarm.Watch
@@ -284,7 +285,7 @@ func Open(cfg Config) (*Broker, error) {
 	for _, run := range []func(stop <-chan struct{}){
 		b.journal.run, b.store.Checkpoints.Run, b.store.Compactor.Run, b.runLetters, b.events.Run,
 		b.store.TTLUpdater.Run, b.store.Scrubber.Run, b.store.Filters.Run, b.store.Timeline.Run, b.clock.run, b.syncedDispatcher.run, b.streamReader.run,
-		b.retention.run, b.Tier.Run, b.store.Erasures.Run, b.Eraser.run,
+		b.retention.run, b.Tier.Run, b.store.Erasures.Run, b.Eraser.run, b.logLogins,
 	} {
 		b.workers.Go(func() { run(b.stop) })
 	}
@@ -351,7 +352,7 @@ func newBroker(cfg Config) *Broker {
 	if b.publishLog = b.term; cfg.Cluster != nil {
 		b.publishLog = publishGate{b}
 	}
-	b.handover.lettersDone, b.clusterNews = make(chan struct{}), make(chan struct{}, 1)
+	b.handover.lettersDone, b.clusterNews, b.newLogins = make(chan struct{}), make(chan struct{}, 1), make(chan struct{}, 1)
 	b.alarms = b.newAlarms()
 	b.patient = alarm.Patient{Log: b.term, Watch: b.alarms, Stop: b.stop}
 	b.letters = deadletter.New(deadletter.Config{

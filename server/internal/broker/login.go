@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/chans"
 	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/access/backoff"
@@ -46,8 +47,47 @@ func (b *Broker) Login(with access.Credentials, loopback bool) (access.Login, er
 	if err == nil {
 		with.Name = login.Name // a token may name a different user than the client does
 	}
+	if err == nil && with.Protocol != "mqtt" { // MQTT cannot read the history, and a fleet of devices would displace the users who can
+		b.NoteLogin(login.Identity())
+	}
 	b.logins.count(with, err == nil, b.Now())
 	return login, err
+}
+
+// NoteLogin makes sure that a user of a login service has a first login: see [access.Control.NoteLogin]. It waits for no disk.
+func (b *Broker) NoteLogin(user access.Identity) {
+	next := b.Now() + 1 // messages of the present millisecond may be older than the login
+	isNew, toLog := b.state.Control.NoteLogin(user, next)
+	if toLog {
+		chans.Signal(b.newLogins)
+	}
+	if isNew && b.Now() < next { // the history must cover whatever the user does next
+		time.Sleep(time.Millisecond)
+	}
+}
+
+// loginNotesPause is the least time between two batches of first logins. Each is a change of access, which visits every connection.
+const loginNotesPause = 100 * time.Millisecond
+
+// logLogins logs the dates of first logins until stop is closed. After a failure, the next login tries again.
+func (b *Broker) logLogins(stop <-chan struct{}) {
+	for {
+		select {
+		case <-stop:
+			return
+		case <-b.newLogins:
+		}
+		if !b.alarms.OwnDiskFull() { // logins must not use up the reserve
+			if err := b.state.Control.LogLogins(b.ChangeAccess); err != nil {
+				b.logger.Debug("first logins not logged", "error", err)
+			}
+		}
+		select {
+		case <-stop:
+			return
+		case <-time.After(loginNotesPause):
+		}
+	}
 }
 
 // LoginWait returns how long to delay a login from peer (host:port) because earlier logins from that address failed.

@@ -69,6 +69,7 @@ func (vh *VHost) observerReading(q *queue.Queue, args *policy.Consumer, permits 
 	last := vh.broker.log.Barrier() // messages up to here are replayed; later ones are live
 	vh.broker.log.SyncSoon()        // only what is synced is replayed
 	r := &replay{lineage: lineage, start: past.Start{Record: from}, selector: args.Selector, fromOldest: asked.Kind == policy.FromFirst}
+	vh.broker.NoteLogin(permits.Subject().Identity()) // a bridge reads for its owner without a login
 	r.granted = permits.Grants().Since(access.Queue(q.Name))
 	switch asked.Kind {
 	case policy.FromTime:

@@ -176,7 +176,7 @@ func (c *Caller) mayUndo(u *Undone, q *queue.Queue) error {
 	if c.Ordinary {
 		u.Withheld += c.dropForbidden(&u.Bindings, &u.Exchanges)
 	}
-	err := c.MayUse(access.Write, access.Queue(u.Queue.Name))
+	err := c.mayRestoreTo(u.Queue.Name)
 	for i := range u.Bindings {
 		err = cmp.Or(err, c.mayBind(&u.Bindings[i]))
 	}

@@ -9,7 +9,6 @@ import (
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker/past"
 	"github.com/millrace-mq/millrace/server/internal/broker/tiering"
 	"github.com/millrace-mq/millrace/server/internal/queue"
@@ -42,7 +41,7 @@ func (c *Caller) findLimit(query past.Query, u *Undone) (err error) {
 	q := h.limitedStream(query)
 	if q == nil {
 		return nil
-	} else if err := cmp.Or(c.mayRestoreTo(q.Name), c.MayUse(access.Write, access.Queue(q.Name))); err != nil {
+	} else if err := c.mayRestoreTo(q.Name); err != nil {
 		return err
 	} else if !h.of.cfg.State.HasDefaultsLevel() { // older nodes cannot read the record of the undo
 		return refusal.Errorf(refusal.Precondition, "the undo of a policy on stream '%s' needs all nodes of the cluster to be upgraded first", q.Name)

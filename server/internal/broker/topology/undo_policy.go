@@ -238,7 +238,7 @@ func (u *policyUndo) restore(name string, former *queue.Rules, find func() ([]Un
 		reports, err = append(reports, &PolicyRestore{Queue: name, Refusal: err}), nil
 	}
 	for _, one := range reports {
-		if u.mayRestoreTo(name) != nil || one.Refusal == ErrNoSuchLoss {
+		if u.Ordinary && u.mayRestoreTo(name) != nil || one.Refusal == ErrNoSuchLoss {
 			one = &PolicyRestore{Refusal: ErrNoSuchLoss}
 		}
 		err = cmp.Or(err, u.report(one))

@@ -10,19 +10,20 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/broker/past"
 )
 
-// Whoever may do an action may undo it, as far as they may read and write its queues. An administrator needs only to write them. Other
-// users learn nothing from an undo about the queues that they may not read.
+// Whoever may do an action may undo it, as far as they may read its queues. A purge, a discard or a rejection needs no more than that, and
+// an undo only gives a queue back its own messages. An administrator may also undo in a queue that they may only write. Other users learn
+// nothing from an undo about the queues that they may not read.
 
 // ErrNoSuchLoss is the one answer to an ordinary user whose record is no loss, or is a loss that this user may not undo.
 var ErrNoSuchLoss = refusal.Errorf(refusal.Precondition, "the history has no such loss that you may undo; "+
-	"an undo needs the permissions of its action, and permission to read and write its queues")
+	"an undo needs the permissions of its action, and permission to read its queues")
 
-// mayRestoreTo refuses an ordinary user who may not read and write a queue.
+// mayRestoreTo refuses a user who may not give a queue back its messages.
 func (c *Caller) mayRestoreTo(queue string) error {
-	if !c.Ordinary {
+	if !c.Ordinary && c.MayUse(access.Write, access.Queue(queue)) == nil {
 		return nil
 	}
-	return cmp.Or(c.MayUse(access.Read, access.Queue(queue)), c.MayUse(access.Write, access.Queue(queue)))
+	return c.MayUse(access.Read, access.Queue(queue))
 }
 
 // mayReverse refuses an ordinary user who could not have caused a loss, or could not have read its messages at that time.
@@ -31,7 +32,7 @@ func (c *Caller) mayReverse(l *past.Loss) error {
 	switch {
 	case !c.Ordinary:
 		return nil
-	case c.mayRestoreTo(q.Name) != nil:
+	case c.mayRestoreTo(q.Name) != nil, l.Time < c.Permits.Grants().FirstLogin:
 		return ErrNoSuchLoss
 	case l.Kind == past.Move, l.Kind == past.Discard: // whoever takes over a dead-letter queue can correct a predecessor's triage
 		return nil
