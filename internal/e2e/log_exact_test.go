@@ -315,7 +315,7 @@ func TestAuditListsEveryRemovalByAnOperator(t *testing.T) {
 	for _, want := range []string{
 		`guest from \S+ queue.purge later in vhost /, 1 message delayed by this exchange`,
 		`ann from \S+ queue.move many in vhost /, 300 messages to elsewhere, record \d+`,
-		`ann from \S+ queue.discard transient in vhost /, 1 message, record \d+`,
+		`ann from \S+ queue.get transient in vhost /, 1 message`,
 		`ann from \S+ queue.reject transient in vhost /, 1 message`,
 		`ann from \S+ mqtt.delete-session door-1 in vhost /, 1 session, record \d+`,
 		`ann from \S+ mqtt.delete-retained door/# in vhost /, 1 message, record \d+`,

@@ -146,7 +146,7 @@ func queueGet() *cobra.Command {
 	vhost, asJSON := vhostFlag(c), jsonFlag(c)
 	limit := c.Flags().IntP("limit", "n", 1, "maximum number of messages")
 	decodingFlags(c)
-	remove := c.Flags().Bool("remove", false, "remove the messages once they are printed; 'millrace undo' reverses it")
+	remove := c.Flags().Bool("remove", false, "ack the messages once they are printed, as a consumer does")
 	reject := c.Flags().Bool("reject", false, "reject the messages, so that they are retried, dead-lettered or dropped")
 	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
 		mode := "ack_requeue_true"
@@ -203,7 +203,7 @@ func fetchMessages(ctx context.Context, c *cobra.Command, a *client, at string, 
 	return all, err
 }
 
-// takeMessages prints the next messages of a queue, and removes them once the output is safe. It takes several rounds if the broker hands
+// takeMessages prints the next messages of a queue, and acks them once the output is safe. It takes several rounds if the broker hands
 // out fewer at once, as it does with the messages of one group.
 func takeMessages(ctx context.Context, c *cobra.Command, a *client, queue string, limit int, asJSON bool) error {
 	for left := limit; ; {
@@ -221,12 +221,11 @@ func takeMessages(ctx context.Context, c *cobra.Command, a *client, queue string
 		if err := cmp.Or(printFetched(c, some, asJSON), command.SyncOutput(c)); err != nil || len(some) == 0 {
 			return err
 		}
-		f := messageFilter{c: c}
-		end, err := f.read(ctx, a, queue+"/messages/discard", object{"records": records, "dry_run": false}, nil)
-		if err != nil {
+		var answer object
+		if err := a.do(ctx, http.MethodPost, queue+"/get/ack", object{"records": records}, &answer); err != nil {
 			return err
 		}
-		if others := len(some) - end.Done; others > 0 {
+		if others := len(some) - int(answer.number("acked")); others > 0 {
 			command.Undone(c, "%s printed but not removed: another consumer was faster, or they have expired", messages(others))
 		}
 		if left -= len(some); left == 0 {

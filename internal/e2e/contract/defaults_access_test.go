@@ -23,6 +23,7 @@ import (
 var accessCases = []defaultsCase{
 	{name: "withdrawn topic", inCell: accessWithdrawnTopic},
 	{name: "history before the grant", inCell: accessHistory},
+	{name: "a reader consumes, purges and undoes", inCell: accessReader},
 	{name: "set-aside queue", inCell: accessSetAside},
 	{name: "exported files", inCell: accessFiles},
 	{name: "topic of a longer name", alone: accessNamesake},
@@ -59,6 +60,11 @@ func accessWithdrawnTopic(c *cell) {
 	c.WantBodies("direct", "news")
 	c.WantReady("indirect", 0)
 	c.WantBodies("granted", "pay") // an administrator made this binding
+
+	c.must("DELETE /api/topic-permissions/$vhost/$user")
+	c.SendConfirmed("amq.topic", "pay.bob", brokertest.Persistent("again"))
+	c.WantBodies("direct", "again")
+	c.WantBodies("indirect", "again")
 }
 
 func accessHistory(c *cell) {
@@ -91,6 +97,29 @@ func accessHistory(c *cell) {
 	if _, own := accessRequest(c.t, "GET", api+"/api/search?text=order&vhost="+c.vhost, ""); !strings.Contains(found, "before the grant") ||
 		strings.Contains(own, "before the") || !strings.Contains(own, "since the grant") {
 		c.t.Errorf("an administrator finds %s\nthe user finds %s", found, own)
+	}
+}
+
+func accessReader(c *cell) {
+	c.must("PUT /api/queues/$vhost/orders {}")
+	name := accessUser(c, "^$")
+	c.must(`PUT /api/permissions/$vhost/$user {"configure":"^$","write":"^$","read":"^orders$"}`)
+	for _, body := range []string{"consumed", "purged"} {
+		c.SendConfirmed("", "orders", brokertest.Persistent(body))
+	}
+	api := strings.Replace(c.site.api, "guest:guest", name+":secret", 1)
+	run := func(line string, code int) {
+		if got := brokertest.Run(c.t, append(strings.Fields(line), "--vhost", c.vhost, "--url", api)...); got.Code != code {
+			c.t.Fatalf("%s: got %+v, want the exit code %d", line, got, code)
+		}
+	}
+	run("queue get orders --remove", 0)
+	run("undo --queue orders --yes", 1) // consuming is no loss
+	run("queue purge orders", 0)
+	run("undo --queue orders --yes", 0)
+	c.WantBodies("orders", "purged")
+	if audit := c.must("GET /api/audit?vhost=$vhost"); !strings.Contains(audit, `"queue.get"`) || strings.Contains(audit, "queue.discard") {
+		c.t.Errorf("the audit trail is %s", audit)
 	}
 }
 

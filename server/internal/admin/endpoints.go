@@ -178,6 +178,7 @@ func endpoints() []endpoint {
 		{remove, "/api/queues/{vhost}", inside, ofHost, "Delete the queues whose names match a regular expression: match, if-empty, if-unused", atOnce(deleteMatches)},
 		{remove, "/api/queues/{vhost}/{queue}/contents", inside, ofHost, "Purge a queue; with the parameter count=true, answer with the number of messages", purgeQueue},
 		{post, "/api/queues/{vhost}/{queue}/get", inside, ofHost, "Get or browse messages: count, ackmode, encoding, truncate, decode_as, with_records", getMessages},
+		{post, "/api/queues/{vhost}/{queue}/get/ack", inside, ofHost, "Consume ready messages that a get has requeued: records", ackMessages},
 		{post, "/api/queues/{vhost}/{queue}/seek", administrator, ofHost, "Move a queue backwards or forwards to a time: to, to_text, dry_run", serveRestore(seekQueue)},
 		{get, "/api/queues/{vhost}/{queue}/waiting", inside, ofHost, "List scheduled, retrying and parked messages: state, message_id or record, after, count, truncate, decode_as", listWaiting},
 		{post, "/api/queues/{vhost}/{queue}/waiting/release", inside, ofHost, "Make waiting messages ready now: message_ids, records or all; state, up_to", answerOfAction(releaseWaiting)},

@@ -105,6 +105,33 @@ func getMessages(r *request) (any, error) {
 	return &fetch{ackMode: mode, count: int(count), base64: encoding == "base64", records: records, truncate: truncate, formats: formats, r: r}, r.memory.reserve(streamCost)
 }
 
+// ackMessages consumes messages that an earlier get has requeued, so that a client can save them before they are gone.
+func ackMessages(r *request) (any, error) {
+	if err := r.mayReadQueue(); err != nil {
+		return nil, err
+	}
+	b, err := r.body()
+	if err != nil {
+		return nil, err
+	}
+	b.need("records")
+	records := b.chosenRecords()
+	if b.fault != nil {
+		return nil, b.fault
+	}
+	var result broker.MoveResult
+	err = r.connected(func(c *connection) error {
+		t, err := c.session.Acking(r.names["queue"])
+		if err != nil {
+			return err
+		}
+		err = t.Take(records)
+		result, _ = t.Result() // these counts rely on the sync for which Take has waited
+		return err
+	})
+	return object{"acked": result.Moved}, err
+}
+
 // write implements list. The answer ends only after the messages are settled.
 func (f *fetch) write(w http.ResponseWriter, _ *request) error {
 	return f.writeArray(w, func(c *connection) error {

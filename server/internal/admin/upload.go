@@ -47,6 +47,7 @@ func bodyLimitOf(path string) bodyLimit {
 		return bodyLimit{bytes: largeBody, bulk: true}
 	case strings.HasSuffix(path, "/publish"), strings.HasSuffix(path, "/republish"), path == api.ErasePath: // groups send each other the erased records
 		return bodyLimit{bytes: largeBody}
+	case strings.HasSuffix(path, "/get/ack"): // it may list every message of a get
 	case strings.HasPrefix(path, "/api/queues/{vhost}/{queue}/"), strings.HasSuffix(path, "/{limit}"), path == "/api/cluster-name":
 		return bodyLimit{bytes: smallBody}
 	}

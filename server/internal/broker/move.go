@@ -115,7 +115,7 @@ type mover struct {
 	MoveOptions
 	session *Session
 	source  *queue.Queue  // nil in a replay
-	address Addresser     // nil discards the messages
+	address Addresser     // nil discards or acks the messages
 	audit   *state.Change // nil in a replay
 	result  MoveResult
 	first   segment.LSN // the first record that removed messages from the source
@@ -491,10 +491,13 @@ func (m *mover) commit(r *MoveResult) (last segment.LSN, err error) {
 		return 0, err
 	}
 	for i := range m.claims {
-		if m.address == nil {
-			m.claims[i].Discard()
-		} else {
+		switch {
+		case m.address != nil:
 			m.claims[i].Finish()
+		case m.acks():
+			m.claims[i].Ack()
+		default:
+			m.claims[i].Discard()
 		}
 	}
 	if m.first = cmp.Or(m.first, stored.Last); m.Edit != nil || m.source == nil {
@@ -517,6 +520,9 @@ func (m *mover) commit(r *MoveResult) (last segment.LSN, err error) {
 	return stored.Last, nil
 }
 
+// acks reports whether the mover consumes its messages.
+func (m *mover) acks() bool { return m.audit != nil && m.audit.Note.How == schema.Taken }
+
 // logClaims adds the record that the claimed messages leave the source.
 func (m *mover) logClaims(now int64) {
 	var left []segment.Range
@@ -530,10 +536,14 @@ func (m *mover) logClaims(now int64) {
 	h.LockQueues()
 	defer h.UnlockQuiet()
 	head := segment.SettleHead{Time: now, Queue: m.source.ID, Reason: segment.SettleAck, Mark: segment.RemovedMoved.Mark()}
-	if m.address == nil {
+	switch {
+	case m.acks():
+		head.Mark = segment.RemovedAcked.Mark()
+		m.batch.Durable, m.batch.Vital = true, true // consuming makes room on a full disk
+	case m.address == nil:
 		head.Reason, head.Mark = segment.SettleCancel, uint32(segment.RemovedCancelled)
 		m.batch.Durable = true
-	} else if m.audit != nil && m.audit.Note.How == schema.Retried {
+	case m.audit != nil && m.audit.Note.How == schema.Retried:
 		head.Reason = segment.SettleCancel // unlike an ack, it keeps messages that are older than the history for an undo
 	}
 	m.batch.Settled(h, head, m.claims[0].By(), left)

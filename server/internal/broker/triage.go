@@ -8,11 +8,11 @@ import (
 	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
-// Triage retries or discards chosen messages of one queue. All its calls make one entry of the audit trail, and one loss for an undo.
+// Triage retries, discards or acks chosen messages of one queue. All its calls make one entry of the audit trail, and at most one loss for
+// an undo.
 type Triage struct{ mover *mover }
 
 // Retrying returns a Triage that moves messages as [Session.Move] does.
@@ -27,10 +27,16 @@ func (s *Session) Retrying(name string, to Addresser, how MoveOptions) (Triage, 
 	return Triage{m}, m.findHeldGroups()
 }
 
-// Discarding returns a Triage that removes messages without dead-lettering them. The user must be allowed to undo that.
+// Discarding returns a Triage that removes messages without dead-lettering them.
 func (s *Session) Discarding(name string) (Triage, error) {
 	m, err := s.newMover(name, nil, schema.Discarded)
-	return Triage{m}, cmp.Or(err, s.connection.MayUse(access.Write, access.Queue(name)))
+	return Triage{m}, err
+}
+
+// Acking returns a Triage that consumes messages which the user has fetched and requeued. That is no loss, so it has no undo.
+func (s *Session) Acking(name string) (Triage, error) {
+	m, err := s.newMover(name, nil, schema.Taken)
+	return Triage{m}, err
 }
 
 // Take handles those of the messages that are ready, and returns when that is safe.

@@ -81,6 +81,12 @@ func (c *Claim) Finish() {
 	c.queue.removeLogged(c.entry, segment.RemovedMoved)
 }
 
+// Ack removes the message, after the log has taken its ack. Its delivery was counted when the client fetched it.
+func (c *Claim) Ack() {
+	c.queue.stats.countAcked(c.session)
+	c.queue.removeLogged(c.entry, segment.RemovedAcked)
+}
+
 // Discard removes the message, after the log has taken its cancellation.
 func (c *Claim) Discard() { c.queue.removeLogged(c.entry, segment.RemovedCancelled) }
 

@@ -20,6 +20,7 @@
 // A route that has plans needs no further rows: rows_plans_test.go derives those of its plan and its apply.
 //
 // shards_test.go and cold_test.go play further rows with some of the columns, because they need a server of another kind.
+// past_test.go has the rows and columns for what happened before a user came, or while a permission was away.
 //
 // Run with -matrix.relay if you change the relay, and with -matrix.groups if you change how requests find their group or how answers are
 // merged. `make matrix-cluster` does both.

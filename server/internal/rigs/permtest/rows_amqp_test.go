@@ -32,10 +32,6 @@ var amqpWithoutRows = map[amqp.MethodID]string{
 const directReplyTo = "amq.rabbitmq.reply-to"
 
 func amqpRows() []row {
-	get := func(queue string) amqp.Method { return &amqp.BasicGet{Queue: []byte(queue), NoAck: true} }
-	bindMine := func(exchange, key string, arguments amqp.Table) amqp.Method {
-		return &amqp.QueueBind{Queue: "mine", Exchange: exchange, RoutingKey: key, Arguments: arguments}
-	}
 	return []row{
 		{name: "connection.start-ok", needs: enter, effect: answers, readOnly: true, play: connectAMQP},
 		{name: "connection.open", needs: enter, effect: answers, readOnly: true, play: connectAMQP},
@@ -155,6 +151,12 @@ func publishAsRetained(c *cell) {
 	if retained := c.admin("GET /api/mqtt-retained/{vhost}", nil); !bytes.Contains(retained, []byte(secretBody)) {
 		c.t.Errorf("the retained messages are now %s", retained)
 	}
+}
+
+func get(queue string) amqp.Method { return &amqp.BasicGet{Queue: []byte(queue), NoAck: true} }
+
+func bindMine(exchange, key string, arguments amqp.Table) amqp.Method {
+	return &amqp.QueueBind{Queue: "mine", Exchange: exchange, RoutingKey: key, Arguments: arguments}
 }
 
 // sendOrder adds a secret to the history that follows the user's grant.

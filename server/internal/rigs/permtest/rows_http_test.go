@@ -91,20 +91,20 @@ func routeRows() []row {
 		route("POST /api/replay/{vhost}", administer|read|write, changesSilently, `{"queue": "orders", "to_queue": "empty"}`),
 		republishRow(""),
 		republishRow(`, "payload": "forged", "payload_encoding": "string"`),
-		route("POST /api/undo/{vhost}", use|read|write, changes, `{"queue": "orders"}`).after(asRoot("DELETE /api/queues/{vhost}/orders/contents", "")),
+		route("POST /api/undo/{vhost}", use|read, changes, `{"queue": "orders"}`).after(asRoot("DELETE /api/queues/{vhost}/orders/contents", "")),
 		route("POST /api/queues/{vhost}/{queue}/seek", administer|read|write, changes, `{"to": "9999-01-01T00:00:00Z"}`),
-		route("POST /api/undo/{vhost}?of=seek", administer|read|write, changes, `{"queue": "orders", "kind": "seek"}`).
+		route("POST /api/undo/{vhost}?of=seek", administer|read, changes, `{"queue": "orders", "kind": "seek"}`).
 			after(asRoot("POST /api/queues/{vhost}/orders/seek", `{"to": "9999-01-01T00:00:00Z"}`)),
-		route("POST /api/undo/{vhost}?of=cancel", use|read|write, changes, `{"queue": "scheduled", "kind": "cancel"}`).
+		route("POST /api/undo/{vhost}?of=cancel", use|read, changes, `{"queue": "scheduled", "kind": "cancel"}`).
 			after(asRoot("POST /api/queues/{vhost}/scheduled/waiting/cancel", `{"all": true}`)),
 		route("POST /api/undo/{vhost}?of=move", use|own|read, changes, `{"queue": "mine", "kind": "move"}`).
 			after(asRoot("POST /api/queues/{vhost}/mine/move", `{"to_queue": "orders"}`)),
 		route("POST /api/undo/{vhost}?of=exchange", use|configure, changes, `{"exchange": "lost"}`).after(loseExchange),
-		route("POST /api/undo/{vhost}?of=deletion", use|configure|read|write, changes, `{"queue": "lost", "kind": "delete"}`).after(loseQueue),
-		undoOfEntryRow("purge", use|read|write, "DELETE /api/queues/{vhost}/orders/contents", ""),
+		route("POST /api/undo/{vhost}?of=deletion", use|configure|read, changes, `{"queue": "lost", "kind": "delete"}`).after(loseQueue),
+		undoOfEntryRow("purge", use|read, "DELETE /api/queues/{vhost}/orders/contents", ""),
 		undoOfEntryRow("policy", makePolicies|enter, "PUT /api/policies/{vhost}/undone", `{"pattern": "^absent$", "definition": {"max-length": 1}}`),
 		undoOfEntryRow("operator-policy", administer|enter, "PUT /api/operator-policies/{vhost}/undone", `{"pattern": "^absent$", "definition": {"max-length": 1}}`),
-		route("POST /api/undo/{vhost}?of=force", administer|write, changes, `{"queue": "orders", "force": true}`).
+		route("POST /api/undo/{vhost}?of=force", administer|readOrWrite, changes, `{"queue": "orders", "force": true}`).
 			after(asRoot("DELETE /api/queues/{vhost}/orders/contents", "")),
 		route("POST /api/rescue/{vhost}?of=commit", administer|own|read|topics, changesSilently, `{}`).after(strandCommit),
 		route("POST /api/rescue/{vhost}", administer|read|write|topics, changesSilently, `{}`).
@@ -171,6 +171,7 @@ func routeRows() []row {
 		route("POST /api/queues/{vhost}/{queue}/get", use|read, bodies, `{"count": 1, "ackmode": "ack_requeue_false", "encoding": "auto"}`),
 		route("POST /api/queues/{vhost}/{queue}/get", use|read, bodies, `{"count": 1, "ackmode": "browse", "encoding": "auto"}`),
 		route("POST /api/queues/{vhost}/{queue="+deviceQueue+"}/get", use|read|topics, bodies, `{"count": 1, "ackmode": "browse", "encoding": "auto"}`),
+		ackRow(use | read),
 		route("GET /api/queues/{vhost}/{queue=scheduled}/waiting", use|read, bodies),
 		route("POST /api/queues/{vhost}/{queue=scheduled}/waiting/release", use|read, changes, `{"all": true}`),
 		route("POST /api/queues/{vhost}/{queue=scheduled}/waiting/cancel", use|read, changes, `{"all": true}`),
@@ -182,9 +183,9 @@ func routeRows() []row {
 		route("POST /api/queues/{vhost}/{queue}/messages/list", use|read, shows(secretBody), `{}`),
 		route("POST /api/queues/{vhost}/{queue}/messages/download", use|read, shows(secretBody), `{}`),
 		route("POST /api/queues/{vhost}/{queue}/messages/groups", use|read, answers, `{}`),
-		route("POST /api/queues/{vhost}/{queue}/messages/discard", use|read|write, changes, `{}`),
+		route("POST /api/queues/{vhost}/{queue}/messages/discard", use|read, changes, `{}`),
 		route("POST /api/queues/{vhost}/{queue=mine}/messages/retry", use|own|write, changes, `{"to_queue": "orders"}`),
-		route("POST /api/queues/{vhost}/{queue}/messages/undo", use|read|write, changes, `{}`).
+		route("POST /api/queues/{vhost}/{queue}/messages/undo", use|read, changes, `{}`).
 			after(asRoot("POST /api/queues/{vhost}/orders/messages/discard", `{}`)),
 		route("DELETE /api/queues/{vhost}?match=^orders$", use|configure, changesSilently),
 		route("POST /api/queues/{vhost}/{queue}/actions", use, answers, `{"action": "sync"}`),
@@ -359,6 +360,17 @@ func republishRow(edit string) row {
 		var first [1]struct{ Record int }
 		check(c.t, json.Unmarshal(c.admin("POST /api/queues/{vhost}/orders/get", `{"count": 1, "ackmode": "browse", "encoding": "auto"}`), &first))
 		route(r.name, r.needs, r.effect, fmt.Sprintf(`{"record": %d, "routing_key": "plant.orders"%s}`, first[0].Record, edit)).play(c)
+	}
+	return r
+}
+
+// ackRow consumes the first of the owner's orders by its record.
+func ackRow(needs rights) row {
+	r := route("POST /api/queues/{vhost}/{queue}/get/ack", needs, changes)
+	r.play = func(c *cell) {
+		var first [1]struct{ Record int }
+		check(c.t, json.Unmarshal(c.admin("POST /api/queues/{vhost}/orders/get", `{"count": 1, "ackmode": "browse", "encoding": "auto"}`), &first))
+		route(r.name, r.needs, r.effect, fmt.Sprintf(`{"records": [%d]}`, first[0].Record)).play(c)
 	}
 	return r
 }
