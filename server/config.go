@@ -124,10 +124,10 @@ type Config struct {
 	// DefaultQueueType is the type of new queues where neither the declaration nor the virtual host sets one: classic (the default),
 	// quorum or stream.
 	DefaultQueueType string
-	// Definitions names a file of users, permissions, policies and so on in RabbitMQ's JSON format, or a folder of such files. It is
-	// applied before clients are served. Empty means none.
+	// Definitions names a file of users, permissions, policies and so on in RabbitMQ's JSON format, or a folder of such files. Its new
+	// and changed entries are applied before clients are served. Empty means none.
 	Definitions string
-	// DefinitionsStrict also refuses the harmless parts of an export that would be skipped.
+	// DefinitionsStrict also refuses the harmless parts of an export that would be skipped, and lets a faulty file stop a broker with data.
 	DefinitionsStrict bool
 	// DefinitionsSkipIfUnchanged applies the definitions only if they differ from the last ones applied.
 	DefinitionsSkipIfUnchanged bool

@@ -43,7 +43,8 @@ func Open(cfg Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	if s.definitions, err = role.ReadDefinitions(cfg.Definitions, cfg.DefinitionsStrict, cfg.DefinitionsSkipIfUnchanged, cfg.Logger); err != nil {
+	s.definitions, err = role.ReadDefinitions(cfg.Definitions, cfg.DefinitionsStrict, cfg.DefinitionsSkipIfUnchanged, cfg.Data, cfg.Logger)
+	if err != nil {
 		return nil, err
 	}
 	if err = s.loadCertificates(&cfg); err != nil {

@@ -139,18 +139,23 @@ func TestHangupReadsTheDefinitionsAgain(t *testing.T) {
 	c.WantReady("of the file", 0)
 }
 
-func TestCommandsAndTheStartSayWhatTheDefinitionsUndo(t *testing.T) {
+func TestABrokerWithDataStartsWithAnyDefinitions(t *testing.T) {
 	brokertest.NeedsProcess(t)
 	t.Parallel()
-	file, dir := writeTestFile(t, "d.json", `{"vhosts": [{"name": "shop"}, {"name": "depot"}]}`), t.TempDir()
-	b := brokertest.Start(t, dir, "--definitions", file)
-	const warning = `warning: the definitions file "d.json" will recreate virtual host "shop"`
-	if got := brokertest.Run(t, "rabbitmqctl", "delete_vhost", "shop", "--data", dir); got.Code != 0 || !strings.Contains(got.Stderr, warning) {
-		t.Errorf("got %+v, want %s", got, warning)
-	}
-	b = b.Restart(t, "--definitions", file)
-	brokertest.Eventually(t, "the change in the log", func() bool { return strings.Contains(b.Stderr.String(), "vhost=shop") })
-	if log := b.Stderr.String(); strings.Contains(log, "depot") {
-		t.Errorf("the log names a virtual host that has not changed:\n%s", log)
+	b := brokertest.Start(t, t.TempDir())
+	c := b.Connect(t)
+	c.Must(c.Confirm(false))
+	c.SendConfirmed("", c.Declare("orders", brokertest.QueueSpec{Durable: true}), brokertest.Persistent("order"))
+	c.Disconnect()
+	for text, logged := range map[string]string{
+		`{"users": [}`: "invalid JSON",
+		`{"queues": [{"vhost": "/", "name": "orders", "durable": true, "arguments": {"x-max-length": 0}}]}`: "exists with other properties",
+		`{"permissions": [{"user": "ann", "vhost": "/", "configure": "", "write": "", "read": ""}]}`:        "not found",
+	} {
+		b = b.Restart(t, "--definitions", writeTestFile(t, "d.json", text))
+		brokertest.Eventually(t, logged+" in the log", func() bool { return strings.Contains(b.Stderr.String(), logged) })
+		c = b.Connect(t)
+		c.WantReady("orders", 1)
+		c.Disconnect()
 	}
 }

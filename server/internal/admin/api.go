@@ -26,7 +26,6 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/frontend/mqtt"
-	"github.com/millrace-mq/millrace/server/internal/rules/definitions"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
@@ -58,8 +57,6 @@ type Config struct {
 	// Listeners and Certificates are those that clients come to.
 	Listeners    func() []Listener
 	Certificates func() []monitor.Certificate
-	// Definitions returns the configured definitions file as it was last read, or nil. It may itself be nil.
-	Definitions func() *definitions.Definitions
 	// CheckBridgeHosts refuses URIs whose hosts bridges may not dial. If it is nil, they may dial all.
 	CheckBridgeHosts func(...spec.URI) error
 	// MaxMessageSize returns the largest body that a request may give a message. It may be nil.
@@ -155,10 +152,9 @@ type request struct {
 	ranges map[string]monitor.Range // for which the request wants samples, by the group of numbers
 	// entered caches mayEnter: a list may ask for each of 100,000 queues.
 	entered map[string]bool
-	view    *clusterView    // caches cluster
-	ownView *clusterView    // caches replicas
-	changed []access.Change // made by the request
-	skipped []string        // the parts of an import that were left out
+	view    *clusterView // caches cluster
+	ownView *clusterView // caches replicas
+	skipped []string     // the parts of an import that were left out
 
 	scope scope
 	// place is the virtual host as the path has it, which may be the name of a shard. names has the host's own name.
@@ -264,7 +260,11 @@ const maxLogins = 64
 func (a *API) logIn(r *http.Request, with access.Credentials, inSession bool) (access.Login, error) {
 	client := clientOf(r)
 	if isPart(r) {
-		return a.Broker.Control().Authenticate(with, client.Loopback)
+		user, err := a.Broker.Control().Authenticate(with, client.Loopback)
+		if err == nil {
+			a.Broker.NoteLogin(user.Identity())
+		}
+		return user, err
 	}
 	if !inSession && !a.awaitLogin(r.Context(), client.Peer) {
 		return access.Login{}, r.Context().Err()
@@ -398,7 +398,6 @@ func (a *API) serve(out http.ResponseWriter, r *request) {
 		answer, err := r.run(e)
 		if err == nil {
 			r.awaitBridges()
-			r.warnOfReverts(w.Header())
 			r.warnOfSkipped(w.Header())
 			warnOfInput(w.Header(), r)
 		}

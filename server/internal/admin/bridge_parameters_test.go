@@ -162,16 +162,8 @@ func TestADefinitionsFileOwnsTheBridgesThatItNames(t *testing.T) {
 		return d
 	}
 	d := parse(`{"vhost":"/","component":"federation-upstream","name":"up","value":{"uri": "amqp://", "max-hops": 2}}`)
-	f.api.Definitions = func() *definitions.Definitions { return d }
 	if err := f.broker.ApplyDefinitions(d, nil); err != nil {
 		t.Fatal(err)
-	}
-	for _, c := range [][3]string{
-		{"PUT", `{"value":{"max-hops":2,"uri":"amqp://"}}`, ""}, {"DELETE", "", `recreate federation-upstream "up"`}, {"PUT", upstreamBody, "reset"},
-	} {
-		if got := f.ask(c[0], upstreamPath, c[1]).Header().Get("X-Millrace-Warning"); !strings.Contains(got, c[2]) || (got == "") != (c[2] == "") {
-			t.Errorf("%s %s: warning %q", c[0], c[1], got)
-		}
 	}
 	f.want(201, "PUT", upstreamPath+"2", upstreamBody)
 	if err := f.broker.ApplyDefinitions(parse(""), d); err != nil {

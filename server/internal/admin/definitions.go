@@ -162,6 +162,9 @@ func exportQueues(i *state.Inventory, add func(list string, o object)) {
 		}
 	}
 	for b := range i.Bindings() {
+		if b.Suspended { // an import would make it work
+			continue
+		}
 		if b.DestinationKind == router.ToExchange || !temporary[b.Destination] {
 			add("bindings", object{
 				"source": b.Source, "destination": b.Destination, "destination_type": b.DestinationKind.String(), "routing_key": b.Key,
@@ -247,7 +250,7 @@ func (r *request) importInto(vhost string) (any, error) {
 		if r.planNumber != 0 {
 			d.By = r.author()
 		}
-		r.changed, err = accessChanges(d), registry.ApplyDefinitions(d, nil)
+		err = registry.ApplyDefinitions(d, nil)
 	}
 	if faults, ok := errors.AsType[*definitions.Faults](err); ok {
 		return nil, badRequest(faults.Error())

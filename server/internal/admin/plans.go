@@ -200,9 +200,6 @@ func (run *planRun) apply(stop context.CancelCauseFunc) (api.PlanLine, error) {
 	}
 	p.Incomplete = p.Incomplete || err != nil
 	r.auditPlan(p, first)
-	if !run.out.begun {
-		r.warnOfReverts(r.header)
-	}
 	if isPart(r.Request) {
 		return api.PlanLine{Result: &p.Plan}, err
 	}

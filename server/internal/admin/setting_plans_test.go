@@ -204,10 +204,15 @@ func TestPlanShowsTheBindingsThatGoWithAPermission(t *testing.T) {
 	const path, body = "/api/permissions/%2F/ann", `{"configure":".*","write":".*","read":"^mine$"}`
 	p := f.wantSettingPlan("PUT", path, body,
 		`the permissions of user "ann" would be changed: read from '.*' to '^mine$'`,
-		`the binding from exchange "amq.direct" to queue "mine" with key "k" would be deleted, because its user may no longer read those messages`)
+		`the binding from exchange "amq.direct" to queue "mine" with key "k" would be suspended, until its user may read those messages again`)
 	f.want(http.StatusOK, "GET", "/api/bindings/%2F/e/amq.direct/q/mine/k", "")
 	f.applyWith(p.Token, http.StatusOK, "PUT", path, body)
-	f.want(http.StatusNotFound, "GET", "/api/bindings/%2F/e/amq.direct/q/mine/k", "")
+	if !get[struct{ Suspended bool }](f, "/api/bindings/%2F/e/amq.direct/q/mine/k").Suspended {
+		t.Error("the binding is not listed as suspended")
+	}
+	if export := f.want(http.StatusOK, "GET", "/api/definitions", ""); strings.Contains(export, "amq.direct") {
+		t.Errorf("the export has the suspended binding: %s", export)
+	}
 	f.wantSettingPlan("DELETE", "/api/users/ann", "",
 		`user "ann" would be deleted: password, tag management`,
 		`the permissions of user "ann" would be deleted: configure '.*', read '^mine$', write '.*'`)

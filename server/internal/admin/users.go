@@ -124,7 +124,6 @@ func (r *request) change(changes ...access.Change) error {
 		r.proposal.Access = append(r.proposal.Access, changes...)
 		return nil
 	}
-	r.changed = append(r.changed, changes...)
 	return r.api.Broker.ChangeAccessBy(r.author(), changes...)
 }
 

@@ -234,3 +234,22 @@ func TestDefinitionsReachAllGroupsOrNone(t *testing.T) {
 		coretest.Want(t, "queue in "+host, f.ClientOf(f.User("guest", "guest"), host).Exists("q"), true)
 	}
 }
+
+func TestConfiguredDefinitionsKeepLaterChangesInEveryGroup(t *testing.T) {
+	t.Parallel()
+	groups := openGroups(t)
+	changeAccess(groups[0], hostIn("far", 1)...)
+	start := func() {
+		d := coretest.ParseDefinitions(t, `{"queues": [{"vhost": "far", "name": "deleted", "durable": true}, {"vhost": "far", "name": "other", "durable": true}]}`)
+		d.Configured, d.Lenient = true, true
+		groups[0].Succeeds(groups[0].Broker.ApplyDefinitions(d, nil))
+	}
+	c := groups[1].ClientOf(groups[1].User("guest", "guest"), "far")
+	c.Refusing("other", 1)
+	start()
+	c.DiscardQueue("deleted")
+	c.DiscardQueue("other")
+	start()
+	coretest.Want(t, "the queue that was applied returns", c.Exists("deleted"), false)
+	coretest.Want(t, "the queue that had other properties is created", c.Exists("other"), true)
+}

@@ -39,6 +39,9 @@ func (b *Broker) ChangeAccessBy(author access.Author, c ...access.Change) error 
 	return b.registry.ChangeAccessBy(author, c...)
 }
 
+// HasData calls [topology.Registry.HasData].
+func (b *Broker) HasData() bool { return b.registry.HasData() }
+
 // ApplyDefinitions calls [topology.Registry.ApplyDefinitions] with the settings locked.
 func (b *Broker) ApplyDefinitions(d, previous *definitions.Definitions) error {
 	defer b.registry.LockSettings("", false)()

@@ -1,26 +1,24 @@
 package role
 
 import (
-	"cmp"
 	"crypto/sha256"
 	"errors"
 	"fmt"
 	"log/slog"
 	"path/filepath"
 	"sync"
-	"sync/atomic"
 
 	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/cluster"
 	"github.com/millrace-mq/millrace/server/internal/rules/definitions"
 )
 
 // DefinitionsFile is the configured definitions file (see package definitions).
 type DefinitionsFile struct {
 	logger        *slog.Logger
-	atStart       bool                        // the node was started with a file
-	hasUsers      bool                        // the version at the start names users
-	current       atomic.Pointer[fileVersion] // the last valid version; nil if there is no file
-	skipUnchanged bool                        // see fileVersion.SkipUnchanged
+	atStart       bool // the node was started with a readable file
+	hasUsers      bool // the version at the start names users, or may
+	skipUnchanged bool // see fileVersion.SkipUnchanged
 
 	mu struct {
 		sync.Mutex              // held from reading the file until it is applied, so that an older version never undoes a newer one
@@ -40,6 +38,8 @@ type fileVersion struct {
 	Files []definitionsText `json:"files"`
 	// SkipUnchanged skips this version if the log says that it was the last one applied.
 	SkipUnchanged bool `json:"skip_unchanged,omitempty"`
+	// AtStart says that a node waits for this version before it serves clients.
+	AtStart bool `json:"at_start,omitempty"`
 
 	parsed *definitions.Definitions
 }
@@ -67,18 +67,26 @@ func (r *fileVersion) hash() string {
 	return fmt.Sprintf(`"%x"`, sum.Sum(nil))
 }
 
-// ReadDefinitions reads a definitions file or folder. The path is empty if there is none.
-func ReadDefinitions(path string, strict, skipUnchanged bool, logger *slog.Logger) (f *DefinitionsFile, err error) {
+// notApplied is logged if a broker starts without its definitions.
+const notApplied = "definitions not applied; SIGHUP tries again"
+
+// ReadDefinitions reads a definitions file or folder. The path is empty if there is none. The messages in the data folder matter more
+// than the file. So unless that folder is new or the file is strict, a file that cannot be read is only logged.
+func ReadDefinitions(path string, strict, skipUnchanged bool, data string, logger *slog.Logger) (f *DefinitionsFile, err error) {
 	f = &DefinitionsFile{logger: logger, atStart: path != "", skipUnchanged: skipUnchanged}
 	f.SetPath(path, strict)
 	if path == "" {
 		return f, nil
 	}
-	if f.mu.first, err = f.readLocked(); err != nil {
+	switch f.mu.first, err = f.readLocked(); {
+	case err == nil:
+		f.mu.first.AtStart, f.hasUsers = true, len(f.mu.first.parsed.Users) > 0
+	case !strict && !cluster.IsEmpty(data):
+		logger.Error(notApplied, "error", err)
+		f.atStart, f.hasUsers = false, true
+	default:
 		return nil, err
 	}
-	f.current.Store(f.mu.first)
-	f.hasUsers = len(f.mu.first.parsed.Users) > 0
 	return f, nil
 }
 
@@ -86,9 +94,7 @@ func ReadDefinitions(path string, strict, skipUnchanged bool, logger *slog.Logge
 func (f *DefinitionsFile) SetPath(path string, strict bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.mu.path, f.mu.strict = path, strict; path == "" {
-		f.current.Store(nil)
-	}
+	f.mu.path, f.mu.strict = path, strict
 }
 
 // readLocked reads the file, and logs the parts that will be skipped.
@@ -124,7 +130,6 @@ func (f *DefinitionsFile) applyLocked(define func(next, previous *fileVersion) e
 		return fmt.Errorf("definitions: %w", err)
 	}
 	f.mu.first, f.mu.applied = nil, next
-	f.current.Store(next)
 	return nil
 }
 
@@ -133,6 +138,7 @@ func (f *DefinitionsFile) applyLocked(define func(next, previous *fileVersion) e
 func (t *term) define(next, previous *fileVersion) error {
 	t.defining.Lock()
 	defer t.defining.Unlock()
+	next.parsed.Lenient = next.AtStart && !next.Strict && t.broker.HasData()
 	if !next.SkipUnchanged {
 		return t.applyDefinitions(next, previous)
 	}
@@ -155,12 +161,14 @@ func (t *term) applyDefinitions(next, previous *fileVersion) error {
 	return t.broker.ApplyDefinitions(next.parsed, previous.parsed)
 }
 
-// configuredDefinitions returns this node's definitions file, or else the last one that another node has sent, or nil.
-func (t *term) configuredDefinitions() *definitions.Definitions {
-	if r := cmp.Or(t.node.definitions.current.Load(), t.defined.Load()); r != nil && !r.SkipUnchanged { // a skipped file reverts nothing
-		return r.parsed
+// defineAlone is define at the start of a single node. No failure keeps a broker with data from starting.
+func (t *term) defineAlone(next, previous *fileVersion) error {
+	err := t.define(next, previous)
+	if err != nil && next.parsed.Lenient {
+		t.node.logger.Error(notApplied, "error", err)
+		return nil
 	}
-	return nil
+	return err
 }
 
 // ReloadDefinitions reads the definitions file again and applies it; in a cluster, the leader does. An error in the file changes nothing.

@@ -30,7 +30,8 @@ var errNoLeader = errors.New("no leader is available; see 'millrace cluster stat
 type invalidDefinitions struct{ error }
 
 // defineFirst has the leader apply the initial definitions, however long it takes to find one. As on a single node, faults in the
-// file end the server. With several groups, clients wait for one attempt only, so that a group without a leader does not stop the others.
+// file end the server only if the cluster has no data. With several groups, clients wait for one attempt only, so that a group without a
+// leader does not stop the others.
 func (m *member) defineFirst() {
 	admit := sync.OnceFunc(func() { close(m.defined) })
 	err := m.node.definitions.applyFirst(m.define)
@@ -48,7 +49,7 @@ func (m *member) defineFirst() {
 		return
 	}
 	if err != nil {
-		m.node.logger.Error("definitions not applied; SIGHUP tries again", "error", err)
+		m.node.logger.Error(notApplied, "error", err)
 	}
 	admit()
 }
@@ -121,7 +122,6 @@ func (t *term) serveDefinitions(w http.ResponseWriter, r *http.Request) {
 	}
 	switch _, invalid := errors.AsType[invalidDefinitions](err); {
 	case err == nil:
-		t.defined.Store(change.Next)
 		_ = json.NewEncoder(w).Encode(users) // if the sender has gone, it sends the file again
 	case err == errNoLeader:
 		relay.Refuse(w)

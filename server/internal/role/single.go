@@ -51,7 +51,7 @@ func (s *single) open(cfg *Settings) (err error) {
 		if !file.atStart { // otherwise the warnings follow the definitions, which may remove their cause
 			t.logAccessWarnings()
 		}
-		return file.applyFirst(t.define)
+		return file.applyFirst(t.defineAlone)
 	})
 	if err == nil {
 		s.term.broker.StartUploads()

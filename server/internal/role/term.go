@@ -7,7 +7,6 @@ import (
 	"net"
 	"net/http"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/groupdir"
@@ -46,10 +45,9 @@ type term struct {
 	aborted       context.Context    // once it has ended, requests in progress lose their connections
 	abortRequests context.CancelFunc
 
-	clients  sync.WaitGroup              // connection readers, and the goroutine that waits for requests
-	requests sync.WaitGroup              // HTTP requests, and other short uses of the broker
-	defined  atomic.Pointer[fileVersion] // the definitions file that another node last sent in this term
-	defining sync.Mutex                  // held while a definitions file is applied
+	clients  sync.WaitGroup // connection readers, and the goroutine that waits for requests
+	requests sync.WaitGroup // HTTP requests, and other short uses of the broker
+	defining sync.Mutex     // held while a definitions file is applied
 
 	mu struct {
 		sync.Mutex
@@ -125,7 +123,7 @@ func (t *term) openAPI(cfg *Settings) {
 	pages := metrics.Config{Broker: t.broker, Monitor: m, Version: n.version, MQTT: t.countMQTT, PerObject: cfg.MetricsPerObject}
 	api := admin.Config{
 		Broker: t.broker, Monitor: m, MQTT: t.mqtt, Listeners: n.ports.Listeners, Certificates: n.ports.Certificates, LogTool: cfg.LogTool, Schemas: cfg.Schemas,
-		Version: n.version, Logger: n.logger, Admitted: n.ports.AdmitRequest, Definitions: t.configuredDefinitions,
+		Version: n.version, Logger: n.logger, Admitted: n.ports.AdmitRequest,
 		PathPrefix: cfg.PathPrefix, RestartBridge: t.bridges.Restart, ResumeBridges: t.bridges.EndPause, CheckBridgeHosts: t.bridges.CheckHosts,
 		MaxHistoryTime: cfg.Broker.MaxHistoryTime, Backlogs: t.bridges.Backlogs, AwaitBridges: t.awaitBridges,
 		MaxMessageSize: func() uint64 { return n.settings.Load().AMQP.AMQP091.MaxMessageSize },

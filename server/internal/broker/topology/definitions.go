@@ -1,6 +1,7 @@
 package topology
 
 import (
+	"cmp"
 	"errors"
 	"maps"
 	"slices"
@@ -21,15 +22,16 @@ import (
 // nil: users, permissions, limits, policies and bridges that only it has are removed. Harmless leftovers of an export are skipped and
 // logged, or are errors if d is strict.
 //
-// An existing queue or exchange that differs from its definition is an error. If the configured file has been applied before, a client
-// has replaced it since. That is only logged, because a client must not keep the broker from starting.
+// An entry of the configured file is applied only if it has changed since the last time: see [definitions.Definitions.Against]. An existing
+// queue or exchange that differs from such an entry is an error. If d is lenient, faulty entries are logged, and tried again the next time.
 //
 // Everything is validated first, so a *definitions.Faults means that nothing has changed. Memory limits are checked batch by batch, so a
 // *refusal.Error may leave d partly applied. Calls must not overlap. In a cluster, only group 0 may be called.
-func (r *Registry) ApplyDefinitions(d, previous *definitions.Definitions) error {
+func (r *Registry) ApplyDefinitions(d, previous *definitions.Definitions) (err error) {
 	r.write.Lock()
 	before, firstUsers := r.Access(), !r.cfg.State.Used.Users
 	r.write.Unlock()
+	d = d.Against(before)
 	draft, err := r.draftDefinitions(d, previous, before)
 	if err == nil {
 		err = r.checkDefinitions(d, previous, draft)
@@ -44,13 +46,16 @@ func (r *Registry) ApplyDefinitions(d, previous *definitions.Definitions) error 
 	if d.Warn != nil {
 		d.Warn(skipped.Lines())
 	}
-	var notes []access.Change
-	if d.Configured {
-		notes = before.NoteApplied(d.Prints())
+	for _, line := range draft.faults.Lines() {
+		r.cfg.Logger.Error("definitions: not applied: " + line)
 	}
-	if err := r.ChangeAccess(slices.Concat(changes, notes)...); err != nil {
+	// The first batch forgets the entries that are to be applied again, such as those of a virtual host that it brings back.
+	notesAfter := r.noter(d, draft.faulty)
+	if err := r.ChangeAccess(slices.Concat(changes, notesAfter(definitions.NoStage))...); err != nil {
 		return err
 	}
+	reached := definitions.AccessStage
+	defer func() { err = cmp.Or(err, r.ChangeAccess(notesAfter(reached)...)) }()
 	r.reportAccess(d, before, changes, firstUsers || !d.Configured)
 	for _, w := range next.Warnings() {
 		r.cfg.Logger.Warn(w.Text, "vhost", w.VHost, "users", w.Users)
@@ -59,19 +64,54 @@ func (r *Registry) ApplyDefinitions(d, previous *definitions.Definitions) error 
 	if err != nil {
 		return err
 	}
+	reached = definitions.TopologyStage
 	bridges, err := r.defineBridges(d, previous)
 	if err != nil {
 		return err
 	}
+	reached = definitions.BridgeStage
 	r.cfg.Logger.Info("definitions applied", "changes", len(changes)+done+bridges)
 	return nil
+}
+
+// noter returns a function whose changes note the entries of the configured file as applied, up to a stage and without the faulty ones.
+// A failure in a later stage then neither repeats the earlier ones nor loses its own entries.
+func (r *Registry) noter(d *definitions.Definitions, faulty []access.Fingerprint) func(definitions.Stage) []access.Change {
+	if !d.Configured {
+		return func(definitions.Stage) []access.Change { return nil }
+	}
+	entries, isFaulty := d.Entries(), make(map[access.Fingerprint]bool)
+	for _, entry := range faulty {
+		isFaulty[entry] = true
+	}
+	return func(done definitions.Stage) []access.Change {
+		var prints []access.Fingerprint
+		for _, e := range entries {
+			if e.Stage <= done && !isFaulty[e.Print] || d.Applied(func() access.Fingerprint { return e.Print }) {
+				prints = append(prints, e.Print)
+			}
+		}
+		return r.Access().NoteApplied(prints)
+	}
+}
+
+// HasData reports whether the broker has more than a first start gives it. A virtual host of another group counts as data.
+func (r *Registry) HasData() bool {
+	s := r.Access()
+	hosts := slices.Collect(s.VHosts())
+	if len(s.Applied()) > 0 || len(slices.Collect(s.Users())) > 1 || len(hosts) > 1 || len(hosts) == 1 && hosts[0].Remote {
+		return true
+	}
+	return slices.ContainsFunc(r.cfg.State.Hosts(), func(h *state.Host) bool {
+		predeclared := 1 + len(router.PredeclaredIn(h.Name)) // with the default exchange
+		return h.QueueCount.Load() > 0 || int(h.ExchangeCount.Load()) > predeclared || h.ClientKeys.InUse()
+	})
 }
 
 // definitionsDraft holds the changes that definitions require, without those that are skipped.
 type definitionsDraft struct {
 	findings
 	before, next *access.State
-	applied      map[access.Fingerprint]bool
 	changes      []access.Change
 	hosts        []*hostDefinitions
 }
@@ -79,10 +119,7 @@ type definitionsDraft struct {
 // draftDefinitions asks no other group.
 func (r *Registry) draftDefinitions(d, previous *definitions.Definitions, before *access.State) (_ *definitionsDraft, err error) {
 	draft := &definitionsDraft{before: before, hosts: hostsOf(d, previous)}
-	if d.Configured {
-		draft.applied = before.Applied()
-	}
-	if draft.changes, draft.next, err = r.planAccess(d, previous, draft.applied, &draft.findings); err != nil {
+	if draft.changes, draft.next, err = r.planAccess(d, previous, &draft.findings); err != nil {
 		return nil, err
 	}
 	checkNames(&draft.faults, d, draft.next)
@@ -99,7 +136,7 @@ func (r *Registry) draftDefinitions(d, previous *definitions.Definitions, before
 	return draft, nil
 }
 
-// checkDefinitions adds the findings of the other groups to a draft, and returns its faults.
+// checkDefinitions adds the findings of the other groups to a draft, and returns its faults unless d is lenient.
 func (r *Registry) checkDefinitions(d, previous *definitions.Definitions, draft *definitionsDraft) error {
 	if err := r.checkRemote(&draft.findings, r.remoteParts(d, previous, draft.hosts, draft.before, draft.next)); err != nil {
 		return err
@@ -108,19 +145,20 @@ func (r *Registry) checkDefinitions(d, previous *definitions.Definitions, draft 
 	if d.Strict {
 		draft.faults.Join(&draft.skipped)
 	}
-	if draft.applied[d.Print()] {
-		draft.skipped.Join(&draft.differing)
-	} else {
-		draft.faults.Join(&draft.differing)
+	draft.faults.Join(&draft.differing)
+	if !d.Lenient {
+		return draft.faults.Err()
 	}
-	return draft.faults.Err()
+	draft.faulty = append(draft.faulty, d.Faulty(&draft.faults)...)
+	return nil
 }
 
 // findings are the result of checking definitions.
 type findings struct {
 	faults    definitions.Faults
-	skipped   definitions.Faults // harmless definitions that will not be applied
-	differing definitions.Faults // queues and exchanges that exist with other properties
+	skipped   definitions.Faults   // harmless definitions that will not be applied
+	differing definitions.Faults   // queues and exchanges that exist with other properties
+	faulty    []access.Fingerprint // the entries that lenient definitions leave out
 }
 
 // defineInHosts applies the contents of virtual hosts, in whichever group they are, and returns the number of changes.
@@ -142,7 +180,7 @@ func (r *Registry) defineInHosts(d, previous *definitions.Definitions, hosts []*
 // hostDefinitions holds the definitions within one virtual host.
 type hostDefinitions struct {
 	name      string
-	by        access.Author // of the policies
+	file      *definitions.Definitions // that they are from
 	policies  []definitions.Policy
 	dropped   []definitions.Policy // removed from the file
 	exchanges []definitions.Exchange
@@ -156,7 +194,7 @@ func hostsOf(d, previous *definitions.Definitions) []*hostDefinitions {
 	byName := make(map[string]*hostDefinitions)
 	host := func(name string) *hostDefinitions {
 		if byName[name] == nil {
-			byName[name] = &hostDefinitions{name: name, by: d.By}
+			byName[name] = &hostDefinitions{name: name, file: d}
 			hosts = append(hosts, byName[name])
 		}
 		return byName[name]
@@ -167,8 +205,9 @@ func hostsOf(d, previous *definitions.Definitions) []*hostDefinitions {
 	}
 	present := make(map[id]bool)
 	for _, p := range d.Policies {
-		host(p.VHost).policies = append(host(p.VHost).policies, p)
-		present[id{p.VHost, p.Name, p.Operator}] = true
+		if present[id{p.VHost, p.Name, p.Operator}] = true; !d.Applied(p.Print) {
+			host(p.VHost).policies = append(host(p.VHost).policies, p)
+		}
 	}
 	if previous != nil {
 		for _, p := range previous.Policies {
@@ -191,94 +230,138 @@ func hostsOf(d, previous *definitions.Definitions) []*hostDefinitions {
 
 // checkNames reports definitions in virtual hosts that will not exist.
 func checkNames(faults *definitions.Faults, d *definitions.Definitions, next *access.State) {
-	vhost := func(where definitions.Where, name string) {
-		if _, ok := next.VHost(name); !ok {
+	vhost := func(where definitions.Where, entry func() access.Fingerprint, name string) {
+		if _, ok := next.VHost(name); !ok && !d.Applied(entry) {
 			faults.Add(where, `virtual host %q not found; add it to "vhosts"`, name)
 		}
 	}
 	for _, l := range d.VHostLimits {
-		vhost(l.Where, l.VHost)
+		vhost(l.Where, l.Print, l.VHost)
 	}
 	for _, p := range d.Policies {
-		vhost(p.Where, p.VHost)
+		vhost(p.Where, p.Print, p.VHost)
 	}
 	for _, x := range d.Exchanges {
-		vhost(x.Where, x.VHost)
+		vhost(x.Where, x.Print, x.VHost)
 	}
 	for _, q := range d.Queues {
-		vhost(q.Where, q.VHost)
+		vhost(q.Where, q.Print, q.VHost)
 	}
 	for _, x := range d.Bindings {
-		vhost(x.Where, x.VHost)
+		vhost(x.Where, x.Print, x.VHost)
 	}
 }
 
 // dryRun applies defs to a scratch router, records everything that would fail, and removes skipped definitions from defs.
 // defaultType is the default queue type that the host will have.
 func (r *Registry) dryRun(found *findings, defs *hostDefinitions, defaultType policy.Type) {
-	h := r.host(defs.name)
-	scratch := state.NewRouter(defs.name)
-	if h == nil {
-		h = &Host{Host: &state.Host{Name: defs.name}} // to come; for the texts of errors
-	} else {
-		h.Topology.RLock()
-		for x := range h.Topology.Router.Exchanges() {
-			_, _ = scratch.Declare(x) // the predeclared ones are there
-		}
-		for name, q := range h.Topology.Router.Queues() {
-			_ = scratch.AddQueue(name, q)
-		}
-		for i := range defs.queues {
-			if p := h.FindRemotePartition(defs.queues[i].Name); p != nil {
-				found.differs("queue", p.Queue.Name, defs.queues[i].Where, h.checkEquivalent(&p.Queue, new(definedQueue(&defs.queues[i]))))
-			}
-		}
-		h.Topology.RUnlock()
+	t := trial{
+		found: found, file: defs.file, host: r.host(defs.name), scratch: state.NewRouter(defs.name),
+		remote: make(map[string]bool), expiring: make(map[string]bool), created: make(map[access.Resource]bool),
 	}
-	defs.exchanges = slices.DeleteFunc(defs.exchanges, func(defined definitions.Exchange) bool {
-		x := definedExchange(&defined)
-		if present, exists := scratch.Exchange(x.Name); exists {
-			if !state.IsReserved(x.Name) { // exports of old versions have other properties for some of these
-				found.differs("exchange", x.Name, defined.Where, router.Equivalent(present, x))
+	if t.host == nil {
+		t.host = &Host{Host: &state.Host{Name: defs.name}} // to come; for the texts of errors
+	} else {
+		t.readHost(defs)
+	}
+	defs.exchanges = slices.DeleteFunc(defs.exchanges, t.skipsExchange)
+	defs.queues = slices.DeleteFunc(defs.queues, func(defined definitions.Queue) bool { return t.skipsQueue(defined, defaultType) })
+	defs.bindings = slices.DeleteFunc(defs.bindings, t.skipsBinding)
+}
+
+// trial is the dry run of one virtual host's definitions.
+//
+// An object that is missing although its entry was applied before has been deleted, and stays so. The exception is an object that the broker
+// deletes by itself, such as a transient queue. That one is created again, with its bindings.
+type trial struct {
+	found    *findings
+	file     *definitions.Definitions
+	host     *Host
+	scratch  state.TrialRouter
+	remote   map[string]bool // the defined queues that are partitions in other shards
+	expiring map[string]bool // the defined queues that are deleted when they are unused for some time
+	created  map[access.Resource]bool
+}
+
+func (t *trial) readHost(defs *hostDefinitions) {
+	h := t.host
+	h.Topology.RLock()
+	defer h.Topology.RUnlock()
+	for x := range h.Topology.Router.Exchanges() {
+		_, _ = t.scratch.Declare(x) // the predeclared ones are there
+	}
+	for name, q := range h.Topology.Router.Queues() {
+		_ = t.scratch.AddQueue(name, q)
+	}
+	for i := range defs.queues {
+		defined := &defs.queues[i]
+		d := definedQueue(defined)
+		if p := h.FindRemotePartition(defined.Name); p != nil {
+			if t.remote[d.Name] = true; !t.file.Applied(defined.Print) {
+				t.found.differs("queue", p.Queue.Name, defined.Where, h.checkEquivalent(&p.Queue, &d))
 			}
-			return false
+		} else if _, exists := t.scratch.Queue(d.Name); !exists && t.file.Applied(defined.Print) {
+			t.expiring[d.Name] = h.RulesOf(&d).Expires != 0
 		}
-		if state.IsReserved(x.Name) {
-			found.skipInExport(defined.Where, "exchange '%s' not created: the prefix amq. is reserved", x.Name)
-			return true
+	}
+}
+
+func (t *trial) skipsExchange(defined definitions.Exchange) bool {
+	x, applied := definedExchange(&defined), t.file.Applied(defined.Print)
+	switch present, exists := t.scratch.Exchange(x.Name); {
+	case exists:
+		if !applied && !state.IsReserved(x.Name) { // exports of old versions have other properties for some of these
+			t.found.differs("exchange", x.Name, defined.Where, router.Equivalent(present, x))
 		}
-		err := policy.CheckExchange(h.Name, &x)
-		if err == nil {
-			_, err = scratch.Declare(x)
-		}
-		return found.add(err, defined.Where, h.exchangeError(err, x.Name))
-	})
-	defs.queues = slices.DeleteFunc(defs.queues, func(defined definitions.Queue) bool {
-		d := definedQueue(&defined)
-		if present, exists := scratch.Queue(d.Name); exists {
-			if present != nil {
-				found.differs("queue", d.Name, defined.Where, h.checkEquivalent(&present.Declaration, &d))
-			}
-			return false
-		}
-		if state.IsReserved(d.Name) && !(d.ServerNamed && strings.HasPrefix(d.Name, state.GeneratedPrefix)) {
-			found.skipInExport(defined.Where, "queue '%s' not created: the prefix amq. is reserved", d.Name)
-			return true
-		}
-		wish := state.Facts(defs.name, &d)
-		wish.DefaultType = defaultType
-		err := h.checkQueue(&d, wish)
-		if found.add(err, defined.Where, err) {
-			return true
-		}
-		_ = scratch.AddQueue(d.Name, nil)
 		return false
-	})
-	defs.bindings = slices.DeleteFunc(defs.bindings, func(defined definitions.Binding) bool {
-		binding := definedBinding(&defined)
-		_, err := scratch.Bind(binding)
-		return found.add(err, defined.Where, h.bindingError(err, &binding))
-	})
+	case applied && x.Durable && !x.AutoDelete:
+		return true
+	case state.IsReserved(x.Name):
+		t.found.skipInExport(defined.Where, "exchange '%s' not created: the prefix amq. is reserved", x.Name)
+		return true
+	}
+	err := policy.CheckExchange(t.host.Name, &x)
+	if err == nil {
+		_, err = t.scratch.Declare(x)
+	}
+	t.created[access.Exchange(x.Name)] = err == nil
+	return t.found.add(err, defined.Where, t.host.exchangeError(err, x.Name))
+}
+
+func (t *trial) skipsQueue(defined definitions.Queue, defaultType policy.Type) bool {
+	d, applied := definedQueue(&defined), t.file.Applied(defined.Print)
+	switch present, exists := t.scratch.Queue(d.Name); {
+	case exists:
+		if !applied && present != nil {
+			t.found.differs("queue", d.Name, defined.Where, t.host.checkEquivalent(&present.Declaration, &d))
+		}
+		return false
+	case applied && d.Durable && !d.AutoDelete && !t.expiring[d.Name] && !t.remote[d.Name]:
+		return true
+	case state.IsReserved(d.Name) && !(d.ServerNamed && strings.HasPrefix(d.Name, state.GeneratedPrefix)):
+		t.found.skipInExport(defined.Where, "queue '%s' not created: the prefix amq. is reserved", d.Name)
+		return true
+	}
+	wish := state.Facts(t.host.Name, &d)
+	wish.DefaultType = defaultType
+	if err := t.host.checkQueue(&d, wish); t.found.add(err, defined.Where, err) {
+		return true
+	}
+	_ = t.scratch.AddQueue(d.Name, nil)
+	t.created[access.Queue(d.Name)] = !t.remote[d.Name]
+	return false
+}
+
+func (t *trial) skipsBinding(defined definitions.Binding) bool {
+	b, applied := definedBinding(&defined), t.file.Applied(defined.Print)
+	if applied && !t.created[access.Exchange(b.Source)] && !t.created[access.DestinationOf(&b)] {
+		return true
+	}
+	_, err := t.scratch.Bind(b)
+	if applied {
+		return err != nil // its other end has been deleted or replaced
+	}
+	return t.found.add(err, defined.Where, t.host.bindingError(err, &b))
 }
 
 // add records err, if any, and reports whether it did. Bindings with a missing end are harmless in an export: RabbitMQ exports the bindings
@@ -429,7 +512,7 @@ func (defs *hostDefinitions) policyChanges(s *access.State, policies *policy.Set
 		present, _ := policies.Policy(defined.Name, defined.Operator)
 		if p, differs := defined.In(s, present); differs {
 			p.CoverJMS()
-			changes = append(changes, &state.Change{Op: schema.PutPolicy, Policy: p, By: defs.by})
+			changes = append(changes, &state.Change{Op: schema.PutPolicy, Policy: p, By: defs.file.By})
 		}
 	}
 	for i := range defs.dropped {

@@ -12,10 +12,13 @@ import (
 
 // planAccess returns the changes to users, virtual hosts, permissions and limits that d requires, and the state after them. It removes
 // what only previous has, except virtual hosts, whose queues would be lost. A broker that would have no virtual host gets the default one
-// (CONN-15). applied has the entries of the configured file that were applied before; later changes to those stay.
-func (r *Registry) planAccess(d, previous *definitions.Definitions, applied map[access.Fingerprint]bool, found *findings) ([]access.Change, *access.State, error) {
-	a := &accessPlan{state: r.Access(), users: make(map[string]bool), applied: applied}
+// (CONN-15).
+func (r *Registry) planAccess(d, previous *definitions.Definitions, found *findings) ([]access.Change, *access.State, error) {
+	a := &accessPlan{state: r.Access(), users: make(map[string]bool)}
 	a.hosts(d, r.cfg.FirstStart.VHost, r.groupsFor(d), found)
+	if err := a.settings(d); err != nil {
+		return nil, nil, err
+	}
 	if err := a.putUsers(d); err != nil {
 		return nil, nil, err
 	}
@@ -41,7 +44,6 @@ type accessPlan struct {
 	state   *access.State
 	changes []access.Change
 	users   map[string]bool // of the file
-	applied map[access.Fingerprint]bool
 }
 
 func (a *accessPlan) add(c access.Change) { a.changes = append(a.changes, c) }
@@ -58,7 +60,11 @@ func (a *accessPlan) hosts(d *definitions.Definitions, first access.VHost, group
 	}
 	for i := range d.VHosts {
 		v := &d.VHosts[i]
+		if d.Applied(v.Print) {
+			continue
+		}
 		present, ok := a.state.VHost(v.Name)
+		fits := true
 		if !ok {
 			present.Group = access.AnyGroup
 		}
@@ -68,6 +74,7 @@ func (a *accessPlan) hosts(d *definitions.Definitions, first access.VHost, group
 			skipped.Add(v.Where, "group %d is ignored, because the virtual host is already in group %d", *v.Group, present.Group)
 		case *v.Group >= groups:
 			unfit.Add(v.Where, "group %d %s, because the highest is %d; remove the field or raise --cluster-groups", *v.Group, outcome, groups-1)
+			fits = groups == 1
 		default:
 			present.Group = *v.Group
 		}
@@ -77,23 +84,33 @@ func (a *accessPlan) hosts(d *definitions.Definitions, first access.VHost, group
 			skipped.Add(v.Where, "shards is ignored, because the virtual host exists with %d", len(present.Groups()))
 		case v.Shards >= groups:
 			unfit.Add(v.Where, "shards %s, because %d shards need a cluster with --cluster-groups %d", outcome, v.Shards, v.Shards+1)
+			fits = groups == 1
 		default:
 			present.Shards = make([]int, v.Shards)
 		}
-		if !ok || v.Changes(present) {
+		if fits && (!ok || v.Changes(present)) {
 			a.add(access.PutVHost{VHost: v.ApplyTo(present)})
 		}
 	}
+}
+
+// settings plans the global parameters and the limits of virtual hosts.
+func (a *accessPlan) settings(d *definitions.Definitions) error {
+	next, err := a.state.With(a.changes...)
+	if err != nil {
+		return err
+	}
 	for _, p := range d.Parameters {
-		if present, ok := a.state.Parameter(p.Name); !ok || present != p.Parameter {
+		if present, ok := a.state.Parameter(p.Name); (!ok || present != p.Parameter) && !d.Applied(p.Print) {
 			a.add(access.SetParameter{Parameter: p.Parameter})
 		}
 	}
 	for _, l := range d.VHostLimits {
-		if !maps.Equal(l.Limits, a.state.VHostLimits(l.VHost)) {
+		if _, ok := next.VHost(l.VHost); ok && !d.Applied(l.Print) && !maps.Equal(l.Limits, a.state.VHostLimits(l.VHost)) {
 			a.add(access.SetVHostLimits{VHost: l.VHost, Limits: l.Limits})
 		}
 	}
+	return nil
 }
 
 func (a *accessPlan) putUsers(d *definitions.Definitions) error {
@@ -101,7 +118,7 @@ func (a *accessPlan) putUsers(d *definitions.Definitions) error {
 		u := &d.Users[i]
 		a.users[u.Name] = true
 		present, ok := a.state.User(u.Name)
-		oldLogin := a.applied[u.LoginPrint()]
+		oldLogin := d.Applied(u.LoginPrint)
 		if !ok && oldLogin { // the user was deleted
 			continue
 		}
@@ -112,13 +129,13 @@ func (a *accessPlan) putUsers(d *definitions.Definitions) error {
 				return err
 			}
 		}
-		if next.Tags = u.Tags; ok && a.applied[u.TagsPrint()] {
+		if next.Tags = u.Tags; ok && d.Applied(u.TagsPrint) {
 			next.Tags = present.Tags
 		}
 		if !ok || next.PasswordHash != present.PasswordHash || next.Hashing != present.Hashing || !slices.Equal(next.Tags, present.Tags) {
 			a.add(access.PutUser{User: next})
 		}
-		if u.Limits != nil && !(ok && a.applied[u.LimitsPrint()]) && !maps.Equal(u.Limits, a.state.UserLimits(u.Name)) {
+		if u.Limits != nil && !(ok && d.Applied(u.LimitsPrint)) && !maps.Equal(u.Limits, a.state.UserLimits(u.Name)) {
 			a.add(access.SetUserLimits{User: u.Name, Limits: u.Limits})
 		}
 	}
@@ -149,29 +166,29 @@ func (a *accessPlan) permissions(d, previous *definitions.Definitions, faults *d
 			leaves[u.Name] = !a.users[u.Name]
 		}
 	}
-	applies := func(where definitions.Where, entry access.Fingerprint, user, vhost string) bool {
+	applies := func(where definitions.Where, applied bool, user, vhost string) bool {
 		_, hadUser := a.state.User(user)
 		_, hadHost := a.state.VHost(vhost)
 		_, hasUser := next.User(user)
 		_, hasHost := next.VHost(vhost)
 		switch {
-		case a.applied[entry] && !(hasUser && hasHost), !hasUser && a.users[user]: // one of them was deleted
+		case applied && !(hasUser && hasHost), !hasUser && a.users[user]: // one of them was deleted
 		case !hasUser || leaves[user]:
 			faults.Add(where, `user %q not found; add it to "users"`, user)
 		case !hasHost:
 			faults.Add(where, `virtual host %q not found; add it to "vhosts"`, vhost)
 		default:
-			return !a.applied[entry] || !hadUser || !hadHost
+			return !applied || !hadUser || !hadHost
 		}
 		return false
 	}
 	for _, p := range d.Permissions {
-		if present, ok := a.state.Permission(p.User, p.VHost); applies(p.Where, p.Print(), p.User, p.VHost) && (!ok || present != p.Permission) {
+		if present, ok := a.state.Permission(p.User, p.VHost); applies(p.Where, d.Applied(p.Print), p.User, p.VHost) && (!ok || present != p.Permission) {
 			a.add(access.SetPermission{Permission: p.Permission})
 		}
 	}
 	for _, p := range d.TopicPermissions {
-		if present, _ := a.state.TopicPermission(p.User, p.VHost, p.Exchange); applies(p.Where, p.Print(), p.User, p.VHost) && present != p.TopicPermission {
+		if present, _ := a.state.TopicPermission(p.User, p.VHost, p.Exchange); applies(p.Where, d.Applied(p.Print), p.User, p.VHost) && present != p.TopicPermission {
 			a.add(access.SetTopicPermission{Permission: p.TopicPermission})
 		}
 	}

@@ -41,6 +41,7 @@ func (r *Registry) checkRemote(found *findings, parts map[int]*definitions.Part)
 		found.faults.AddLines(outcome.Faults)
 		found.skipped.AddLines(outcome.Skipped)
 		found.differing.AddLines(outcome.Differing)
+		found.faulty = append(found.faulty, outcome.Faulty...)
 	}
 	return nil
 }
@@ -49,7 +50,7 @@ func (r *Registry) checkRemote(found *findings, parts map[int]*definitions.Part)
 func (r *Registry) defineRemote(parts map[int]*definitions.Part) (done int, err error) {
 	for _, group := range slices.Sorted(maps.Keys(parts)) {
 		outcome, err := r.cfg.Groups.Define(group, parts[group])
-		if err == nil && len(outcome.Faults) > 0 { // a client has declared something since the check
+		if err == nil && len(outcome.Faults) > 0 && !parts[group].Lenient { // a client has declared something since the check
 			err = errors.New(outcome.Faults[0])
 		}
 		if err != nil {
@@ -75,7 +76,10 @@ func (r *Registry) DefinePart(part *definitions.Part) (outcome definitions.Outco
 		r.dryRun(&found, defs, part.Hosts[defs.name])
 	}
 	outcome.Faults, outcome.Skipped, outcome.Differing = found.faults.Lines(), found.skipped.Lines(), found.differing.Lines()
-	if part.OnlyCheck || len(outcome.Faults) > 0 {
+	if part.Lenient {
+		outcome.Faulty = append(d.Faulty(&found.faults), d.Faulty(&found.differing)...)
+	}
+	if part.OnlyCheck || len(outcome.Faults) > 0 && !part.Lenient {
 		return outcome, nil
 	}
 	for _, defs := range hosts {

@@ -38,7 +38,7 @@ func (h *Host) defineShared(defs *hostDefinitions) (int, error) {
 	err := h.CheckGrowth(local...)
 	h.Topology.Unlock()
 	if err == nil || h.unlimited {
-		err = h.share(defs.by, changes...)
+		err = h.share(defs.file.By, changes...)
 	}
 	if err != nil {
 		return 0, err

@@ -179,26 +179,6 @@ func TestDefinitionsReadAgainRemoveWhatIsGone(t *testing.T) {
 	c.MustFlush()
 }
 
-func TestOtherPropertiesAreRefusedUnlessAClientHasReplacedTheQueue(t *testing.T) {
-	t.Parallel()
-	f := coretest.Open(t)
-	c := f.Client()
-	file := func(more string) *definitions.Definitions {
-		d := coretest.ParseDefinitions(t, `{"queues":[{"vhost":"/","name":"q"}],"exchanges":[{"vhost":"/","name":"x","type":"fanout"}]}`+more)
-		d.Configured = true
-		return d
-	}
-	f.Succeeds(f.Broker.ApplyDefinitions(file(""), nil))
-	f.Succeeds(c.DeleteExchange("x", false))
-	c.Exchange(topology.ExchangeDeclaration{Name: "x", Type: "direct", Durable: true})
-	f.Succeeds(f.Broker.ApplyDefinitions(file(""), nil))
-	if err := f.Broker.ApplyDefinitions(file("\n"), nil); !strings.Contains(fmt.Sprint(err), "exchange 'x' exists with other properties") {
-		t.Errorf("a changed file: %v", err)
-	}
-	c.Exchange(topology.ExchangeDeclaration{Name: "x", Type: "direct", Durable: true})
-}
-
-// A name has no line breaks, wherever it comes from: nobody could use it.
 func TestNamesOfDefinitionsAreThoseOfClients(t *testing.T) { // EXCH-05
 	t.Parallel()
 	f := coretest.Open(t)

@@ -38,7 +38,7 @@ func planBridges(s *access.State, d, previous *definitions.Definitions) []access
 	for i := range d.Bridges {
 		p, differs := d.Bridges[i].In(s)
 		defined[parameterName{p.VHost, p.Component, p.Name}] = true
-		if _, hostExists := s.VHost(p.VHost); hostExists && differs {
+		if _, hostExists := s.VHost(p.VHost); hostExists && differs && !d.Applied(d.Bridges[i].Print) {
 			changes = append(changes, access.SetVHostParameter{Parameter: p})
 		}
 	}
@@ -59,7 +59,7 @@ func checkBridges(faults *definitions.Faults, d, previous *definitions.Definitio
 		return
 	}
 	for _, b := range d.Bridges {
-		if _, ok := next.VHost(b.VHost); !ok {
+		if _, ok := next.VHost(b.VHost); !ok && !d.Applied(b.Print) {
 			faults.Add(b.Where, `virtual host %q not found; add it to "vhosts"`, b.VHost)
 		}
 	}

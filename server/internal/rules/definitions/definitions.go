@@ -39,6 +39,8 @@ type Definitions struct {
 	// Configured, set by the caller, marks the broker's configured file as opposed to an import. Its objects are created even if they
 	// exceed a virtual host's memory limit.
 	Configured bool
+	// Lenient, set by the caller, leaves out the entries that cannot be applied, and applies the others.
+	Lenient bool
 	// Report, if set by the caller, receives the changes to users once they are applied.
 	Report func([]UserChange)
 	// Warn, if set by the caller, receives the definitions that turn out to be skipped, besides Skipped.
@@ -47,6 +49,7 @@ type Definitions struct {
 	By access.Author
 
 	sources []Source
+	applied map[access.Fingerprint]bool
 }
 
 // User is a defined user.
