@@ -16,15 +16,15 @@ import (
 
 func TestUnchangedDefinitionsAreSkipped(t *testing.T) {
 	t.Parallel()
-	const text = `{"vhosts": [{"name": "shop"}]}`
+	const text = `{"queues": [{"vhost": "/", "name": "q", "durable": false}]}` // a file that is applied creates a transient queue again
 	cfg := server.Config{Data: t.TempDir(), HTTPListen: "127.0.0.1:0", Definitions: writeFile(t, "d.json", text), DefinitionsSkipIfUnchanged: true}
 	wantApplied := func(want bool) {
 		t.Helper()
 		s := rig.Start(t, rig.Options{Config: cfg})
 		defer s.Stop()
 		rig.Must(t, s.ReloadDefinitions())
-		if status, _ := requestAPI(s, "DELETE", "/api/vhosts/shop", basic("guest", "guest")); (status == http.StatusNoContent) != want {
-			t.Errorf("deleting the virtual host gives %d; want it to exist: %t", status, want)
+		if status, _ := requestAPI(s, "DELETE", "/api/queues/%2F/q", basic("guest", "guest")); (status == http.StatusNoContent) != want {
+			t.Errorf("deleting the queue gives %d; want it to exist: %t", status, want)
 		}
 		if _, body := requestAPI(s, "GET", "/api/definitions", basic("guest", "guest")); strings.Contains(body, "definitions_hash") {
 			t.Errorf("the export has the hash: %s", body)
