@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"strings"
 	"sync"
 	"testing"
@@ -102,5 +103,30 @@ func TestProbesAreAnsweredWhileTheServerStops(t *testing.T) {
 	wantProbes(t, address, "503 stopping")
 	if got := s.API().Show("/api/whoami"); !strings.HasPrefix(got, "503 ") {
 		t.Errorf("a new request: %s", got)
+	}
+}
+
+func TestAServerWithoutOneOfItsPortsIsNotReady(t *testing.T) {
+	t.Parallel()
+	taken, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer taken.Close()
+	for flag, cfg := range map[string]server.Config{
+		"--mqtt": {MQTT: server.MQTTConfig{Listen: taken.Addr().String(), Optional: true}},
+		"--http": {HTTPListen: taken.Addr().String(), HTTPOptional: true},
+	} {
+		cfg.MetricsListen = rig.AnyPort
+		s := rig.Start(t, rig.Options{Config: cfg})
+		for _, check := range []string{"is-in-service", "ready-to-serve-clients", "virtual-hosts"} {
+			if err := s.Socket().Request("GET", "/api/health/checks/"+check, nil, nil); !strings.Contains(fmt.Sprint(err), flag+" none") {
+				t.Errorf("%s, %s: %v", flag, check, err)
+			}
+		}
+		probes := apitest.At(fmt.Sprint("http://", s.Listeners()["http/prometheus"][0]))
+		if live, ready := probes.Show("/health/live"), probes.Show("/health/ready"); live != "200 ok" || !strings.HasPrefix(ready, "503") || !strings.Contains(ready, flag+" none") {
+			t.Errorf("%s: live is %q, and ready is %q", flag, live, ready)
+		}
 	}
 }

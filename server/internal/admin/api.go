@@ -57,6 +57,8 @@ type Config struct {
 	// Listeners and Certificates are those that clients come to.
 	Listeners    func() []Listener
 	Certificates func() []monitor.Certificate
+	// PortFault says which port the server runs without. Unless it is empty, the node is not ready.
+	PortFault string
 	// CheckBridgeHosts refuses URIs whose hosts bridges may not dial. If it is nil, they may dial all.
 	CheckBridgeHosts func(...spec.URI) error
 	// MaxMessageSize returns the largest body that a request may give a message. It may be nil.

@@ -62,6 +62,9 @@ func (r *request) reportAlarms(all []object) (any, error) {
 
 // checkReady agrees with the probe /health/ready.
 func checkReady(r *request) (any, error) {
+	if r.api.PortFault != "" {
+		return unhealthy(r.api.PortFault, object{})
+	}
 	if r.cluster().Ready {
 		return checkFine(r)
 	}

@@ -27,6 +27,7 @@ type NodeConfig struct {
 	Metrics      Metrics
 	Admitted     func(*http.Request) (ended func())
 	Listeners    func() []Listener
+	PortFault    string
 	Certificates func() []monitor.Certificate
 	Backup       Backup
 	PathPrefix   string
@@ -45,7 +46,7 @@ type NodeAPI struct {
 func NewNodeAPI(cfg NodeConfig) *NodeAPI {
 	a := newAPI(Config{
 		Cluster: cfg.Cluster, SessionKeys: cfg.SessionKeys, Metrics: cfg.Metrics, Admitted: cfg.Admitted, PathPrefix: cfg.PathPrefix,
-		Listeners: cfg.Listeners, Certificates: cfg.Certificates, Version: cfg.Version, Logger: cfg.Logger, Backup: cfg.Backup,
+		Listeners: cfg.Listeners, PortFault: cfg.PortFault, Certificates: cfg.Certificates, Version: cfg.Version, Logger: cfg.Logger, Backup: cfg.Backup,
 	}, &nodeUsers{control: cfg.Access, failures: backoff.Logins{Longest: cfg.LoginWait}}, func() int64 { return minPool * poolDivisor })
 	a.control = cfg.Access
 	a.directory = func() *access.State {

@@ -30,7 +30,7 @@ func (m *member) openAPI(cfg *Settings) {
 	m.metrics = metrics.NewNode(metrics.NodeConfig{Cluster: m.groups, Access: m.access, Process: m.process, Version: n.version})
 	m.api = admin.NewNodeAPI(admin.NodeConfig{
 		Cluster: groupAPI{m.groups, 0}, Access: m.users, LoginWait: cfg.Broker.LoginWait, SessionKeys: m.sessionKeys, Metrics: m.metrics,
-		Admitted: n.ports.AdmitRequest, Listeners: n.ports.Listeners, Certificates: n.ports.Certificates, Version: n.version, Logger: n.logger,
+		Admitted: n.ports.AdmitRequest, Listeners: n.ports.Listeners, PortFault: n.ports.Fault, Certificates: n.ports.Certificates, Version: n.version, Logger: n.logger,
 		PathPrefix: cfg.PathPrefix, Backup: m.sendBackup,
 	})
 	m.http = n.ports.NewHTTPServer(m.serveRelayedRequest)

@@ -122,7 +122,7 @@ func (t *term) openAPI(cfg *Settings) {
 	}
 	pages := metrics.Config{Broker: t.broker, Monitor: m, Version: n.version, MQTT: t.countMQTT, PerObject: cfg.MetricsPerObject}
 	api := admin.Config{
-		Broker: t.broker, Monitor: m, MQTT: t.mqtt, Listeners: n.ports.Listeners, Certificates: n.ports.Certificates, LogTool: cfg.LogTool, Schemas: cfg.Schemas,
+		Broker: t.broker, Monitor: m, MQTT: t.mqtt, Listeners: n.ports.Listeners, PortFault: n.ports.Fault, Certificates: n.ports.Certificates, LogTool: cfg.LogTool, Schemas: cfg.Schemas,
 		Version: n.version, Logger: n.logger, Admitted: n.ports.AdmitRequest,
 		PathPrefix: cfg.PathPrefix, RestartBridge: t.bridges.Restart, ResumeBridges: t.bridges.EndPause, CheckBridgeHosts: t.bridges.CheckHosts,
 		MaxHistoryTime: cfg.Broker.MaxHistoryTime, Backlogs: t.bridges.Backlogs, AwaitBridges: t.awaitBridges,
