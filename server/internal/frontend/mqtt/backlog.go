@@ -14,8 +14,8 @@ import (
 // backlog holds the retained messages that a session has still to get. It keeps a search for each subscription and only the next few
 // results, so its size does not depend on the number of retained messages.
 //
-// The outbox has it while the client is connected, and the session otherwise. It counts as client memory in both cases, so that a
-// virtual host at its limit of objects still serves retained messages.
+// The outbox has it while the client is connected; owed.go says how it outlasts that. It counts as client memory, so that a virtual host
+// at its limit of objects still serves retained messages.
 type backlog struct {
 	ready    []retained // sent first
 	searches []search
@@ -33,9 +33,10 @@ type retained struct {
 
 // search finds the retained messages of a subscription.
 type search struct {
-	of   *subscription
-	upTo segment.LSN // newer messages reach the subscription through its queue
-	from string      // the topic to continue at
+	of    *subscription
+	upTo  segment.LSN // newer messages reach the subscription through its queue
+	from  string      // the topic to continue at
+	again bool        // the client may have received any of them
 }
 
 // Estimates of memory, in bytes.
@@ -100,50 +101,18 @@ func (c *conn) checkSearch(sub *subscription, pending *newSearches) error {
 	return c.filterError(c.Client.VHost().Memory.Clients.Check(pending.bytes + (&search{of: sub}).size()))
 }
 
-// startSearches has the writer send the results of the searches.
-func (c *conn) startSearches(n *newSearches) {
-	if len(n.list) == 0 {
+// startBacklog has the writer send some messages, and the results of the searches.
+func (c *conn) startBacklog(ready []retained, n *newSearches) {
+	if len(ready)+len(n.list) == 0 {
 		return
 	}
 	c.out.mu.Lock()
 	defer c.out.mu.Unlock()
 	b := c.backlogLocked()
-	b.searches = append(b.searches, n.list...)
+	b.ready, b.searches = append(b.ready, ready...), append(b.searches, n.list...)
 	b.count(n.bytes)
 	if !c.out.mu.stuck {
 		c.out.writeLocked(c)
-	}
-}
-
-// resumeBacklog moves the session's backlog to the outbox.
-func (c *conn) resumeBacklog() {
-	if c.session.backlog == nil {
-		return
-	}
-	c.out.mu.Lock()
-	defer c.out.mu.Unlock()
-	if c.out.mu.backlog, c.session.backlog = c.session.backlog, nil; !c.out.mu.stuck {
-		c.out.writeLocked(c)
-	}
-}
-
-// keepBacklogLocked moves the backlog to the session, with the unacked retained messages in front. The outbox is locked, and the writer
-// has exited.
-func (c *conn) keepBacklogLocked() {
-	var unacked []retained
-	for _, one := range c.out.mu.sent {
-		if one.retained.record != 0 && !one.released {
-			one.retained.again = true
-			unacked = append(unacked, one.retained)
-		}
-	}
-	if len(unacked) > 0 {
-		sortByRecord(unacked)
-		b := c.backlogLocked()
-		b.ready = append(unacked, b.ready...)
-	}
-	if c.out.mu.backlog != nil {
-		c.session.backlog, c.out.mu.backlog = c.out.mu.backlog, nil
 	}
 }
 
@@ -196,7 +165,7 @@ func (w *writer) advance(s *search) (found []retained) {
 	c := w.conn
 	s.from = c.server.topicsOf(c.Client.VHost()).scan(s.of.filter, s.from, func(_ string, record segment.LSN) {
 		if record <= s.upTo {
-			found = append(found, retained{record: record, of: s.of})
+			found = append(found, retained{record: record, of: s.of, again: s.again})
 		}
 	})
 	if len(found) == 0 && s.from != "" && w.gathered() > 0 {

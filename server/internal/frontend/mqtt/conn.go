@@ -323,7 +323,7 @@ func (c *conn) flush() error {
 	if c.Client == nil {
 		return nil
 	}
-	err := c.withRoom(c.Client.Flush)
+	err := c.withRoom(c.flushBatch)
 	c.Client.Handled()
 	c.releaseStaged()
 	return err

@@ -21,7 +21,7 @@
 // # Memory
 //
 // Whatever a client can make grow counts towards the memory of its virtual host: sessions and retained messages in limits.go, a
-// connection's buffers in buffers.go. Retained messages are found while they are sent; see backlog.go.
+// connection's buffers in buffers.go. Retained messages are found while they are sent; see backlog.go and owed.go.
 //
 // # Goroutines
 //

@@ -275,7 +275,7 @@ func (s *Server) leaveGroups(one *session) {
 // by is zero unless an operator deletes the session.
 func (s *Server) end(one *session, by access.Author) error {
 	if one.will != nil && one.expiry == 0 && !one.durable && !one.hasGroupsOrPackets() {
-		one.suspended = false
+		one.suspended, one.owed = false, nil
 		return nil
 	}
 	vh, id := one.key.vhost, one.key.name
@@ -307,8 +307,7 @@ func (s *Server) end(one *session, by access.Author) error {
 		}
 	}
 	one.subscriptions.keep(func(*subscription) bool { return false })
-	one.backlog.discard()
-	one.received, one.released, one.claimed, one.backlog = nil, nil, nil, nil
+	one.received, one.released, one.claimed, one.owed = nil, nil, nil, nil
 	one.dirty, one.suspended = false, false
 	if one.will == nil {
 		one.leftAt, one.stored = 0, false

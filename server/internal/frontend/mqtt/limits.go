@@ -79,6 +79,7 @@ func (s *session) recount() {
 	now, memory := baseFootprint(s.key.name, s.expiry, s.will), s.key.vhost.Memory
 	now.add(int(s.subscriptions.ownBytes), false) // they are loaded from the bindings for each connection
 	now.add(int(s.subscriptions.sharedBytes), s.expiry > 0)
+	now.add(s.owed.size(), false)
 	now.add(sensorSize(s.sensor.Load()), true)
 	if grown := now.objects - s.countedObjects.Swap(now.objects); grown != 0 {
 		memory.Objects.Add(int64(grown))
@@ -161,7 +162,7 @@ func (c *conn) admitRetained(m *mqtt.Publish) *mqtt.Error {
 	kept, bytes := c.server.topicsOf(vh), state.KeyBytes(len(m.Topic))
 	// While the count is limited, or memory is short, the staged messages decide too. They may set or clear topics.
 	for flush := most > 0; ; flush = true {
-		if flush && c.Client.Flush() == nil { // the next flush reports any error
+		if flush && c.flushBatch() == nil { // the next flush reports any error
 			c.releaseStaged()
 		}
 		if kept.record(string(m.Topic)) != 0 {

@@ -405,6 +405,8 @@ func (c *conn) handlePubrec(a mqtt.Ack) {
 		c.session.released = append(c.session.released, a.ID)
 		if one.tag != 0 {
 			c.channel.SettleSafely(one.tag, queue.Acked)
+		} else if one.retained.record != 0 {
+			c.session.owed.noteReceived()
 		}
 		c.channel.Remember(packetKey(schema.MQTTReleased, c.session.key.name, a.ID), nil)
 		// After PUBREL the client forgets the identifier, so the message must not be redelivered after a crash.
@@ -449,6 +451,6 @@ func originOf(id string) uint64 {
 
 // keepToRate waits for the rate limits. An interrupt or a failed flush shows again at the next read or flush.
 func (c *conn) keepToRate() {
-	_ = c.KeepRate(c.Client.Flush)
+	_ = c.KeepRate(c.flushBatch)
 	c.lastInput = c.server.broker.Now()
 }

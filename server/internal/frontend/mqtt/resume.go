@@ -10,7 +10,7 @@ import (
 // resume resends the session's in-flight packets and starts delivering new messages.
 func (c *conn) resume() error {
 	s, o := c.session, &c.out
-	if s.queue != "" || len(s.subscriptions.list)+len(s.released)+len(s.claimed) > 0 || s.backlog != nil {
+	if s.queue != "" || len(s.subscriptions.list)+len(s.released)+len(s.claimed) > 0 || s.owed != nil {
 		if err := c.begin(); err != nil {
 			return err
 		}
@@ -41,6 +41,7 @@ func (c *conn) resume() error {
 // keepUnfinished saves in the session the claimed and retained messages that the client has not received.
 func (c *conn) keepUnfinished() {
 	defer c.revertUnlogged()
+	defer c.session.recount()
 	o := &c.out
 	o.mu.Lock()
 	defer o.mu.Unlock()

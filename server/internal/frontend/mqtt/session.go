@@ -35,6 +35,7 @@ type session struct {
 	leftAt   int64  // when the client left, in ms; 0 while it is connected
 	queue    string // the session's own queue; empty before the first subscription
 	will     *will
+	owed     *owed     // usually nil
 	staleIDs *staleIDs // nil except after a rewind; while there is a writer, changes need its outbox's lock
 
 	// sensor is nil unless the client speaks MQTT-SN. The record holds it too. Any goroutine may read it, so a change replaces it.
@@ -44,7 +45,6 @@ type session struct {
 	received      []uint16      // identifiers of QoS 2 messages that the client has not released
 	released      []uint16      // our packet identifiers that wait for PUBCOMP
 	claimed       []uint16      // our packet identifiers with a stored message, while offline; see claim.go
-	backlog       *backlog      // retained messages still to be sent, while offline; usually nil
 
 	tracked *will  // the will that its topic counts, even if it has been cancelled since; see trackWill
 	heldAs  uint64 // the fingerprint under which [heldWills] has the session, or 0
@@ -154,6 +154,9 @@ func (s *session) record() broker.StateChange {
 	if state := s.sensor.Load(); state != nil {
 		c.Properties = state.AppendTo(c.Properties)
 	}
+	if s.expiry > 0 {
+		c.Properties = s.owed.appendTo(c.Properties)
+	}
 	if s.user != 0 {
 		c.HasPassword, c.Password = true, binary.BigEndian.AppendUint64(nil, uint64(s.user))
 	}
@@ -206,11 +209,14 @@ func (s *session) read(value []byte) error {
 	if stale, _ := c.Properties.Text(mqtt.AuthenticationData); len(stale) == len(staleIDs{}) {
 		s.staleIDs = new(staleIDs(stale))
 	}
-	s.sensor.Store(sensor.Parse(c.Properties))
 	rest := value[n:]
 	if len(rest) >= 8 { // older versions wrote only the packet
 		s.leftAt, rest = int64(binary.BigEndian.Uint64(rest)), rest[8:]
 	}
+	if s.owed, c.Properties, err = parseOwed(c.Properties, s.leftAt == 0); err != nil {
+		return err
+	}
+	s.sensor.Store(sensor.Parse(c.Properties)) // its limit of size does not count the list
 	if s.durable = len(c.ClientID) > 0; s.durable {
 		_, active := c.Properties.Number(mqtt.RequestResponseInfo)
 		s.queue, s.suspended = queueName(s.key.name, string(c.ClientID)), !active // see resumeIfQueueExists

@@ -71,6 +71,7 @@ func (c *conn) subscribe(p mqtt.Packet) error {
 		}
 		answer.Codes = append(answer.Codes, code)
 	}
+	c.oweSearches(searches.list)
 	if err := c.storeSubscriptions(groups); err != nil {
 		return err
 	}
@@ -79,7 +80,7 @@ func (c *conn) subscribe(p mqtt.Packet) error {
 	}
 	c.out.add(c, func(dst []byte) []byte { return mqtt.AppendSuback(dst, c.version, mqtt.SUBACK, &answer) })
 	c.listenToSys(fresh)
-	c.startSearches(&searches)
+	c.startBacklog(nil, &searches)
 	return nil
 }
 

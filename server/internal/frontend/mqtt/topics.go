@@ -89,6 +89,12 @@ func (t *topics) scan(filter, from string, visit func(topic string, record segme
 	}
 }
 
+// mayMatch reports whether a filter matches a topic. It also reports true if one scan cannot tell.
+func (t *topics) mayMatch(filter string) (found bool) {
+	next := t.scan(filter, "", func(string, segment.LSN) { found = true })
+	return found || next != ""
+}
+
 // skip reports whether a valid filter matches a topic. If not, next is a greater string such that the filter matches nothing in between,
 // or "" if it matches no greater topic.
 func skip(filter, topic string) (next string, matched bool) {

@@ -205,7 +205,7 @@ func (w *writer) message(p *segment.Publish, r segment.Record, d *queue.Delivery
 		return true
 	}
 	qos, retain, wanted := w.subscribed(d, kept.of)
-	if qos = w.qosFor(qos); !wanted || qos == 0 && w.missed(d) {
+	if qos = w.qosFor(qos); !wanted || qos == 0 && (w.missed(d) || kept.again) {
 		w.filtered = appendUnsettled(w.filtered, d)
 		return true
 	}
@@ -238,7 +238,6 @@ func (w *writer) message(p *segment.Publish, r segment.Record, d *queue.Delivery
 		return false
 	}
 	if m.QoS == 0 {
-		m.Dup = false
 		w.settled = appendUnsettled(w.settled, d)
 	}
 	// If a power cut or a change of leader lost the record, the publisher's resend of a QoS 2 message would become a second message, and
