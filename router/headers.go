@@ -111,13 +111,13 @@ func (m *headersMatcher[Q]) match(s *Scratch[Q]) {
 // decodeHeaders makes the headers of the message known; false if they cannot be decoded.
 func (s *Scratch[Q]) decodeHeaders() bool {
 	if !s.headers.known {
-		s.headers.known = true
 		if s.message.Headers != nil {
 			var err error
 			if s.headers.table, err = s.message.Headers(); err != nil {
 				s.fail(err)
 			}
 		}
+		s.headers.known = s.err == nil
 	}
 	return s.err == nil
 }

@@ -129,7 +129,7 @@ func TestHeadersAreDecodedOnceAndOnlyOnDemand(t *testing.T) {
 	}
 }
 
-func TestHeadersThatCannotBeDecodedFailTheRoute(t *testing.T) { // WIRE-14
+func TestHeadersThatCannotBeDecodedFailOnlyTheMessagesOwnExchange(t *testing.T) { // WIRE-14
 	w := newWorld(t)
 	w.exchange(router.Fanout, "f")
 	w.exchange(router.Headers, "h")
@@ -139,7 +139,10 @@ func TestHeadersThatCannotBeDecodedFailTheRoute(t *testing.T) { // WIRE-14
 	broken := errors.New("bad tag")
 	m.Headers = func() (map[string]any, error) { return nil, broken }
 	w.wantRoute(m, "q") // no binding asks for them
-	w.bindWith(args{"a": 1}, "h -> q")
+	w.queue("listener")
+	w.bindWith(args{"a": 1}, "h -> listener")
+	w.wantRoute(m, "q")
+	m.Exchange = []byte("h")
 	got, _, err := w.Route(nil, m, &w.scratch)
 	if !errors.Is(err, broken) || len(got) != 0 {
 		t.Errorf("got %q, %v; want %v", got, err, broken)

@@ -1,6 +1,7 @@
 package router
 
 import (
+	"errors"
 	"math/rand/v2"
 
 	"github.com/millrace-mq/millrace/router/selector"
@@ -17,11 +18,11 @@ type Message struct {
 	// Skips, unless nil, tells which bindings of topic exchanges must not match. The caller must not use [Cache.Lookup] then.
 	Skips func(*Binding) bool
 
-	// The functions below are called only if an exchange on the path needs them. Route returns their
-	// errors unchanged (WIRE-14). A nil function means that the message has none of it.
+	// The functions below are called only if an exchange on the path needs them. Route returns their errors unchanged (WIRE-14)
+	// if the message's own exchange has asked; any other exchange then matches nothing. A nil function means that the message has none of it.
 
 	// Headers decodes the headers of the message. It is called only when a headers exchange is on
-	// the path, at most once a Route. The values are read before Route returns, never kept.
+	// the path, and once a Route unless it fails. The values are read before Route returns, never kept.
 	Headers func() (map[string]any, error)
 
 	// Header finds one header. Its value may be given as any octets, if only equal values have equal
@@ -46,9 +47,6 @@ type Message struct {
 	// reports whether the router is unchanged (see Generation); if not, Route returns ErrChanged. With nil the lock is never
 	// released.
 	Pause func() (unchanged bool)
-
-	// Untested is set by Route if a selector has let the message pass because it was too costly to test. Route never clears it.
-	Untested bool
 }
 
 // Dependence tells what a routing result depends on, apart from the state of the router. Each value
@@ -128,6 +126,10 @@ func (r *Router[Q]) Route(dst []Q, m *Message, s *Scratch[Q]) ([]Q, Outcome, err
 		at := s.frontier[i]
 		s.matched = false
 		s.match(at)
+		if i > 0 && s.err != nil && !errors.Is(s.err, ErrChanged) {
+			// The publisher has not chosen this exchange, so headers that it cannot read must not keep the message from other queues.
+			s.err, s.depends = nil, OnMessage
+		}
 		// A match counts even if it adds nothing: an exchange all of whose targets were seen before has routed the
 		// message (ROUTE-03).
 		if !s.matched && at.alternate != "" {

@@ -104,16 +104,12 @@ func (m *selectorMatcher[Q]) match(s *Scratch[Q]) {
 	}
 }
 
-// satisfies reports whether a selector is true for the message at work.
+// satisfies reports whether a selector is true for the message at work, or too costly to test.
 func (s *Scratch[Q]) satisfies(condition *selector.Selector) bool {
 	if s.content.Message == nil {
 		s.content.Message = s.message.content()
 	}
-	matches := s.content.Matches(condition)
-	if s.content.GaveUp() {
-		matches, s.message.Untested = true, true
-	}
-	return matches
+	return s.content.Admits(condition)
 }
 
 func (m *Message) content() selector.Message {

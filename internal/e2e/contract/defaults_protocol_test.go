@@ -80,12 +80,7 @@ func protocolCostlySelector(t *testing.T) {
 	large := brokertest.Persistent(`{"pad":"` + strings.Repeat("x", 4<<20) + `","a":1,"b":1,"c":1,"d":1,"e":1}`)
 	c.Must(c.ExchangeDeclare("select", "x-selector", true, false, false, false, nil))
 	c.Must(c.QueueBind("orders", "", "select", false, selector))
-	ch := c.NewChannel()
-	ch.SendMessage("select", "", large)
-	brokertest.WantError(t, brokertest.ErrorOf(brokertest.Await(t, "channel.close", ch.ChanClosed)), 406, "PRECONDITION_FAILED - invalid message: a selector of exchange 'select' needs more than 16777216 steps for it; "+
-		"move the tested fields to headers, or to the start of the body")
-
-	c.SendConfirmed("", "orders", large)
+	c.SendConfirmed("select", "", large)
 	if got := c.NewConsumer("orders", brokertest.ConsumerSpec{Args: selector}).Next(); len(got.Body) != len(large.Body) {
 		t.Errorf("a consumer with the selector got %d bytes", len(got.Body))
 	}

@@ -1,6 +1,8 @@
 package broker
 
 import (
+	"slices"
+
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
@@ -117,7 +119,7 @@ func (s *Session) route(p *message.Message, f *findings) (route *state.Route, er
 		route, err = s.findRoute(p, f)
 	}
 	if err == nil && p.Due != 0 {
-		err = checkDelay(route)
+		err = checkDelay(p, route)
 	}
 	if err == nil && s.tx != nil {
 		err = s.tx.checkRoom(c.vhost, p, route)
@@ -128,15 +130,13 @@ func (s *Session) route(p *message.Message, f *findings) (route *state.Route, er
 	return route, s.batch().Identify(c.host, p, route)
 }
 
-// checkDelay refuses a scheduled message that is routed to a stream. Readers get a stream in the order of its offsets, so it cannot hold
-// one message back.
-func checkDelay(route *state.Route) error {
-	for _, q := range route.Queues {
-		if q.Stream {
-			return refusal.Errorf(refusal.Precondition, "stream '%s' cannot delay a message; publish it to a delayed exchange with x-delay", q.Name)
-		}
+// checkDelay refuses a scheduled message whose publisher has addressed nothing but streams. Readers get a stream in the order of its
+// offsets, so it cannot hold one message back. Any other stream is only a listener, and takes the message at once.
+func checkDelay(p *message.Message, route *state.Route) error {
+	if len(p.Keys.Exchange()) > 0 || len(route.Queues) == 0 || slices.ContainsFunc(route.Queues, func(q *queue.Queue) bool { return !q.Stream }) {
+		return nil
 	}
-	return nil
+	return refusal.Errorf(refusal.Precondition, "stream '%s' cannot delay a message; publish it to a delayed exchange with x-delay", route.Queues[0].Name)
 }
 
 // findRoute asks the exchange, and then checks the properties and topics: PUB-02 reports a missing exchange first.

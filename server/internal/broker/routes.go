@@ -4,10 +4,8 @@ import (
 	"errors"
 
 	"github.com/millrace-mq/millrace/internal/message"
-	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/router"
-	"github.com/millrace-mq/millrace/router/selector"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/broker/intake"
 	"github.com/millrace-mq/millrace/server/internal/state"
@@ -95,10 +93,6 @@ func (r *routes) find(p *message.Message, copies [][]byte) (*state.Route, error)
 	exchange := p.Keys.Exchange()
 	if m.Internal {
 		return nil, r.vhost.InternalExchange(string(exchange))
-	}
-	if m.Untested {
-		return nil, refusal.InvalidMessage.Errorf("invalid message: a selector of exchange '%s' needs more than %d steps for it; "+
-			"move the tested fields to headers, or to the start of the body", exchange, selector.MaxWork)
 	}
 	if r.vhost.Sharded() {
 		for _, key := range append([][]byte{p.Keys.RoutingKey()}, copies...) {

@@ -208,7 +208,7 @@ func (b *Batch) identify(h *Host, p *message.Message, r *Route) error {
 			continue // the exchange checked the message before it held it
 		}
 		if scope := f.scopeIn(h); scope != nil {
-			if err := c.claimHeader(table, scope, f.guards(r)); err != nil {
+			if err := c.claimHeader(table, scope, f.guards(r)); err != nil && f.entry {
 				return err
 			}
 		}
@@ -225,7 +225,7 @@ func (b *Batch) identify(h *Host, p *message.Message, r *Route) error {
 			key := dedup.Key{Fingerprint: name.of(producer.Name), Value: producer.Sequence}
 			c.next = append(c.next, claim{windowID: windowID{q, dedup.ByProducer}, key: key, guards: guards})
 		}
-		if err := c.claimHeader(table, q, guards); err != nil {
+		if err := c.claimHeader(table, q, guards); err != nil && len(p.Keys.Exchange()) == 0 {
 			return err
 		}
 	}
@@ -256,8 +256,9 @@ func (l *lazySum) of(value []byte) dedup.Fingerprint {
 	return l.sum
 }
 
-// claimHeader adds the claim for a scope's header, if it names one and the message has it.
-func (c *claims) claimHeader(table amqp.RawTable, scope *queue.Queue, guards []*queue.Queue) error {
+// claimHeader adds the claim for a scope's header, if it names one and the message has it. After an error the claim has the scope's own
+// TTL, so only a scope that the publisher has addressed need refuse the message.
+func (c *claims) claimHeader(table amqp.RawTable, scope *queue.Queue, guards []*queue.Queue) (err error) {
 	d := scope.Deduplication()
 	if d.Header == "" || len(guards) == 0 {
 		return nil
@@ -269,14 +270,12 @@ func (c *claims) claimHeader(table amqp.RawTable, scope *queue.Queue, guards []*
 	c.scratch = message.AppendKey(c.scratch[:0], value)
 	added := claim{windowID: windowID{scope, headerRule(d)}, key: dedup.Key{Fingerprint: dedup.Sum(c.scratch)}, guards: guards}
 	if added.rule == dedup.ByCachedHeader {
-		ttl, err := message.CacheTTL(table)
-		if err != nil {
-			return err
-		}
+		var ttl int64
+		ttl, err = message.CacheTTL(table)
 		added.key.Value = cmp.Or(ttl, d.CacheTTL)
 	}
 	c.next, c.whileQueued = append(c.next, added), c.whileQueued || added.rule == dedup.ByQueuedHeader
-	return nil
+	return err
 }
 
 // checkRoom refuses the identified message if it needs a new key and the virtual host has no memory left.

@@ -55,8 +55,6 @@ type Match struct {
 	Internal bool
 	// ByKeys says that the route holds for every message with the same keys, until the topology changes.
 	ByKeys bool
-	// Untested is that of [router.Message]. The route may have queues whose selectors are false.
-	Untested bool
 }
 
 // Match finds the queues whose bindings match a message's routing key or one of the further keys, and sets its Delay. Errors are
@@ -75,7 +73,7 @@ func (in *Intake) Match(h *state.Host, p *message.Message, further [][]byte) (Ma
 	}
 	p.Delay = in.inquiry.Delay
 	// A route that the cache did not keep may be valid for this message only.
-	return Match{route.ForMessage(h, &p.Header), decision.Internal, cached && len(further) == 0 && route.IsForAll(), in.inquiry.Message.Untested}, nil
+	return Match{route.ForMessage(h, &p.Header), decision.Internal, cached && len(further) == 0 && route.IsForAll()}, nil
 }
 
 // Route is Match and WithTopic for a message that needs no permissions, by all its keys. The route is empty if the exchange is missing. An
@@ -112,7 +110,7 @@ func decide(
 	}
 	routes, i := in.cache.routes.(*router.Cache[*queue.Queue]), &in.inquiry
 	i.Message.Exchange, i.Message.Key, i.Message.ExtraKeys = p.RoutedFrom(), key, further
-	i.Subject, i.Delay, i.Message.Untested = p, 0, false
+	i.Subject, i.Delay = p, 0
 	if len(namesakes) > 0 {
 		i.Message.Skips = func(b *router.Binding) bool {
 			return b.Source == string(p.RoutedFrom()) && slices.Contains(namesakes, h.MakerLocked(b))

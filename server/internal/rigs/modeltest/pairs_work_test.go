@@ -85,7 +85,7 @@ func (a *app) newMessage() (p amqp.Publishing, keys []string) {
 		p.Expiration = "5"
 	}
 	delay := pick[int64](a.run, 0, 0, 10, day)
-	if a.has(streamed) { // a stream refuses scheduled messages
+	if a.has(streamed) { // a stream cannot delay a message
 		delay = 0
 	}
 	if a.sent = append(a.sent, label(string(p.Body))); !a.has(scheduling) || delay < day {

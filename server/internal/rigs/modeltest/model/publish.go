@@ -80,12 +80,12 @@ func (h *Host) Publish(m Message) Outcome {
 // routeNew routes a publisher's message.
 func (h *Host) routeNew(m *Message) []*Queue {
 	queues := h.route(m)
-	toStream := slices.ContainsFunc(queues, func(q *Queue) bool { return q.Type == Stream })
-	h.unspecifiedIf(toStream && m.Schedule != "", "a stream refuses a scheduled message by closing the channel, which the model does not follow")
+	namesStreams := m.Exchange == "" && len(queues) > 0 && !slices.ContainsFunc(queues, func(q *Queue) bool { return q.Type != Stream })
+	h.unspecifiedIf(namesStreams && m.Schedule != "", "a stream that the publisher names refuses a scheduled message by closing the channel, which the model does not follow")
 	return queues
 }
 
-// RollBack sends the messages of a transaction that is rolled back. A stream refuses a scheduled one even so.
+// RollBack sends the messages of a transaction that is rolled back. A stream may refuse a scheduled one even so.
 func (h *Host) RollBack(messages []Message) {
 	for i := range messages {
 		h.routeNew(&messages[i])
