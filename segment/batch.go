@@ -32,6 +32,8 @@ type Batch struct {
 	// Vital says that the batch may use the segment that the log reserves for a full disk. Such batches are small, and free space
 	// or cannot be refused.
 	Vital bool
+	// Prompt says that the batch does not wait for a cluster's followers to catch up, as messages do. Nor does a vital one.
+	Prompt bool
 	// Term and Index go into the header. The log of a cluster member sets them.
 	Term, Index uint64
 
@@ -74,7 +76,7 @@ func (b *Batch) Reset() {
 	}
 	clear(b.sets)
 	b.buf, b.records, b.sets = b.buf[:0], b.records[:0], b.sets[:0]
-	b.Durable, b.Vital, b.Term, b.Index, b.open, b.err = false, false, 0, 0, 0, nil
+	b.Durable, b.Vital, b.Prompt, b.Term, b.Index, b.open, b.err = false, false, false, 0, 0, 0, nil
 }
 
 // Len is the batch's length in bytes, with its header.

@@ -81,6 +81,13 @@ func (sp *sparePool) scarceLocked() bool {
 	return sp.err != nil && !sp.hasLocked(sp.log.cfg.SegmentSize, readyReserve)
 }
 
+// NearReserve reports whether a vital batch may have to use the reserve, because the disk had no room for another file.
+func (l *Log) NearReserve() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.spares.reserveInUse || l.spares.scarceLocked()
+}
+
 func (sp *sparePool) putBackLocked(s *spare) { sp.ready = append(sp.ready, s) }
 
 // skipName keeps the pool from using the number of a file that Open has found.

@@ -97,15 +97,16 @@ func TestTransientAcksDoNotPileUpOnAFullDisk(t *testing.T) {
 		c.Ch.Settle(0, queue.Tag(n), false, queue.Acked)
 	}
 	c.MustFlush()
-	f.Succeeds(f.Broker.AwaitSettlements()) // it returns when the journal waits for space
+	f.Succeeds(f.Broker.AwaitSettlements())
 	c.Ack(sent, false)
+	f.Succeeds(f.Broker.AwaitSettlements())
 	disk.Full.Store(false)
 	f.FlushJournal()
 	c.SendTransient("q", "later")
 	f.FlushJournal()
 
 	p := readPast(f, 1)
-	coretest.Want(t, "an ack that waited", p.tale("0"), "published in q, ack in q")
+	coretest.Want(t, "an ack that found no room", p.tale("0"), "published in q")
 	skipped := fmt.Sprint(sent - 1)
 	coretest.Want(t, "an ack that was skipped", p.tale(skipped), "published in q")
 	coretest.Want(t, "the log knows its end", p.knowsEnd(skipped), false)

@@ -54,6 +54,8 @@ type journalWriter struct {
 	starts   []*queue.ConsumerRef
 	names    state.ConsumerNames // in the batch
 	resumed  segment.LSN         // the batch sets [state.History.SettledFrom] to this, unless it is 0
+
+	essentials essentials // of the batch: see journal_reserve.go
 }
 
 type raise struct {
@@ -252,10 +254,10 @@ func isPermanent(err error) bool {
 // journals until a later batch takes them.
 func (w *journalWriter) gather(vh *VHost) {
 	w.host = vh
+	w.essentials.reset()
 	now := w.broker.Now()
 	if w.skipped.Swap(false) {
-		w.resumed = w.broker.log.Last() + 1
-		w.broker.state.AppendSettledFrom(&w.batch, w.resumed)
+		w.appendResumed()
 	}
 	vh.LockQueues()
 	vh.Queues.Agenda.DiskIsLow = w.broker.alarms.Active()&alarm.Disk != 0
@@ -270,11 +272,11 @@ func (w *journalWriter) gather(vh *VHost) {
 	some := w.queues[w.gathered:min(w.gathered+maxJournalQueues, len(w.queues))]
 	w.gathered += len(some)
 	for _, q := range some {
+		w.ranges = w.essentials.add(vh, q, now, w.ranges)
 		w.ranges = q.TakeJournal(w.ranges, func(by *queue.ConsumerRef, what queue.Settlement, ranges []segment.Range) {
-			w.batch.AppendSettled(segment.SettleHead{
-				Time: now, VHost: vh.ID, Queue: q.ID, Reason: what.Reason, Mark: what.Mark, Wait: what.Wait,
-				Consumer: w.names.Name(&w.batch, vh.ID, by, now),
-			}, ranges)
+			head := settleHead(vh, q, what, now)
+			head.Consumer = w.names.Name(&w.batch, vh.ID, by, now)
+			w.batch.AppendSettled(head, ranges)
 		})
 		if to, ok := q.Horizon().Next(); ok {
 			gaps := q.Horizon().Gaps()
@@ -287,6 +289,7 @@ func (w *journalWriter) gather(vh *VHost) {
 		}
 	}
 	publishers := vh.publishers.takeLocked()
+	w.essentials.others = w.essentials.others || len(w.names.Placed)+len(publishers) > 0
 	vh.UnlockQuiet()
 	for some := range slices.Chunk(publishers, maxNotedRanges) {
 		w.batch.AppendPublishers(now, vh.ID, some)
@@ -337,9 +340,8 @@ func (w *journalWriter) write() error {
 	return nil
 }
 
-// append appends the batch, waiting for disk space if necessary, and returns its first LSN.
+// append appends the batch, waiting for disk space if necessary, and returns its first LSN. On a full disk the batch may shrink, even to nothing.
 func (w *journalWriter) append() (first segment.LSN, err error) {
-	w.batch.Vital = true // settlements make room
 	w.blocked.Store(true)
 	defer w.blocked.Store(false)
 	applied := func(lsn segment.LSN) {
@@ -355,6 +357,17 @@ func (w *journalWriter) append() (first segment.LSN, err error) {
 			w.host.ChangeStream(p.stream, p.change)
 		}
 	}
+	if w.essentials.others {
+		w.batch.Prompt = true
+		if err = w.broker.term.AppendIf(&w.batch, nil, applied); !errors.Is(err, wal.ErrFull) {
+			return first, err
+		}
+		w.dropHistory()
+		if w.batch.Count() == 0 {
+			return 0, nil
+		}
+	}
+	w.batch.Vital = true // settlements make room
 	if err = w.broker.term.AppendIf(&w.batch, nil, applied); errors.Is(err, wal.ErrFull) {
 		w.full.Store(true)
 		defer w.full.Store(false)

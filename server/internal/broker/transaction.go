@@ -194,11 +194,14 @@ func (s *Session) logReserved(batch *state.Batch) {
 	ranges := make(map[left][]segment.Range)
 	var order []left
 	vh := s.connection.vhost
-	now := vh.broker.Now()
+	now, nameless := vh.broker.Now(), batch.Vital && vh.broker.log.NearReserve() // a consumer's name serves only the history
 	vh.LockQueues()
 	defer vh.UnlockQuiet()
 	s.Session.Reserved(func(q *queue.Queue, by *queue.ConsumerRef, what queue.Settlement, lsn segment.LSN) {
 		l := left{q, by, what}
+		if nameless {
+			l.by = nil
+		}
 		if ranges[l] == nil {
 			order = append(order, l)
 		}

@@ -143,6 +143,11 @@ func (w *Work) Prepare(id BranchID, user access.Identity) error {
 // Commit makes the work take effect without a prepare, as one batch, and returns once that is safe. Its errors are those of Prepare.
 func (w *Work) Commit() error {
 	h := w.vhost.Host.Host
+	if len(w.messages) == 0 && w.vhost.broker.log.NearReserve() {
+		for i := range w.accepted {
+			w.accepted[i].By = nil // a consumer's name serves only the history
+		}
+	}
 	return w.store(func(batch *state.Batch, now int64) error {
 		for _, m := range w.messages {
 			if len(m.route.Queues) > 0 || keepsUnroutable(h, m.Message) {

@@ -95,7 +95,7 @@ func (t *Term) Leased() bool {
 
 // AppendIf is [wal.Log.AppendIf] while the term lasts.
 func (t *Term) AppendIf(b *segment.Batch, may func() error, applied func(first segment.LSN)) error {
-	if t.cfg.Cluster != nil && !b.Vital {
+	if t.cfg.Cluster != nil && !b.Vital && !b.Prompt {
 		t.awaitBacklog()
 	}
 	if t.ended.Load() { // the log makes room before it asks, and callers retry on a full disk

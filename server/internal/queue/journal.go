@@ -2,6 +2,7 @@ package queue
 
 import (
 	"cmp"
+	"iter"
 	"maps"
 	"slices"
 
@@ -23,7 +24,8 @@ type journal struct {
 // run is a range of a group.
 type run struct {
 	segment.Range
-	next int32 // index of the group's next run, or 0; run 0 never follows another
+	next      int32 // index of the group's next run, or 0; run 0 never follows another
+	essential bool  // a restart needs the settlement of one of its entries
 }
 
 type journalGroup struct {
@@ -41,7 +43,7 @@ const maxReturns = 1 << 16
 //
 // Entries that are adjacent in the queue form a range, even if other records lie between them. Up to exactTo they must be adjacent in the
 // log.
-func (j *journal) extend(e entry, what Settlement, by *ConsumerRef, exactTo segment.LSN) bool {
+func (j *journal) extend(e entry, what Settlement, by *ConsumerRef, exactTo segment.LSN, essential bool) bool {
 	g := j.find(what, by)
 	if g == nil {
 		return false
@@ -52,18 +54,18 @@ func (j *journal) extend(e entry, what Settlement, by *ConsumerRef, exactTo segm
 		follows = e.lsn == r.To+1
 	}
 	if follows {
-		r.To, g.next = e.lsn, e.position+1
+		r.To, r.essential, g.next = e.lsn, r.essential || essential, e.position+1
 	}
 	return follows
 }
 
 // add begins a new range with an entry.
-func (j *journal) add(e entry, what Settlement, by *ConsumerRef) {
+func (j *journal) add(e entry, what Settlement, by *ConsumerRef, essential bool) {
 	if len(j.runs) >= maxReturns && (what.Reason == segment.SettleReturn || what.Reason == segment.SettleWait) {
 		j.keepLatest(e.lsn, what)
 		return
 	}
-	j.append(segment.Range{From: e.lsn, To: e.lsn}, what, by, e.position+1)
+	j.append(run{Range: segment.Range{From: e.lsn, To: e.lsn}, essential: essential}, what, by, e.position+1)
 }
 
 // keepLatest notes a return or a wait in counts.
@@ -82,8 +84,8 @@ func (j *journal) keepLatest(lsn segment.LSN, what Settlement) {
 }
 
 // addRange notes a range that the index has settled as a whole.
-func (j *journal) addRange(from, to segment.LSN, reason segment.SettleReason) {
-	j.append(segment.Range{From: from, To: to}, Settlement{Reason: reason}, nil, 0)
+func (j *journal) addRange(from, to segment.LSN, reason segment.SettleReason, essential bool) {
+	j.append(run{Range: segment.Range{From: from, To: to}, essential: essential}, Settlement{Reason: reason}, nil, 0)
 }
 
 // find returns the group of a consumer and a settlement. It may miss one, which only costs a second group.
@@ -99,9 +101,9 @@ func (j *journal) find(what Settlement, by *ConsumerRef) *journalGroup {
 }
 
 // append adds a range, which an entry at the position next would extend.
-func (j *journal) append(r segment.Range, what Settlement, by *ConsumerRef, next index.Position) {
+func (j *journal) append(r run, what Settlement, by *ConsumerRef, next index.Position) {
 	at := int32(len(j.runs))
-	j.runs = append(j.runs, run{Range: r})
+	j.runs = append(j.runs, r)
 	g := j.find(what, by)
 	if g != nil {
 		j.runs[g.last].next = at
@@ -122,27 +124,68 @@ type Journal func(by *ConsumerRef, what Settlement, ranges []segment.Range)
 // TakeJournal passes the journal's contents to emit and clears it. Returns come first, because an entry returns before it is removed.
 func (q *Queue) TakeJournal(scratch []segment.Range, emit Journal) []segment.Range {
 	j := &q.journal
-	scratch = j.takeCounts(scratch, emit)
+	scratch = j.emitRuns(j.emitCounts(scratch, emit), false, emit)
+	clear(j.groups)
+	j.runs, j.groups, j.counts = j.runs[:0], j.groups[:0], nil
+	return scratch
+}
+
+// EachEssential is TakeJournal for the settlements that a restart needs, and leaves the journal as it is.
+func (q *Queue) EachEssential(scratch []segment.Range, emit Journal) []segment.Range {
+	if !q.Durable {
+		return scratch
+	}
+	return q.journal.emitRuns(q.journal.emitCounts(scratch, emit), true, emit)
+}
+
+// HistoryOnly reports whether the journal has settlements that EachEssential leaves out. No message that they remove has entered the queue
+// after the record newest, which is 0 if they remove none.
+func (q *Queue) HistoryOnly() (some bool, newest segment.LSN) {
+	j := &q.journal
+	for i := range j.groups {
+		g := &j.groups[i]
+		for r := range j.runsOf(g) {
+			if some = some || !r.essential; !r.essential && g.what.Reason.Removes() {
+				newest = max(newest, min(r.To, q.lanes.lastPushed()), q.restores.Last())
+			}
+		}
+	}
+	return some, newest
+}
+
+// runsOf yields the runs of a group in order.
+func (j *journal) runsOf(g *journalGroup) iter.Seq[*run] {
+	return func(yield func(*run) bool) {
+		for at := g.first; yield(&j.runs[at]) && at != g.last; {
+			at = j.runs[at].next
+		}
+	}
+}
+
+// emitRuns reports the runs, or only the essential ones, once for each group.
+func (j *journal) emitRuns(scratch []segment.Range, onlyEssential bool, emit Journal) []segment.Range {
 	for _, removes := range []bool{false, true} {
 		for i := range j.groups {
 			g := &j.groups[i]
 			if g.what.Reason.Removes() != removes {
 				continue
 			}
-			scratch = append(scratch[:0], j.runs[g.first].Range)
-			for at := j.runs[g.first].next; at != 0; at = j.runs[at].next {
-				scratch = append(scratch, j.runs[at].Range)
+			scratch = scratch[:0]
+			for r := range j.runsOf(g) {
+				if r.essential || !onlyEssential {
+					scratch = append(scratch, r.Range)
+				}
 			}
-			emit(g.by, g.what, scratch)
+			if len(scratch) > 0 {
+				emit(g.by, g.what, scratch)
+			}
 		}
 	}
-	clear(j.groups)
-	j.runs, j.groups = j.runs[:0], j.groups[:0]
 	return scratch
 }
 
-// takeCounts reports the counts that found no room in the runs, once for each value.
-func (j *journal) takeCounts(scratch []segment.Range, emit Journal) []segment.Range {
+// emitCounts reports the counts that found no room in the runs, once for each value.
+func (j *journal) emitCounts(scratch []segment.Range, emit Journal) []segment.Range {
 	if j.counts == nil {
 		return scratch
 	}
@@ -157,25 +200,28 @@ func (j *journal) takeCounts(scratch []segment.Range, emit Journal) []segment.Ra
 			scratch = scratch[:0]
 		}
 	}
-	j.counts = nil
 	return scratch
 }
 
 // log adds a settlement to the journal. Only a full disk makes it skip one: see [Agenda.SkipSettlement].
 func (q *Queue) log(e entry, what Settlement, by *ConsumerRef) {
+	essential := q.Durable && !e.transient && what.outlastsRestart()
 	switch {
-	case q.journal.extend(e, what, by, q.exactTo()):
-		if q.Durable && !e.transient { // the range is already scheduled, but perhaps as one that can wait
+	case q.journal.extend(e, what, by, q.exactTo(), essential):
+		if essential { // the range is already scheduled, but perhaps as one that can wait
 			q.agenda.scheduleJournal(q)
 		}
 	case q.needsRecord(e, what):
-		q.journal.add(e, what, by)
+		q.journal.add(e, what, by, essential)
 		q.agenda.scheduleJournal(q)
 	case q.agenda.SkipSettlement == nil || !q.agenda.SkipSettlement():
-		q.journal.add(e, what, by)
+		q.journal.add(e, what, by, false)
 		q.agenda.listJournal(q)
 	}
 }
+
+// outlastsRestart reports whether a replay applies the settlement. It ignores a requeue without counts or a wait.
+func (s Settlement) outlastsRestart() bool { return s != Settlement{Reason: segment.SettleReturn} }
 
 // needsRecord reports whether the broker itself depends on a settlement's record. A restart needs those of the messages that survive it,
 // an undo the losses, and a seek the releases of scheduled messages. Only the log tools read the others.

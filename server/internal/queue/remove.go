@@ -219,11 +219,11 @@ func (q *Queue) notePurged(from, to segment.LSN, held []segment.LSN) {
 	i, _ := slices.BinarySearch(held, from)
 	for ; i < len(held) && held[i] <= to; i++ {
 		if from < held[i] {
-			q.journal.addRange(from, held[i]-1, segment.SettlePurge)
+			q.journal.addRange(from, held[i]-1, segment.SettlePurge, q.Durable)
 		}
 		from = held[i] + 1
 	}
 	if from <= to {
-		q.journal.addRange(from, to, segment.SettlePurge)
+		q.journal.addRange(from, to, segment.SettlePurge, q.Durable)
 	}
 }

@@ -13,17 +13,26 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
-// audit logs who has done something, and returns the record, or 0. Only the audit trail and undo need it, so a failure is only a warning.
+// audit logs who has done something, and returns the record, or 0. Only the audit trail and undo need it, so a failure is only a warning,
+// and the record stays out of a full disk's reserve.
 func (c *Caller) audit(change *state.Change, name, warning string) segment.LSN {
 	h := c.Host
 	h.Topology.Lock()
 	defer h.Topology.Unlock()
 	change.By = c.author()
-	lsn, err := h.commit(change)
+	lsn, err := h.commitTo(outsideReserve{h.of.cfg.Term}, nil, change)
 	if err != nil && !errors.Is(err, group.ErrNotLeader) {
 		h.of.cfg.Logger.Warn(warning, "queue", name, "vhost", h.Name, "user", c.author().User, "error", err)
 	}
 	return lsn
+}
+
+// outsideReserve is a log for records that serve only the history.
+type outsideReserve struct{ *group.Term }
+
+func (l outsideReserve) AppendIf(b *segment.Batch, may func() error, applied func(segment.LSN)) error {
+	b.Vital, b.Prompt = false, true
+	return l.Term.AppendIf(b, may, applied)
 }
 
 // LogWaiting records who released or cancelled n waiting messages; op says which. It returns the record, or 0.
@@ -58,7 +67,7 @@ func (r *Registry) NewPlanNumber() int64 {
 
 // LogPlan logs the note of an applied plan, and returns its record once that is safe.
 func (r *Registry) LogPlan(note *schema.PlanNote, by access.Author) (record segment.LSN, err error) {
-	batch := segment.Batch{Vital: true}
+	batch := segment.Batch{Prompt: true}
 	batch.Append(segment.KindTopology, 0, 0, r.cfg.Now(), by.AddTo(note.Table()).Raw())
 	if err := r.cfg.Term.AppendIf(&batch, nil, func(first segment.LSN) { record = first }); err != nil {
 		return 0, fmt.Errorf("%s: %w", schema.NotePlan, err)

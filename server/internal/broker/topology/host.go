@@ -16,6 +16,10 @@ func (h *Host) commit(changes ...*state.Change) (last segment.LSN, err error) {
 
 // commitIf is commit with a last check. may is called with the append lock held, and commitIf wraps its error.
 func (h *Host) commitIf(may func() error, changes ...*state.Change) (last segment.LSN, err error) {
+	return h.commitTo(h.of.cfg.Term, may, changes...)
+}
+
+func (h *Host) commitTo(log state.Log, may func() error, changes ...*state.Change) (last segment.LSN, err error) {
 	if h.Topology.Deleted {
 		return 0, Gone(h.Name)
 	}
@@ -25,7 +29,7 @@ func (h *Host) commitIf(may func() error, changes ...*state.Change) (last segmen
 		}
 	}
 	events := h.of.cfg.Events.Changing(h.Host, changes)
-	if last, err = h.Commit(h.of.cfg.Term, may, changes...); err == nil {
+	if last, err = h.Commit(log, may, changes...); err == nil {
 		events.Done()
 		for _, c := range changes {
 			h.of.cfg.Changed(h.Host, c)

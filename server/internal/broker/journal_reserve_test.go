@@ -1,0 +1,71 @@
+package broker_test
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/millrace-mq/millrace/internal/schema"
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/broker/topology"
+	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/server/internal/rigs/coretest"
+	"github.com/millrace-mq/millrace/server/internal/state"
+)
+
+func TestHistoryStaysOutOfTheReserve(t *testing.T) {
+	t.Parallel()
+	const rounds = 20
+	for name, act := range map[string]func(c *coretest.Client){
+		"acks of a queue that is not durable": func(c *coretest.Client) { c.SettleNext("temporary", queue.Acked) },
+		"losses of that queue":                func(c *coretest.Client) { c.SettleNext("temporary", queue.Rejected) },
+		"acks of transient messages":          func(c *coretest.Client) { c.SettleNext("mixed", queue.Acked) },
+		"their requeues":                      func(c *coretest.Client) { c.SettleNext("mixed", queue.Returned) },
+		"a purge":                             func(c *coretest.Client) { c.MustPurge("temporary") },
+		"new consumers": func(c *coretest.Client) {
+			c.F.Client().MustConsume("idle", queue.Consumer{Tag: "c"})
+		},
+		"audit entries": func(c *coretest.Client) {
+			c.LogRemoval(state.RemovalNote{How: schema.Downloaded, Name: "mixed", Count: 1})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			f, disk := coretest.OpenFull(t)
+			c, other := f.Client(), f.Client()
+			c.Queue(topology.QueueDeclaration{Name: "temporary"})
+			c.SendTransient("temporary", firstNumbers(rounds+2)...)
+			c.SendTransient(c.Durable("mixed"), firstNumbers(rounds+2)...)
+			c.Send(c.Durable("jobs"), "done")
+			job := c.TakeOne("jobs")
+			c.MustConsume(c.Durable("idle"), queue.Consumer{Tag: "first"})
+			c.SettleNext("mixed", queue.Acked) // the horizon of a durable queue is no history
+			disk.Full.Store(true)
+			other.Fill(other.Durable("other"))
+			other.Drop()
+			for n, begun := 0, f.Broker.Internals().Store.State.Segments.Load(); f.Broker.Internals().Store.State.Segments.Load() == begun; n++ {
+				other.Queue(topology.QueueDeclaration{Name: fmt.Sprint("filler", n)}) // until one begins the reserve
+			}
+			c.SettleNext("temporary", queue.Acked) // the log says once that its history is incomplete
+			f.FlushJournal()
+
+			log := f.Broker.Log()
+			before := log.Last()
+			for range rounds {
+				act(c)
+				f.FlushJournal()
+			}
+			for lsn := before + 1; lsn <= log.Last(); lsn++ {
+				if kind := c.Record(lsn).Kind(); kind != segment.KindHorizon {
+					t.Fatalf("the reserve has a record of kind %v", kind)
+				}
+			}
+
+			act(c) // its records share a batch with the ack
+			c.Ack(job.Tag, false)
+			f.FlushJournal()
+			disk.Full.Store(false)
+			f.Crash(coretest.LoseIndex)
+			coretest.Want(t, "acked jobs that are back", f.Client().Ready("jobs"), 0)
+		})
+	}
+}
