@@ -154,6 +154,7 @@ func (q *Queue) Consume(c *Consumer) error {
 	q.declines.restoreAside()
 	q.agenda.noteTimeout(c.AckTimeout)
 	q.consumers.add(c)
+	q.backOff.noteConsumersChanged()
 	q.stats.changing().Joined++
 	q.agenda.consumers[c.Session.Protocol]++
 	c.Session.consumers = append(c.Session.consumers, c)
@@ -193,6 +194,7 @@ func (c *Consumer) Cancel() {
 	}
 	c.Session.removeConsumer(c)
 	q.consumers.remove(c)
+	q.backOff.noteConsumersChanged()
 	q.stats.changing().Left++
 	q.agenda.consumers[c.Session.Protocol]--
 	if q.demand != nil || q.grace != nil {

@@ -59,9 +59,9 @@ func (q *Queue) handOut(now int64) (waits bool) {
 	if q.gated {
 		expiry, q.gated = 0, false // messages that waited for a gate do not expire before its consumer has had its turn
 	}
-	reserved := EveryRecord
+	reserved, backsOff := EveryRecord, q.backOff != nil && q.backOff.pauses(q, now)
 	switch {
-	case q.paused.Load() || q.seeking != NotSeeking:
+	case backsOff || q.paused.Load() || q.seeking != NotSeeking:
 	case q.line != nil && !q.rules.Groups:
 		reserved, waits = q.line.handOut(now, expiry)
 	case !q.rules.Groups:
@@ -86,6 +86,9 @@ func (q *Queue) handOut(now int64) (waits bool) {
 	}
 	if q.grace != nil && waits && q.scheduled { // the hand-out goes on in this dispatch
 		reserved = min(reserved, q.grace.oldest())
+	}
+	if q.backOff != nil && !backsOff {
+		q.backOff.noteHandOut(q, !waits && reserved == EveryRecord)
 	}
 	if reserved != EveryRecord || q.grace != nil {
 		q.setGrace(reserved, now)
@@ -262,7 +265,7 @@ func (q *Queue) beginDelivery(d *Delivery, l *lane, e *index.Entry, noAck bool, 
 	d.Tag, d.Annotations, d.LSN, d.Size = s.NextTag(), q.annotated.get(e.LSN), e.LSN, e.Size
 	d.Returns, d.Retries, d.Redelivered = Returns(e.Returns), e.Wait.Attempts(), e.Redelivered
 	if e.Returns != 0 && !q.rules.CountsReturns && failures(e.Returns) == 0 {
-		d.Returns = 0 // a classic queue adds no header for the returns that only backOff counts
+		d.Returns = 0 // a classic queue adds no header for the returns that only the back-off counts
 	}
 	d.InDoubt = e.Redelivered && (e.Returns == 0 || q.doubts.covers(e.LSN))
 	q.stats.countDelivery(s, c == nil, noAck, e.Redelivered)
@@ -322,6 +325,9 @@ func (q *Queue) beginGet(now int64) error {
 	q.usage.Touch(now)
 	q.demand.mayChange()
 	q.agenda.budget = turnBudget
+	if q.backOff != nil { // the get may take the failing message
+		q.agenda.schedule(q)
+	}
 	if q.waits.inUse() {
 		q.waits.endDue(now)
 		q.agenda.schedule(q)

@@ -29,6 +29,7 @@
 //	stream*.go        offsets, stored places, retention and the cold part: Queue.AsStream
 //	stream_tiering.go what a stream uploads and removes from local disks: Stream.Tiering
 //	observers*.go     browsers and replays
+//	back_off.go       the pause for a message that keeps failing
 //	dead_letters.go   the backlog of the dead-letter worker
 //	declines.go       messages that a consumer cannot take
 //	postponed.go      messages that cannot be read from disk

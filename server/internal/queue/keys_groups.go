@@ -170,6 +170,11 @@ func (gs *groups) nextHead() (groupHead, error) {
 	return other, nil
 }
 
+// mayYield reports whether the group with the oldest message has yet to reach the streak at which it lets other groups pass. gs may be nil.
+func (gs *groups) mayYield() bool {
+	return gs != nil && gs.q.lanes.ready() > 1 && gs.streak.key != NoKey && 0 < gs.streak.length && gs.streak.length <= longStreak
+}
+
 // putBackHead returns a message that nextHead has found.
 func (gs *groups) putBackHead(h *groupHead) { gs.heads.push(h.entry.LSN, h.key) }
 

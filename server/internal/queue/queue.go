@@ -124,6 +124,7 @@ type Queue struct {
 	declines *declines                // a consumer has declined a message
 	demand   *demand                  // the demand is watched
 	grace    *grace                   // a consumer with room waits for the broker
+	backOff  *backOff                 // a message keeps failing
 	retiming atomic.Pointer[Retiming] // deadlines are being updated for a new TTL; Untimed reads it without the state lock
 
 	longJobAt int64 // when a wind-down last saw one of its jobs take long, in ms
@@ -334,7 +335,7 @@ func (q *Queue) requeue(u *unsettled, o Outcome, by *ConsumerRef, logged *Settle
 	if counts {
 		returns = lane.CountReturn(e.position, countReturn(failed))
 	} else if o == Returned || o == Failed {
-		returns = q.waits.countRepeat(u)
+		returns = q.countRepeat(u)
 	}
 	what := *logged
 	switch {
@@ -354,6 +355,9 @@ func (q *Queue) requeue(u *unsettled, o Outcome, by *ConsumerRef, logged *Settle
 		return
 	}
 	q.makeReady(e, true)
+	if o == Returned || o == Failed {
+		q.slowDown(u, Returns(returns), failed)
+	}
 	q.agenda.schedule(q) // the message may have expired, or exceed a length limit (ACK-08)
 	q.wake()
 }

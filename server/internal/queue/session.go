@@ -111,7 +111,7 @@ type Session struct {
 	limit         int // of all consumers together; 0 is no limit (QOS-03)
 	sharedUnacked int // deliveries that count towards limit; basic.get does not (QOS-04)
 	reserved      reservations
-	batch         int          // deliveries that the last ack has settled at once; 0 after a single one
+	batch         batching
 	windDown      *windingDown // nil unless the session winds down
 	closing       bool         // closed, or its connection has been asked to close it
 	closed        bool
@@ -206,7 +206,9 @@ func (s *Session) Settle(tag Tag, multiple bool, o Outcome) error {
 		}
 		return err
 	}
-	s.batch = 0
+	if s.batch.size != 0 {
+		s.noteSingle(tag, o)
+	}
 	if s.unacked.packed == 0 { // the common case
 		u := s.unacked.recent.find(tag)
 		if u == nil {
@@ -243,7 +245,11 @@ func (s *Session) SettleUpTo(upTo Tag, o Outcome, limit int) (more bool) {
 	before := s.Unsettled()
 	more = s.unacked.upTo(upTo, limit, func(u *unsettled) { s.settle(u, o, &unlogged) })
 	s.unacked.trim()
-	s.noteBatch(before - s.Unsettled())
+	if n := before - s.Unsettled(); o == Acked || s.batch.size == 0 {
+		s.noteBatch(n)
+	} else { // a client may give up a batch halfway, and then begins the next
+		s.batch.singles = 0
+	}
 	return more
 }
 
@@ -329,6 +335,9 @@ func (s *Session) settle(u *unsettled, o Outcome, logged *Settlement) {
 		q.removeLogged(u.entry, o.removal())
 	default:
 		q.remove(u.entry, o.removal(), by)
+	}
+	if q.backOff != nil && !o.requeues() {
+		q.backOff.noteProgress()
 	}
 	u.queue, u.consumer = nil, nil
 	if c == nil {

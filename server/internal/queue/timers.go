@@ -71,6 +71,7 @@ func (a *Agenda) Tick(now int64) {
 		}
 		q.horizon.review(now)
 		q.postponed.endDue(q, now)
+		q.backOff.endDue(q, now)
 		if q.waits.inUse() {
 			q.waits.endDue(now)
 			a.schedule(q)
@@ -111,7 +112,7 @@ func (q *Queue) nextTime() int64 {
 	if q.rules.Expires > 0 {
 		at = earlier(at, q.usage.expiresAt())
 	}
-	return earlier(at, q.horizon.nextTime())
+	return earlier(earlier(at, q.backOff.nextTime()), q.horizon.nextTime())
 }
 
 // earlier returns the earlier of two times, of which 0 is never.

@@ -19,8 +19,6 @@ type Waits struct {
 	used bool     // a message has waited
 	ids  *idIndex // nil unless waiting messages were looked up by id
 
-	backingOff bool // the latest retry came from backOff, not from the queue's settings
-
 	released map[segment.LSN]bool // not woken yet: see waits_early.go
 }
 
@@ -58,7 +56,7 @@ type Waiting struct {
 	Scheduled, Retrying, Parked int
 	BlockedGroups               int   // groups that a retry holds back
 	Bytes                       int64 // of the messages' bodies
-	BackingOff                  bool  // the retrying messages wait because they keep coming back, and not by a setting
+	BackingOff                  bool  // a message keeps coming back, and is slowed down; the counts above leave it out
 }
 
 // Total returns the number of messages that wait.
@@ -66,6 +64,7 @@ func (w Waiting) Total() int { return w.Scheduled + w.Retrying + w.Parked }
 
 // Waiting counts the messages that wait. They count neither as ready nor as unsettled.
 func (q *Queue) Waiting() (w Waiting) {
+	w.BackingOff = q.backOff.inUse(q)
 	if !q.waits.inUse() {
 		return w
 	}
@@ -73,7 +72,6 @@ func (q *Queue) Waiting() (w Waiting) {
 	w.Retrying, _ = q.waits.count(index.StatesRetrying)
 	w.Parked, _ = q.waits.count(index.StateParked)
 	_, w.Bytes = q.waits.count(index.StatesWaiting)
-	w.BackingOff = q.waits.backingOff && w.Retrying > 0
 	if q.rules.Groups {
 		w.BlockedGroups, _ = q.waits.count(index.StateRetryInGroup)
 	}

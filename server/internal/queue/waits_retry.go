@@ -9,7 +9,7 @@ import (
 )
 
 // Two rules make a message wait before it is delivered again. Rules.RetryDelays is for messages that are rejected, and Rules.RetryMin for
-// those that are requeued (QQ-07). Without either, a message that keeps coming back still backs off.
+// those that are requeued (QQ-07). Without either, no message waits: see back_off.go.
 
 // Delays is a list of durations. It is a string so that Rules can be compared.
 type Delays string
@@ -48,10 +48,7 @@ func (ws *Waits) afterReturn(u *unsettled, returns uint32, failed bool) Settleme
 			return Settlement{Reason: segment.SettleWait, Mark: returns, Wait: ws.parkingWait(&current)}
 		}
 	}
-	delay, backsOff := ws.retryDelay(u, Returns(returns), failed), false
-	if delay <= 0 {
-		delay, backsOff = ws.backOff(u, Returns(returns), failed), true
-	}
+	delay := ws.retryDelay(u, Returns(returns), failed)
 	if delay <= 0 {
 		return atOnce
 	}
@@ -59,9 +56,7 @@ func (ws *Waits) afterReturn(u *unsettled, returns uint32, failed bool) Settleme
 	if !ok {
 		return atOnce
 	}
-	wait := ws.retryAfter(delay, current.Wait.Attempts(), &current, l)
-	ws.backingOff = backsOff
-	return Settlement{Reason: segment.SettleWait, Mark: returns, Wait: wait}
+	return Settlement{Reason: segment.SettleWait, Mark: returns, Wait: ws.retryAfter(delay, current.Wait.Attempts(), &current, l)}
 }
 
 // retryDelay returns the delay in ms that the consumer (A1-OUT-17) or the queue's settings ask for, or 0.
@@ -76,40 +71,7 @@ func (ws *Waits) retryDelay(u *unsettled, returns Returns, failed bool) int64 {
 	return min(r.RetryMin*max(returns.Failures(), 1), r.RetryMax) // cannot overflow: see Rules
 }
 
-// A message may come back freeReturns times without a delay. Each further return adds backOffStep, up to maxBackOff. A consumer that holds
-// a message for pacedAfter does not spin. Times are in ms.
-const (
-	freeReturns = 20
-	backOffStep = 100
-	maxBackOff  = 5000
-	pacedAfter  = 1000
-)
-
-// backOff returns the delay in ms of a message that no delivery limit will stop, or 0. Without it, the message would spin between queue and
-// consumer, and hold back those behind it. A consumer that paces its requeues may rely on their order, so only its counted failures back off.
-func (ws *Waits) backOff(u *unsettled, returns Returns, failed bool) int64 {
-	r, n := ws.q.rules, returns.Acquisitions()
-	if n <= freeReturns || !r.BacksOff || !u.mayFail() || failed && r.DeliveryLimit >= 0 {
-		return 0
-	}
-	if ws.q.agenda.now()-u.since >= pacedAfter {
-		n = returns.Failures()
-	}
-	return min(max(n-freeReturns, 0)*backOffStep, maxBackOff)
-}
-
-// countRepeat counts the return of a delivery for backOff alone, and returns the new counts. A first return is not counted, so the usual
-// requeue costs the index and the log nothing.
-func (ws *Waits) countRepeat(u *unsettled) uint32 {
-	l := ws.q.lanes.of(u.entry.level)
-	if current, ok := l.Entry(u.entry.position); !ok || !current.Redelivered || !ws.q.rules.BacksOff || !u.mayFail() {
-		return 0
-	}
-	return l.CountReturn(u.entry.position, countOther)
-}
-
 func (ws *Waits) retryAfter(delay int64, attempts uint8, e *index.Entry, l *lane) segment.Wait {
-	ws.backingOff = false
 	kind := segment.WaitRetry
 	if ws.q.rules.Groups && ws.q.keys.of(l.entry(e)) > NoKey {
 		kind = segment.WaitRetryInGroup

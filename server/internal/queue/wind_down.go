@@ -113,21 +113,58 @@ func (c *Consumer) windDownPlaces() int {
 	return max(w.places(c.queue, c, held, c.NoAck), c.Session.restOfBatch())
 }
 
+// batching is what a session has shown of the number of deliveries after which it acks.
+//
+// A client may settle some deliveries singly, such as those that it cannot parse. Some clients count these towards their batch, and others
+// do not. The count that stays the same from one batch to the next tells which.
+type batching struct {
+	size      int  // deliveries that the last ack or commit settled at once; 0 if the client has no fixed batch
+	span      int  // size, and the deliveries that were settled singly since the batch before
+	countsAll bool // the client acks after span deliveries
+	singles   int  // since the last batch
+	inTurn    int  // singles that were acked while the client held nothing older
+}
+
+// maxInTurn is how many single acks in turn a client may send between two batches. With more, it no longer acks in batches.
+const maxInTurn = 2
+
 // noteBatch notes how many deliveries an ack or a commit has settled. A client whose batches vary during the wind-down acks by the clock,
 // and filling them up would never end.
 func (s *Session) noteBatch(n int) {
-	if s.windDown != nil && n != s.batch {
-		n = 0
+	last := s.batch
+	next := batching{size: n, span: n + last.singles, countsAll: last.countsAll}
+	switch sameSize, sameSpan := next.size == last.size, next.span == last.span; {
+	case sameSize != sameSpan:
+		next.countsAll = sameSpan
+	case !sameSize && s.windDown != nil:
+		next = batching{}
 	}
-	s.batch = n
+	s.batch = next
+}
+
+// noteSingle is called before a client that has acked a batch settles one delivery.
+func (s *Session) noteSingle(tag Tag, o Outcome) {
+	b := &s.batch
+	if b.singles++; o != Acked {
+		return
+	}
+	if oldest, _ := s.unacked.firstThat(func(unsettled) bool { return true }); oldest.tag == tag {
+		if b.inTurn++; b.inTurn > maxInTurn {
+			*b = batching{}
+		}
+	}
 }
 
 // restOfBatch returns how many deliveries a session that winds down lacks for its next ack.
 func (s *Session) restOfBatch() int {
-	if s.batch == 0 || s.windDown.Stopped {
+	size, held := s.batch.size, s.Unsettled()
+	if size == 0 || held == 0 || s.windDown.Stopped {
 		return 0
 	}
-	return (s.batch - s.Unsettled()%s.batch) % s.batch
+	if s.batch.countsAll {
+		size, held = s.batch.span, held+s.batch.singles
+	}
+	return (size - held%size) % size
 }
 
 // places returns how many deliveries from a queue may follow those that a consumer holds. c is nil for basic.get.

@@ -198,7 +198,6 @@ func setRetries(r *queue.Rules, s *policy.Settings) {
 	r.RetryReturned = retry == policy.RetryAll || retry == policy.RetryReturned
 	r.RetryMin = min(s.DelayedRetryMin.Value.Milliseconds(), maxRetry)
 	r.RetryMax = cmp.Or(s.DelayedRetryMax.Value.Milliseconds(), r.RetryMin)
-	// A classic queue with a single active consumer promises an order, which a delay would break.
 	r.BacksOff = s.Type == policy.Quorum || !s.SingleActiveConsumer
 	r.CountsReturns = r.CountsReturns || retry != policy.RetryDisabled // the wait grows with the count
 	if s.RetryDelays.OK {

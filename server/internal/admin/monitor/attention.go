@@ -216,8 +216,8 @@ func (q *Queue) finding() (Finding, bool) {
 	case q.Waiting.BackingOff:
 		return Finding{
 			Kind: PoisonMessage, Urgent: q.Activity.Lately.Finished() == 0,
-			Text:   units.Count(q.Waiting.Retrying, "message") + " requeued again and again; the queue keeps them, and slows their redelivery",
-			Advice: "inspect them with 'millrace queue waiting' and fix the consumer, or remove them with 'millrace queue cancel'",
+			Text:   "a message is requeued again and again; the queue keeps it at its place, and slows its redelivery",
+			Advice: "inspect it with 'millrace queue browse' and fix the consumer, or set a delivery limit and a dead-letter exchange",
 		}, true
 	case q.poisoned():
 		return Finding{
