@@ -94,7 +94,7 @@ fmt: ## format the code
 ### More tests
 
 # The packages whose goroutines share most state.
-CORE = ./wal ./internal/forward ./server $(addprefix ./server/internal/,broker broker/past broker/topology broker/deadletter state/running store/... frontend/... bridge/... cluster/... group role/...)
+CORE = ./wal ./internal/forward ./server $(addprefix ./server/internal/,broker broker/past broker/partstest store/... frontend/... bridge/... cluster/... group role/...)
 
 .PHONY: race
 race: PKG = $(CORE)
@@ -103,7 +103,7 @@ race: ## the race detector on the log, the broker, front ends, bridges, the serv
 
 # The fixtures of these packages take their group from grouptest.Lag.
 .PHONY: lagging
-lagging: PKG = $(addprefix ./server/internal/,broker broker/past broker/topology broker/deadletter state/running frontend/amqp091 frontend/mqtt/sessiontest admin)
+lagging: PKG = $(addprefix ./server/internal/,broker broker/past broker/partstest frontend/amqp091 frontend/protocoltest admin)
 lagging: plain-build ## the tests of the broker, AMQP, MQTT and the API, with records that become safe a random time after their sync
 	@MILLRACE_LAG=1 $(call TEST)
 
@@ -178,30 +178,6 @@ chaos-control: ## the same with a broker that confirms before a majority has syn
 backups: ## chaos for CHAOS with a backup folder that goes absent and must stay empty, then with a real SeaweedFS; restores must agree
 	go run ./server/internal/rigs/chaos -backup-folder -fault target -duration $(CHAOS) $(ARGS)
 	go run ./server/internal/rigs/chaos -backup -duration $(CHAOS) $(ARGS)
-
-# A cluster of RELEASE is upgraded node by node. The running nodes of OLD_RELEASE are refused.
-RELEASE     = a695ed0b
-OLD_RELEASE = 40f479cc
-RELEASE_DIR = $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/millrace
-FROM        = $(RELEASE_DIR)/$(RELEASE)/millrace
-FROM_OLD    = $(RELEASE_DIR)/$(OLD_RELEASE)/millrace
-
-.PHONY: upgrade
-upgrade: PKG = ./internal/e2e
-upgrade: RUN = ^TestClusterIsUpgraded
-upgrade: plain-build $(FROM) $(FROM_OLD) ## upgrade running clusters of the last two releases under load; FROM=path and FROM_OLD=path use those binaries instead of building them
-	@$(call TEST,-upgrade.from $(abspath $(FROM)) -upgrade.old $(abspath $(FROM_OLD)))
-
-# The release is compiled as the tests are, so the packages that have not changed since are in Go's build cache already.
-$(RELEASE_DIR)/%/millrace:
-	@git cat-file -e '$*^{commit}' 2>/dev/null || { \
-		echo "this clone lacks commit $*: run 'git fetch --unshallow', or name its binary in FROM or FROM_OLD" >&2; \
-		exit 2; \
-	}; \
-	mkdir -p $(@D)/source; \
-	trap 'rm -r $(@D)/source' EXIT; \
-	git archive $* | tar -x -C $(@D)/source; \
-	go build -C $(@D)/source -pgo=off -buildvcs=false -o $@ ./cmd/millrace
 
 .PHONY: console-test
 console-test: plain-build lint-console ## use the console in Chromium; PICTURES=docs/images also takes the screenshots, in 12 minutes

@@ -139,7 +139,7 @@ func TestReleasedBackupsRestoreWhole(t *testing.T) {
 		if err != nil || len(archives) == 0 {
 			t.Fatalf("%d backups, %v", len(archives), err)
 		}
-		for _, archive := range pickReleased(archives, func(archive string) bool { return archive == archives[0] }) {
+		for _, archive := range archives {
 			t.Run(strings.TrimPrefix(archive, releasedFolders+"/"), func(t *testing.T) {
 				t.Parallel()
 				contents := filepath.Join(filepath.Dir(archive), "contents.txt")
@@ -157,7 +157,7 @@ func TestReleasedContinuousBackupsAreReadInPlace(t *testing.T) {
 	nodes, _ := filepath.Glob(filepath.Join(releasedFolders, "*/backups/continuous.tar.gz"))
 	clusters, _ := filepath.Glob(filepath.Join(releasedFolders, "*/backups/cluster/continuous.tar.gz"))
 	all := append(nodes, clusters...)
-	for _, archive := range pickReleased(all, func(archive string) bool { return archive == all[0] }) {
+	for _, archive := range all {
 		unpacked, restored := t.TempDir(), filepath.Join(t.TempDir(), "data")
 		check(t, unpack(archive, unpacked))
 		began := time.Now().Truncate(time.Millisecond)

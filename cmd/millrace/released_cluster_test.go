@@ -1,7 +1,6 @@
 package main_test
 
 import (
-	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -185,7 +184,7 @@ func TestReleasedClusterOpensWhole(t *testing.T) {
 	if err != nil || len(dirs) == 0 {
 		t.Fatalf("%d clusters, %v", len(dirs), err)
 	}
-	for _, dir := range pickReleased(dirs, func(dir string) bool { return dir == dirs[0] }) {
+	for _, dir := range dirs {
 		t.Run(strings.TrimPrefix(dir, releasedFolders+"/"), func(t *testing.T) { checkReleasedCluster(t, binary, dir) })
 	}
 }
@@ -199,7 +198,7 @@ func checkReleasedCluster(t *testing.T, binary, dir string) {
 	for _, index := range append(indexes, filepath.Join(c.Nodes[0].Dir, "index")) {
 		check(t, os.RemoveAll(index))
 	}
-	if *upgradeFrom != "" && dir == filepath.Join(releasedFolders, lastRelease, "cluster") {
+	if dir == filepath.Join(releasedFolders, lastRelease, "cluster") {
 		upgradeNodeByNode(t, c, binary)
 	}
 	hosts := startHosts(t, c)
@@ -224,7 +223,7 @@ func checkReleasedCluster(t *testing.T, binary, dir string) {
 
 // The last release and its feature level. Only its nodes can run beside those of the current code.
 const (
-	lastRelease      = "a695ed0b"
+	lastRelease      = brokertest.LastRelease
 	lastReleaseLevel = 12
 )
 
@@ -238,11 +237,10 @@ func awaitLevel(t *testing.T, c releasedCluster) {
 	}
 }
 
-var upgradeFrom = flag.String("released.upgrade", "", "start the last release's cluster with this `binary` of it, and upgrade it node by node")
-
 func upgradeNodeByNode(t *testing.T, c releasedCluster, binary string) {
+	released := brokertest.ReleasedBinary(t, lastRelease)
 	for _, n := range c.Nodes {
-		n.Binary = *upgradeFrom
+		n.Binary = released
 	}
 	for _, n := range c.Nodes {
 		for _, b := range startHosts(t, c) {

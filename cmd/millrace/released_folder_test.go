@@ -10,7 +10,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -18,7 +17,6 @@ import (
 	"github.com/rogpeppe/go-internal/diff"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
-	"github.com/millrace-mq/millrace/internal/dev/testsize"
 )
 
 // releasedFolders has a directory for each release. In it, NAME.tar.gz is a data folder that the release wrote, and
@@ -26,12 +24,6 @@ import (
 const releasedFolders = "testdata/released"
 
 var writeReleased = flag.String("released.write", "", "NAME=BINARY: write and describe the data folders of release NAME with this binary")
-
-// pickReleased returns the recordings to check. A quick run takes those of the last release, and the older ones for which sample is true.
-func pickReleased(all []string, sample func(path string) bool) []string {
-	quick := slices.DeleteFunc(slices.Clone(all), func(path string) bool { return !strings.Contains(path, lastRelease) && !sample(path) })
-	return testsize.Pick(quick, all, all)
-}
 
 // releasedScenes are the data folders that each release writes.
 var releasedScenes = map[string]func(t *testing.T, binary, dir string){
@@ -184,7 +176,7 @@ func TestReleasedFoldersOpenWhole(t *testing.T) {
 	if err != nil || len(archives) == 0 {
 		t.Fatalf("%d folders, %v", len(archives), err)
 	}
-	for _, archive := range pickReleased(archives, func(archive string) bool { return filepath.Base(archive) == "killed.tar.gz" }) {
+	for _, archive := range archives {
 		name := strings.TrimSuffix(archive, ".tar.gz")
 		want, err := os.ReadFile(name + ".txt")
 		check(t, err)

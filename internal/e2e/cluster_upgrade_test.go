@@ -2,7 +2,6 @@ package e2e_test
 
 import (
 	"context"
-	"flag"
 	"fmt"
 	"net/http"
 	"os"
@@ -18,15 +17,9 @@ import (
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 )
 
-var (
-	upgradeFrom = flag.String("upgrade.from", "", "path of the last release's binary, from which a running cluster is upgraded")
-	upgradeOld  = flag.String("upgrade.old", "", "path of an older release's binary, whose running nodes must be refused")
-)
-
 func TestClusterIsUpgradedNodeByNodeUnderLoad(t *testing.T) {
-	if *upgradeFrom == "" {
-		t.Skip("needs a released binary; run make upgrade")
-	}
+	t.Parallel()
+	lastRelease := brokertest.ReleasedBinary(t, brokertest.LastRelease)
 	fresh := brokertest.StartCluster(t)
 	newLevel := fresh.Leader(t).Status(t).FeatureLevel
 	fresh.Stop(t)
@@ -34,7 +27,7 @@ func TestClusterIsUpgradedNodeByNodeUnderLoad(t *testing.T) {
 		t.Run(fmt.Sprint("groups=", groups), func(t *testing.T) {
 			t.Parallel()
 			target := filepath.Join(t.TempDir(), "target")
-			u := startReleasedCluster(t, *upgradeFrom, groups, "--backup-to", target)
+			u := startReleasedCluster(t, lastRelease, groups, "--backup-to", target)
 			first, second, last := u.Nodes[0], u.Nodes[1], u.Nodes[2]
 			u.lead(last)
 			oldLevel := last.Status(t).FeatureLevel
@@ -60,9 +53,8 @@ func TestClusterIsUpgradedNodeByNodeUnderLoad(t *testing.T) {
 }
 
 func TestClusterIsUpgradedFromAnOlderReleaseAsItsRefusalSays(t *testing.T) {
-	if *upgradeFrom == "" || *upgradeOld == "" {
-		t.Skip("needs two released binaries; run make upgrade")
-	}
+	t.Parallel()
+	lastRelease, olderRelease := brokertest.ReleasedBinary(t, brokertest.LastRelease), brokertest.ReleasedBinary(t, brokertest.OlderRelease)
 	for name, remedy := range map[string]func(*upgradingCluster){
 		"stop all nodes": func(u *upgradingCluster) {
 			u.Stop(u.t)
@@ -73,7 +65,7 @@ func TestClusterIsUpgradedFromAnOlderReleaseAsItsRefusalSays(t *testing.T) {
 		},
 		"go through the last release": func(u *upgradingCluster) {
 			for _, n := range u.Nodes {
-				n.Binary = *upgradeFrom
+				n.Binary = lastRelease
 				n.Restart(u.t)
 				u.leader(0)
 			}
@@ -85,7 +77,7 @@ func TestClusterIsUpgradedFromAnOlderReleaseAsItsRefusalSays(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			u := startReleasedCluster(t, *upgradeOld, 3)
+			u := startReleasedCluster(t, olderRelease, 3)
 			u.awaitClients()
 			first := u.Nodes[0]
 			first.Stop()

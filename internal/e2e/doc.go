@@ -32,7 +32,7 @@
 //
 // TestTenTransfers checks that handovers repeat no job; -transfers.job 5s makes the jobs longer.
 //
-// `make upgrade` builds the last two releases from the history, and upgrades running clusters of them. Other runs skip those tests.
+// The tests of upgrades build the last two releases from the git history.
 //
 // # Comparing with RabbitMQ
 //

@@ -13,7 +13,7 @@ import (
 func TestNothingAboveTheBrokerTakesAHostsLocks(t *testing.T) {
 	below := []string{
 		"broker", "broker/topology", "broker/past", "broker/events", "broker/deadletter", "broker/dryrun", "broker/intake", "broker/tiering",
-		"store", "store/timeline", "state", "state/running", "rigs/coretest",
+		"store", "store/timeline", "state", "broker/partstest", "rigs/coretest",
 		"rigs/conservation", // its Topology is the log tools' type
 	}
 	locking := regexp.MustCompile(`\.(LockQueues|QueuesInTurn|Transfers\.R?Lock|Topology)\b`)

@@ -60,7 +60,7 @@ func drain(l *amqp1test.Link) string {
 	return strings.Join(bodies, " ")
 }
 
-type definitions struct{ Queues []struct{ Name string } }
+type listedQueues struct{ Queues []struct{ Name string } }
 
 func queues(t *testing.T, s *rig.Server) (names []string) {
 	t.Helper()
@@ -179,7 +179,7 @@ func TestSubscriptionsSelectWhenMessagesAreRouted(t *testing.T) { // A1-SUB-08, 
 	s.Attach(subscriber("work", "t", 0, "shared"))
 	s.Attach(subscriber("plain", "t", 0))
 	var exported map[string]any
-	var listed definitions
+	var listed listedQueues
 	srv.API().Call(t, "GET", "/api/definitions", nil, &exported)
 	srv.API().Call(t, "GET", "/api/definitions", nil, &listed)
 	want(t, "exported queues", len(listed.Queues), 2)

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/server"
 	"github.com/millrace-mq/millrace/server/rig"
 )
@@ -27,10 +28,10 @@ func TestMain(m *testing.M) {
 	flag.StringVar(&external.AMQP, "broker.amqp", "", "host:port of another broker to test")
 	flag.StringVar(&external.HTTP, "broker.http", "", "host:port of its management API")
 	// The tests mostly wait for syncs and timers, so many more can run at once than there are CPUs.
-	if err := flag.Set("test.parallel", "24"); err != nil {
+	if err := flag.Set("test.parallel", "40"); err != nil {
 		panic(err)
 	}
-	code := m.Run()
+	code := brokertest.Main(m)
 	if err := stopShared(); err != nil {
 		fmt.Println("the shared server:", err)
 		code = 1
