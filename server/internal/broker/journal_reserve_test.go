@@ -40,11 +40,7 @@ func TestHistoryStaysOutOfTheReserve(t *testing.T) {
 			c.MustConsume(c.Durable("idle"), queue.Consumer{Tag: "first"})
 			c.SettleNext("mixed", queue.Acked) // the horizon of a durable queue is no history
 			disk.Full.Store(true)
-			other.Fill(other.Durable("other"))
-			other.Drop()
-			for n, begun := 0, f.Broker.Internals().Store.State.Segments.Load(); f.Broker.Internals().Store.State.Segments.Load() == begun; n++ {
-				other.Queue(topology.QueueDeclaration{Name: fmt.Sprint("filler", n)}) // until one begins the reserve
-			}
+			beginReserve(other)
 			c.SettleNext("temporary", queue.Acked) // the log says once that its history is incomplete
 			f.FlushJournal()
 
@@ -68,4 +64,41 @@ func TestHistoryStaysOutOfTheReserve(t *testing.T) {
 			coretest.Want(t, "acked jobs that are back", f.Client().Ready("jobs"), 0)
 		})
 	}
+}
+
+// beginReserve uses up what a full disk has left, until a record begins the reserve.
+func beginReserve(c *coretest.Client) {
+	c.Fill(c.Durable("other"))
+	c.Drop()
+	segments := &c.F.Broker.Internals().Store.State.Segments
+	for n, begun := 0, segments.Load(); segments.Load() == begun; n++ {
+		c.Queue(topology.QueueDeclaration{Name: fmt.Sprint("filler", n)})
+	}
+}
+
+func TestRemovingAFetchedMessagePutsOnlyItsAckIntoTheReserve(t *testing.T) {
+	t.Parallel()
+	f, disk := coretest.OpenFull(t)
+	c, log := f.Client(), f.Broker.Log()
+	c.SendConfirmed(c.Durable("jobs"), "done")
+	job := log.Last()
+	for c.Record(job).Kind() != segment.KindPublish {
+		job--
+	}
+	disk.Full.Store(true)
+	beginReserve(f.Client())
+	f.FlushJournal()
+
+	before := log.Last()
+	acking, err := c.Ch.Acking("jobs")
+	f.Succeeds(err)
+	f.Succeeds(acking.Take([]segment.LSN{job}))
+	for lsn := before + 1; lsn <= log.Last(); lsn++ {
+		if kind := c.Record(lsn).Kind(); kind != segment.KindSettle && kind != segment.KindHorizon {
+			t.Errorf("the reserve has a record of kind %v", kind)
+		}
+	}
+	disk.Full.Store(false)
+	f.Crash(coretest.LoseIndex)
+	coretest.Want(t, "removed jobs that are back", f.Client().Ready("jobs"), 0)
 }

@@ -484,8 +484,11 @@ func (m *mover) commit(r *MoveResult) (last segment.LSN, err error) {
 	now := c.vhost.broker.Now()
 	m.batch.Stamp(now)
 	note := m.batch.Count()
-	m.noteMove(now) // first, so that an undo knows where a command begins
-	m.logClaims(now)
+	bare := m.acks() && c.vhost.broker.log.NearReserve() // the note and the consumer's name serve only the history
+	if !bare {
+		m.noteMove(now) // first, so that an undo knows where a command begins
+	}
+	m.logClaims(now, bare)
 	stored, err := m.batch.Commit(m, c.host)
 	if err != nil {
 		return 0, err
@@ -503,7 +506,7 @@ func (m *mover) commit(r *MoveResult) (last segment.LSN, err error) {
 	if m.first = cmp.Or(m.first, stored.Last); m.Edit != nil || m.source == nil {
 		c.notePublisherLocked(&m.batch, stored)
 	}
-	if m.audit != nil {
+	if m.audit != nil && !bare {
 		c.tally.noteRecord(stored.First + segment.LSN(note))
 	}
 	if c.replay != nil {
@@ -523,8 +526,8 @@ func (m *mover) commit(r *MoveResult) (last segment.LSN, err error) {
 // acks reports whether the mover consumes its messages.
 func (m *mover) acks() bool { return m.audit != nil && m.audit.Note.How == schema.Taken }
 
-// logClaims adds the record that the claimed messages leave the source.
-func (m *mover) logClaims(now int64) {
+// logClaims adds the record that the claimed messages leave the source. A bare one names no consumer.
+func (m *mover) logClaims(now int64, bare bool) {
 	var left []segment.Range
 	for i := range m.claims {
 		left = state.AppendToRanges(left, m.claims[i].LSN)
@@ -546,7 +549,11 @@ func (m *mover) logClaims(now int64) {
 	case m.audit != nil && m.audit.Note.How == schema.Retried:
 		head.Reason = segment.SettleCancel // unlike an ack, it keeps messages that are older than the history for an undo
 	}
-	m.batch.Settled(h, head, m.claims[0].By(), left)
+	by := m.claims[0].By()
+	if bare {
+		by = nil
+	}
+	m.batch.Settled(h, head, by, left)
 }
 
 // AppendIf implements [state.Log]. It checks the queues once more under the append lock, which publishes and deletions need too:
