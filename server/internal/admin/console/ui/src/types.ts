@@ -256,6 +256,7 @@ export interface Binding {
   routing_key: string;
   arguments: Record<string, unknown>;
   properties_key: string;
+  suspended?: boolean;
 }
 
 /** Route explains how a message is routed. */

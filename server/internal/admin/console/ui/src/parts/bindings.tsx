@@ -91,6 +91,7 @@ function Key({ of }: { of: Binding }) {
   return (
     <p class="dim">
       <Name of={key} empty="" mono /> {others && <span class="mono">{visible(others)}</span>}
+      {of.suspended && ' (suspended: its user may not read these messages)'}
     </p>
   );
 }
