@@ -253,3 +253,15 @@ func TestConfiguredDefinitionsKeepLaterChangesInEveryGroup(t *testing.T) {
 	coretest.Want(t, "the queue that was applied returns", c.Exists("deleted"), false)
 	coretest.Want(t, "the queue that had other properties is created", c.Exists("other"), true)
 }
+
+func TestAFirstLoginInOneGroupCountsInAll(t *testing.T) {
+	t.Parallel()
+	groups, who := openGroups(t), access.Subject{User: "ann", Backend: "service"}
+	firstLogin := func(f *coretest.Fixture) int64 { return access.NewCache(f.Broker.Control(), who).Grants().FirstLogin }
+	groups[1].Broker.NoteLogin(who.Identity())
+	want := firstLogin(groups[1])
+	coretest.Want(t, "the user is known", want <= groups[1].Broker.Now(), true)
+	for _, f := range groups {
+		f.Eventually("the first login", func() bool { return firstLogin(f) == want })
+	}
+}

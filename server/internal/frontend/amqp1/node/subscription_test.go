@@ -246,3 +246,21 @@ func TestConnectionsRaceForSubscriptions(t *testing.T) {
 	f.must(f.connect("app").source("news", durable("t")).detach(true))
 	f.hasQueues()
 }
+
+func TestADurableSubscriptionFillsAgainOnceItsPermissionIsBack(t *testing.T) {
+	f := start(t)
+	owner := f.connect("other")
+	f.permit("ann", ".*", "", ".*")
+	f.must(f.connectAs("ann", "app").source("news", durable("t")).detach(false))
+	publish := func(read string, want int) {
+		f.permit("ann", ".*", "", read)
+		owner.publish(topicExchange, "t", nil)
+		f.equal("messages with the permission "+read, owner.ready(news), want)
+	}
+	publish("^jms", 0)
+	publish(".*", 1)
+	publish("^jms", 1)
+	f.must(f.connect("app").source("news", durable("t")).detach(false)) // another user takes the subscription over
+	owner.publish(topicExchange, "t", nil)
+	f.equal("messages of the other user", owner.ready(news), 2)
+}
