@@ -60,7 +60,8 @@ type releasedLine struct {
 func (r releasedTarget) lines() (lines []releasedLine) {
 	for text := range strings.Lines(brokertest.RunBinary(r.t, r.binary, r.args("--list", "--json")...).Stdout) {
 		var line releasedLine
-		if check(r.t, json.Unmarshal([]byte(text), &line)); len(line.Spans) > 0 {
+		check(r.t, json.Unmarshal([]byte(text), &line))
+		if len(line.Spans) > 0 {
 			lines = append(lines, line)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"net/http"
 	"net/url"
 	"slices"
@@ -189,7 +190,7 @@ func (run *planRun) apply(stop context.CancelCauseFunc) (api.PlanLine, error) {
 		}
 		r.header.Del(api.WarningHeader) // the next call repeats them
 	}
-	r.planNumber = r.api.Broker.Registry().NewPlanNumber()
+	r.planNumber = 1 + rand.Int64N(1<<53-1) // exact in JSON
 	first := r.api.Broker.Log().Last() + 1
 	_, err := run.call(p)
 	if errors.Is(err, plan.ErrExceeded) {

@@ -105,9 +105,6 @@ func (vh *VHost) resumeQueues(now int64) (messages int) {
 }
 
 // logStart appends the start record, which marks the end of all earlier transient messages and queues.
-//
-// Its field [schema.SettledFrom] needs no feature level. A node of an older release ignores it, and its own start, which lacks the field,
-// withdraws the promise.
 func (b *Broker) logStart(now int64) error {
 	from := cmp.Or(b.state.History().SettledFrom, b.log.Last()+1)
 	batch := segment.Batch{Vital: true}

@@ -342,8 +342,7 @@ func newBroker(cfg Config) *Broker {
 		InLog: func(r segment.Range) bool { return b.log.HasAny(r) }, MemoryLimit: func() int64 { return b.alarms.MemoryLimit() },
 		DefaultQueueType: cfg.DefaultQueueType, Clustered: cfg.Cluster != nil, Interrupted: func() error { return b.withTermError(nil) },
 		Branches: b.branchLimits, TopicQueues: cfg.TopicQueues, FromTimeOfDay: b.TimeOfDay().toBrokerTime, DeliveryTimes: b.TimeOfDay(),
-		HasDefaultsLevel: func() bool { return cfg.Cluster == nil || cfg.Cluster.Level() >= group.LevelDefaults },
-		SkipSettlement:   func() bool { return b.journal.skip() },
+		SkipSettlement: func() bool { return b.journal.skip() },
 	})
 	b.syncedDispatcher, b.Eraser = newSyncedDispatcher(b), newEraser(b)
 	b.term = group.NewTerm(group.Config{

@@ -20,7 +20,7 @@ func (b *Broker) NodeName() string { return b.events.Node() }
 // TermDone is closed when the broker's term has ended. On a single node only Close ends it.
 func (b *Broker) TermDone() <-chan struct{} { return b.term.Done() }
 
-// clusterChanged is called when the lease is back, the feature level has risen, or the cluster's disks have filled up or got room.
+// clusterChanged is called when the lease is back, or the cluster's disks have filled up or got room.
 // It does not block.
 func (b *Broker) clusterChanged() {
 	b.syncedDispatcher.wake()
@@ -41,7 +41,6 @@ func (b *Broker) watchCluster() {
 			return
 		case <-b.clusterNews:
 			b.alarms.SetPeersFull(b.cfg.Cluster.Full())
-			b.state.HasDefaultsLevel() // the state remembers the answer
 		case <-alarmsChanged:
 		}
 	}

@@ -9,9 +9,6 @@ import (
 // a higher level has to check [Cluster.Level].
 const BaseLevel = 12
 
-// LevelDefaults is the feature level of the records and fields that came with the safe defaults of 0.3.0.
-const LevelDefaults = 12
-
 // Erasing is how far a node has got with the erasures of a group.
 type Erasing struct {
 	// CleanTo is a record. The node has no bytes of the erasures up to it.

@@ -25,7 +25,6 @@ type State struct {
 	replay *Replayer
 	// See promotion.go.
 	reservedIDs, staleRules bool
-	defaultsLevel           atomic.Bool // see HadDefaultsLevel
 
 	// Control holds users, permissions and virtual hosts. Writes hold the log's append lock; reads need no lock.
 	Control *access.Control
@@ -73,8 +72,6 @@ type Config struct {
 	Follows bool
 	// Clustered makes every durable queue deliver only safe messages.
 	Clustered bool
-	// HasDefaultsLevel, if set, returns false while a cluster may have nodes of 0.2.0.
-	HasDefaultsLevel func() bool
 	// SkipSettlement is [queue.Agenda.SkipSettlement].
 	SkipSettlement func() bool
 	// Interrupted, if set, returns an error once requests should stop waiting for a checkpoint.
@@ -215,14 +212,3 @@ func (s *State) TakeDropped() []segment.QueueID {
 func (s *State) RouteSet(ids []segment.QueueID) *segment.RouteSet {
 	return &segment.RouteSet{ID: s.sets.Add(1), Queues: ids}
 }
-
-// HasDefaultsLevel reports whether every node understands the records and fields of group.LevelDefaults. No topology lock may be held.
-func (s *State) HasDefaultsLevel() bool {
-	if s.cfg.HasDefaultsLevel == nil || s.cfg.HasDefaultsLevel() {
-		s.defaultsLevel.Store(true)
-	}
-	return s.defaultsLevel.Load()
-}
-
-// HadDefaultsLevel is HasDefaultsLevel as of its last call, for callers that hold a lock.
-func (s *State) HadDefaultsLevel() bool { return !s.cfg.Clustered || s.defaultsLevel.Load() }

@@ -36,7 +36,7 @@ func (r *Registry) encodeLocked(author access.Author, changes []access.Change, k
 			if !put.VHost.Remote {
 				vhost = put.VHost.ID
 			}
-			if before, exists := r.Access().VHost(put.VHost.Name); exists && author.User != "" && before.ID == put.VHost.ID && r.cfg.State.HadDefaultsLevel() {
+			if before, exists := r.Access().VHost(put.VHost.Name); exists && author.User != "" && before.ID == put.VHost.ID {
 				record[schema.Changed] = before.ChangesTo(&put.VHost)
 			}
 		} else if c, ok := c.(access.DeleteVHost); ok && kept[c.Name] != nil {
@@ -96,14 +96,13 @@ func (r *Registry) flushBeforeDeletion(changes []access.Change) {
 
 // changeDirectory makes the changes that plan returns, and gives parameters their ids. plan is called with the write lock held.
 func (r *Registry) changeDirectory(author access.Author, plan func() ([]access.Change, error)) error {
-	dated := r.cfg.State.HasDefaultsLevel()
 	var granted int64 // the time from which new read permissions count, if that needs a wait
 	r.write.Lock()
 	before := r.Access()
 	lsn, err := r.changeAccessLocked(author, func() ([]access.Change, error) {
 		changes, err := plan()
 		// Messages of the present millisecond may be older than the change, so the permissions begin with the next.
-		if next := r.cfg.Now() + 1; dated && before.WithEarlier(changes, next) {
+		if next := r.cfg.Now() + 1; before.WithEarlier(changes, next) {
 			granted = next
 		}
 		return changes, err
@@ -219,9 +218,6 @@ func (r *Registry) planHosts(changes []access.Change, groups int) (err error) {
 				return fmt.Errorf("virtual host %q: unsupported default queue type %q", v.Name, v.DefaultQueueType)
 			}
 			placed, exists := hosts[v.Name]
-			if v.Headers.AnyOn() && !r.cfg.State.HasDefaultsLevel() {
-				return fmt.Errorf("virtual host %q: a header can be turned on only after all nodes of the cluster are upgraded", v.Name)
-			}
 			if !exists {
 				if v.Shards == nil {
 					placed.Group, err = chooseGroup(v, hosts, groups)

@@ -3,7 +3,6 @@ package topology
 import (
 	"errors"
 	"fmt"
-	"math/rand/v2"
 
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
@@ -55,14 +54,6 @@ func (c *Caller) LogRemoval(note state.RemovalNote, retained ...segment.LSN) seg
 	lsn := c.audit(change, note.Name, string(note.How)+" not recorded in the audit trail")
 	_ = c.Host.of.settle(lsn != 0, lsn) // the removal's answer must go out whatever becomes of the record
 	return lsn
-}
-
-// NewPlanNumber returns a value for [access.Author.Plan]. It is 0 while a member of the cluster cannot read the notes of plans.
-func (r *Registry) NewPlanNumber() int64 {
-	if !r.cfg.State.HasDefaultsLevel() {
-		return 0
-	}
-	return 1 + rand.Int64N(1<<53-1) // exact in JSON
 }
 
 // LogPlan logs the note of an applied plan, and returns its record once that is safe.

@@ -124,11 +124,6 @@ func (r *Registry) draftDefinitions(d, previous *definitions.Definitions, before
 	}
 	checkNames(&draft.faults, d, draft.next)
 	for _, defs := range draft.hosts {
-		for _, p := range defs.policies {
-			if err := r.checkPolicyLevel(p.Definition); err != nil {
-				draft.faults.Add(p.Where, "%v", err)
-			}
-		}
 		if _, ok := draft.next.VHost(defs.name); ok && !isRemote(before, defs.name) {
 			r.dryRun(&draft.findings, defs, r.cfg.State.DefaultTypeIn(draft.next, defs.name))
 		}

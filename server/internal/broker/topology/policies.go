@@ -32,9 +32,6 @@ func (h *Host) completePolicy(p *policy.Policy) error {
 	if err := p.Validate(); err != nil {
 		return err
 	}
-	if err := h.of.checkPolicyLevel(p.Definition); err != nil {
-		return err
-	}
 	if p.Name == "" {
 		return &policy.Invalid{Faults: []string{"the policy name is empty"}}
 	}
@@ -42,14 +39,6 @@ func (h *Host) completePolicy(p *policy.Policy) error {
 		p.ApplyTo = policy.ApplyToAll
 	}
 	p.CoverJMS()
-	return nil
-}
-
-// checkPolicyLevel refuses an additive policy while a member of the cluster would let it displace other policies. No lock may be held.
-func (r *Registry) checkPolicyLevel(definition map[string]any) error {
-	if policy.IsAdditive(definition) && !r.cfg.State.HasDefaultsLevel() {
-		return &policy.Invalid{Faults: []string{"an additive policy needs all nodes of the cluster to be upgraded first"}}
-	}
 	return nil
 }
 

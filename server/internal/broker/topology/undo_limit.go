@@ -43,8 +43,6 @@ func (c *Caller) findLimit(query past.Query, u *Undone) (err error) {
 		return nil
 	} else if err := c.mayRestoreTo(q.Name); err != nil {
 		return err
-	} else if !h.of.cfg.State.HasDefaultsLevel() { // older nodes cannot read the record of the undo
-		return refusal.Errorf(refusal.Precondition, "the undo of a policy on stream '%s' needs all nodes of the cluster to be upgraded first", q.Name)
 	}
 	switch u.limit, err = h.of.cfg.Tier().PlanUndo(h.Host, q, query.Record, query.Kind == past.Limit); {
 	case err != nil:

@@ -17,10 +17,9 @@ import (
 // Bindings are reviewed after each change of access; when they are made, because they may come from an undo or race with such a change; and
 // at a start, because a crash may follow the change at once.
 
-// maker returns the maker of the caller's bindings to a destination. Those of MQTT need none, because each delivery is checked. No lock
-// may be held.
+// maker returns the maker of the caller's bindings to a destination. Those of MQTT need none, because each delivery is checked.
 func (c *Caller) maker(destination string) string {
-	if c.Host.Control().IsTopicQueue(destination) || !c.Host.of.cfg.State.HasDefaultsLevel() {
+	if c.Host.Control().IsTopicQueue(destination) {
 		return ""
 	}
 	return c.Permits.Maker()
