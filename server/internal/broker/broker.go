@@ -361,7 +361,7 @@ func newBroker(cfg Config) *Broker {
 	b.events = events.New(events.Config{Node: cfg.Node, State: b.state, Log: b.term, Now: b.Now, Export: cfg.ExportEvents, Logger: cfg.Logger})
 	b.registry = topology.New(topology.Config{
 		State: b.state, Log: func() *wal.Log { return b.log }, Letters: b.letters, Events: b.events, Alarms: b.alarms, Limits: &b.limits, FirstStart: cfg.FirstStart, HostDefaults: cfg.HostDefaults,
-		Groups: cfg.Groups, Term: b.term, Now: b.Now, Gone: b.closeGone, AccessChanged: b.accessChanged, Changed: b.topologyChanged, Stop: b.stop, Logger: cfg.Logger,
+		Groups: cfg.Groups, Cluster: cfg.Cluster, Term: b.term, Now: b.Now, Gone: b.closeGone, AccessChanged: b.accessChanged, Changed: b.topologyChanged, Stop: b.stop, Logger: cfg.Logger,
 		Tier:         func() *tiering.Tier { return b.Tier },
 		KeepHistory:  func() func() { return b.store.KeepHistory() },
 		FlushJournal: func() { _, _ = b.journal.awaitUnlessFull() },

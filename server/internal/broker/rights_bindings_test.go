@@ -72,6 +72,20 @@ func TestABindingOfADefinitionsFileStaysSuspendedUntilItsTopicIsBack(t *testing.
 	})
 }
 
+// A follower of the last release would go on routing through it.
+func TestABindingWithoutAMakerIsSuspendedOnlyAfterTheLastUpgrade(t *testing.T) {
+	t.Parallel()
+	for _, upgrading := range []bool{true, false} {
+		f, cluster := coretest.Lead(t, broker.Config{})
+		cluster.Upgrading = upgrading
+		withBilling(f)
+		f.Define(`{"bindings": [{"vhost": "/", "source": "shop", "destination": "bills", "destination_type": "queue", "routing_key": "order.*"}]}`, nil)
+		letBillingReadTopics(f, "^odrer")
+		wantBills(f, "without the topic", false)
+		coretest.Want(t, "the binding is deleted", len(slices.Collect(f.Host().Inventory().Bindings())) == 0, upgrading)
+	}
+}
+
 func TestAFollowerSuspendsAndResumesBindings(t *testing.T) {
 	t.Parallel()
 	f := coretest.Open(t)

@@ -17,7 +17,7 @@ import (
 
 // featureLevel is the highest level that this build understands. A build that writes records which older ones would misread raises it,
 // and writes them only once the cluster has that level.
-const featureLevel = group.BaseLevel
+const featureLevel = group.LevelSuspension
 
 // level returns the feature level that all running members have. The stored one is lower until the first leader of this version raises it.
 func (m *membership) level() int { return max(m.Level, group.BaseLevel) }

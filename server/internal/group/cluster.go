@@ -9,6 +9,9 @@ import (
 // a higher level has to check [Cluster.Level].
 const BaseLevel = 12
 
+// LevelSuspension is the feature level from which every member knows that a binding may be suspended.
+const LevelSuspension = 13
+
 // Erasing is how far a node has got with the erasures of a group.
 type Erasing struct {
 	// CleanTo is a record. The node has no bytes of the erasures up to it.

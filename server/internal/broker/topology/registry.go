@@ -27,6 +27,8 @@ type Config struct {
 	Term  *group.Term     // for all appends and waits
 	// Groups is nil on a single node.
 	Groups Groups
+	// Cluster is nil on a single node.
+	Cluster group.Cluster
 	// Letters tells new bindings what their exchange remembers.
 	Letters *deadletter.Worker
 	// Alarms has what a full disk has put off done later.

@@ -7,6 +7,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
@@ -39,9 +40,31 @@ func (h *Host) reviewBindings(before *access.State) error {
 	if len(suspects) == 0 {
 		return nil
 	}
+	upgrading := h.of.cfg.Cluster != nil && h.of.cfg.Cluster.Level() < group.LevelSuspension
 	h.Topology.Lock()
 	defer h.Topology.Unlock()
-	return h.toggleLocked(h.outdatedLocked(suspects, before, now))
+	var toggled []router.Binding
+	var deleted []*state.Change
+	for _, b := range h.outdatedLocked(suspects, before, now) {
+		// An older member ignores a suspension. As the next leader it finds the leak again, but only if the binding names its maker.
+		if upgrading && b.Maker == "" && !b.Suspended {
+			h.of.cfg.Logger.Warn("binding deleted, because its user may no longer read from the exchange, and not all nodes can suspend it yet",
+				h.aboutLocked(&b)...)
+			deleted = append(deleted, &state.Change{Op: schema.Unbind, Binding: b})
+		} else {
+			toggled = append(toggled, b)
+		}
+	}
+	if err := h.toggleLocked(toggled); err != nil || len(deleted) == 0 {
+		return err
+	}
+	_, err := h.commitMany(deleted)
+	return err
+}
+
+// aboutLocked describes a binding for the logger.
+func (h *Host) aboutLocked(b *router.Binding) []any {
+	return []any{"vhost", h.Name, "user", h.MakerLocked(b), "exchange", b.Source, "destination", b.Destination, "key", b.Key}
 }
 
 // PredictSuspensions returns the bindings that a change of access would suspend.
@@ -112,7 +135,7 @@ func (h *Host) toggleLocked(bindings []router.Binding) error {
 	for some := range slices.Chunk(bindings, changesAtOnce) {
 		changes := make([]*state.Change, len(some))
 		for i, b := range some {
-			about := []any{"vhost", h.Name, "user", h.MakerLocked(&b), "exchange", b.Source, "destination", b.Destination, "key", b.Key}
+			about := h.aboutLocked(&b)
 			if b.Suspended = !b.Suspended; b.Suspended {
 				h.of.cfg.Logger.Warn("binding suspended, because its user may no longer read from the exchange", about...)
 			} else {

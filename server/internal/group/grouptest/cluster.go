@@ -16,6 +16,8 @@ type Cluster struct {
 	Gate
 	// Alone makes Damaged return false, as in a cluster with one member.
 	Alone bool
+	// Upgrading makes Level return that of the last release.
+	Upgrading bool
 	// OnAppend, if set, is called for each batch with the append lock held.
 	OnAppend func(wal.Stored)
 
@@ -82,7 +84,12 @@ func (c *Cluster) Leased() bool { return !c.unleased.Load() }
 func (c *Cluster) Full() bool { return c.full.Load() }
 
 // Level implements group.Cluster.
-func (c *Cluster) Level() int { return group.BaseLevel }
+func (c *Cluster) Level() int {
+	if c.Upgrading {
+		return group.BaseLevel
+	}
+	return group.LevelSuspension
+}
 
 // UploadsFrom implements group.Cluster.
 func (c *Cluster) UploadsFrom(lsn segment.LSN) { c.uploads.Store(uint64(lsn)) }
