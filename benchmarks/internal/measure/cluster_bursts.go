@@ -65,8 +65,8 @@ func (l *burstLoad) close() (err error) {
 	return err
 }
 
-// lane is a queue with its publisher and its consumer. A message's body begins with its number.
-type lane struct {
+// burstLane is a queue with its publisher and its consumer. A message's body begins with its number.
+type burstLane struct {
 	queue          string
 	publisher      *client.Publisher
 	consumer       *client.Conn
@@ -117,14 +117,14 @@ func openLanes(ctx context.Context, vhost string, nodes []*proc.Node) ([]burstPa
 		if err != nil {
 			return nil, err
 		}
-		lanes = append(lanes, &lane{queue: queue, publisher: publisher, consumer: consumer})
+		lanes = append(lanes, &burstLane{queue: queue, publisher: publisher, consumer: consumer})
 	}
 	return lanes, nil
 }
 
-func (l *lane) close() error { return errors.Join(l.publisher.Close(), l.consumer.Close()) }
+func (l *burstLane) close() error { return errors.Join(l.publisher.Close(), l.consumer.Close()) }
 
-func (l *lane) burst(ctx context.Context) error {
+func (l *burstLane) burst(ctx context.Context) error {
 	received := make(chan error, 1)
 	go func() { received <- l.receive() }()
 	err := l.publish(ctx)
@@ -134,7 +134,7 @@ func (l *lane) burst(ctx context.Context) error {
 	return cmp.Or(err, <-received)
 }
 
-func (l *lane) publish(ctx context.Context) error {
+func (l *burstLane) publish(ctx context.Context) error {
 	m := client.Publishing{
 		Keys:   amqp.MakeKeys("", l.queue),
 		Header: amqp.AppendHeader(nil, bodySize, &amqp.Properties{DeliveryMode: amqp.Persistent}),
@@ -151,7 +151,7 @@ func (l *lane) publish(ctx context.Context) error {
 }
 
 // receive checks and acks the messages of one burst.
-func (l *lane) receive() error {
+func (l *burstLane) receive() error {
 	l.consumer.SetTimeout(proc.ClusterTimeout)
 	for last := l.received + burstSize; l.received < last; {
 		f, ok, err := l.consumer.Next()
