@@ -8,6 +8,7 @@ import (
 	"os"
 	"regexp"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -45,7 +46,7 @@ type suiteOptions struct {
 // suiteCommand is 'millrace bench run'.
 func suiteCommand() *cobra.Command {
 	var names []string
-	for _, s := range suite.All() {
+	for _, s := range listedSuites() {
 		names = append(names, cobra.CompletionWithDesc(s.Name, s.Summary))
 	}
 	c := &cobra.Command{
@@ -223,9 +224,12 @@ func showProgress(cfg *suite.Config, errOut io.Writer) {
 }
 
 // suiteList describes the suites.
+// listedSuites is only for help texts. Every command builds those, so the suites are made once.
+var listedSuites = sync.OnceValue(suite.All)
+
 func suiteList() string {
 	var b strings.Builder
-	for _, s := range suite.All() {
+	for _, s := range listedSuites() {
 		fmt.Fprintf(&b, "  %-10s %s\n", s.Name, s.Summary)
 	}
 	return b.String()

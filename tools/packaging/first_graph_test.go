@@ -29,7 +29,7 @@ func block(t testing.TB, page, below string, code *regexp.Regexp) string {
 // A new user has the package and what the pages say, word for word: after it a message has been sent, and Prometheus has something to
 // draw.
 func TestFromThePackageToAGraph(t *testing.T) {
-	needsDpkg(t)
+	m, deb := startMachine(t), release(t).deb
 	for _, tool := range []string{"/usr/bin/prometheus", "/usr/bin/python3"} {
 		if _, err := os.Stat(tool); err != nil {
 			t.Skip(err)
@@ -38,7 +38,6 @@ func TestFromThePackageToAGraph(t *testing.T) {
 	if exec.Command("/usr/bin/python3", "-c", "import pika").Run() != nil {
 		t.Skip("python3-pika is missing")
 	}
-	m, deb := startMachine(t), release(t).deb
 	start := time.Now()
 	m.install(deb)
 	program := block(t, "README.md", "## Start", regexp.MustCompile("(?s)```python\n(.*?)```"))

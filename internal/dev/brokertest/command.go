@@ -40,7 +40,7 @@ func Run(t testing.TB, args ...string) Result {
 func RunBinary(t testing.TB, path string, args ...string) Result {
 	t.Helper()
 	cmd := exec.Command(path, args...)
-	cmd.Env = environment()
+	cmd.Env = append(environment(), "GOGC=400") // a short command would spend a third of its CPU time on its first collections
 	var stdout, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
 	p, err := proc.Start(cmd)

@@ -141,6 +141,9 @@ func (r *results) endTest(id testID, e event) {
 		p.report = slices.Concat(p.report, verdict, log)
 	case "skip":
 		reason := strings.Join(log[max(len(log)-1, 0):], "")
+		if i := slices.IndexFunc(log, lane.Accepts); i >= 0 { // a deferred call may have logged more
+			reason = log[i]
+		}
 		r.skipped = append(r.skipped, fmt.Sprintf("%v: %s", id, strings.TrimSpace(reason)))
 	}
 	seconds := max(e.Elapsed, t.subtests) // a test's own time omits its parallel subtests

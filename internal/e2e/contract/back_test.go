@@ -16,8 +16,14 @@ import (
 )
 
 func TestBringBack(t *testing.T) {
-	onEverySite(t, func(t *testing.T, s *site) {
-		for _, w := range waysBack {
+	onEverySite(t, func(t *testing.T, start func() *site) {
+		// A log command reads the topology of all earlier cells, so with one site the table would take quadratic time.
+		const waysPerSite = 6
+		var s *site
+		for i, w := range waysBack {
+			if i%waysPerSite == 0 {
+				s = start()
+			}
 			for _, h := range histories {
 				name := w.name + "/" + h.name
 				if reason := whyNot(s, w, h); reason != "" {

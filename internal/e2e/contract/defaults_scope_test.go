@@ -75,12 +75,16 @@ func scopeRefusesWords(t *testing.T) {
 func scopeKeepsOneOrder(t *testing.T) {
 	dir := t.TempDir()
 	scopeBroker(t, filepath.Join(dir, "millrace-data"), "leftover")
-	_, url := scopeBroker(t, t.TempDir(), "named")
-	if code, output := scopeRun(t, dir, "log cat --queue orders", "MILLRACE_URL="+url); code != 0 || !strings.Contains(output, "named") {
-		t.Errorf("log cat: exit code %d: %s", code, output)
+	named, url := scopeBroker(t, t.TempDir(), "named")
+	named.Operate(t, "queue", "declare", "only-there")
+	named.Operate(t, "queue", "publish", "only-there", "x")
+	for _, line := range []string{"log cat --queue orders", "log queue orders"} {
+		if code, output := scopeRun(t, dir, line, "MILLRACE_URL="+url); code != 0 || !strings.Contains(output, "named") {
+			t.Errorf("%s: exit code %d: %s", line, code, output)
+		}
 	}
-	if code, output := scopeRun(t, dir, "log ls", "MILLRACE_URL="+url); code == 0 {
-		t.Errorf("log ls reads a folder that was not named: %s", output)
+	if code, output := scopeRun(t, dir, "log ls", "MILLRACE_URL="+url); code != 0 || !strings.Contains(output, "queue only-there") {
+		t.Errorf("log ls does not list the files of the named broker: exit code %d: %s", code, output)
 	}
 }
 

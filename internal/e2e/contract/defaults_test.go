@@ -33,7 +33,8 @@ func TestDefaults(t *testing.T) {
 	t.Run("alone", func(t *testing.T) {
 		playDefaults(t, func(c defaultsCase) func(*testing.T) { return c.alone })
 	})
-	onEverySite(t, func(t *testing.T, s *site) {
+	onEverySite(t, func(t *testing.T, start func() *site) {
+		s := start()
 		playDefaults(t, func(c defaultsCase) func(*testing.T) {
 			if c.inCell == nil {
 				return nil

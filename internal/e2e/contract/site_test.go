@@ -21,7 +21,7 @@ import (
 
 func TestMain(m *testing.M) { os.Exit(brokertest.Main(m)) }
 
-// site is a node or a cluster that all cells of a table share.
+// site is a node or a cluster that many cells of a table share.
 type site struct {
 	broker *brokertest.Broker // the node, or one of the cluster's
 	api    string             // its URL, with a login
@@ -54,11 +54,11 @@ func siteAt(cluster *brokertest.Cluster, n *brokertest.Node) *site {
 	return s
 }
 
-// onEverySite runs a table on a node, and then on a cluster.
-func onEverySite(t *testing.T, table func(*testing.T, *site)) {
+// onEverySite runs a table on a node, and then on a cluster. The table starts its site.
+func onEverySite(t *testing.T, table func(t *testing.T, start func() *site)) {
 	brokertest.NeedsProcess(t)
-	t.Run("node", func(t *testing.T) { table(t, startNode(t)) })
-	t.Run("cluster", func(t *testing.T) { table(t, startCluster(t)) })
+	t.Run("node", func(t *testing.T) { table(t, func() *site { return startNode(t) }) })
+	t.Run("cluster", func(t *testing.T) { table(t, func() *site { return startCluster(t) }) })
 }
 
 // cell is a virtual host with a client. Commands, paths and bodies may have $vhost and the other variables.
