@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/millrace-mq/millrace/internal/dev/lane"
 )
 
 // event is a line of `go test -json`.

@@ -3,8 +3,6 @@ package definitions
 import (
 	"encoding/json"
 	"errors"
-	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/millrace-mq/millrace/server/internal/access"
@@ -58,18 +56,4 @@ func (p place) canonicalJSON(isObject bool) string {
 	}
 	text, _ := json.Marshal(v) // it came from JSON
 	return string(text)
-}
-
-func (d *Definitions) revertsBridge(s *access.State, vhost, component, name string) string {
-	at := slices.IndexFunc(d.Bridges, func(b Bridge) bool { return b.VHost == vhost && b.Component == component && b.Name == name })
-	if at < 0 {
-		return ""
-	}
-	if _, exists := s.VHostParameter(vhost, component, name); !exists {
-		return fmt.Sprintf("recreate %s %q", component, name)
-	}
-	if _, changes := d.Bridges[at].In(s); changes {
-		return fmt.Sprintf("reset %s %q", component, name)
-	}
-	return ""
 }
