@@ -70,8 +70,8 @@ func IsWhole(text []byte, start, end int, joiners string) bool {
 		return false
 	case isQuoted(left, right):
 		return true
-	case len(bytes.Trim(match, "0123456789.,")) == 0 && strings.ContainsRune("-−", fromEnd(left, 0)) && fromEnd(left, 1) != '-':
-		return false // a negative number
+	case len(bytes.Trim(match, "0123456789.,")) == 0 && beginsNumber(left, joiners), joiners == addressJoiners && beginsAddress(left):
+		return false
 	}
 	first, last := inner[0], fromEnd(inner, 0)
 	if strings.ContainsRune(joiners, first) && inOneWord(fromEnd(left, 0), '_') || strings.ContainsRune(joiners, last) && inOneWord('_', fromStart(right, 0)) {
@@ -79,6 +79,26 @@ func IsWhole(text []byte, start, end int, joiners string) bool {
 	}
 	return (isBoundary(left, slices.Concat(inner, right), joiners) || separatesFields(text, start-1, start, end)) &&
 		(isBoundary(slices.Concat(left, inner), right, joiners) || separatesFields(text, end, start, end) || isPossessive(right))
+}
+
+// beginsNumber reports whether the text before some digits changes their value: a minus sign, a leading decimal point, or an exponent's start.
+func beginsNumber(left []rune, joiners string) bool {
+	switch last, before := fromEnd(left, 0), fromEnd(left, 1); last {
+	case '-', '−':
+		return before != '-'
+	case '.':
+		return before != '.' && strings.Contains(joiners, ".")
+	case '+':
+		return unicode.ToLower(before) == 'e' && unicode.IsDigit(fromEnd(left, 2))
+	}
+	return false
+}
+
+// beginsAddress reports whether a word and its joiners come directly before an address. Two dots cannot be part of one.
+func beginsAddress(left []rune) bool {
+	word := strings.TrimRight(string(left), "-.+")
+	joiners := string(left)[len(word):]
+	return len(joiners) > 1 && !strings.Contains(joiners, "..") && isWordPart(fromEnd([]rune(word), 0))
 }
 
 // section returns text[from:to], cut to the text. It may split a character at either end.

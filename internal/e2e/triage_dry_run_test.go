@@ -142,6 +142,10 @@ func TestARetryAndADiscardTakeWholeWords(t *testing.T) {
 		for _, m := range slices.Concat(whole, near) {
 			in.c.SendConfirmed("amq.fanout", m.key, m.Publishing)
 		}
+		blank := brokertest.Run(t, append(strings.Fields("queue "+command), "--text", " ", "--yes", "--data", in.Dir)...)
+		if blank.Code == 0 || !strings.Contains(blank.Stderr, "only spaces") {
+			t.Errorf("%s with a space for its text: %+v", command, blank)
+		}
 		in.run("queue groups work --text 4711 --json", fmt.Sprintf(`"matched":%d,`, len(whole)+len(near)))
 		in.run("queue "+command+" --text 4711 --yes", fmt.Sprintf(`Near matches that stay: %d\..*Stays: record \d+  \{"total":"4711,50 EUR"\}`, len(near)))
 		in.c.WantReady("work", len(near))

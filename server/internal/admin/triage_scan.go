@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -94,6 +95,9 @@ func (r *request) newScan(more ...string) (*queueScan, *body, error) {
 		s.warn("without a value, the header only groups the messages, and leaves none out")
 	}
 	s.filter.Whole = slices.Contains(more, "partial") && !b.flag("partial", false) // for the routes that remove messages
+	if slices.Contains(more, "partial") && len(s.filter.Text) > 0 && len(bytes.TrimSpace(s.filter.Text)) == 0 { // such as two empty variables of a script
+		b.fail(badRequest("the text has only spaces"))
+	}
 	s.within = segment.Range{From: 1, To: min(b.record("up_to", math.MaxInt64), r.api.Broker.Log().Barrier())}
 	if n := len(s.records); n > 0 {
 		s.within = segment.Range{From: s.records[0], To: min(s.within.To, s.records[n-1])}

@@ -25,7 +25,7 @@ var namedCases = []struct {
 			"joann@example.org", "jo.ann@example.org", "jo-ann@example.org", "jo_ann@example.org", "jo+ann@example.org", "o'ann@example.org", "ann@example.org.uk",
 			"ann@example.organic", "ann@example.org-mail.com", "éann@example.org", "\xe9ann@example.org", `{"to":"jo\u002eann@example.org"}`, `{"to":"\u00e9ann@example.org"}`,
 			`{"to":"ann@example.org\u002euk"}`, "?to=jo%2Eann%40example.org", "?to=ann@example.org%2Euk", "?to=jo+ann@example.org", "?to=jo%2Bann%40example.org",
-			"&eacute;ann@example.org", "jo&#46;ann@example.org", "\x0a\x11joann@example.org\x12\x01x",
+			"jo--ann@example.org", "jo-.ann@example.org", "&eacute;ann@example.org", "jo&#46;ann@example.org", "\x0a\x11joann@example.org\x12\x01x",
 		},
 	},
 	{"nann@example.org", []string{`{"a":"\\nann@example.org"}`}, []string{`{"a":"\nann@example.org"}`}},
@@ -33,7 +33,7 @@ var namedCases = []struct {
 	{"Ann Lee", []string{"Dear ann lee,", "Ann\u00a0Lee", "?name=Ann+Lee", "?name=Ann%20Lee"}, []string{"Ann Smith with Bruce Lee", "Joann Lee", "Ann Leeds", "Mary-Ann Lee"}},
 	{"sk_live_51Hx", []string{"KEY=sk_live_51Hx;", "Bearer sk_live_51Hx"}, []string{"sk_live_51Hxy", "sk_live_51Hx_2", "old_sk_live_51Hx", "sk_live_51Hx-b"}},
 	{"c-981", []string{`"c-981"`, "c-981 - paid", "c-981--paid"}, []string{"c-9810", "abc-981", "c-981-2", "x-c-981"}},
-	{"4711", []string{`{"n":4711}`, "1,4711,2", "#4711."}, []string{"14711", "04711", "4711.50", "0.4711", "order-4711", "a4711", `{"n":-4711}`, "order–4711", "&#4711;"}},
+	{"4711", []string{`{"n":4711}`, "1,4711,2", "#4711.", "so...4711", "code+4711"}, []string{"$.4711", `{"a":1e+4711}`, "14711", "04711", "4711.50", "0.4711", "order-4711", "a4711", `{"n":-4711}`, "order–4711", "&#4711;"}},
 	{
 		"4711",
 		[]string{
