@@ -79,10 +79,12 @@ func TestABindingWithoutAMakerIsSuspendedOnlyAfterTheLastUpgrade(t *testing.T) {
 		f, cluster := coretest.Lead(t, broker.Config{})
 		cluster.Upgrading = upgrading
 		withBilling(f)
+		admin := f.Client()
+		admin.Bind("shop", admin.Durable("archive"), "#") // keeps the exchange
 		f.Define(`{"bindings": [{"vhost": "/", "source": "shop", "destination": "bills", "destination_type": "queue", "routing_key": "order.*"}]}`, nil)
 		letBillingReadTopics(f, "^odrer")
 		wantBills(f, "without the topic", false)
-		coretest.Want(t, "the binding is deleted", len(slices.Collect(f.Host().Inventory().Bindings())) == 0, upgrading)
+		coretest.Want(t, "the binding is deleted", len(slices.Collect(f.Host().Inventory().Bindings())) == 1, upgrading)
 	}
 }
 
