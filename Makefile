@@ -17,6 +17,7 @@ export GOFLAGS
 SIZE     = quick
 RUN      =
 ARGS     =
+BINARY   = bin/millrace
 FUZZTIME = 2000x
 ROUNDS   = 10
 BENCH    = .
@@ -25,16 +26,16 @@ SUITE    = compare
 ARCHS    = amd64 arm64
 
 # Go tests packages in the order given, and each only once. These take longest, so they start first.
-SLOWEST = $(addprefix ./internal/,e2e e2e/contract) $(addprefix ./server/internal/,rigs/permtest rigs/modeltest) ./internal/e2e/floods ./cmd/millrace
+SLOWEST = ./internal/e2e/contract ./internal/e2e ./cmd/millrace $(addprefix ./server/internal/,rigs/permtest frontend/protocoltest broker rigs/modeltest)
 PKG     = $(SLOWEST) ./...
 
 # Many tests wait for timers or the disk, so more packages and tests run at once than a small machine has CPUs.
 AT_ONCE = $(shell cpus=$$(getconf _NPROCESSORS_ONLN); echo $$((cpus > 4 ? cpus : 4)))
 
-# Every target that runs tests uses this command, and so takes PKG, RUN, SIZE and ARGS. Tests that start the broker use bin/millrace instead of
+# Every target that runs tests uses this command, and so takes PKG, RUN, SIZE and ARGS. Tests that start the broker use BINARY instead of
 # linking their own. Go's test cache cannot see what such a process reads, so it is turned off. $(value) keeps the $ of a pattern.
-TEST = MILLRACE_TEST_BINARY="$(CURDIR)/bin/millrace" MILLRACE_TEST_SIZE=$(SIZE) $(if $(filter quick,$(SIZE)),RAPID_CHECKS=20) \
-	go run ./internal/dev/gotest $(PKG) -count=1 -p $(AT_ONCE) -parallel $(AT_ONCE) -timeout $(if $(filter quick,$(SIZE)),1h,8h) \
+TEST = MILLRACE_TEST_BINARY="$(CURDIR)/$(BINARY)" MILLRACE_TEST_SIZE=$(SIZE) $(if $(filter quick,$(SIZE)),RAPID_CHECKS=20) \
+	go run ./internal/dev/gotest $(PKG) -count=1 -p $(AT_ONCE) -parallel $(AT_ONCE) -timeout $(if $(filter quick,$(SIZE)),80m,8h) \
 	$(if $(RUN),-run '$(value RUN)') $(1) $(value ARGS)
 
 ### Every day
@@ -93,13 +94,20 @@ fmt: ## format the code
 
 ### More tests
 
-# The packages whose goroutines share most state.
-CORE = ./wal ./internal/forward ./server $(addprefix ./server/internal/,broker broker/past broker/partstest store/... frontend/... bridge/... cluster/... group role/...)
+# The packages whose goroutines share most state, slowest first.
+CORE = $(addprefix ./server/internal/,broker frontend/protocoltest cluster broker/partstest) ./wal ./server ./internal/forward \
+	$(addprefix ./server/internal/,broker/past store/... frontend/... bridge/... cluster/... group role/...)
 
 .PHONY: race
 race: PKG = $(CORE)
-race: ## the race detector on the log, the broker, front ends, bridges, the server and the cluster; PKG=./... for all packages
+race: plain-build ## the race detector on the log, the broker, front ends, bridges, the server and the cluster
 	@$(call TEST,-race)
+
+.PHONY: race-all
+race-all: BINARY = bin/millrace-race
+race-all: ## the race detector on all packages, and in the processes that their tests start
+	CGO_ENABLED=1 go build -race -o $(BINARY) ./cmd/millrace
+	@$(call TEST,-race -timeout 4h)
 
 # The fixtures of these packages take their group from grouptest.Lag.
 .PHONY: lagging

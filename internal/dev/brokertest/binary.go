@@ -16,7 +16,7 @@ import (
 // Timeout is how long a test waits for an event that must happen. A test that passes never waits this long.
 const Timeout = 20 * time.Second
 
-// RaceEnabled reports whether the tests, and so the binary, are built with the race detector.
+// RaceEnabled reports whether the tests are built with the race detector. The binary may then be too.
 const RaceEnabled = invariants.Enabled
 
 // scratch is the folder that holds the binary. Main creates and removes it.
@@ -62,7 +62,7 @@ func Binary(t testing.TB) string {
 }
 
 var buildOnce = sync.OnceValues(func() (string, error) {
-	if path := os.Getenv("MILLRACE_TEST_BINARY"); path != "" && !RaceEnabled && !ReleaseBuild {
+	if path := os.Getenv("MILLRACE_TEST_BINARY"); path != "" && !ReleaseBuild {
 		_, err := os.Stat(path) // Go's test cache notes the files that a test looks at
 		return path, err
 	}

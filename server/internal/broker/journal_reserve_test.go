@@ -1,7 +1,9 @@
 package broker_test
 
 import (
+	"bytes"
 	"fmt"
+	"slices"
 	"testing"
 
 	"github.com/millrace-mq/millrace/internal/schema"
@@ -44,17 +46,12 @@ func TestHistoryStaysOutOfTheReserve(t *testing.T) {
 			c.SettleNext("temporary", queue.Acked) // the log says once that its history is incomplete
 			f.FlushJournal()
 
-			log := f.Broker.Log()
-			before := log.Last()
+			before := f.Broker.Log().Last()
 			for range rounds {
 				act(c)
 				f.FlushJournal()
 			}
-			for lsn := before + 1; lsn <= log.Last(); lsn++ {
-				if kind := c.Record(lsn).Kind(); kind != segment.KindHorizon {
-					t.Fatalf("the reserve has a record of kind %v", kind)
-				}
-			}
+			wantOnlyAfter(c, before)
 
 			act(c) // its records share a batch with the ack
 			c.Ack(job.Tag, false)
@@ -63,6 +60,18 @@ func TestHistoryStaysOutOfTheReserve(t *testing.T) {
 			f.Crash(coretest.LoseIndex)
 			coretest.Want(t, "acked jobs that are back", f.Client().Ready("jobs"), 0)
 		})
+	}
+}
+
+// wantOnlyAfter checks the kinds of the records after one. Horizons are needed after a restart, and a higher history floor frees space.
+func wantOnlyAfter(c *coretest.Client, before segment.LSN, kinds ...segment.Kind) {
+	c.F.Helper()
+	for lsn := before + 1; lsn <= c.F.Broker.Log().Last(); lsn++ {
+		r := c.Record(lsn)
+		raisesFloor := r.Kind() == segment.KindTopology && bytes.Contains(r.Payload(), []byte(schema.RaiseFloor))
+		if r.Kind() != segment.KindHorizon && !raisesFloor && !slices.Contains(kinds, r.Kind()) {
+			c.F.Fatalf("the reserve has a record of kind %v: %q", r.Kind(), r.Payload())
+		}
 	}
 }
 
@@ -93,11 +102,7 @@ func TestRemovingAFetchedMessagePutsOnlyItsAckIntoTheReserve(t *testing.T) {
 	acking, err := c.Ch.Acking("jobs")
 	f.Succeeds(err)
 	f.Succeeds(acking.Take([]segment.LSN{job}))
-	for lsn := before + 1; lsn <= log.Last(); lsn++ {
-		if kind := c.Record(lsn).Kind(); kind != segment.KindSettle && kind != segment.KindHorizon {
-			t.Errorf("the reserve has a record of kind %v", kind)
-		}
-	}
+	wantOnlyAfter(c, before, segment.KindSettle)
 	disk.Full.Store(false)
 	f.Crash(coretest.LoseIndex)
 	coretest.Want(t, "removed jobs that are back", f.Client().Ready("jobs"), 0)

@@ -2,6 +2,7 @@ package protocoltest_test
 
 import (
 	"errors"
+	"fmt"
 	"math"
 	"net/url"
 	"strings"
@@ -152,5 +153,7 @@ func TestSessionEndsAfterTheConsumerTimeout(t *testing.T) {
 	f.ok(f.s.Subscribe("q", "d", 1))
 	f.ok(f.another(peer.Options{}).Publish(peer.Persistent("", "q", "1")))
 	f.wantCode(f.s.AwaitEnd(), wire.PreconditionFailed)
-	f.wantReady("1")
+	var ready []struct{ Payload string } // another consumer might time out too
+	f.server.API().Call(t, "POST", "/api/queues/%2F/q/get", object{"count": 10, "ackmode": "ack_requeue_false", "encoding": "auto"}, &ready)
+	f.want("the ready messages", fmt.Sprint(ready), "[{1}]")
 }

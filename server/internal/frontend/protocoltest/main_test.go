@@ -27,11 +27,6 @@ var shared struct {
 func TestMain(m *testing.M) {
 	flag.StringVar(&external.AMQP, "broker.amqp", "", "host:port of another broker to test")
 	flag.StringVar(&external.HTTP, "broker.http", "", "host:port of its management API")
-	flag.Parse()
-	// The tests mostly wait for syncs and timers, so many more can run at once than there are CPUs.
-	if err := flag.Set("test.parallel", "40"); err != nil {
-		panic(err)
-	}
 	code := brokertest.Main(m)
 	if err := stopShared(); err != nil {
 		fmt.Println("the shared server:", err)
