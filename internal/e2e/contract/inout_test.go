@@ -253,7 +253,7 @@ func (g *gateway) request(line string) (string, error) {
 func TestEveryFrontEndHasAPortOrAReason(t *testing.T) {
 	reasons := map[string]string{
 		"amqpmux": "it only chooses the version of AMQP", "sensor": "it is a part of mqttsn",
-		"clienttest": "it has only tests", "protocoltest": "it has only tests",
+		"protocoltest": "it has only tests",
 	}
 	folders, err := filepath.Glob("../../../server/internal/frontend/*/doc.go")
 	if err != nil || len(folders) == 0 {
