@@ -241,9 +241,7 @@ func TestDamagedSegmentHeaderIsRewritten(t *testing.T) {
 			b := brokertest.Start(t, dir, "--log-level", "warn")
 			b.Connect(t).WantReady("q", 1)
 			for _, told := range []string{"corruption in synced records", "damaged header rewritten", segment} {
-				if !strings.Contains(b.Stderr.String(), told) {
-					t.Errorf("stderr does not tell %q:\n%s", told, &b.Stderr)
-				}
+				b.AwaitLog(t, told)
 			}
 			b = b.Restart(t)
 			b.Connect(t).WantBodies("q", "kept")

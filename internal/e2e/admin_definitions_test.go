@@ -90,9 +90,7 @@ func TestSkippedDefinitionsAreNamedOrRefused(t *testing.T) {
 	c.Send("y", "", "m")
 	c.WantReady("q", 1)
 	for _, text := range wanted {
-		if !strings.Contains(b.Stderr.String(), text) {
-			t.Errorf("the log does not say %s:\n%s", text, b.Stderr.String())
-		}
+		b.AwaitLog(t, text)
 	}
 	args := brokertest.ServeArgs(t.TempDir(), "--definitions", file, "--definitions-strict", "--log-level", "error")
 	out, err := exec.Command(brokertest.Binary(t), args...).CombinedOutput()

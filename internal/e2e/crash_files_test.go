@@ -117,9 +117,7 @@ func TestFileCutShortUnderTheBrokerCostsOnlyItsMessages(t *testing.T) {
 					t.Errorf("%d of %d messages came, one file of 64 KiB was cut", len(came), sent)
 				}
 				c.SendConfirmed("", "q", brokertest.Persistent(bodyOf(sent))) // the log still accepts writes
-				if !strings.Contains(b.Stderr.String(), cut) {
-					t.Errorf("stderr does not name %s:\n%s", cut, &b.Stderr)
-				}
+				b.AwaitLog(t, cut)
 				if fault := brokertest.ProcessFault(b.Stderr.String()); fault != "" {
 					t.Errorf("broker: %s", fault)
 				}
@@ -189,9 +187,7 @@ func TestOldFileCutShortUnderTheBrokerCostsOnlyItsMessages(t *testing.T) {
 			if came, _ := readWhole(t, b); !came[flipSent] {
 				t.Error("a message published after the damage did not come")
 			}
-			if !strings.Contains(b.Stderr.String(), cut) {
-				t.Errorf("stderr does not name %s:\n%s", cut, &b.Stderr)
-			}
+			b.AwaitLog(t, cut)
 			if fault := brokertest.ProcessFault(b.Stderr.String()); fault != "" {
 				t.Errorf("broker: %s", fault)
 			}

@@ -148,6 +148,13 @@ func (b *Broker) Announced(t testing.TB, pattern string) string {
 	return line.FindStringSubmatch(b.Stdout.String())[1]
 }
 
+// AwaitLog waits until the stderr of the process contains text. The broker writes its log in the background, so a line may come after
+// the answer to a client.
+func (b *Broker) AwaitLog(t testing.TB, text string) {
+	t.Helper()
+	EventuallyWithin(t, ClusterTimeout, text+" in the broker's log", func() bool { return strings.Contains(b.Stderr.String(), text) })
+}
+
 // Stop asks for a clean shutdown and returns the exit code, or -1 if the process had to be killed.
 func (b *Broker) Stop() int { return b.Process.Stop(Timeout) }
 

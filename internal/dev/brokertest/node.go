@@ -5,7 +5,6 @@ import (
 	"errors"
 	"os"
 	"os/exec"
-	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -108,12 +107,6 @@ func (n *Node) Log() string {
 		return ""
 	}
 	return n.earlierLog + n.Stderr.String()
-}
-
-// AwaitLog waits until the stderr of the latest process contains text.
-func (n *Node) AwaitLog(t testing.TB, text string) {
-	t.Helper()
-	EventuallyWithin(t, ClusterTimeout, text+" in the log of node "+n.Name, func() bool { return strings.Contains(n.Stderr.String(), text) })
 }
 
 // Status returns the node's view of its cluster.
