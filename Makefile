@@ -81,7 +81,7 @@ lint-format:
 lint-vet:
 	go vet ./...
 lint-staticcheck:
-	go tool staticcheck ./...
+	GOGC=400 GOMEMLIMIT=3GiB go tool staticcheck ./...
 # The version is pinned here so that actionlint's dependencies stay out of go.mod.
 lint-workflow:
 	go run github.com/rhysd/actionlint/cmd/actionlint@v1.7.12 .github/workflows/*.yml
@@ -102,6 +102,10 @@ CORE = $(addprefix ./server/internal/,broker frontend/protocoltest cluster broke
 race: PKG = $(CORE)
 race: plain-build ## the race detector on the log, the broker, front ends, bridges, the server and the cluster
 	@$(call TEST,-race)
+
+.PHONY: race-compile
+race-compile:
+	CGO_ENABLED=1 go list -race -test -export $(CORE) >/dev/null
 
 .PHONY: race-all
 race-all: BINARY = bin/millrace-race

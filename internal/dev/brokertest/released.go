@@ -15,8 +15,8 @@ const (
 	OlderRelease = "40f479cc"
 )
 
-// ReleasedBinary builds a release from the git history, and returns the path of its binary. It is compiled as the tests are, so Go's
-// build cache has its libraries, and the packages that have not changed since.
+// ReleasedBinary builds a release from the git history, and returns the path of its binary. Go's build cache has its libraries
+// already. Its own packages compile faster without optimisation.
 func ReleasedBinary(t testing.TB, commit string) string {
 	t.Helper()
 	NeedsProcess(t)
@@ -30,7 +30,7 @@ func ReleasedBinary(t testing.TB, commit string) string {
 	for _, args := range [][]string{
 		{"git", "-C", top, "archive", "--output", archive, commit},
 		{"tar", "-x", "-f", archive, "-C", source},
-		{"go", "build", "-C", source, "-buildvcs=false", "-o", binary, "./cmd/millrace"},
+		{"go", "build", "-C", source, "-buildvcs=false", "-gcflags=github.com/millrace-mq/millrace/...=-N -l -dwarf=false", "-o", binary, "./cmd/millrace"},
 	} {
 		if out, err := exec.Command(args[0], args[1:]...).CombinedOutput(); err != nil {
 			t.Fatalf("%s: %v\n%s", strings.Join(args, " "), err, out)
