@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/millrace-mq/millrace/internal/wire/amqp"
 	"github.com/millrace-mq/millrace/segment"
@@ -206,17 +207,20 @@ func TestManyStartsAreOneRecordEach(t *testing.T) {
 	f.Eventually("all named", func() bool { return countRecords(f, segment.KindConsumer) == many })
 }
 
+// In real time, a busy machine may pause the client for so long that its consumer is no longer short-lived.
 func TestClientThatComesAndGoesWritesNoMoreThanHorizons(t *testing.T) {
 	t.Parallel()
-	f := coretest.OpenKeeping(t)
-	c := f.Client()
-	c.Durable("q")
-	for range 2000 {
-		c.CancelConsumer(c.MustConsume("q", queue.Consumer{Tag: "c"}))
-	}
-	if named, horizons := countRecords(f, segment.KindConsumer), countRecords(f, segment.KindHorizon); named > horizons+1 {
-		t.Errorf("%d records of consumers beside %d horizons", named, horizons)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		f := coretest.OpenKeeping(t)
+		c := f.Client()
+		c.Durable("q")
+		for range 2000 {
+			c.CancelConsumer(c.MustConsume("q", queue.Consumer{Tag: "c"}))
+		}
+		if named, horizons := countRecords(f, segment.KindConsumer), countRecords(f, segment.KindHorizon); named > horizons+1 {
+			t.Errorf("%d records of consumers beside %d horizons", named, horizons)
+		}
+	})
 }
 
 func TestConsumersOfWhatEndsWithTheBrokerAreNamedOnlyWhenTheySettle(t *testing.T) {
