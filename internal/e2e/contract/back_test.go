@@ -16,7 +16,6 @@ import (
 )
 
 func TestBringBack(t *testing.T) {
-	t.Parallel()
 	onEverySite(t, func(t *testing.T, start func() *site) {
 		// A log command reads the topology of all earlier cells, so with one site the table would take quadratic time.
 		const waysPerSite = 6

@@ -96,7 +96,6 @@ type crossing struct {
 }
 
 func TestCarry(t *testing.T) {
-	t.Parallel()
 	start := func(limit int) *brokertest.Site {
 		return brokertest.StartSite(t, nil, "--stream", "127.0.0.1:0", "--mqtt", "127.0.0.1:0", "--max-message-size", strconv.Itoa(limit))
 	}

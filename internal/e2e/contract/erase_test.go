@@ -232,7 +232,6 @@ func (s *site) newLeak(t *testing.T, arguments amqp.Table) *leak {
 }
 
 func TestErase(t *testing.T) {
-	t.Parallel()
 	brokertest.NeedsProcess(t)
 	flags := slices.Concat(scaledDown, []string{"--mqtt", "127.0.0.1:0", "--segment-size=64KiB"}) // each cell reads all files
 	t.Run("node", func(t *testing.T) {

@@ -98,7 +98,6 @@ func (q question) answer(o sample) (chosen, counted bool) {
 }
 
 func TestFind(t *testing.T) {
-	t.Parallel()
 	brokertest.NeedsProcess(t)
 	orders, schema := everyOrder(t), writeShopSchema(t)
 	for name, start := range map[string]func(*testing.T, ...string) *site{"node": startNode, "cluster": startCluster} {

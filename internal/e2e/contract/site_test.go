@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
-	"flag"
 	"fmt"
 	"net"
 	"os"
@@ -20,15 +19,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 )
 
-// This package takes longest, and its cells often wait for a cluster. So twice as many run at once as in other packages.
-func TestMain(m *testing.M) {
-	flag.Parse()
-	parallel := flag.Lookup("test.parallel").Value
-	if err := parallel.Set(fmt.Sprint(2 * parallel.(flag.Getter).Get().(int))); err != nil {
-		panic(err)
-	}
-	os.Exit(brokertest.Main(m))
-}
+func TestMain(m *testing.M) { os.Exit(brokertest.Main(m)) }
 
 // site is a node or a cluster that many cells of a table share.
 type site struct {
