@@ -72,10 +72,15 @@ func missingRoute(keys amqp.Keys, why error) amqp.Keys {
 	switch {
 	case errors.Is(why, ErrUnroutable):
 		return keys
-	case client.ClosedWith(why, amqp.NotFound), client.ClosedWith(why, amqp.AccessRefused):
+	case refusesExchange(why):
 		return exchangeOf(keys)
 	}
 	return nil
+}
+
+// refusesExchange reports whether the broker has closed the channel for an exchange that is missing or forbidden.
+func refusesExchange(err error) bool {
+	return client.ClosedWith(err, amqp.NotFound) || client.ClosedWith(err, amqp.AccessRefused)
 }
 
 func (d *detour) skips(s *slot) bool {
@@ -141,7 +146,7 @@ func (c *connection) judgeCloseLocked(err error) {
 	switch s := c.onlyUnsettledLocked(); {
 	case s != nil && p.judgeLocked(s, err):
 		c.explained, p.mu.suspects, p.mu.blocked = true, 0, nil
-	case c.unsettled > 1 && IsUnacceptable(err):
+	case c.unsettled > 1 && (IsUnacceptable(err) || refusesExchange(err)):
 		p.mu.suspects = c.cursor
 	}
 }
