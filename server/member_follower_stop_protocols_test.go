@@ -130,7 +130,7 @@ func TestStoppingANodeIsOrderlyInEveryGroupForAMQP1AndAMQP010(t *testing.T) {
 			t.Parallel()
 			all := rig.New(t, rig.Options{Nodes: 3}).Cluster
 			for _, n := range all {
-				n.Config.Cluster.Groups, n.Config.Cluster.HandoverWait, n.Config.Cluster.ElectionTimeout = groups, 6*time.Second, 3*time.Second
+				n.Config.Cluster.Groups, n.Config.Cluster.HandoverWait, n.Config.Cluster.ElectionTimeout = groups, jobWait, 3*time.Second
 			}
 			all.Start(t).Await(t)
 			spreadLeaders(t, all)

@@ -14,11 +14,15 @@ import (
 	"github.com/millrace-mq/millrace/server/rig"
 )
 
+// jobWait is the handover wait of a test that finishes some jobs during a stop, and holds others to the end. It leaves a slow machine
+// time for the former, and ends before a client's read times out.
+const jobWait = rig.Timeout - 2*time.Second
+
 func TestStoppingAFollowerIsNoFailureOfItsClients(t *testing.T) {
 	t.Parallel()
 	all := rig.New(t, rig.Options{Nodes: 3, Config: server.Config{MQTT: server.MQTTConfig{WillGrace: time.Hour}}}).Cluster
 	for _, n := range all {
-		n.Config.Cluster.HandoverWait, n.Config.Cluster.ElectionTimeout = 4*time.Second, 3*time.Second
+		n.Config.Cluster.HandoverWait, n.Config.Cluster.ElectionTimeout = jobWait, 3*time.Second
 	}
 	leader, follower, _ := all.Start(t).Await(t)
 	direct, observer := leader.Connect()
