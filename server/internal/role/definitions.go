@@ -161,6 +161,15 @@ func (t *term) applyDefinitions(next, previous *fileVersion) error {
 	return t.broker.ApplyDefinitions(next.parsed, previous.parsed)
 }
 
+// defineWithBridges is define once the bridges run. It returns when those of the file have their sources, so that no later message is missed.
+func (t *term) defineWithBridges(next, previous *fileVersion) error {
+	err := t.define(next, previous)
+	if err == nil {
+		t.awaitBridges(t.aborted, true)
+	}
+	return err
+}
+
 // defineAlone is define at the start of a single node. No failure keeps a broker with data from starting.
 func (t *term) defineAlone(next, previous *fileVersion) error {
 	err := t.define(next, previous)

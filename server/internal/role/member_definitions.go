@@ -73,10 +73,7 @@ func (m *member) define(next, previous *fileVersion) (err error) {
 
 // defineInCluster calls define, and returns the errors that a member must tell apart: errNoLeader and invalidDefinitions.
 func (t *term) defineInCluster(next, previous *fileVersion) error {
-	err := t.define(next, previous)
-	if err == nil {
-		t.awaitBridges(t.aborted, true)
-	}
+	err := t.defineWithBridges(next, previous)
 	if _, faulty := errors.AsType[*definitions.Faults](err); faulty {
 		return invalidDefinitions{err}
 	}

@@ -109,11 +109,14 @@ func (s *single) WhyNotStop() string { return "" }
 func (s *single) Identity() (string, net.Addr) { return "", nil }
 func (s *single) ReloadSecret() error          { return errors.New("the server is not a member of a cluster") }
 
-func (s *single) reconfigure(cfg *Settings)                { s.term.reconfigure(cfg) }
-func (s *single) define(next, previous *fileVersion) error { return s.term.define(next, previous) }
-func (s *single) Recovery() broker.Recovery                { return s.term.broker.Recovery() }
-func (s *single) Failed() <-chan struct{}                  { return s.term.broker.Failed() }
-func (s *single) EndRequests()                             { s.term.endRequests() }
+func (s *single) define(next, previous *fileVersion) error {
+	return s.term.defineWithBridges(next, previous)
+}
+
+func (s *single) reconfigure(cfg *Settings) { s.term.reconfigure(cfg) }
+func (s *single) Recovery() broker.Recovery { return s.term.broker.Recovery() }
+func (s *single) Failed() <-chan struct{}   { return s.term.broker.Failed() }
+func (s *single) EndRequests()              { s.term.endRequests() }
 
 func (s *single) close() error {
 	defer s.term.cancelLogins()

@@ -58,7 +58,7 @@ func TestALocalSourceCollectsFromTheAnswerOn(t *testing.T) {
 
 func TestDefinitionsBindTheirShovelsBeforeClientsPublish(t *testing.T) {
 	t.Parallel()
-	for _, atStart := range []bool{false, true} {
+	for _, by := range []string{"request", "start", "reload"} {
 		far := newSite(t, server.Config{})
 		far.fill("to")
 		way, uri := silentWay(t, far)
@@ -68,15 +68,22 @@ func TestDefinitionsBindTheirShovelsBeforeClientsPublish(t *testing.T) {
 			"parameters": []object{{"vhost": "/", "component": "shovel", "name": "s", "value": value}},
 		}
 		var cfg server.Config
-		if atStart {
-			cfg.Definitions = filepath.Join(t.TempDir(), "definitions.json")
+		write := func(definitions object) {
 			text, err := json.Marshal(definitions)
 			far.Must(err)
 			far.Must(os.WriteFile(cfg.Definitions, text, 0o600))
 		}
+		if by != "request" {
+			cfg.Definitions = filepath.Join(t.TempDir(), "definitions.json")
+			write(map[string]object{"start": definitions, "reload": {}}[by])
+		}
 		near := newSite(t, cfg)
-		if !atStart {
+		switch by {
+		case "request":
 			near.API().Call(t, "POST", "/api/plans/apply/definitions", definitions, nil)
+		case "reload":
+			write(definitions)
+			near.Must(near.ReloadDefinitions())
 		}
 		near.publish("sales", "", "1")
 		way.Resume()
