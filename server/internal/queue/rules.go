@@ -31,7 +31,7 @@ type Rules struct {
 	DeliveryLimit int64
 	// DefaultLimit reports that DeliveryLimit is the default. A message that exceeds it is parked unless a queue takes its dead letter.
 	DefaultLimit bool
-	// BacksOff: deliveries slow down while a message keeps coming back. See back_off.go.
+	// BacksOff: deliveries slow down while a message keeps coming back. See back_off.go. Only tests turn it off, to compare the order.
 	BacksOff bool
 	// MaxPriority is the highest priority that messages can have, 0 if they have none (PRIO-01).
 	MaxPriority uint8

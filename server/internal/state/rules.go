@@ -198,7 +198,7 @@ func setRetries(r *queue.Rules, s *policy.Settings) {
 	r.RetryReturned = retry == policy.RetryAll || retry == policy.RetryReturned
 	r.RetryMin = min(s.DelayedRetryMin.Value.Milliseconds(), maxRetry)
 	r.RetryMax = cmp.Or(s.DelayedRetryMax.Value.Milliseconds(), r.RetryMin)
-	r.BacksOff = s.Type == policy.Quorum || !s.SingleActiveConsumer
+	r.BacksOff = true
 	r.CountsReturns = r.CountsReturns || retry != policy.RetryDisabled // the wait grows with the count
 	if s.RetryDelays.OK {
 		steps, _ := policy.ParseDelays(s.RetryDelays.Value) // checked when it was set
