@@ -225,12 +225,14 @@ func (r *request) describeClients(p *plan.Plan, c *proposal) {
 		r.addLossesOfClosing(p, slices.DeleteFunc(r.api.Monitor.Connections(), func(conn monitor.Connection) bool { return !closed[conn.Connection] }))
 	}
 	for _, h := range r.api.Broker.Hosts() {
-		for _, b := range r.api.Broker.In(h).PredictSuspensions(c.before, c.after) {
+		host := r.api.Broker.In(h)
+		for _, b := range host.PredictSuspensions(c.before, c.after) {
 			subject := fmt.Sprintf("the binding from exchange %q to %s %q with key %q", b.Source, b.DestinationKind, b.Destination, b.Key)
-			p.Add(api.Step{
-				Kind: api.Loses, Subject: subject, Verb: "suspended", Detail: ", until its user may read those messages again",
-				VHost: h.Name, Object: b.Destination, ID: subject,
-			})
+			verb, detail := "suspended", ", until its user may read those messages again"
+			if host.MustDelete(&b) {
+				verb, detail = "deleted", ", because not all nodes can suspend it yet"
+			}
+			p.Add(api.Step{Kind: api.Loses, Subject: subject, Verb: verb, Detail: detail, VHost: h.Name, Object: b.Destination, ID: subject})
 		}
 	}
 }

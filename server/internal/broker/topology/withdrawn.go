@@ -40,14 +40,12 @@ func (h *Host) reviewBindings(before *access.State) error {
 	if len(suspects) == 0 {
 		return nil
 	}
-	upgrading := h.of.cfg.Cluster != nil && h.of.cfg.Cluster.Level() < group.LevelSuspension
 	h.Topology.Lock()
 	defer h.Topology.Unlock()
 	var toggled []router.Binding
 	var deleted []*state.Change
 	for _, b := range h.outdatedLocked(suspects, before, now) {
-		// An older member ignores a suspension. As the next leader it finds the leak again, but only if the binding names its maker.
-		if upgrading && b.Maker == "" && !b.Suspended {
+		if h.MustDelete(&b) {
 			h.of.cfg.Logger.Warn("binding deleted, because its user may no longer read from the exchange, and not all nodes can suspend it yet",
 				h.aboutLocked(&b)...)
 			deleted = append(deleted, &state.Change{Op: schema.Unbind, Binding: b})
@@ -62,12 +60,18 @@ func (h *Host) reviewBindings(before *access.State) error {
 	return err
 }
 
+// MustDelete reports whether a binding that leaks is deleted instead of suspended. An older member of a cluster ignores a suspension. As the
+// next leader it finds the leak again, but only if the binding names its maker.
+func (h *Host) MustDelete(b *router.Binding) bool {
+	return b.Maker == "" && !b.Suspended && h.of.cfg.Cluster != nil && h.of.cfg.Cluster.Level() < group.LevelSuspension
+}
+
 // aboutLocked describes a binding for the logger.
 func (h *Host) aboutLocked(b *router.Binding) []any {
 	return []any{"vhost", h.Name, "user", h.MakerLocked(b), "exchange", b.Source, "destination", b.Destination, "key", b.Key}
 }
 
-// PredictSuspensions returns the bindings that a change of access would suspend.
+// PredictSuspensions returns the bindings that a change of access would suspend, or delete: see [Host.MustDelete].
 func (h *Host) PredictSuspensions(before, after *access.State) []router.Binding {
 	suspects := slices.DeleteFunc(h.suspects(before, after), func(b router.Binding) bool { return b.Suspended })
 	h.Topology.RLock()
