@@ -223,10 +223,10 @@ func showProgress(cfg *suite.Config, errOut io.Writer) {
 	}
 }
 
-// suiteList describes the suites.
 // listedSuites is only for help texts. Every command builds those, so the suites are made once.
 var listedSuites = sync.OnceValue(suite.All)
 
+// suiteList describes the suites.
 func suiteList() string {
 	var b strings.Builder
 	for _, s := range listedSuites() {

@@ -12,8 +12,8 @@ func (r *Router[Q]) CheckBind(b Binding) (exists bool, err error) {
 	return false, x.check(&b)
 }
 
-// Bind adds a binding. One that is there already is left alone (EXCH-20), unless b suspends or resumes it; then b replaces it. A missing
-// source is reported before a missing destination (EXCH-21).
+// Bind adds a binding. If the binding exists, Bind replaces it only when b.Suspended differs (EXCH-20). A missing source is reported before
+// a missing destination (EXCH-21).
 func (r *Router[Q]) Bind(b Binding) (added bool, err error) {
 	x, destination, err := r.ends(&b)
 	if err != nil {
@@ -68,14 +68,19 @@ func (r *Router[Q]) ends(b *Binding) (*exchange[Q], *vertex[Q], error) {
 }
 
 // HasBinding tells whether the very binding is there.
-func (r *Router[Q]) HasBinding(b Binding) bool {
-	x, ok := r.exchanges[b.Source]
-	return ok && x.binding(b.identity()) != nil
-}
+func (r *Router[Q]) HasBinding(b Binding) bool { return r.lookUp(&b) != nil }
 
 // IsSuspended reports whether the very binding is there and is suspended.
 func (r *Router[Q]) IsSuspended(b Binding) bool {
-	return r.HasBinding(b) && r.exchanges[b.Source].binding(b.identity()).declared.Suspended
+	found := r.lookUp(&b)
+	return found != nil && found.declared.Suspended
+}
+
+func (r *Router[Q]) lookUp(b *Binding) *binding[Q] {
+	if x, ok := r.exchanges[b.Source]; ok {
+		return x.binding(b.identity())
+	}
+	return nil
 }
 
 // binding finds a binding whose destination is still there.

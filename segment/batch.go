@@ -32,7 +32,7 @@ type Batch struct {
 	// Vital says that the batch may use the segment that the log reserves for a full disk. Such batches are small, and free space
 	// or cannot be refused.
 	Vital bool
-	// Prompt says that the batch does not wait for a cluster's followers to catch up, as messages do. Nor does a vital one.
+	// Prompt says that the batch is appended even while a cluster's followers lag, and messages wait for them. Vital implies it.
 	Prompt bool
 	// Term and Index go into the header. The log of a cluster member sets them.
 	Term, Index uint64

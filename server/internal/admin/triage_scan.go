@@ -94,8 +94,9 @@ func (r *request) newScan(more ...string) (*queueScan, *body, error) {
 	if slices.Contains(more, "dry_run") && s.filter.Header != "" && s.filter.Value == nil {
 		s.warn("without a value, the header only groups the messages, and leaves none out")
 	}
-	s.filter.Whole = slices.Contains(more, "partial") && !b.flag("partial", false)                              // for the routes that remove messages
-	if slices.Contains(more, "partial") && len(s.filter.Text) > 0 && len(bytes.TrimSpace(s.filter.Text)) == 0 { // such as two empty variables of a script
+	removes := slices.Contains(more, "partial") // only the routes that remove messages take it
+	s.filter.Whole = removes && !b.flag("partial", false)
+	if removes && len(s.filter.Text) > 0 && len(bytes.TrimSpace(s.filter.Text)) == 0 { // such as two empty variables of a script
 		b.fail(badRequest("the text has only spaces"))
 	}
 	s.within = segment.Range{From: 1, To: min(b.record("up_to", math.MaxInt64), r.api.Broker.Log().Barrier())}

@@ -111,10 +111,7 @@ func Entered(record segment.Record) (queue.Entered, error) {
 func (b *Batch) write(h *Host, p *message.Message, r *Route, transient bool) (size int) {
 	head := segment.PublishHead{
 		Flags: p.Flags, Time: p.Time, VHost: h.ID, Queues: r.ids, Set: r.set, Streams: r.streamIDs,
-		Keys: p.Keys, Header: p.Header.Raw, BodySize: p.Size(), Due: p.Due,
-	}
-	if p.Link.Exists() {
-		head.Link = p.Link
+		Keys: p.Keys, Header: p.Header.Raw, BodySize: p.Size(), Due: p.Due, Link: p.Link,
 	}
 	if len(r.Queues) == 0 {
 		head.Flags |= segment.FlagUnroutable
