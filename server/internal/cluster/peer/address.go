@@ -20,8 +20,11 @@ type Address struct {
 	HostPort string
 }
 
-// validName matches host names, IP addresses and node names. Their length fits in a byte.
-var validName = regexp.MustCompile(`^[\w.:%-]{1,253}$`)
+var nameSyntax = regexp.MustCompile(`^[\w.:%-]+$`)
+
+// validName accepts host names, IP addresses and node names. Their length fits in a byte. A count in the pattern would add a millisecond to
+// the start of every command.
+func validName(name string) bool { return len(name) <= 253 && nameSyntax.MatchString(name) }
 
 // ParseList reads entries of the form [NAME=]HOST[:PORT], separated by commas or spaces. The name defaults to the host.
 func ParseList(list string) ([]Address, error) {
@@ -57,7 +60,7 @@ func parseAddress(entry string) (Address, error) {
 		host, port = strings.TrimSuffix(strings.TrimPrefix(hostPort, "["), "]"), DefaultPort
 	}
 	ip, err := netip.ParseAddr(host)
-	if !validName.MatchString(host) || err != nil && strings.Contains(host, ":") || strings.Contains(port, "/") {
+	if !validName(host) || err != nil && strings.Contains(host, ":") || strings.Contains(port, "/") {
 		return Address{}, errors.New("expected HOST, HOST:PORT or NAME=HOST:PORT")
 	}
 	if ip.IsUnspecified() {
@@ -70,7 +73,7 @@ func parseAddress(entry string) (Address, error) {
 	if !named {
 		name = host
 	}
-	if !validName.MatchString(name) {
+	if !validName(name) {
 		return Address{}, errors.New("a name consists of letters, digits, dots, hyphens and underscores")
 	}
 	return Address{Name: name, HostPort: net.JoinHostPort(host, strconv.FormatUint(number, 10))}, nil
