@@ -28,16 +28,13 @@ func commandWays() (ways []wayAcross) {
 			wayAcross{name: "move " + direction, command: "move", pulls: direction == "pull", open: openMove, notFor: unrouted},
 			wayAcross{name: "stream copy " + direction, command: "move", pulls: direction == "pull", open: openStreamCopy, notFor: streams})
 	}
-	if stockPeers { // files need Millrace
-		return ways
-	}
 	send := because("a file has no properties and no route", "large header", "foreign user", "no route")
 	receive := maps.Clone(send)
 	send["forbidden topic"] = "the broker takes any name"
 	maps.Copy(receive, because("only the sender meets the broker's limits", "large body", "full"))
 	return append(ways,
-		wayAcross{name: "file send", command: "file send", open: openFileSend, notFor: send},
-		wayAcross{name: "file receive", command: "file receive", open: openFileReceive, notFor: receive})
+		wayAcross{name: "file send", command: "file send", needsMillrace: true, open: openFileSend, notFor: send},
+		wayAcross{name: "file receive", command: "file receive", needsMillrace: true, open: openFileReceive, notFor: receive})
 }
 
 // job is a command that runs in the background, and may be run again.

@@ -44,6 +44,8 @@ type wayAcross struct {
 	pulls   bool   // the peer is the source, and not the destination
 	// follows says that it keeps reading a stream, so it also meets streamObstacles.
 	follows bool
+	// needsMillrace says that it does not work with another broker as the peer.
+	needsMillrace bool
 	// notFor says, by the name of an obstacle, why its cell does not apply.
 	notFor map[string]string
 	// open prepares both ends. The carrier must reach the peer through [crossing.via].
@@ -109,6 +111,9 @@ func TestCarry(t *testing.T) {
 	t.Run("stream migration", func(t *testing.T) { migrateStream(t, peer, pusher) })
 	var cells atomic.Int32
 	for _, w := range waysAcross() {
+		if w.needsMillrace && stockPeers {
+			continue
+		}
 		columns := carryObstacles
 		if w.follows {
 			columns = slices.Concat(columns, streamObstacles)
