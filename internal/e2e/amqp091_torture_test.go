@@ -299,7 +299,11 @@ func dialRaw(b *brokertest.Broker) (*rawPeer, error) {
 		return nil, err
 	}
 	nc.SetDeadline(time.Now().Add(brokertest.Timeout))
-	return &rawPeer{Conn: amqp091test.New(nc, 0), nc: nc.(*net.TCPConn), user: u}, nil
+	var perFrame time.Duration
+	if b.External() { // on a busy machine, RabbitMQ needs longer than that for some hundred queues
+		perFrame = brokertest.Timeout
+	}
+	return &rawPeer{Conn: amqp091test.New(nc, perFrame), nc: nc.(*net.TCPConn), user: u}, nil
 }
 
 func (p *rawPeer) raw(data []byte) { _ = p.Write(data) }
