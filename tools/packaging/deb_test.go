@@ -166,14 +166,15 @@ func TestTheDebianPackageKeepsMessages(t *testing.T) {
 func (m *machine) wantLogCommandsToFindTheService() {
 	m.t.Helper()
 	for line, want := range map[string]string{
-		"millrace log search before":                          "Found 1 message",
-		"millrace log stat":                                   "kept",
-		"millrace replay --dry-run":                           "kept",
-		"millrace backup - >/dev/null":                        "records 1 to",
-		"millrace log compact":                                "add --data /var/lib/millrace",
-		"millrace log verify --repair":                        "add --data /var/lib/millrace",
-		"runuser -u nobody millrace log ls":                   "use sudo",
-		"MILLRACE_URL=http://localhost:15672 millrace log ls": "(MILLRACE_URL); run it on",
+		"millrace log search before":                               "Found 1 message",
+		"millrace log stat":                                        "kept",
+		"millrace replay --dry-run":                                "kept",
+		"millrace backup - >/dev/null":                             "records 1 to",
+		"millrace log compact":                                     "add --data /var/lib/millrace",
+		"millrace log verify --repair":                             "add --data /var/lib/millrace",
+		"runuser -u nobody millrace log ls":                        "use sudo",
+		"MILLRACE_URL=http://localhost:15672 millrace log ls":      "queue kept",
+		"MILLRACE_URL=http://localhost:15672 millrace log compact": "(MILLRACE_URL); run it on",
 	} {
 		if said, _ := m.try("sh", "-c", "exec 2>&1; cd /; "+line); !strings.Contains(said, want) {
 			m.t.Errorf("%s does not print %q:\n%s", line, want, said)
