@@ -61,8 +61,10 @@ run: plain-build ## build and start the broker on ./millrace-data; ARGS are more
 cluster: plain-build ## build and start three nodes on this machine, with data in ./millrace-cluster; ARGS are more flags of millrace serve
 	@exec tools/packaging/local-cluster bin/millrace millrace-cluster $(ARGS)
 
+# After an edit, the program takes longer to build than most packages to test. Only brokertest starts it.
 .PHONY: test
-test: plain-build ## the tests of every package; needs only Go. PKG=./router RUN=Topic picks some, SIZE=nightly enlarges them, ARGS are flags of go test
+test: ## the tests of every package; needs only Go. PKG=./router RUN=Topic picks some, SIZE=nightly enlarges them, ARGS are flags of go test
+	@imports=$$(go list -e -test -deps $(PKG)); if grep -q '/brokertest$$' <<<"$$imports"; then go build -o $(BINARY) ./cmd/millrace; fi
 	@$(call TEST)
 
 .PHONY: changed
