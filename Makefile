@@ -64,7 +64,7 @@ cluster: plain-build ## build and start three nodes on this machine, with data i
 # After an edit, the program takes longer to build than most packages to test. Only brokertest starts it.
 .PHONY: test
 test: ## the tests of every package; needs only Go. PKG=./router RUN=Topic picks some, SIZE=nightly enlarges them, ARGS are flags of go test
-	@imports=$$(go list -e -test -deps $(PKG)); if grep -q '/brokertest$$' <<<"$$imports"; then go build -o $(BINARY) ./cmd/millrace; fi
+	@imports=$$(go list -e -test -deps $(PKG)); if grep -q '/brokertest$$' <<<"$$imports"; then $(MAKE) --no-print-directory plain-build; fi
 	@$(call TEST)
 
 .PHONY: changed
