@@ -32,7 +32,7 @@ type Batch struct {
 	// Vital says that the batch may use the segment that the log reserves for a full disk. Such batches are small, and free space
 	// or cannot be refused.
 	Vital bool
-	// Prompt says that the batch is appended even while a cluster's followers lag, and messages wait for them. Vital implies it.
+	// Prompt exempts the batch from the wait that a cluster imposes on publishes while its followers lag. Vital batches are exempt too.
 	Prompt bool
 	// Term and Index go into the header. The log of a cluster member sets them.
 	Term, Index uint64

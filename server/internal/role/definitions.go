@@ -161,7 +161,7 @@ func (t *term) applyDefinitions(next, previous *fileVersion) error {
 	return t.broker.ApplyDefinitions(next.parsed, previous.parsed)
 }
 
-// defineWithBridges is define once the bridges run. It returns when those of the file have their sources, so that no later message is missed.
+// defineWithBridges calls define, and then waits until the file's bridges collect messages at their sources. Bridges must have been started.
 func (t *term) defineWithBridges(next, previous *fileVersion) error {
 	err := t.define(next, previous)
 	if err == nil {
