@@ -18,9 +18,16 @@ func (a *Account) Times() (held, waited time.Duration) {
 	return time.Duration(a.held.Load()), time.Duration(a.waited.Load())
 }
 
+func (a *Account) add(held, waited time.Duration) {
+	if a != nil {
+		a.held.Add(int64(held))
+		a.waited.Add(int64(waited))
+	}
+}
+
 // Mutex is a sync.Mutex that adds its times to an account.
 type Mutex struct {
-	// Account must be set before the first use.
+	// Account is set before the first use. If it is nil, the times are dropped.
 	Account *Account
 
 	mu    sync.Mutex
@@ -33,7 +40,7 @@ func (m *Mutex) Lock() {
 	if !m.mu.TryLock() {
 		start := time.Now()
 		m.mu.Lock()
-		m.Account.waited.Add(int64(time.Since(start)))
+		m.Account.add(0, time.Since(start))
 	}
 	if m.uses++; m.uses == sampled {
 		m.since = time.Now()
@@ -47,7 +54,7 @@ func (m *Mutex) TryLock() bool { return m.mu.TryLock() }
 func (m *Mutex) Unlock() {
 	if m.uses == sampled {
 		m.uses = 0
-		m.Account.held.Add(sampled * int64(time.Since(m.since)))
+		m.Account.add(sampled*time.Since(m.since), 0)
 	}
 	m.mu.Unlock()
 }

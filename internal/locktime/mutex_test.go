@@ -1,6 +1,8 @@
 package locktime
 
 import (
+	"runtime"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -21,4 +23,23 @@ func TestSamplesAddUpToTheTimeHeld(t *testing.T) {
 			t.Errorf("held %v and waited %v, want %v and 0", held, waited, want)
 		}
 	})
+}
+
+func TestAMutexWithoutAnAccountExcludes(t *testing.T) {
+	var m Mutex
+	var users sync.WaitGroup
+	uses := 0
+	for range 2 * sampled {
+		users.Go(func() {
+			m.Lock()
+			defer m.Unlock()
+			before := uses
+			runtime.Gosched() // so that the others wait
+			uses = before + 1
+		})
+	}
+	users.Wait()
+	if uses != 2*sampled {
+		t.Errorf("counted %d uses, want %d", uses, 2*sampled)
+	}
 }
