@@ -13,6 +13,7 @@ import (
 
 var queueCases = []defaultsCase{
 	{name: "no delivery limit", inCell: queueKeepsFailingMessages},
+	{name: "single active consumer", inCell: queueSlowsItsSingleConsumer},
 	{name: "no queue for the dead letter", inCell: queueParksAtTheDefaultLimit},
 	{name: "counting of RabbitMQ 4.3", inCell: queueCountsFailures},
 	{name: "old last value", inCell: queueDropsAnOldValue},
@@ -29,13 +30,24 @@ func (c *cell) declareQuorum(name string, arguments amqp.Table) {
 
 func queueKeepsFailingMessages(c *cell) {
 	c.declareQuorum("orders", amqp.Table{})
+	c.wantSlowReturns(20)
+}
+
+func queueSlowsItsSingleConsumer(c *cell) {
+	c.Declare("orders", brokertest.QueueSpec{Durable: true, Args: amqp.Table{"x-single-active-consumer": true}})
+	c.SendConfirmed("", "orders", brokertest.Persistent("order"))
+	c.wantSlowReturns(21) // a classic queue does not count the first return
+}
+
+// wantSlowReturns keeps rejecting the message in the queue "orders", four times more than the queue allows without a pause.
+func (c *cell) wantSlowReturns(free int) {
 	worker, began := c.NewConsumer("orders", brokertest.ConsumerSpec{}), time.Now()
-	for range 24 {
+	for range free + 4 {
 		c.Must(worker.WantBodies("order")[0].Reject(true))
 	}
 	worker.WantBodies("order")
 	if took := time.Since(began); took < 900*time.Millisecond { // the last four returns wait 100 to 400 ms
-		c.t.Errorf("the message spins: 25 deliveries in %v", took)
+		c.t.Errorf("the message spins: %d returns in %v", free+4, took)
 	}
 }
 
