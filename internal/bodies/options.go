@@ -50,10 +50,11 @@ func Flags(flags *pflag.FlagSet) *Options {
 	return o
 }
 
-// RemoteFlags registers the flags that a remote caller may set. They name no file.
+// RemoteFlags registers the flags that a remote caller may set. They name no file. Registering does not write to o, which the copies of a
+// query share.
 func (o *Options) RemoteFlags(flags *pflag.FlagSet) {
 	o.asFlag(flags)
-	flags.StringVar(&o.Packed, api.SchemaDataFlag, o.Packed, "the schemas of a remote caller")
+	flags.Var((*packedFlag)(&o.Packed), api.SchemaDataFlag, "the schemas of a remote caller")
 	flags.Lookup(api.SchemaDataFlag).Hidden = true
 }
 
@@ -88,6 +89,13 @@ func (f asFlag) Set(text string) error {
 	f.options.As = text
 	return nil
 }
+
+// packedFlag is the [pflag.Value] of a remote caller's schemas. StringVar would store the default when it registers the flag.
+type packedFlag string
+
+func (f *packedFlag) String() string        { return string(*f) }
+func (f *packedFlag) Type() string          { return "string" }
+func (f *packedFlag) Set(text string) error { *f = packedFlag(text); return nil }
 
 // HasSchemas reports whether the user has given schemas.
 func (o *Options) HasSchemas() bool { return o != nil && (len(o.paths) > 0 || o.Packed != "") }

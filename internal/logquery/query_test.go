@@ -9,6 +9,7 @@ import (
 	"net/url"
 	"reflect"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -51,6 +52,24 @@ func TestEveryParameterSurvivesItsTransports(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// A search of several groups sends each its own copy. The race detector reports a write to what the copies share.
+func TestCopiesOfAQueryBecomeParametersConcurrently(t *testing.T) {
+	for _, view := range views {
+		q := logquery.New(view)
+		q.Flags() // as a command does
+		want := q.Values().Encode()
+		var groups sync.WaitGroup
+		for range 2 {
+			groups.Go(func() {
+				if got := q.Values().Encode(); got != want {
+					t.Errorf("%s: got %q, want %q", view, got, want)
+				}
+			})
+		}
+		groups.Wait()
 	}
 }
 
