@@ -49,7 +49,12 @@ type job struct {
 	queue   *queue.Queue
 	problem Problem   // has a text if the last attempt has failed
 	began   time.Time // the present attempt; zero if there is none
+	causes  int       // how many have been logged since the last success
 }
+
+// loggedCauses limits the warnings for a series of failures. The first cause may only be a slow start, so one is too few. There must be a
+// limit, because an error that names a port or a request differs each time.
+const loggedCauses = 3
 
 // begin notes the start of an attempt.
 func (p *problems) begin(owner any, problem Problem, h *state.Host, q *queue.Queue) *job {
@@ -72,20 +77,23 @@ func (j *job) pause() {
 	j.began = time.Time{}
 }
 
-// end notes the result of an attempt, and reports whether it is the first failure of a series.
-func (j *job) end(err error) (first bool) {
+// end notes the result of an attempt, and reports whether it has failed for a new cause that is worth logging.
+func (j *job) end(err error) (isNews bool) {
 	if err == nil {
 		j.of.forget(j.owner)
 		return false
 	}
 	j.of.mu.Lock()
 	defer j.of.mu.Unlock()
-	if first = j.problem.Text == ""; first {
+	if j.problem.Text == "" {
 		j.problem.Since = j.began
 		j.of.failing[j.problem.Kind]++
 	}
+	if isNews = err.Error() != j.problem.Text && j.causes < loggedCauses; isNews {
+		j.causes++
+	}
 	j.problem.Text, j.began = err.Error(), time.Time{}
-	return first
+	return isNews
 }
 
 func (p *problems) forget(owner any) {

@@ -1,9 +1,13 @@
 package tiering_test
 
 import (
+	"bytes"
 	"context"
+	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -122,6 +126,22 @@ func TestNoMessageLeavesTheDiskDuringAnOutage(t *testing.T) {
 		coretest.Want(s, "they leave afterwards", s.local() <= 32, true)
 		s.wantNoProblem()
 		s.wantAll("a replay", 0)
+	})
+}
+
+func TestTheLogNamesTheLaterCausesOfAnOutage(t *testing.T) {
+	var log bytes.Buffer
+	inFakeTime(t, broker.Config{Logger: slog.New(slog.NewTextHandler(&log, nil))}, func(s *site) {
+		s.keepLocal(localBytes)
+		for _, cause := range []string{"starting", "fenced", "port1", "port2"} {
+			s.bucket.Before.Store(new(func(context.Context, coldtest.Request) error { return errors.New(cause) }))
+			s.send(100)
+			pass(time.Minute)
+			s.wantProblem(tiering.Storing, cause)
+		}
+		for cause, want := range map[string]int{"starting": 1, "fenced": 1, "port2": 0} {
+			coretest.Want(s, "warnings with the cause "+cause, strings.Count(log.String(), cause), want)
+		}
 	})
 }
 
