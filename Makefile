@@ -97,7 +97,7 @@ fmt: ## format the code
 ### More tests
 
 # The packages whose goroutines share most state, slowest first.
-CORE = $(addprefix ./server/internal/,broker frontend/protocoltest cluster broker/partstest) ./wal ./server ./internal/forward \
+CORE = $(addprefix ./server/internal/,broker frontend/protocoltest cluster broker/partstest) ./wal ./server ./internal/forward ./internal/logquery \
 	$(addprefix ./server/internal/,broker/past store/... frontend/... bridge/... cluster/... group role/...)
 
 .PHONY: race
@@ -109,8 +109,9 @@ race: plain-build ## the race detector on the log, the broker, front ends, bridg
 race-compile:
 	CGO_ENABLED=1 go list -race -test -export $(CORE) >/dev/null
 
+# The manual's examples find the program on the PATH, so it keeps its name.
 .PHONY: race-all
-race-all: BINARY = bin/millrace-race
+race-all: BINARY = bin/race/millrace
 race-all: ## the race detector on all packages, and in the processes that their tests start
 	CGO_ENABLED=1 go build -race -o $(BINARY) ./cmd/millrace
 	@$(call TEST,-race -timeout 4h)
