@@ -105,13 +105,17 @@ func launch(wrapper []string, path, dir string, flags []string) (*Broker, error)
 	if b.Process, err = proc.Start(cmd); err != nil {
 		return nil, err
 	}
+	limit := Timeout
+	if RaceEnabled { // rebuilding an index takes many times as long
+		limit = commandTimeout
+	}
 	select {
 	case b.StartLine = <-line:
 		b.URL = "amqp://guest:guest@" + listening.FindStringSubmatch(b.StartLine)[1] + "/"
 		return b, nil
 	case <-b.Exited:
 		return b, errors.New("broker ended before it was ready:\n" + b.Stderr.String())
-	case <-time.After(Timeout):
+	case <-time.After(limit):
 		return b, errors.New("broker was not ready in time:\n" + b.Stderr.String())
 	}
 }
