@@ -16,7 +16,7 @@
 // Raft tolerates the loss and delay of any message.
 //
 //   - Requests for votes are dropped for an election timeout after a start, because the node may have renewed a lease before (gate.go).
-//   - Requests for pre-votes are dropped while a vote is being stored (gate.go).
+//   - Requests for pre-votes are dropped while a vote is being stored, and while a candidate waits for its votes (gate.go).
 //   - Of two nodes that grant each other a pre-vote, one drops the other's grant (rival.go).
 //   - A node that has lost synced entries drops whatever could elect a node that lacks them (shortfall.go).
 //   - A leader that has resigned because of a fault asks for no pre-votes for a while (resign.go).

@@ -1,6 +1,10 @@
 package consensus
 
-import "time"
+import (
+	"time"
+
+	"go.etcd.io/raft/v3"
+)
 
 const (
 	// slowVote is how long storing a vote may take before that is logged.
@@ -57,4 +61,9 @@ func (g *Gate) awaitsVotes() bool {
 		g.cfg.Logger.Warn("the disk is slow; the election waits until this node's vote is stored", "waited", took)
 	}
 	return true
+}
+
+// expectsVotes reports whether this node is a candidate whose voters still have time to answer.
+func (g *Gate) expectsVotes() bool {
+	return g.raft != nil && g.now.Before(g.election.until) && g.raft.BasicStatus().RaftState == raft.StateCandidate
 }

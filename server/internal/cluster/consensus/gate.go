@@ -88,6 +88,8 @@ func (g *Gate) Receive(now time.Time, m *pb.Message) {
 		return // before its restart this node may have renewed a lease
 	case kind == pb.MsgPreVote && !g.election.storing.IsZero():
 		return // the answer would wait for the disk, and then depose the winner of the current election
+	case kind == pb.MsgPreVote && g.expectsVotes():
+		return // the sender has a faster disk and has given up early; its vote for this node may be on the way
 	}
 	if !g.risksLoss(m) && !g.rival.goesFirst(now, m) {
 		g.Step(m)

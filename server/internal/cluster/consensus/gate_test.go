@@ -39,6 +39,15 @@ var transcripts = map[string]string{
 		sync                 -> Vote 1, Vote 3
 		wait 3s              ->
 		wait 3s              -> PreVote 1, PreVote 3`,
+	"a candidate that waits for votes grants no pre-vote": `
+		campaign             -> PreVote 1, PreVote 3
+		from 1 PreVoteResp 2 ->
+		wait 2s              ->
+		sync                 -> Vote 1, Vote 3
+		wait 200ms           ->
+		from 3 PreVote 3 5   ->
+		sleep 5s             ->
+		from 3 PreVote 3 5   -> PreVoteResp 3`,
 	"no votes just after a start, and pre-votes do not wait for the disk": `
 		from 1 PreVote 2 5 ->
 		from 1 Vote 2 5    ->
